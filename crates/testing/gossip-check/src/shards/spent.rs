@@ -55,12 +55,10 @@ fn is_refused(state: &ShardState<'_>, worker: WorkerNo, what: Write<'_>, output:
     };
     match what {
         Write::Checkpoint(None, _) => true,
-        Write::Checkpoint(Some(key), token) => {
-            // At the same key the token may have changed meanwhile, which this one would change back.
-            let changes_nothing = |cursor| key < cursor || (key == cursor && token == Known::Unknown);
-            !state.is_inside(key) || cursor.is_some_and(changes_nothing)
+        // At the same key it may still change the token, also one that the history does not tell.
+        Write::Checkpoint(Some(key), _) | Write::Complete(Some(key), _) => {
+            !state.is_inside(key) || cursor.is_some_and(|cursor| key < cursor)
         }
-        Write::Complete(Some(key), _) => !state.is_inside(key) || cursor.is_some_and(|cursor| key < cursor),
         Write::SplitResidual(at) => {
             let Some(key) = at else { return true };
             !state.is_inside(key) || state.start == Known::Is(at) || cursor.is_some_and(|cursor| key <= cursor)

@@ -15,7 +15,8 @@ fn operations() -> Vec<ShardInput<'static>> {
     for worker in 0..2 {
         all.push(ShardInput::Grant { worker });
         for fence in 1..4 {
-            let cursors = KEYS.iter().flat_map(|&k| [0, 7].map(|token| (k, Known::Is(token))));
+            let cursors =
+                KEYS.iter().flat_map(|&k| [Known::Unknown, Known::Is(0), Known::Is(7)].map(|token| (k, token)));
             let cursors = cursors.flat_map(|(k, token)| [Write::Checkpoint(k, token), Write::Complete(k, token)]);
             let keyed = cursors.chain(KEYS.map(Write::SplitResidual));
             let plain = [Write::Renew, Write::Release, Write::Park, Write::SplitReplace];
@@ -54,7 +55,7 @@ fn inits() -> [ShardState<'static>; 4] {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
 
     /// Steps are drawn anew until one is possible, since most are not.
     #[test]

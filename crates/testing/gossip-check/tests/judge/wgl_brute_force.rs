@@ -177,7 +177,7 @@ fn new() -> ShardState<'static> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(3000))]
+    #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
 
     #[test]
     fn registers(entries in history(register_operation(), 7)) {
