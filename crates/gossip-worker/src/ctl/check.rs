@@ -51,14 +51,14 @@ impl Figures {
 
     fn report(&self, election: Duration) -> (Report, bool) {
         let verdict = self.verdict(election);
+        let is_fast = verdict.is_ok();
         let ms = |share| self.within(share).as_secs_f64() * 1000.0;
         let (half, most, all) = (ms(0.5), ms(0.99), ms(1.0));
         let a_second = self.took.len() as f64 / self.seconds;
         let json = json!({
-            "fast_enough": verdict.is_ok(), "writes": self.took.len(), "writes_per_second": a_second, "elections": self.elections,
+            "fast_enough": is_fast, "writes": self.took.len(), "writes_per_second": a_second, "elections": self.elections,
             "p50_ms": half, "p99_ms": most, "slowest_ms": all, "election_timeout_ms": election.as_millis() as u64,
         });
-        let is_fast = verdict.is_ok();
         let verdict = verdict.unwrap_or_else(|why| why);
         let text = format!(
             "{} writes by {WORKERS} workers, {a_second:.0} a second\nhalf took up to {half:.1} ms, 99 % up to {most:.1} ms, the slowest {all:.1} ms\n{verdict}",
@@ -80,15 +80,14 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
 }
 
 async fn measure(client: &Client, run: &str, time: Duration) -> Result<Figures, Error> {
-    let shard = |number: usize| {
-        let edge = |number: usize| format!("{number:02}").into_bytes();
-        ShardSpec::new(edge(number).escape_ascii().to_string(), edge(number), edge(number + 1))
-    };
+    // Each shard has the keys that begin with its name.
+    let name = |number: usize| format!("{number:02}");
+    let shard = |number| ShardSpec::new(name(number), name(number), name(number + 1));
     client.register_shards(client.op_id(), run, (0..WORKERS).map(shard).collect(), true).await?;
     let (term, begun) = (term(client).await, Instant::now());
     let mut workers = JoinSet::new();
     for number in 0..WORKERS {
-        workers.spawn(work(client.clone(), run.to_owned(), format!("{number:02}"), begun + time));
+        workers.spawn(work(client.clone(), run.to_owned(), name(number), begun + time));
     }
     let mut took = Vec::new();
     while let Some(worked) = workers.join_next().await {

@@ -27,9 +27,9 @@ pub(super) async fn keep(credentials: Credentials, names: Names) {
     loop {
         look.tick().await;
         // A folder on a network may hang: hands are shaken meanwhile.
-        let (keeper_there, names_there) = (credentials.clone(), names.clone());
+        let (credentials_there, names_there) = (credentials.clone(), names.clone());
         let looked = tokio::task::spawn_blocking(move || {
-            let certificates = keeper_there.look();
+            let certificates = credentials_there.look();
             let certificates = certificates.map_err(|e| Invalid::new(format!("--tls-{}", e.field), e.text));
             [("certificates", certificates), ("keys of tokens and grants", names_there.look())]
         });

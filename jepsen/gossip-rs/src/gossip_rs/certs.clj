@@ -23,8 +23,9 @@
   "What a node needs, and scanners on it: {file name-there}."
   [{:keys [certs scans?]} node]
   (when certs
-    (into {} (for [[from to] (cond-> {"ca" "ca", node "node"} scans? (assoc "operator" "operator")), ending (if (= "ca" from) [".crt"] [".crt" ".key"])]
-               [(str certs "/" from ending) (str to ending)]))))
+    (update-keys (cond-> {"ca.crt" "ca.crt", (str node ".crt") "node.crt", (str node ".key") "node.key"}
+                   scans? (assoc "operator.crt" "operator.crt", "operator.key" "operator.key"))
+                 #(str certs "/" %))))
 
 (defn flags
   "Those of a node that has its files in `dir`."

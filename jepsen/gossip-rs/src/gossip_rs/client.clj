@@ -126,6 +126,8 @@
 
 (defn address [test node] (get-in test [:addresses node] node))
 
+(defn endpoint "Where clients and peers reach a node." [test node] (str (address test node) ":" port))
+
 (defn open-nodes [test] (into {} (for [node (:nodes test)] [node (grpc/open-channel (address test node) port (certs/client test))])))
 
 (defn close-nodes! [channels] (run! grpc/close-channel! (vals channels)))

@@ -25,18 +25,16 @@
 (defn mark! [test node & states] (apply swap! (:cluster test) update node assoc states))
 (defn which [test state] (filterv #(is? test % state) (:nodes test)))
 
-(defn address "Where clients and peers reach a node." [test node] (str (client/address test node) ":" client/port))
-
 (defn- binary [test node] (str dir (when (is? test node :old?) "/old") "/gossip-worker"))
 
 (defn- arguments
   "A node that was removed and added again joins instead of founding."
   [test node]
-  (concat ["--id" node "--listen" (str "0.0.0.0:" client/port) "--advertise" (address test node) "--data" data "--log-format" "json"
+  (concat ["--id" node "--listen" (str "0.0.0.0:" client/port) "--advertise" (client/endpoint test node) "--data" data "--log-format" "json"
            "--snapshot-entries" "500" "--unsafe-testing" "--clock-control" clock]
           (if (is? test node :joined?)
-            ["--join" (str/join "," (map #(address test %) (remove #{node} (:nodes test))))]
-            ["--peers" (str/join "," (for [node (:nodes test)] (str node "=" (address test node))))])
+            ["--join" (str/join "," (map #(client/endpoint test %) (remove #{node} (:nodes test))))]
+            ["--peers" (str/join "," (for [node (:nodes test)] (str node "=" (client/endpoint test node))))])
           (certs/flags test dir)
           (when-let [mutant (:mutant test)] ["--mutant" mutant])))
 

@@ -166,26 +166,27 @@
 (defn generator
   [{:keys [nodes seed concurrency roots views? lives? scans?] :as plan}]
   (let [id #(workload/op-id (workload/dice seed %))]
-    (gen/map #(workload/in-full plan %)
-     (gen/phases
-      (by-one [(surely 60 {:f :create-run, :value {:run main, :op-id (id "create-run")}})
-               (surely 60 {:f :register, :value {:run main, :shards roots, :op-id (id "register")}})])
-      (load-phase plan)
-      (gen/log "every fault is ended; each node must serve within 60 s")
-      ; Until it is done, no node is known to be mended.
-      (gen/nemesis {:type :info, :f :heal, :value {:unmended (vec nodes)}})
-      (gen/log "every request without an answer is sent again, for 60 s at most")
-      (gen/time-limit 60 (by-one [lost]))
-      (gen/log "every shard is driven to its end, for 90 s at most")
-      (gen/time-limit 90 (gen/clients (threads 80 (partial finish seed) finished
-                                               (into {} (for [thread (range (min 8 concurrency))] [thread {:thread thread, :tried 0}])))))
-      (when scans? [(gen/log "the last scan is driven to its end, for 120 s at most")
-                    (gen/time-limit 120 (by-one [scan/last-steps]))
-                    (gen/nemesis {:type :info, :f :strand-page})])
-      (by-one [(surely 15 {:f :complete-run, :value {:run main, :op-id (id "complete-run")}})])
-      (gen/log "every node is read")
-      (by-one (concat (for [node nodes, run (cond-> [main] lives? (conj "side-0" "side-1"))]
-                        (surely 15 {:f :read-run, :value {:run run, :node node, :final? true}}))
-                      (when views?
-                        ; Gossip needs some rounds after the last change.
-                        (cons (gen/sleep 5) (for [node nodes] (surely 15 {:f :read-view, :value {:node node, :final? true}}))))))))))
+    (->>
+      (gen/phases
+        (by-one [(surely 60 {:f :create-run, :value {:run main, :op-id (id "create-run")}})
+                 (surely 60 {:f :register, :value {:run main, :shards roots, :op-id (id "register")}})])
+        (load-phase plan)
+        (gen/log "every fault is ended; each node must serve within 60 s")
+        ; Until it is done, no node is known to be mended.
+        (gen/nemesis {:type :info, :f :heal, :value {:unmended (vec nodes)}})
+        (gen/log "every request without an answer is sent again, for 60 s at most")
+        (gen/time-limit 60 (by-one [lost]))
+        (gen/log "every shard is driven to its end, for 90 s at most")
+        (gen/time-limit 90 (gen/clients (threads 80 (partial finish seed) finished
+                                                 (into {} (for [thread (range (min 8 concurrency))] [thread {:thread thread, :tried 0}])))))
+        (when scans? [(gen/log "the last scan is driven to its end, for 120 s at most")
+                      (gen/time-limit 120 (by-one [scan/last-steps]))
+                      (gen/nemesis {:type :info, :f :strand-page})])
+        (by-one [(surely 15 {:f :complete-run, :value {:run main, :op-id (id "complete-run")}})])
+        (gen/log "every node is read")
+        (by-one (concat (for [node nodes, run (cond-> [main] lives? (conj "side-0" "side-1"))]
+                          (surely 15 {:f :read-run, :value {:run run, :node node, :final? true}}))
+                        (when views?
+                          ; Gossip needs some rounds after the last change.
+                          (cons (gen/sleep 5) (for [node nodes] (surely 15 {:f :read-view, :value {:node node, :final? true}})))))))
+      (gen/map #(workload/in-full plan %)))))

@@ -112,7 +112,7 @@
                  (when (or (not (there node)) (gdb/is? test node :damaged?))
                    (empty! test node)
                    (gdb/mark! test node :joined? true, :damaged? false)
-                   (by-service test (first (remove #{node} (:nodes test))) "ClusterService/AddNode" {:node node, :address (gdb/address test node)}))
+                   (by-service test (first (remove #{node} (:nodes test))) "ClusterService/AddNode" {:node node, :address (client/endpoint test node)}))
                  (on test [node] #(db/start! (:db test) %1 %2))
                  (gdb/mark! test node :out? false, :up? true)
                  node))))))

@@ -26,7 +26,7 @@
 
 (defn- asked
   [test scan]
-  ["--cluster" (str/join "," (for [node (:nodes test)] (str (gclient/address test node) ":" gclient/port))) "--run" scan])
+  ["--cluster" (str/join "," (map #(gclient/endpoint test %) (:nodes test))) "--run" scan])
 
 (defn install!
   "Brings scanners to this node, where the workload needs them."

@@ -125,10 +125,8 @@ impl Scanning {
     }
 
     /// `gossip-scan COMMAND` for a scan.
-    fn arguments<'a>(&self, command: &'a str, scan: &'a str, more: &[&'a str]) -> Vec<String> {
-        let endpoints = self.setting.endpoints.join(",");
-        let common = [command, "--cluster", &endpoints, "--tenant", "default", "--run", scan];
-        common.iter().chain(more).map(|&word| word.to_owned()).collect()
+    fn arguments(&self, command: &str, scan: &str, more: &[&str]) -> Vec<String> {
+        arguments(&self.setting.endpoints, command, scan, more)
     }
 
     /// With the planted bug.
@@ -223,6 +221,12 @@ impl Scanning {
     }
 }
 
+fn arguments(endpoints: &[String], command: &str, scan: &str, more: &[&str]) -> Vec<String> {
+    let endpoints = endpoints.join(",");
+    let common = [command, "--cluster", &endpoints, "--tenant", "default", "--run", scan];
+    common.iter().chain(more).map(|&word| word.to_owned()).collect()
+}
+
 /// Makes a corpus in `folder`, beside the rules for it. Answers the truth about it.
 ///
 /// # Errors
@@ -240,8 +244,7 @@ pub fn plant(folder: &Path, scan: &str, seed: u64) -> Result<Value> {
 pub async fn outcome(endpoints: &[String], scan: &str, results: &Path) -> Result<Value> {
     let client = Client::connect_tls(endpoints.to_vec(), Options::default(), Tls::from_env()?).await?;
     let stranded = stranded(&client, scan, &results.join(scan).join("pages")).await?;
-    let (scanner, cluster) = (binary(&std::env::current_exe()?), endpoints.join(","));
-    let arguments = ["report", "--cluster", &cluster, "--tenant", "default", "--run", scan].map(str::to_owned);
-    let (scanned, found) = report(&scanner, &Vec::new(), &arguments).await?;
+    let scanner = binary(&std::env::current_exe()?);
+    let (scanned, found) = report(&scanner, &Vec::new(), &arguments(endpoints, "report", scan, &[])).await?;
     Ok(Value::map([("scanned", scanned), ("found", found)]).with("stranded", stranded))
 }
