@@ -36,11 +36,14 @@
                        "Elle: " (:transactions elle 0) " transactions; S1 to S4 judged twice")]}))
 
 (defn command
-  "The command that repeats a run."
-  [{:keys [workload nemesis-name nodes time-limit concurrency rate test-seed bin old-bin mutant tls] :as test}]
+  "The command that repeats a run, without its password."
+  [{:keys [workload nemesis-name nodes time-limit concurrency rate test-seed bin old-bin mutant tls shared username ssh-private-key] :as test}]
   (str/join " " (concat [(or (:command test) "lein run") "test" "--workload" workload "--nemesis" nemesis-name
                          "--nodes" (str/join "," nodes) "--time-limit" time-limit "--concurrency" concurrency "--rate" rate "--test-seed" test-seed]
-                        (for [[flag value] [["--bin" (when-not (= bin verify/worker) bin)] ["--old-bin" old-bin] ["--mutant" mutant]], :when value
+                        (for [[flag value] [["--bin" (when-not (= bin verify/worker) bin)] ["--old-bin" old-bin] ["--mutant" mutant]
+                                            ["--shared" (when-not (= shared "/shared") shared)]
+                                            ["--username" (when-not (= username "root") username)] ["--ssh-private-key" ssh-private-key]]
+                              :when value
                               word [flag (if (re-find #"[^\w./-]" value) (str "'" (str/replace value "'" "'\\''") "'") value)]]
                           word)
                         (when tls ["--tls"]))))

@@ -21,14 +21,6 @@
             [jepsen.store :as store]
             [jepsen.tests :as tests]))
 
-(defn- contract
-  "The newest descriptor set that a build left."
-  []
-  (->> (file-seq (io/file verify/repo "target/release/build"))
-       (filter #(= "gossip_descriptors.bin" (.getName ^java.io.File %)))
-       (sort-by #(.lastModified ^java.io.File %))
-       last))
-
 (def ^:private shared
   "What clients, nodes and nemesis tell each other while a run lasts."
   {:cluster {}, :sent {}, :unanswered (sorted-map), :stopped {}, :client-faults {}, :spoiled 0
@@ -65,7 +57,7 @@
                                                       {:nodes nodes, :concurrency concurrency, :rate rate, :time-limit time-limit
                                                        :run generator/main, :roots roots}))
             :checker      (checker/checker)
-            :contract     (delay (grpc/load-contract (contract)))
+            :contract     (delay (grpc/load-contract (verify/contract)))
             :nonserializable-keys (conj (keys shared) :contract)})))
 
 (defn- run-one!

@@ -147,7 +147,7 @@
             (c/upload (.getCanonicalPath (io/file file)) (str there "/gossip-worker"))
             (c/exec :chmod "+x" (str there "/gossip-worker")))
           (doseq [[file name] (certs/files test node)] (c/upload file (str dir "/" name)))
-          (scan/install! test dir)
+          (scan/install! test node dir)
           (set-clock! {:wall-ms 0, :rate-ppm 1000000}))
     (db/start! this test node)
     (await-serving! test [node] 30))

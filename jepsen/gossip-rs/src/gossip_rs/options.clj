@@ -120,8 +120,12 @@
     (assoc options :concurrency (* (parse-long number) (if (= "n" each) (count nodes) 1)))))
 
 (defn- with-program
-  [{:keys [bin mutant tls] :as options}]
+  [{:keys [bin mutant tls workload] :as options}]
   (when-not (program? bin) (refuse! "--bin " bin ": is no executable file: cargo build --release"))
+  (when-not (verify/contract) (refuse! "target/release/build has no gossip_descriptors.bin, from which the clients learn the API: cargo build --release"))
+  ; Without a workload all of them are run.
+  (when (and (or (nil? workload) (:scans? (workload/by-name workload))) (not (program? (verify/scanner bin))))
+    (refuse! "--bin " bin ": scan-exactly-once needs gossip-scan in the same folder: cargo build --release"))
   (when (and tls (not (program? certs/maker))) (refuse! "--tls: " certs/maker " makes the certificates, and is not there: cargo build --release"))
   (when (and mutant (not ((planted (slurp (io/file verify/repo "crates/gossip-core/src/mutants.rs"))) mutant)))
     (refuse! "--mutant " mutant ": no planted bug has this name; they stand in crates/gossip-core/src/mutants.rs"))

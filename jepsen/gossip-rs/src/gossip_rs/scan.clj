@@ -29,17 +29,18 @@
   ["--cluster" (str/join "," (map #(gclient/endpoint test %) (:nodes test))) "--run" scan])
 
 (defn install!
-  "Brings scanners to this node, where the workload needs them."
-  [{:keys [scans? binary]} dir]
+  "Brings scanners to this node, where the workload needs them. Only the first node makes files and reads reports."
+  [{:keys [scans? binary nodes]} node dir]
   (when scans?
-    (doseq [program [(io/file (.getParentFile (io/file binary)) "gossip-scan") (io/file verify/program)]]
+    (doseq [program (cond-> [(verify/scanner binary)] (= node (first nodes)) (conj (io/file verify/program)))]
       (c/upload (.getCanonicalPath program) (str dir "/" (.getName program)))
       (c/exec :chmod "+x" (str dir "/" (.getName program))))))
 
 (defn end!
-  "Ends this node's scanners, and removes what they left."
+  "Ends this node's scanners, and removes what they left. A run that was broken off leaves its scanners to the next, whatever that one's workload."
   [{:keys [scans?] :as test}]
-  (when scans? (c/exec :bash :-c (str "pkill -KILL -f 'gossip-scan [w]ork'; rm -rf " (folder test)))))
+  (c/exec :bash :-c "pkill -KILL -f 'gossip-scan [w]ork' || true")
+  (when scans? (c/exec :rm :-rf (folder test))))
 
 (defn- shell [test node & words] (get (c/on-nodes test [node] (fn [_ _] (c/su (c/exec :bash :-c (str/join words))))) node))
 

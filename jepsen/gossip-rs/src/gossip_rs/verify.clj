@@ -13,6 +13,16 @@
 
 (def program (str (io/file repo "target/release/gossip-verify")))
 
+(defn scanner "The gossip-scan of the same build as this gossip-worker." [worker] (io/file (.getParentFile (io/file worker)) "gossip-scan"))
+
+(defn contract
+  "The newest descriptor set that a build left, or nil."
+  []
+  (->> (file-seq (io/file repo "target/release/build"))
+       (filter #(= "gossip_descriptors.bin" (.getName ^java.io.File %)))
+       (sort-by #(.lastModified ^java.io.File %))
+       last))
+
 (defn- ask
   [& arguments]
   (try (apply shell/sh program (map str arguments))

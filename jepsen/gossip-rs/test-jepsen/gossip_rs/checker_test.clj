@@ -19,4 +19,6 @@
 (deftest the-printed-command-repeats-the-run
   (is (= "lein run test --workload w --nemesis n --nodes a,b --time-limit 5 --concurrency 3 --rate 40.0 --test-seed 7 --bin 'my build' --mutant m"
          (checker/command {:workload "w", :nemesis-name "n", :nodes ["a" "b"], :time-limit 5, :concurrency 3, :rate 40.0, :test-seed 7, :bin "my build"
-                           :mutant "m"}))))
+                           :mutant "m", :username "root", :shared "/shared"})))
+  (is (re-find #" --shared /mnt --username admin --ssh-private-key key --tls$"
+               (checker/command {:shared "/mnt", :username "admin", :password "secret", :ssh-private-key "key", :tls true}))))

@@ -46,8 +46,8 @@
   (let [said (atom [])]
     (with-redefs [c/exec (fn [& words] (swap! said conj (str/join " " (map #(if (keyword? %) (name %) %) words))) "no")]
       (db/teardown! (gdb/->DB) {:cluster (atom {})} "n1"))
-    (is (= ["iptables -F" "pkill -KILL" "rm -rf /opt/gossip"]
-           (for [part ["iptables -F" "pkill -KILL" "rm -rf /opt/gossip"], line @said, :when (str/includes? line part)] part)))))
+    (let [parts ["iptables -F" "pkill -KILL -x gossip-worker" "pkill -KILL -f 'gossip-scan" "rm -rf /opt/gossip"]]
+      (is (= parts (for [part parts, line @said, :when (str/includes? line part)] part))))))
 
 (deftest a-node-that-ended-by-itself-is-noted-once
   (let [noted (atom 0), test {:cluster (atom {"n1" {:up? true}}), :nodes ["n1"]}]

@@ -6,10 +6,12 @@
             [gossip-rs.verify :as verify]))
 
 (defn- understood
-  "The options of a command line, or why it is refused. Five nodes are there."
-  [line]
+  "The options of a command line, or why it is refused. Five nodes are there, and all of a build."
+  [line & {:keys [contract scanner], :or {contract "descriptors", scanner "bin/run"}}]
   (with-redefs [containers/answering identity
                 containers/address   #(when (re-matches #"n\d" %) "address")
+                verify/contract      (constantly contract)
+                verify/scanner       (constantly scanner)
                 verify/plan          #(if (= "nonsense" (:workload %)) {:refused "--workload nonsense: no such name"} %)]
     (let [[command & arguments] (str/split line #" ")]
       (try (update (options/understood command (concat (when (str/starts-with? command "test") ["--bin" "bin/run"]) arguments)) :plans vec)
@@ -39,6 +41,12 @@
                       "test more"                     #"more: no option"
                       "test --help"                   #"lease-exclusivity"}]
     (is (re-find why (str (understood line))) line)))
+
+(deftest what-a-build-lacks-is-named
+  (is (re-find #"no gossip_descriptors.bin" (understood "test" :contract nil)))
+  (doseq [line ["test --workload scan-exactly-once" "test-all"]]
+    (is (re-find #"needs gossip-scan" (understood line :scanner "nowhere")) line))
+  (is (map? (understood "test" :scanner "nowhere"))))
 
 (deftest containers-are-found-by-their-network
   (is (= "10.57.0.13" (containers/container "n3" "10.57.0" ["10.57.0.1"])))
