@@ -2,8 +2,6 @@
 # The names of workloads, nemeses and planted bugs, from the program and the table that own them, and seeds for runs of them.
 
 workloads() { target/release/gossip-verify list | sed -nE '/^workloads/,/^nemeses/s/^  ([a-z][a-z-]*).*/\1/p'; }
-# The full-Jepsen tier has no scanners.
-jepsen_workloads() { workloads | grep -vx scan-exactly-once; }
 nemeses() { target/release/gossip-verify list | sed -nE '/^nemeses/,$s/^  ([a-z][a-z-]*).*/\1/p'; }
 
 # Jepsen's runs beside the matrix, which has three nodes and short runs: workload, nemesis, nodes, and the seconds of load that a

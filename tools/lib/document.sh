@@ -55,7 +55,7 @@ long_runs_missing() {
 
 pairs() {
     local workload nemesis
-    for workload in $(if [[ $1 == jepsen ]]; then jepsen_workloads; else workloads; fi); do
+    for workload in $(workloads); do
         for nemesis in $(nemeses); do echo "$workload $nemesis"; done
     done
 }

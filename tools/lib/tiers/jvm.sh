@@ -45,7 +45,7 @@ has_docker() { command -v docker >/dev/null && docker info >/dev/null 2>&1; }
 jepsen_pairs() {
     local workload nemesis number=0
     {
-        for workload in ${workload_filter:+${workload_filter//,/ }} $([[ -n $workload_filter ]] || jepsen_workloads); do
+        for workload in ${workload_filter:+${workload_filter//,/ }} $([[ -n $workload_filter ]] || workloads); do
             for nemesis in ${nemesis_filter:+${nemesis_filter//,/ }} $([[ -n $nemesis_filter ]] || nemeses); do
                 echo "$workload $nemesis 3 $time_limit"
             done

@@ -33,7 +33,7 @@ const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'s
     Planted { name, workload, nemesis, violates, always: false }
 }
 
-/// A bug of the scanner: the Jepsen tier, which has no scanners, does not look for it.
+/// A bug of the scanner. The Jepsen tier plants bugs in nodes only.
 const fn of_scanner(name: &'static str) -> Planted {
     Planted { name, workload: Kind::ScanExactlyOnce, nemesis: Nemesis::None, violates: &["S9"], always: false }
 }
