@@ -16,9 +16,12 @@ build: ## Build the release binaries
 # Scanners take a quarter of the time, and one workload alone needs them. With --tls gossipctl makes the certificates.
 BESIDE = $(if $(findstring scan,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS)),--bin gossipctl)
 
+# The default run is light, and optimizing takes most of a first build. So it uses the release build only if there is one.
+VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,quick)
+
 verify: ## The main job: 3 real nodes, lease-exclusivity under pause-random-node unless ARGS= names others, one report
-	$(CARGO) build --release --locked --workspace --bin gossip-worker --bin gossip-verify $(BESIDE)
-	$(BIN)/gossip-verify test $(ARGS)
+	$(CARGO) build --profile $(VERIFY_PROFILE) --locked --workspace --bin gossip-worker --bin gossip-verify $(BESIDE)
+	target/$(VERIFY_PROFILE)/gossip-verify test $(ARGS)
 
 test: ## All tests; what CI calls
 	tools/test
@@ -32,7 +35,7 @@ maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs 
 jepsen: build ## The same with the full-Jepsen tier, in containers: up, run, results in jepsen/gossip-rs/store (ARGS= likewise)
 	jepsen/gossip-rs/bin/run test $(ARGS)
 
-jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to mend it
+jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to fix it
 	@docker/doctor
 
 jepsen-mutants: ## Every planted bug with the full-Jepsen tier, as a table (ARGS= names of mutants)
@@ -41,7 +44,8 @@ jepsen-mutants: ## Every planted bug with the full-Jepsen tier, as a table (ARGS
 mutants: ## Every planted bug of the local tier: which run catches it, after how long
 	tools/mutants $(ARGS)
 
-bench: build ## Speed beside etcd, gitleaks, Porcupine and clojure-reader as ratios, fail-over times, the simulator, the gossip's table
+bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and clojure-reader as ratios, fail-over times, the simulator, the gossip's table
+	$(CARGO) build --release --locked --workspace --bins --features peers
 	$(BIN)/gossip-bench $(ARGS)
 
 nightly: ## The long sweeps of every tier, all seeds from one that is printed (ARGS= tiers and what narrows them)
@@ -52,12 +56,12 @@ signoff: ## Before a release: every tier and make test, one document with each s
 
 check: ## Format and lint, changing nothing
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --release --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --release --locked --workspace --all-targets --features peers -- -D warnings
 
 lint: ## Lint shell scripts, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo
 	tools/lint
 
-fix: ## Format and apply what the linter can mend
+fix: ## Format and apply what the linter can fix
 	$(CARGO) fmt --all
 	$(CARGO) clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
 

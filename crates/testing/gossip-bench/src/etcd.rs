@@ -1,9 +1,14 @@
 //! The same lease cycle on etcd: create a lock key, eight puts guarded by its creation revision, delete it.
 
+use std::process::Command;
+
 use anyhow::{Context, Result, ensure};
+use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::load::{Cycle, Step};
+use crate::processes::{Server, free_addresses, on_path};
+use crate::services::{NODES, Service};
 
 #[allow(clippy::all, missing_debug_implementations, unreachable_pub)]
 mod wire {
@@ -25,12 +30,6 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// Connects worker `number`.
-    pub(crate) async fn connect(endpoint: &str, number: usize) -> Result<Self> {
-        let channel = Endpoint::from_shared(format!("http://{endpoint}"))?.tcp_nodelay(true).connect().await?;
-        Ok(Worker { client: KvClient::new(channel), key: format!("lock/{number}").into_bytes(), revision: 0 })
-    }
-
     fn guard(&self, create_revision: i64) -> Compare {
         Compare {
             result: CompareResult::Equal.into(),
@@ -70,12 +69,56 @@ impl Cycle for Worker {
     }
 }
 
-/// Whether the node at `endpoint` leads.
-pub(crate) async fn leads(endpoint: &str) -> Result<bool> {
-    let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))?;
-    let channel = endpoint.connect_timeout(std::time::Duration::from_millis(500)).connect().await?;
-    let mut request = tonic::Request::new(wire::StatusRequest {});
-    request.set_timeout(std::time::Duration::from_millis(500));
-    let status = wire::maintenance_client::MaintenanceClient::new(channel).status(request).await?.into_inner();
-    Ok(status.leader != 0 && status.header.is_some_and(|header| header.member_id == status.leader))
+/// etcd, as the system has it installed.
+pub(crate) struct Etcd {
+    servers: Vec<Server>,
+    _folder: TempDir,
+}
+
+impl Service for Etcd {
+    const NAME: &str = "etcd";
+    type Connection = Channel;
+    type Worker = Worker;
+
+    fn is_installed() -> bool {
+        on_path("etcd").is_some()
+    }
+
+    async fn start(_: usize) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let addresses = free_addresses(2 * NODES)?;
+        let (clients, peers) = addresses.split_at(NODES);
+        let cluster: Vec<String> = (1..).zip(peers).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
+        let start = |(n, (client, peer)): (usize, (&String, &String))| {
+            let (client_url, peer_url) = (format!("http://{client}"), format!("http://{peer}"));
+            let mut command = Command::new("etcd");
+            command.args(["--name", &format!("n{n}"), "--initial-cluster", &cluster.join(",")]);
+            command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
+            command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
+            command.arg("--data-dir").arg(folder.path().join(format!("n{n}")));
+            Server::start(command, client.clone(), &folder.path().join(format!("n{n}.log")))
+        };
+        let servers = (1..).zip(clients.iter().zip(peers)).map(start).collect::<Result<Vec<_>>>()?;
+        let service = Etcd { servers, _folder: folder };
+        service.leader().await?;
+        Ok(service)
+    }
+
+    fn servers(&self) -> &[Server] {
+        &self.servers
+    }
+
+    async fn leads(&self, endpoint: &str) -> Result<bool> {
+        let mut client = wire::maintenance_client::MaintenanceClient::new(self.connect(endpoint).await?);
+        let status = client.status(wire::StatusRequest {}).await?.into_inner();
+        Ok(status.leader != 0 && status.header.is_some_and(|header| header.member_id == status.leader))
+    }
+
+    async fn connect(&self, endpoint: &str) -> Result<Channel> {
+        Ok(Endpoint::from_shared(format!("http://{endpoint}"))?.tcp_nodelay(true).connect().await?)
+    }
+
+    fn worker(channel: Channel, number: usize, _: u64) -> Worker {
+        Worker { client: KvClient::new(channel), key: format!("lock/{number}").into_bytes(), revision: 0 }
+    }
 }

@@ -1,121 +1,141 @@
-//! The lease cycle on gossip-rs, straight over gRPC: what any client pays.
+//! The lease cycle on gossip-rs, through `gossip-client`.
 
-use std::time::Duration;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
-use gossip_proto::v1;
-use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
-use gossip_proto::v1::run_service_client::RunServiceClient;
-use gossip_proto::v1::shard_service_client::ShardServiceClient;
-use gossip_tls::Dialer;
-use tonic::transport::{Channel, Endpoint};
+use anyhow::{Context, Result, ensure};
+use gossip_client::{Client, Consistency, Cursor, LeaseRef, Options, Role, ShardSpec, Tls};
+use tempfile::TempDir;
+use tokio::time::sleep;
 
 use crate::load::{Cycle, Step};
+use crate::processes::{Server, free_addresses, sibling};
+use crate::services::{NODES, Service};
 
-const TENANT: &str = "bench";
 const RUN: &str = "bench";
+pub(crate) const LEASE: Duration = Duration::from_secs(60);
 
-/// A 128-bit number that no other operation of this process has.
-#[derive(Debug)]
-struct OpIds {
-    worker: u64,
-    next: u64,
+/// gossip-rs, with TLS or without.
+pub(crate) struct Gossip<const TLS: bool> {
+    servers: Vec<Server>,
+    tls: Option<Tls>,
+    _folder: TempDir,
 }
 
-impl OpIds {
-    fn next(&mut self) -> String {
-        self.next += 1;
-        format!("{:016x}{:016x}", self.worker, self.next)
+/// The shard whose keys begin with `number`.
+pub(crate) fn shard(number: usize, metadata: usize) -> ShardSpec {
+    let spec = ShardSpec::new(format!("s{number}"), format!("{number:06}"), format!("{:06}", number + 1));
+    ShardSpec { metadata: vec![7; metadata], ..spec }
+}
+
+impl<const TLS: bool> Gossip<TLS> {
+    /// Makes certificates for the nodes and the load.
+    fn certify(folder: &Path) -> Result<Tls> {
+        for what in [&["init"][..], &["node", "n1", "n2", "n3"], &["client", "operator"]] {
+            let made = Command::new(sibling("gossipctl")?).arg("certs").args(what).current_dir(folder).output()?;
+            ensure!(made.status.success(), "making certificates: {}", String::from_utf8_lossy(&made.stderr));
+        }
+        let own = (folder.join("operator.crt"), folder.join("operator.key"));
+        Ok(Tls::open(folder.join("ca.crt"), Some(own))?)
+    }
+
+    /// A client that follows the leader and retries.
+    pub(crate) fn client(&self, endpoints: Vec<String>) -> Result<Client> {
+        let options = Options { deadline: Duration::from_secs(120), ..Options::default() };
+        Ok(Client::lazy_tls(endpoints, options, self.tls.clone())?)
+    }
+
+    /// Restarts a node. Returns how long it took to serve again, and the MiB that it holds at rest.
+    pub(crate) async fn restart_one(&mut self) -> Result<(Duration, u64)> {
+        self.servers[0].restart()?;
+        let begun = Instant::now();
+        self.client(vec![self.servers[0].endpoint.clone()])?.get_run(RUN, Consistency::Linearizable).await?;
+        let took = begun.elapsed();
+        sleep(Duration::from_secs(3)).await;
+        Ok((took, self.servers[0].mib("VmRSS")?))
     }
 }
 
-/// One worker's connection, its shard and its lease.
-#[derive(Debug)]
+impl<const TLS: bool> Service for Gossip<TLS> {
+    const NAME: &str = if TLS { "gossip-rs with TLS" } else { "gossip-rs" };
+    type Connection = Client;
+    type Worker = Worker;
+
+    fn is_installed() -> bool {
+        true
+    }
+
+    async fn start(workers: usize) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let program = sibling("gossip-worker")?;
+        let tls = TLS.then(|| Self::certify(folder.path())).transpose()?;
+        let addresses = free_addresses(NODES)?;
+        let peers: Vec<String> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
+        let start = |(n, address): (usize, &String)| {
+            let mut command = Command::new(&program);
+            command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
+            command.arg(folder.path().join(format!("n{n}")));
+            command.args(["--shards-per-tenant", "100000000"]);
+            if TLS {
+                let file = |name: &str| folder.path().join(name);
+                command.env("GOSSIP_TLS_CA", file("ca.crt"));
+                command.env("GOSSIP_TLS_CERT", file(&format!("n{n}.crt")));
+                command.env("GOSSIP_TLS_KEY", file(&format!("n{n}.key")));
+            }
+            Server::start(command, address.clone(), &folder.path().join(format!("n{n}.log")))
+        };
+        let servers = (1..).zip(&addresses).map(start).collect::<Result<Vec<_>>>()?;
+        let service = Gossip { servers, tls, _folder: folder };
+        let client = service.client(vec![service.leader().await?])?;
+        client.create_run(client.op_id(), RUN, Vec::new()).await?;
+        client
+            .register_shards(client.op_id(), RUN, (0..workers).map(|number| shard(number, 0)).collect(), true)
+            .await?;
+        Ok(service)
+    }
+
+    fn servers(&self) -> &[Server] {
+        &self.servers
+    }
+
+    async fn leads(&self, endpoint: &str) -> Result<bool> {
+        let status = self.connect(endpoint).await?.status().await?;
+        Ok(status.ready && status.role() == Role::Leader)
+    }
+
+    async fn connect(&self, endpoint: &str) -> Result<Client> {
+        let client = self.client(vec![endpoint.into()])?.pinned(endpoint);
+        client.status().await?;
+        Ok(client)
+    }
+
+    fn worker(client: Client, number: usize, round: u64) -> Worker {
+        Worker { client, number, round, lease: None }
+    }
+}
+
 pub(crate) struct Worker {
-    client: ShardServiceClient<Channel>,
+    client: Client,
     number: usize,
     round: u64,
-    shard: String,
-    op_ids: OpIds,
-    fence: u64,
-}
-
-async fn channel(dialer: &Dialer, endpoint: &str) -> Result<Channel> {
-    let endpoint = Endpoint::from_shared(format!("http://{endpoint}"))?;
-    Ok(dialer.connect(&endpoint.tcp_nodelay(true).connect_timeout(Duration::from_secs(1))).await?)
-}
-
-/// Where the leader is, as soon as there is one that serves.
-pub(crate) async fn leader(dialer: &Dialer, endpoints: &[String]) -> Result<String> {
-    for _ in 0..500 {
-        for endpoint in endpoints {
-            let Ok(channel) = channel(dialer, endpoint).await else { continue };
-            let mut request = tonic::Request::new(v1::StatusRequest {});
-            request.set_timeout(Duration::from_millis(500));
-            let Ok(status) = ClusterServiceClient::new(channel).status(request).await else { continue };
-            let status = status.into_inner();
-            if status.ready && status.role == v1::Role::Leader as i32 {
-                return Ok(endpoint.clone());
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    bail!("no node of {endpoints:?} leads")
-}
-
-/// Makes a run with `shards` shards.
-pub(crate) async fn prepare(dialer: &Dialer, leader: &str, shards: usize) -> Result<()> {
-    let mut client = RunServiceClient::new(channel(dialer, leader).await?);
-    let op_id = |n: u128| format!("{:032x}", u128::MAX - n);
-    let (tenant, run) = (TENANT.to_owned(), RUN.to_owned());
-    let create =
-        v1::CreateRunRequest { tenant: tenant.clone(), run: run.clone(), op_id: op_id(0), metadata: Vec::new() };
-    client.create_run(create).await?;
-    let key = |n: usize| format!("{n:06}").into_bytes();
-    let shards = (0..shards).map(|n| v1::ShardSpec {
-        shard: format!("s{n}"),
-        range: Some(v1::Range { start: key(n), end: key(n + 1) }),
-        metadata: Vec::new(),
-    });
-    let register = v1::RegisterShardsRequest { tenant, run, op_id: op_id(1), shards: shards.collect(), start: true };
-    client.register_shards(register).await?;
-    Ok(())
-}
-
-impl Worker {
-    /// Connects worker `number`, which takes the shard of this number, to the leader.
-    pub(crate) async fn connect(dialer: &Dialer, leader: &str, number: usize, round: u64) -> Result<Self> {
-        let op_ids = OpIds { worker: (round << 32) + number as u64, next: 0 };
-        let client = ShardServiceClient::new(channel(dialer, leader).await?);
-        Ok(Worker { client, number, round, shard: format!("s{number}"), op_ids, fence: 0 })
-    }
-
-    fn lease(&self) -> Option<v1::Lease> {
-        Some(v1::Lease { shard: self.shard.clone(), worker: format!("w-{}", self.shard), fence: self.fence })
-    }
+    lease: Option<LeaseRef>,
 }
 
 impl Cycle for Worker {
     async fn step(&mut self, step: Step) -> Result<()> {
-        let (tenant, run, op_id) = (TENANT.to_owned(), RUN.to_owned(), self.op_ids.next());
+        let Worker { client, number, round, lease } = self;
         match step {
             Step::Acquire => {
-                let (shard, worker) = (self.shard.clone(), format!("w-{}", self.shard));
-                let request = v1::AcquireRequest { tenant, run, op_id, shard, worker, lease_ms: 60_000, wait_ms: 0 };
-                let grant = self.client.acquire(request).await?.into_inner();
-                self.fence = grant.lease.context("a grant without a lease")?.fence;
+                let (shard, worker) = (format!("s{number}"), format!("w{number}"));
+                *lease = Some(client.acquire(client.op_id(), RUN, &shard, &worker, LEASE, Duration::ZERO).await?.lease);
             }
             Step::Checkpoint(n) => {
-                // Behind the shard's first key a number that rises also from round to round.
-                let key = format!("{:06}/{:04}/{n:012}", self.number, self.round).into_bytes();
-                let cursor = Some(v1::Cursor { key, token: Vec::new() });
-                let request = v1::CheckpointRequest { tenant, run, op_id, lease: self.lease(), cursor };
-                self.client.checkpoint(request).await?;
+                // The key rises from round to round too.
+                let cursor = Cursor::at(format!("{number:06}/{round:04}/{n:012}"));
+                client.checkpoint(client.op_id(), RUN, lease.as_ref().context("no lease")?, cursor).await?;
             }
-            Step::Release => {
-                let request = v1::ReleaseRequest { tenant, run, op_id, lease: self.lease() };
-                self.client.release(request).await?;
-            }
+            Step::Release => client.release(client.op_id(), RUN, &lease.take().context("no lease")?).await?,
         }
         Ok(())
     }

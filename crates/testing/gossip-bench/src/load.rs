@@ -30,8 +30,6 @@ pub(crate) trait Cycle: Send + 'static {
 /// What one run of the load showed.
 #[derive(Debug)]
 pub(crate) struct Figures {
-    /// Concurrent workers.
-    pub(crate) workers: usize,
     /// Operations in the measured time.
     pub(crate) operations: u64,
     /// The measured time.
@@ -53,7 +51,6 @@ impl Figures {
 
 /// Runs cycles on every worker for `warm_up`, which does not count, and then for `measured`.
 pub(crate) async fn run<C: Cycle>(workers: Vec<C>, warm_up: Duration, measured: Duration) -> Result<Figures> {
-    let count = workers.len();
     let start = Instant::now() + warm_up;
     let end = start + measured;
     let mut tasks = JoinSet::new();
@@ -64,7 +61,7 @@ pub(crate) async fn run<C: Cycle>(workers: Vec<C>, warm_up: Duration, measured: 
     while let Some(done) = tasks.join_next().await {
         latency.add(done??)?;
     }
-    Ok(Figures { workers: count, operations: latency.len(), elapsed: measured, latency })
+    Ok(Figures { operations: latency.len(), elapsed: measured, latency })
 }
 
 async fn cycles<C: Cycle>(mut worker: C, start: Instant, end: Instant) -> Result<Histogram<u64>> {

@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 /// A child process that is killed with its owner.
 #[derive(Debug)]
 pub(crate) struct Server {
+    command: Command,
     child: Child,
     /// Where clients reach it.
     pub(crate) endpoint: String,
@@ -28,11 +29,32 @@ impl Server {
             .stderr(output)
             .spawn()
             .with_context(|| format!("cannot start {}", program.display()))?;
-        Ok(Server { child, endpoint })
+        Ok(Server { command, child, endpoint })
     }
 
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         kill(Pid::from_raw(i32::try_from(self.child.id())?), signal).context("cannot signal a server")
+    }
+
+    /// Ends it with `signal` and waits for it.
+    pub(crate) fn stop(&mut self, signal: Signal) {
+        // Both calls fail only when it is gone already.
+        if matches!(self.child.try_wait(), Ok(None)) && self.signal(signal).is_ok() {
+            let _ = self.child.wait();
+        }
+    }
+
+    pub(crate) fn restart(&mut self) -> Result<()> {
+        self.stop(Signal::SIGKILL);
+        self.child = self.command.spawn()?;
+        Ok(())
+    }
+
+    /// A memory figure of `/proc/PID/status`, such as `VmRSS`.
+    pub(crate) fn mib(&self, name: &str) -> Result<u64> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let kib = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().nth(1));
+        Ok(kib.with_context(|| format!("the system tells no {name}"))?.parse::<u64>()? >> 10)
     }
 
     /// User and system time it has used so far, in seconds.
@@ -49,9 +71,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // A stopped process dies of SIGKILL as well. Both calls fail only when it is gone already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.stop(Signal::SIGKILL);
     }
 }
 
