@@ -2,11 +2,12 @@ use std::path::PathBuf;
 
 use prost::Message as _;
 
-const FILES: [&str; 6] = [
+const FILES: [&str; 7] = [
     "gossip/v1/common.proto",
     "gossip/v1/errors.proto",
     "gossip/v1/runs.proto",
     "gossip/v1/shards.proto",
+    "gossip/v1/pipeline.proto",
     "gossip/v1/cluster.proto",
     "gossip/v1/peer.proto",
 ];

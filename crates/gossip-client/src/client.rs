@@ -15,8 +15,9 @@ use crate::clock::Moment;
 use crate::error::{DEADLINE, Error, UNREACHABLE};
 use crate::opid::OpId;
 use crate::options::Options;
+use crate::pipeline::Piped;
 use crate::place::{self, Answer, LogPlace};
-use crate::pool::{Choice, Direction, Pool};
+use crate::pool::{Choice, Connection, Direction, Pool};
 use crate::reason::Reason;
 use crate::retry::{Attempt, Kind, Policy, with_retries};
 use crate::tls::Tls;
@@ -174,42 +175,65 @@ impl Client {
         R: Answer,
         F: Future<Output = Result<Response<R>, Status>>,
     {
+        self.call_piped(kind, wait, request, None, send).await
+    }
+
+    /// Likewise, over the connection's stream where that is possible.
+    pub(crate) async fn call_piped<Q: Clone, R: Answer, F: Future<Output = Result<Response<R>, Status>>>(
+        &self,
+        kind: Kind,
+        wait: Duration,
+        request: Q,
+        piped: Option<Piped<Q, R>>,
+        send: impl Fn(Channel, Request<Q>) -> F,
+    ) -> Result<R, Error> {
+        // A place in line must end with its caller, and only a request of its own can be cancelled.
+        let piped = piped.filter(|_| wait.is_zero());
         let policy = Policy {
             kind,
             patience: self.options.deadline.saturating_add(wait),
             slice: self.options.attempt.saturating_add(wait),
             retries: self.options.retries,
         };
-        let outcome =
-            with_retries(policy, |Attempt { direction, time }| self.attempt(direction, time, request.clone(), &send));
+        let outcome = with_retries(policy, |attempt| self.attempt(attempt, &request, piped.as_ref(), &send));
         outcome.await.map_err(|error| self.pool.explain(error))
     }
 
     async fn attempt<Q, R, F>(
         &self,
-        direction: Direction,
-        time: Duration,
-        request: Q,
+        Attempt { direction, time }: Attempt,
+        request: &Q,
+        piped: Option<&Piped<Q, R>>,
         send: &impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<R, (Error, String)>
     where
+        Q: Clone,
         R: Answer,
         F: Future<Output = Result<Response<R>, Status>>,
     {
         let (address, forward) = self.choose(direction);
-        let channel = self.pool.channel(&address).map_err(|error| (error, address.clone()))?;
-        let mut request = Request::new(request);
-        // The service learns how long anybody waits for the answer, and drops what is overdue.
-        request.set_timeout(time);
-        if forward {
-            request.metadata_mut().insert(FORWARD, MetadataValue::from_static("1"));
-        }
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("authorization", token.fresh());
-        }
-        let error = match timeout(time, send(channel, request)).await {
+        let connection = self.pool.connection(&address).map_err(|error| (error, address.clone()))?;
+        let Connection { channel, pipeline } = &*connection;
+        let answer = async {
+            if let Some(Piped { wrap, unwrap }) = piped.filter(|_| !forward)
+                && let Some(answer) = pipeline.call(channel, self.token.as_ref(), wrap(request.clone())).await
+            {
+                return unwrap(answer?).ok_or_else(|| Status::internal("the node answered another call"));
+            }
+            let mut request = Request::new(request.clone());
+            // The service learns how long anybody waits for the answer, and drops what is overdue.
+            request.set_timeout(time);
+            if forward {
+                request.metadata_mut().insert(FORWARD, MetadataValue::from_static("1"));
+            }
+            if let Some(token) = &self.token {
+                request.metadata_mut().insert("authorization", token.fresh());
+            }
+            // Boxed, because it is many times larger than the rest of a call.
+            Box::pin(send(channel.clone(), request)).await.map(Response::into_inner)
+        };
+        let error = match timeout(time, answer).await {
             Ok(Ok(answer)) => {
-                let answer = answer.into_inner();
                 place::note(answer.place());
                 return Ok(answer);
             }

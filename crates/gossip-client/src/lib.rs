@@ -33,6 +33,7 @@ mod error;
 mod guard;
 mod opid;
 mod options;
+mod pipeline;
 mod place;
 mod pool;
 mod reason;

@@ -1,7 +1,7 @@
 //! Which node to ask, and the connections.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use gossip_tls::Dialer;
@@ -9,6 +9,14 @@ use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::Error;
+use crate::pipeline::Pipeline;
+
+/// The way to one node.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    pub(crate) channel: Channel,
+    pub(crate) pipeline: Pipeline,
+}
 
 /// Where an attempt goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +55,7 @@ pub(crate) struct Pool {
 #[derive(Debug)]
 struct State {
     favourite: String,
-    channels: HashMap<String, Channel>,
+    channels: HashMap<String, Arc<Connection>>,
     silent: HashMap<String, Silence>,
     /// Counts the turns away from an address.
     turns: u64,
@@ -181,7 +189,7 @@ impl Pool {
     }
 
     /// The connection to this address; it comes about with its first use and again by itself after it broke.
-    pub(crate) fn channel(&self, address: &str) -> Result<Channel, Error> {
+    pub(crate) fn connection(&self, address: &str) -> Result<Arc<Connection>, Error> {
         let mut state = self.lock();
         if let Some(channel) = state.channels.get(address) {
             return Ok(channel.clone());
@@ -191,8 +199,9 @@ impl Pool {
             state.silent.retain(|known, _| self.endpoints.contains(known));
         }
         let channel = self.dialer.connect_lazy(&endpoint(address, self.connect)?);
-        state.channels.insert(address.to_string(), channel.clone());
-        Ok(channel)
+        let connection = Arc::new(Connection { channel, pipeline: Pipeline::default() });
+        state.channels.insert(address.to_string(), Arc::clone(&connection));
+        Ok(connection)
     }
 
     /// The next call to this address makes a new connection.

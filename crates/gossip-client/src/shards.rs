@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use gossip_proto::v1;
+use gossip_proto::v1::pipeline_request::Call;
+use gossip_proto::v1::pipeline_response::Answer;
 use gossip_proto::v1::shard_service_client::ShardServiceClient;
 use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
@@ -12,6 +14,7 @@ use crate::clock::believed_until;
 use crate::convert::{self, need};
 use crate::error::Error;
 use crate::opid::OpId;
+use crate::pipeline::Piped;
 use crate::retry::Kind;
 use crate::types::{
     Child, Consistency, Cursor, Grant, LeaseRef, Page, Read, Renewal, ShardInfo, ShardProgress, ShardStatus,
@@ -21,18 +24,16 @@ fn service(channel: Channel) -> ShardServiceClient<Channel> {
     ShardServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER)
 }
 
-/// One call of a method of the service.
+/// One call of a method of the service. `as` gives its name in a pipeline.
 macro_rules! call {
-    ($client:expr, $kind:ident, $wait:expr, $method:ident, $request:expr) => {
-        $client
-            .call(
-                Kind::$kind,
-                $wait,
-                $request,
-                |channel, request| async move { service(channel).$method(request).await },
-            )
-            .await
-    };
+    ($client:expr, $kind:ident, $wait:expr, $method:ident $(as $name:ident)?, $request:expr) => {{
+        let piped = None$(.or(Some(Piped {
+            wrap: Call::$name,
+            unwrap: |answer| if let Answer::$name(answer) = answer { Some(answer) } else { None },
+        })))?;
+        let send = |channel, request| async move { service(channel).$method(request).await };
+        $client.call_piped(Kind::$kind, $wait, $request, piped, send).await
+    }};
 }
 
 /// Milliseconds, rounded up so that a short time does not become none.
@@ -64,12 +65,12 @@ impl Client {
                 lease_ms: millis(lease),
                 wait_ms: millis(wait),
             };
-            async move { call!(self, Mutation, wait, acquire, request) }
+            async move { call!(self, Mutation, wait, acquire as Acquire, request) }
         });
         self.grant(op, lease, answer.await?)
     }
 
-    /// Takes the lease of the first free shard in order of the ranges, waiting in line for at most `wait`.
+    /// Takes the lease of the free shard whose turn it is, waiting in line for at most `wait`.
     ///
     /// # Errors
     /// `NO_SHARD_FREE`, with a delay where a lease will end; `RUN_NOT_STARTED`, `RUN_ENDED`; see `docs/errors.md`.
@@ -90,7 +91,7 @@ impl Client {
                 lease_ms: millis(lease),
                 wait_ms: millis(wait),
             };
-            async move { call!(self, Mutation, wait, claim, request) }
+            async move { call!(self, Mutation, wait, claim as Claim, request) }
         });
         self.grant(op, lease, answer.await?)
     }
@@ -141,7 +142,7 @@ impl Client {
             lease: Some(lease.into()),
             lease_ms: millis(length),
         };
-        let answer: v1::RenewResponse = call!(self, Mutation, Duration::ZERO, renew, request)?;
+        let answer: v1::RenewResponse = call!(self, Mutation, Duration::ZERO, renew as Renew, request)?;
         Ok(Renewal {
             granted_ms: answer.granted_ms,
             deadline_ms: answer.deadline_ms,
@@ -161,7 +162,7 @@ impl Client {
             lease: Some(lease.into()),
             cursor: Some(cursor.into()),
         };
-        let answer: v1::CheckpointResponse = call!(self, Mutation, Duration::ZERO, checkpoint, request)?;
+        let answer: v1::CheckpointResponse = call!(self, Mutation, Duration::ZERO, checkpoint as Checkpoint, request)?;
         Ok(need(answer.cursor, "cursor")?.into())
     }
 
@@ -176,7 +177,7 @@ impl Client {
             op_id: op.to_string(),
             lease: Some(lease.into()),
         };
-        let _: v1::ReleaseResponse = call!(self, Mutation, Duration::ZERO, release, request)?;
+        let _: v1::ReleaseResponse = call!(self, Mutation, Duration::ZERO, release as Release, request)?;
         Ok(())
     }
 
@@ -192,7 +193,7 @@ impl Client {
             lease: Some(lease.into()),
             cursor: cursor.map(v1::Cursor::from),
         };
-        let _: v1::CompleteResponse = call!(self, Mutation, Duration::ZERO, complete, request)?;
+        let _: v1::CompleteResponse = call!(self, Mutation, Duration::ZERO, complete as Complete, request)?;
         Ok(())
     }
 
@@ -208,7 +209,7 @@ impl Client {
             lease: Some(lease.into()),
             reason: reason.into(),
         };
-        let _: v1::ParkResponse = call!(self, Mutation, Duration::ZERO, park, request)?;
+        let _: v1::ParkResponse = call!(self, Mutation, Duration::ZERO, park as Park, request)?;
         Ok(())
     }
 
@@ -241,7 +242,8 @@ impl Client {
             lease: Some(lease.into()),
             cuts,
         };
-        let answer: v1::SplitReplaceResponse = call!(self, Mutation, Duration::ZERO, split_replace, request)?;
+        let answer: v1::SplitReplaceResponse =
+            call!(self, Mutation, Duration::ZERO, split_replace as SplitReplace, request)?;
         answer.children.into_iter().map(convert::child).collect()
     }
 
@@ -257,7 +259,8 @@ impl Client {
             lease: Some(lease.into()),
             at,
         };
-        let answer: v1::SplitResidualResponse = call!(self, Mutation, Duration::ZERO, split_residual, request)?;
+        let answer: v1::SplitResidualResponse =
+            call!(self, Mutation, Duration::ZERO, split_residual as SplitResidual, request)?;
         convert::child(need(answer.residual, "residual")?)
     }
 

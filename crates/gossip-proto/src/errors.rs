@@ -76,7 +76,7 @@ const NO: Option<bool> = Some(false);
 
 /// All reasons. `docs/errors.md` says the same; a test holds them together.
 pub const REASONS: &[Reason] = &[
-    row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "mend the field that `field` names"),
+    row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "fix the field that `field` names"),
     row("LIMIT_EXCEEDED", Code::ResourceExhausted, YES, "ask for less: `max` is allowed, `actual` was asked for"),
     row("OP_ID_CONFLICT", Code::AlreadyExists, YES, "a bug of the caller: draw a new op id for each new request"),
     row("RUN_NOT_FOUND", Code::NotFound, YES, "check tenant and run; a retried delete has succeeded").lease_lost(),
@@ -114,9 +114,9 @@ pub const REASONS: &[Reason] = &[
         "try again when the change under way is done, or a new leader knows who answers",
     )
     .again(Again::Later),
-    row("BAD_CHANGE", Code::InvalidArgument, YES, "mend the field that `field` names"),
+    row("BAD_CHANGE", Code::InvalidArgument, YES, "fix the field that `field` names"),
     row("STOPPING", Code::Unavailable, YES, "ask another node").again(Again::Elsewhere),
-    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "this is a node of another cluster: mend the address"),
+    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "this is a node of another cluster: fix the address"),
     row("NODE_REMOVED", Code::FailedPrecondition, YES, "this node was removed from the cluster: stop it"),
     row(
         "NODE_REPLACED",

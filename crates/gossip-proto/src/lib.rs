@@ -1,6 +1,7 @@
 //! The contract between nodes, clients and harnesses: generated from `proto/`, plus the error table.
 
 pub mod errors;
+pub mod pipeline;
 
 /// Messages, clients and servers of package `gossip.v1`.
 #[allow(clippy::all, missing_debug_implementations, unreachable_pub, rustdoc::all)]

@@ -7,8 +7,10 @@ use std::time::Duration;
 use gossip_core::consensus::{Change, Group, Member, Recovered, Role};
 use gossip_core::coordination::State;
 use gossip_proto::FILE_DESCRIPTOR_SET;
+use gossip_proto::pipeline::LARGEST_CALL;
 use gossip_proto::v1::cluster_service_server::ClusterServiceServer;
 use gossip_proto::v1::peer_service_server::PeerServiceServer;
+use gossip_proto::v1::pipeline_service_server::PipelineServiceServer;
 use gossip_proto::v1::run_service_server::RunServiceServer;
 use gossip_proto::v1::shard_service_server::ShardServiceServer;
 use tokio::net::TcpSocket;
@@ -335,6 +337,7 @@ async fn services(
     let mut routes = tonic::service::RoutesBuilder::default();
     routes
         .add_service(RunServiceServer::new(Runs(gate.clone())).max_decoding_message_size(LARGEST_REQUEST))
+        .add_service(PipelineServiceServer::new(Shards(gate.clone())).max_decoding_message_size(LARGEST_CALL))
         .add_service(ShardServiceServer::new(Shards(gate)))
         .add_service(ClusterServiceServer::new(cluster))
         .add_service(PeerServiceServer::new(inbound).max_decoding_message_size(MAX_MESSAGE))

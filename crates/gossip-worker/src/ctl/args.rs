@@ -264,7 +264,7 @@ pub enum LeaseCommand {
         #[command(flatten)]
         lease: NewLease,
     },
-    /// Take the lease of the first free shard
+    /// Take the lease of the next free shard
     Claim {
         run: String,
         #[command(flatten)]

@@ -35,7 +35,7 @@ pub struct DoorArgs {
     /// With --tls-cert: also let in who speaks no TLS, with all rights, until every node and client does
     #[arg(long, env = "GOSSIP_PLAIN", value_enum)]
     pub plain: Option<Plain>,
-    /// Without --tls-cert: it is meant that whoever reaches this node may do everything
+    /// Without --tls-cert: confirm that every caller may do everything
     #[arg(long, env = "GOSSIP_INSECURE")]
     pub insecure: bool,
 }

@@ -4,6 +4,7 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use gossip_core::coordination::TenantId;
 use gossip_proto::errors::ErrorDetail;
 use tonic::Status;
 
@@ -20,6 +21,22 @@ pub struct Subject<'a> {
     pub op_id: &'a str,
 }
 
+impl<'a> Subject<'a> {
+    /// A tenant alone.
+    pub fn tenant(tenant: &'a str) -> Self {
+        Subject { tenant, ..Subject::default() }
+    }
+
+    /// Tenant, run and op id. They are not checked yet, so they are cut to what a valid name can have.
+    fn fields(self) -> [&'a str; 3] {
+        [self.tenant, self.run, self.op_id].map(|name| cut(name, TenantId::MAX))
+    }
+}
+
+fn cut(text: &str, characters: usize) -> &str {
+    text.char_indices().nth(characters).map_or(text, |(end, _)| &text[..end])
+}
+
 /// Tells of a change that was asked for, and what became of it.
 pub fn changed(pass: &Pass, what: &str, subject: Subject<'_>, refusal: Option<&Status>) {
     let outcome = refusal.map_or_else(|| "OK".to_owned(), |status| ErrorDetail::from_status(status).reason);
@@ -28,7 +45,7 @@ pub fn changed(pass: &Pass, what: &str, subject: Subject<'_>, refusal: Option<&S
         return;
     }
     let (who, from) = pass.who();
-    let Subject { tenant, run, op_id } = subject;
+    let [tenant, run, op_id] = subject.fields();
     tracing::info!(target: "audit", %who, %from, call = pass.call(), what, tenant, run, op_id, outcome, "audit");
 }
 
@@ -40,7 +57,7 @@ const SPAN: Duration = Duration::from_secs(10);
 static REFUSED: Mutex<Option<(Instant, u32)>> = Mutex::new(None);
 
 /// Tells of a call that was refused for want of a right.
-pub(super) fn refused(pass: &Pass, tenant: Option<&str>, reason: &'static str, why: &str) {
+pub(super) fn refused(pass: &Pass, subject: Subject<'_>, reason: &'static str, why: &str) {
     metrics::counter!("gossip_refused_callers_total", "reason" => reason).increment(1);
     let count = {
         let mut refused = REFUSED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
@@ -51,8 +68,8 @@ pub(super) fn refused(pass: &Pass, tenant: Option<&str>, reason: &'static str, w
     };
     if count <= MOST {
         let (who, from) = pass.who();
-        let (call, tenant) = (pass.call(), tenant.unwrap_or_default());
-        tracing::warn!(target: "audit", %who, %from, call, tenant, outcome = reason, why, "audit");
+        let (call, [tenant, run, op_id], why) = (pass.call(), subject.fields(), cut(why, 1_000));
+        tracing::warn!(target: "audit", %who, %from, call, tenant, run, op_id, outcome = reason, why, "audit");
     }
     if count == MOST {
         tracing::warn!(target: "audit", "many calls are refused: the next ones are only counted, in gossip_refused_callers_total");

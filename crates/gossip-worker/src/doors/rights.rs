@@ -14,7 +14,7 @@ use tonic::codegen::http::header::AUTHORIZATION;
 use tonic::codegen::http::{HeaderValue, Request};
 use tonic::{Extensions, Status};
 
-use super::audit;
+use super::audit::{self, Subject};
 use super::names::Names;
 use Need::{Everywhere, Known, Node, Within};
 
@@ -121,6 +121,7 @@ fn need(path: &str) -> Option<Need> {
         ("gossip.v1.RunService", "GetRun" | "ListRuns" | "WatchRun")
         | ("gossip.v1.ShardService", "GetShard" | "ListShards") => Within(Role::Reader),
         ("gossip.v1.RunService", "CompleteRun")
+        | ("gossip.v1.PipelineService", "Pipeline")
         | (
             "gossip.v1.ShardService",
             "Acquire" | "Claim" | "Renew" | "Checkpoint" | "Release" | "Complete" | "Park" | "SplitReplace"
@@ -273,7 +274,8 @@ pub fn enter(caller: &Caller, request: &mut Request<Body>) -> Result<(), Status>
     let may = pass.caller.who.may(|grant| match pass.need {
         Known => true,
         Node => grant.role == Role::Node,
-        Within(role) => grant.role >= role,
+        // `Pass::within` checks the role, so that a refusal can name tenant and run.
+        Within(_) => grant.role >= Role::Reader,
         Everywhere(role) => grant.role >= role && grant.of == ALL,
     });
     if !may {
@@ -300,12 +302,12 @@ impl Pass {
     ///
     /// # Errors
     /// `FORBIDDEN`.
-    pub fn within(&self, tenant: &str) -> Result<(), Status> {
+    pub fn within(&self, subject: Subject<'_>) -> Result<(), Status> {
         let may = self.caller.who.may(|grant| match self.need {
-            Within(role) | Everywhere(role) => grant.role >= role && grant.is_for(tenant),
+            Within(role) | Everywhere(role) => grant.role >= role && grant.is_for(subject.tenant),
             Known | Node => false,
         });
-        if may || self.caller.planted.is(Mutant::TenantUnchecked) { Ok(()) } else { Err(self.refusal(Some(tenant))) }
+        if may || self.caller.planted.is(Mutant::TenantUnchecked) { Ok(()) } else { Err(self.refusal(Some(subject))) }
     }
 
     /// Whether the caller is the node of this name.
@@ -336,22 +338,22 @@ impl Pass {
         HeaderValue::try_from(self.caller.who.to_string()).ok()
     }
 
-    fn refusal(&self, tenant: Option<&str>) -> Status {
+    fn refusal(&self, subject: Option<Subject<'_>>) -> Status {
         if let Who::Nobody(why) = &*self.caller.who {
-            return self.refuse("UNAUTHENTICATED", why.clone(), tenant);
+            return self.refuse("UNAUTHENTICATED", why.clone(), subject);
         }
-        let of = tenant.unwrap_or("TENANT");
+        let of = subject.map_or("TENANT", |subject| subject.tenant);
         let takes = match self.need {
             Known => "a name".into(),
             Node => "gossip:node/NAME".into(),
             Within(role) => format!("gossip:{}/{of}", role.name()),
             Everywhere(role) => format!("gossip:{}/*", role.name()),
         };
-        self.refuse("FORBIDDEN", format!("{} takes {takes}, and this is {}", self.call, self.caller.who), tenant)
+        self.refuse("FORBIDDEN", format!("{} takes {takes}, and this is {}", self.call, self.caller.who), subject)
     }
 
-    fn refuse(&self, reason: &'static str, text: String, tenant: Option<&str>) -> Status {
-        audit::refused(self, tenant, reason, &text);
+    fn refuse(&self, reason: &'static str, text: String, subject: Option<Subject<'_>>) -> Status {
+        audit::refused(self, subject.unwrap_or_default(), reason, &text);
         ErrorDetail::new(reason, text).into_status()
     }
 }
@@ -386,11 +388,11 @@ mod tests {
             })
         };
         let pass = called("gossip:node/n1", "gossip:worker/a,gossip:reader/b", false).unwrap();
-        assert!(pass.within("a").is_ok() && pass.within("b").is_err());
+        assert!(pass.within(Subject::tenant("a")).is_ok() && pass.within(Subject::tenant("b")).is_err());
         assert_eq!(pass.behalf().unwrap(), "gossip:worker/a,gossip:reader/b");
         assert!(called("gossip:node/n1", "anybody", false).is_err(), "this node wants names");
-        assert!(called("gossip:node/n1", "anybody", true).unwrap().within("a").is_ok());
+        assert!(called("gossip:node/n1", "anybody", true).unwrap().within(Subject::tenant("a")).is_ok());
         let own = called("gossip:worker/b", "gossip:operator/*", false).unwrap();
-        assert!(own.within("a").is_err() && own.within("b").is_ok());
+        assert!(own.within(Subject::tenant("a")).is_err() && own.within(Subject::tenant("b")).is_ok());
     }
 }

@@ -13,6 +13,7 @@ mod convert;
 mod error;
 mod forward;
 mod malformed;
+mod pipeline;
 mod request_memory;
 mod response_memory;
 mod runs;
@@ -24,6 +25,7 @@ pub use request_memory::{LARGEST_REQUEST, RequestMemory};
 pub use runs::Runs;
 pub use shards::Shards;
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use gossip_core::consensus::{Decided, Refusal};
@@ -87,7 +89,8 @@ impl Gate {
         wait_ms: u64,
         op: Result<Op, Invalid>,
     ) -> Result<(Answer, Decided), Status> {
-        target.pass.within(target.tenant)?;
+        let Target { pass, tenant, run, op_id } = target;
+        pass.within(audit::Subject { tenant, run, op_id })?;
         let command = command(target, op).map_err(error::invalid)?;
         command.check().map_err(error::rejected)?;
         if *self.draining.borrow() {
@@ -127,7 +130,7 @@ impl Gate {
         query: Result<Query, Invalid>,
     ) -> Result<ReadAnswer, Status> {
         let (started, name) = (Instant::now(), query.as_ref().map_or("malformed", read_name));
-        let outcome = match pass.within(tenant) {
+        let outcome = match pass.within(audit::Subject::tenant(tenant)) {
             Ok(()) => self.look(tenant, fresh, query).await,
             Err(refused) => Err(refused),
         };
@@ -198,7 +201,7 @@ fn read_name(query: &Query) -> &'static str {
 
 /// Counts a call that was answered: every refusal too, whoever refused it.
 fn count(operation: &'static str, started: Instant, refusal: Option<&Status>) {
-    let reason = refusal.map_or_else(|| "OK".to_owned(), |status| ErrorDetail::from_status(status).reason);
+    let reason = refusal.map_or(Cow::Borrowed("OK"), |status| ErrorDetail::from_status(status).reason.into());
     metrics::counter!("gossip_operations_total", "operation" => operation, "outcome" => reason).increment(1);
     metrics::histogram!("gossip_operation_seconds", "operation" => operation).record(started.elapsed().as_secs_f64());
 }

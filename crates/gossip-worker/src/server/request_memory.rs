@@ -56,9 +56,9 @@ impl RequestMemory {
         let path = request.uri().path();
         let from = match path.strip_prefix("/gossip.v1.") {
             Some(rest) if rest.starts_with("PeerService/") => Origin::Peer,
-            Some(_) => Origin::Caller,
-            // Health and reflection take small messages only.
-            None => return request,
+            Some(rest) if !rest.starts_with("PipelineService/") => Origin::Caller,
+            // Pipelines, health and reflection take small messages only.
+            _ => return request,
         };
         request.map(|body| Body::new(Arriving::new(body, from, self.0.clone())))
     }

@@ -21,6 +21,7 @@ mod life;
 mod logs;
 mod membership;
 mod moves;
+mod pipeline;
 mod reflection;
 mod released;
 mod replace;

@@ -4,8 +4,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
+use gossip_client::{Client, Options};
 use gossip_proto::FILE_DESCRIPTOR_SET;
 use gossip_proto::errors::ErrorDetail;
+use gossip_proto::v1::pipeline_request::Call;
+use gossip_proto::v1::pipeline_response::Answer;
+use gossip_proto::v1::{PipelineRequest, PipelineResponse};
 use gossip_tls::{Credentials, Dialer, Files};
 use prost::Message;
 use prost_types::FileDescriptorSet;
@@ -15,7 +19,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::certs::Certs;
-use crate::kit::Cluster;
+use crate::kit::{Cluster, until};
 
 /// Messages as they are.
 #[derive(Clone, Copy, Default)]
@@ -113,11 +117,21 @@ async fn channel(cluster: &Cluster, certs: &Certs, role: &str) -> Channel {
 /// Makes the call and answers with the reason of its refusal, if it is one for want of a right.
 async fn refusal(channel: &Channel, path: &str) -> Option<String> {
     // Field 1 of every request is text: the tenant, or else a node. Where it is no text the rest of the call comes to nothing.
-    let request = b"\x0a\x02n1".to_vec();
+    let mut request = b"\x0a\x02n1".to_vec();
+    let is_pipeline = path.ends_with("/Pipeline");
+    if is_pipeline {
+        let call = Some(Call::Claim(Message::decode(&request[..]).unwrap()));
+        request = PipelineRequest { id: 1, call }.encode_to_vec();
+    }
     let mut client = Grpc::new(channel.clone());
     client.ready().await.unwrap();
     let answer = client.server_streaming(Request::new(request), path.parse().unwrap(), Raw).await;
     let status = match answer {
+        Ok(answer) if is_pipeline => {
+            let bytes = answer.into_inner().message().await.unwrap().unwrap();
+            let Answer::Error(error) = PipelineResponse::decode(&bytes[..]).unwrap().answer? else { return None };
+            error.into()
+        }
         Ok(answer) => answer.into_inner().message().await.err()?,
         Err(status) => status,
     };
@@ -185,4 +199,23 @@ async fn every_role_may_do_what_the_page_says_and_no_more() {
 async fn a_check_that_is_left_out_is_found() {
     let found = differences(&["--unsafe-testing", "--mutant", "tenant-unchecked"]).await;
     assert!(found.iter().any(|line| line.starts_with("worker/other Claim: None")), "{found:#?}");
+}
+
+#[tokio::test]
+async fn the_audit_log_names_caller_tenant_run_and_op_id_of_changes_and_refusals() {
+    let certs = Certs::of_three_nodes();
+    certs.make(&["client", "worker/search"]);
+    let cluster = Cluster::start_as(1, &[], certs.tls("operator"), |name| certs.flags(name)).await;
+    for (name, who, outcome) in [("worker-search", "worker/search", "FORBIDDEN"), ("operator", "operator/*", "OK")] {
+        let client =
+            Client::lazy_tls(cluster.client.endpoints().into(), Options::tenant("search"), certs.tls(name)).unwrap();
+        let op = client.op_id();
+        client.for_tenant("x".repeat(100_000)).create_run(client.op_id(), "r", Vec::new()).await.unwrap_err();
+        assert_eq!(client.create_run(op, "crawl", Vec::new()).await.is_ok(), outcome == "OK");
+        let words = [who, outcome, "CreateRun", "\"search\"", "crawl", "127.0.0.1", &op.to_string()];
+        let is_logged =
+            async || cluster.nodes[0].log().lines().any(|line| words.iter().all(|word| line.contains(word)));
+        until(outcome, is_logged).await;
+    }
+    assert!(cluster.nodes[0].log().len() < 50_000, "a caller can fill the log");
 }

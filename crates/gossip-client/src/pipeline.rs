@@ -1,0 +1,121 @@
+//! A busy client sends its workers' calls over one stream, where calls of the same moment share a packet.
+//!
+//! The stream is opened on the side. Until the node has accepted it, each call is a request of its own. So an older node, a refused
+//! certificate and a connection that fails all look to the caller as they do without a stream.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use gossip_proto::pipeline::{LARGEST_CALL, LIFETIME};
+use gossip_proto::v1::pipeline_request::Call;
+use gossip_proto::v1::pipeline_response::Answer;
+use gossip_proto::v1::pipeline_service_client::PipelineServiceClient;
+use gossip_proto::v1::{PipelineRequest, PipelineResponse};
+use prost::Message;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+use crate::token::Token;
+
+/// Two calls within this time are worth a stream.
+const BUSY: Duration = Duration::from_millis(250);
+
+/// A stream takes calls for this long. The rest of its [`LIFETIME`] is for the last call's way to the node.
+const USED_FOR: Duration = Duration::from_secs(4);
+
+/// Calls that wait for the connection. Further ones go as requests of their own.
+const QUEUE: usize = 1_024;
+
+/// How one method's request and answer travel in a stream.
+pub(crate) struct Piped<Q, R> {
+    pub(crate) wrap: fn(Q) -> Call,
+    pub(crate) unwrap: fn(Answer) -> Option<R>,
+}
+
+/// The stream of one connection, as it is replaced over time.
+#[derive(Debug, Default)]
+pub(crate) struct Pipeline(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    last_call: Option<Instant>,
+    next_id: u64,
+    stream: Option<Stream>,
+}
+
+/// Dropping it tells the node that no more calls come. The answers still arrive.
+#[derive(Debug)]
+struct Stream {
+    opened: Instant,
+    calls: mpsc::Sender<PipelineRequest>,
+    /// The task that reads answers owns this, so all callers wake when it ends.
+    callers: Weak<Callers>,
+}
+
+/// Who waits for which answer. `None` until the node has accepted the stream.
+type Callers = Mutex<Option<HashMap<u64, oneshot::Sender<Answer>>>>;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Pipeline {
+    /// Sends a call and returns its answer. `None`: nothing was sent, and the call must go as a request of its own.
+    pub(crate) async fn call(
+        &self,
+        channel: &Channel,
+        token: Option<&Token>,
+        call: Call,
+    ) -> Option<Result<Answer, Status>> {
+        Some(match self.send(channel, token, call)?.await {
+            Ok(Answer::Error(error)) => Err(error.into()),
+            Ok(answer) => Ok(answer),
+            // Never the stream's own status: that may be definite, and this call may have taken place.
+            Err(_) => Err(Status::unavailable("the stream ended before the answer came")),
+        })
+    }
+
+    fn send(&self, channel: &Channel, token: Option<&Token>, call: Call) -> Option<oneshot::Receiver<Answer>> {
+        let (mut state, now) = (lock(&self.0), Instant::now());
+        let is_busy = state.last_call.replace(now).is_some_and(|last| now - last < BUSY);
+        if state.stream.as_ref().is_none_or(|stream| now - stream.opened > USED_FOR) {
+            state.stream = is_busy.then(|| Stream::open(channel.clone(), token));
+        }
+        state.next_id += 1;
+        let (id, stream) = (state.next_id, state.stream.as_ref()?);
+        let request =
+            Some(PipelineRequest { id, call: Some(call) }).filter(|call| call.encoded_len() <= LARGEST_CALL)?;
+        let (place, (reply, answer)) = (stream.calls.try_reserve().ok()?, oneshot::channel());
+        lock(&*stream.callers.upgrade()?).as_mut()?.insert(id, reply);
+        place.send(request);
+        Some(answer)
+    }
+}
+
+impl Stream {
+    fn open(channel: Channel, token: Option<&Token>) -> Self {
+        let ((calls, queue), callers) = (mpsc::channel(QUEUE), Arc::new(Callers::default()));
+        let stream = Stream { opened: Instant::now(), calls, callers: Arc::downgrade(&callers) };
+        let mut request = Request::new(ReceiverStream::new(queue));
+        if let Some(token) = token {
+            request.metadata_mut().insert("authorization", token.fresh());
+        }
+        tokio::spawn(async move {
+            let mut service = PipelineServiceClient::new(channel);
+            let Ok(Ok(mut answers)) = timeout(LIFETIME, service.pipeline(request)).await else { return };
+            *lock(&callers) = Some(HashMap::new());
+            while let Ok(Some(PipelineResponse { id, answer })) = answers.get_mut().message().await {
+                let caller = lock(&callers).as_mut().and_then(|callers| callers.remove(&id));
+                if let Some((caller, answer)) = caller.zip(answer) {
+                    // The caller may have given up.
+                    let _ = caller.send(answer);
+                }
+            }
+        });
+        stream
+    }
+}
