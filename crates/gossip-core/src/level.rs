@@ -7,7 +7,7 @@
 //! | level | what counts from it on |
 //! |---|---|
 //! | 0 | all that version 0.1.0 does |
-//! | 1 | snapshots name their level; a shard keeps when it was granted and when its cursor moved; claims take what was tried longest ago; a deletion keeps its log index; changes of members that carry an op id are remembered |
+//! | 1 | snapshots name their level; a shard keeps when it was granted and when its cursor moved; claims take what was tried longest ago; a deletion keeps its log index; changes of members that carry an op id are remembered; a node keeps its log in a journal beside the database |
 //!
 //! What the newest level holds may grow until it is released. From then on it stands, and a change needs the next one.
 
@@ -28,6 +28,11 @@ impl Level {
 
     /// Whether shards keep how work on them goes, and claims go by it.
     pub(crate) fn keeps_pace(self) -> bool {
+        self >= Level(1)
+    }
+
+    /// Whether a node keeps its log in a journal beside the database.
+    pub fn has_journal(self) -> bool {
         self >= Level(1)
     }
 

@@ -367,6 +367,7 @@ impl NodeArgs {
             group: Config {
                 tick: Duration::from_millis(self.election_timeout_ms) / election_ticks,
                 snapshot_entries: self.snapshot_entries,
+                driver_encodes: true,
                 snapshot_bytes: self.snapshot_mib << 20,
                 keep_entries: defaults.keep_entries.min(self.snapshot_entries / 2),
                 keep_bytes: (self.snapshot_mib << 20) / 4,

@@ -121,7 +121,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
         );
     }
     let opened = open(&settings, &known)?;
-    let card = Arc::new(opened.card);
+    let card = opened.card;
     let local = join::local(&settings, &card.identity(), card.start());
     tracing::info!(
         node = %local.name, id = local.id, cluster = %local.cluster, listen = %serving,

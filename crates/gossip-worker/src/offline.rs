@@ -8,7 +8,7 @@ use gossip_core::coordination::State;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::mutants::Planted;
 
-use crate::backup::{Backup, Fresh};
+use crate::backup::{Backup, Draft, Fresh};
 use crate::config::{Restore, check_node_name, founders};
 use crate::founding::Founding;
 use crate::node::Exit;
@@ -22,7 +22,7 @@ pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
     let (identity, recovered) = read(data)?;
     let empty = State::new(Quotas::default(), Planted::NONE);
     let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
-    let backup = Backup::take(&identity.cluster, &group).map_err(Exit::Fatal)?;
+    let backup = Draft::take(&identity.cluster, &group).map_err(Exit::Fatal)?.encode();
     if file == Path::new("-") {
         let mut out = std::io::stdout().lock();
         let written = backup.seal().pieces().try_for_each(|piece| out.write_all(piece)).and_then(|()| out.flush());

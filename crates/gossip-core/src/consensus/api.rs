@@ -73,6 +73,8 @@ pub enum Input<M: StateMachine> {
     Level(NodeId, Level),
     /// A snapshot sent to this node arrived (`true`) or was lost (`false`).
     SnapshotSent(NodeId, bool),
+    /// The result of [`Output::Encode`].
+    Encoded(Box<SnapshotRecord>),
 }
 
 /// How fresh a read is.
@@ -118,6 +120,8 @@ pub enum Change {
 pub enum Output<M: StateMachine> {
     /// Write this, in one atomic step, then say [`Input::Persisted`].
     Persist(Box<Persist>),
+    /// Encode this snapshot at leisure, then say [`Input::Encoded`]. Only with [`Config::driver_encodes`], and one at a time.
+    Encode(Frozen),
     /// Send this to `message.to`. Loss, delay, duplication and reordering are allowed for.
     Send {
         /// The message.
@@ -212,15 +216,31 @@ pub struct SnapshotRecord {
     pub data: Bytes,
 }
 
+/// A group's state at one entry, not encoded yet.
+pub struct Frozen(pub(super) Box<dyn FnOnce() -> SnapshotRecord + Send>);
+
+impl Frozen {
+    /// Takes time in proportion to the state.
+    pub fn encode(self) -> SnapshotRecord {
+        self.0()
+    }
+}
+
+impl std::fmt::Debug for Frozen {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Frozen")
+    }
+}
+
 /// The payload of a snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct SnapshotData {
     /// Who is in the group.
     pub members: Members,
     /// The lease clock.
     pub stamp: u64,
     /// [`StateMachine::snapshot`].
-    #[serde(with = "crate::bytes")]
+    #[serde(deserialize_with = "crate::bytes::deserialize")]
     pub machine: Vec<u8>,
     /// What became of changes of members. It stands behind all else, and not before its level.
     #[serde(skip)]
@@ -350,6 +370,8 @@ pub struct Config {
     /// Bytes of entries applied after the newest snapshot before a new one is made, however few entries they are; at least the
     /// bytes of that snapshot, so that writing snapshots never costs much more than writing the log.
     pub snapshot_bytes: u64,
+    /// The driver encodes snapshots while the group goes on. Otherwise the group stands still for that time.
+    pub driver_encodes: bool,
     /// Entries kept behind the snapshot for followers that are a little behind.
     pub keep_entries: u64,
     /// Bytes of entries kept behind it at most.
@@ -382,6 +404,7 @@ impl Default for Config {
             max_waiters: 65_536,
             snapshot_entries: 50_000,
             snapshot_bytes: 64 << 20,
+            driver_encodes: false,
             keep_entries: 10_000,
             keep_bytes: 16 << 20,
             max_uncommitted_bytes: 64 << 20,

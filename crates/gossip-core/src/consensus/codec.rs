@@ -26,7 +26,11 @@ pub(super) enum Logged<C> {
 }
 
 fn in_form(form: u8, value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, vec![form]).expect("our own types can be encoded into memory")
+    append(vec![form], value)
+}
+
+fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
+    postcard::to_extend(value, bytes).expect("our own types can be encoded into memory")
 }
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -37,8 +41,12 @@ pub(super) fn encode_raise(level: Level) -> Vec<u8> {
     in_form(LEVELLED, &level)
 }
 
-pub(super) fn encode_snapshot(level: Level, data: &SnapshotData) -> Vec<u8> {
-    if level.is_named() { in_form(LEVELLED, &(level, data, &data.done)) } else { encode(data) }
+/// The fields of [`SnapshotData`] in their order. The machine's bytes can be very many, so the rest goes into their buffer.
+pub(super) fn encode_snapshot(level: Level, data: SnapshotData) -> Vec<u8> {
+    let SnapshotData { members, stamp, machine: mut bytes, done } = data;
+    let head = (members, stamp, bytes.len());
+    bytes.splice(..0, if level.is_named() { in_form(LEVELLED, &(level, head)) } else { encode(&head) });
+    if level.is_named() { append(bytes, &done) } else { bytes }
 }
 
 fn parts(bytes: &[u8]) -> Result<(u8, &[u8]), String> {

@@ -3,7 +3,7 @@
 use raft::eraftpb::{ConfChange, Entry, EntryType, Message, MessageType};
 use raft::{Ready, StateRole};
 
-use super::api::{Decided, NodeId, Output, Persist, Ticket};
+use super::api::{Decided, Output, Persist, Ticket};
 use super::batch;
 use super::clock::LeaseClock;
 use super::codec::{LogCommand, Logged, decode_entry, decode_snapshot};
@@ -254,51 +254,4 @@ impl<M: StateMachine> Group<M> {
             self.outputs.push_back(Output::Read { token, applied: self.applied, view });
         }
     }
-
-    /// Makes a snapshot when enough was applied since the last one, or when a follower needs one; drops what lies far behind it.
-    ///
-    /// Each node has a beat of its own: a node is busy while it writes a snapshot, and when all are at the same entry nobody serves. A
-    /// large state waits for more entries than a small one, so that little time goes into writing it again.
-    fn maybe_snapshot(&mut self) {
-        let last = self.raft.store().snapshot_index();
-        let (every, offset) = (self.config.snapshot_entries, own_share(self.id, self.config.snapshot_entries));
-        let size = self.raft.store().snapshot_size();
-        let due = self.config.snapshot_bytes.max(size);
-        let many = (self.applied + offset) / every > (last + offset) / every && self.grown >= size / 4;
-        let wanted = self.raft.store().wants_snapshot() && self.applied > last;
-        if !many && self.grown < due && !wanted {
-            return;
-        }
-        let record = match self.image() {
-            Ok(record) => record,
-            Err(problem) => return self.fail(problem),
-        };
-        self.grown = 0;
-        let log = self.raft.mut_store();
-        let compact_to = log.cut(self.applied, self.config.keep_entries, self.config.keep_bytes);
-        log.keep(record.clone());
-        let compact_to = (compact_to >= log.first()).then_some(compact_to);
-        if let Some(index) = compact_to {
-            log.compact(index);
-        }
-        self.tickets += 1;
-        // Nothing waits for it: until it is durable the log on disk still says the same.
-        let newest = self.unsynced.back().map(|(_, number)| *number);
-        if let Some(number) = newest {
-            self.unsynced.push_back((Ticket(self.tickets), number));
-        }
-        self.outputs.push_back(Output::Persist(Box::new(Persist {
-            ticket: self.tickets,
-            snapshot: Some(record),
-            keeps_log: true,
-            compact_to,
-            ..Persist::default()
-        })));
-    }
-}
-
-/// A part of `whole` by which a node's beat differs from the others': multiples of the golden ratio lie apart, however many there are.
-pub(super) fn own_share(id: NodeId, whole: u64) -> u64 {
-    let part = id.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
-    ((u128::from(whole) * u128::from(part)) >> 32) as u64
 }

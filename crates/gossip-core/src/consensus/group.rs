@@ -9,7 +9,6 @@ use super::api::{Config, Input, Member, Members, NodeId, Output, Recovered, Role
 use super::clock::LeaseClock;
 use super::codec::decode_snapshot;
 use super::done::Done;
-use super::drive::own_share;
 use super::incoming::{self, Led};
 use super::levels::Levels;
 use super::log::{Log, StartError};
@@ -18,6 +17,7 @@ use super::members::Changes;
 use super::reads::Reads;
 use super::requests::{Early, Pending};
 use super::rules;
+use super::snapshots::own_share;
 use super::stall::Stall;
 use super::waiters::Waiters;
 use crate::coordination::ids::Stamp;
@@ -40,6 +40,8 @@ pub struct Group<M: StateMachine> {
     pub(super) applied: u64,
     /// Bytes of the entries applied since the newest snapshot.
     pub(super) grown: u64,
+    /// The driver is encoding a snapshot.
+    pub(super) encoding: bool,
     /// The newest commit index that a leader told, also of entries that are not here yet.
     heard: u64,
     /// The newest stamp that was applied.
@@ -117,6 +119,7 @@ impl<M: StateMachine> Group<M> {
             start: config.seed ^ now.as_nanos(),
             next_tick: now + config.tick,
             grown: own_share(id, config.snapshot_bytes),
+            encoding: false,
             heard: 0,
             config,
             raft,
@@ -335,6 +338,7 @@ impl<M: StateMachine> Group<M> {
             Input::Submit { token, command, wait } => self.submit(token, command, wait),
             Input::Query { token, query, consistency } => self.query(token, query, consistency),
             Input::Change { token, change, op_id } => self.change(token, change, op_id),
+            Input::Encoded(record) => self.keep_snapshot(*record),
             Input::Cancel(token) => self.cancel(token),
             Input::Level(node, level) => self.hear_level(node, level),
             Input::Unreachable(node) => self.raft.report_unreachable(node),

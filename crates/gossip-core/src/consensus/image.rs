@@ -3,7 +3,7 @@
 
 use raft::eraftpb::ConfState;
 
-use super::api::{Config, Members, NodeId, Output, Recovered, SnapshotData, SnapshotRecord};
+use super::api::{Config, Frozen, Members, NodeId, Output, Recovered, SnapshotData, SnapshotRecord};
 use super::codec::{decode_snapshot, encode_snapshot};
 use super::group::Group;
 use super::log::StartError;
@@ -21,7 +21,7 @@ impl<M: StateMachine> Group<M> {
     /// `machine`. A node that joins later has none and gets the leader's.
     pub fn bootstrap_record(members: &Members, machine: &M) -> SnapshotRecord {
         let data = SnapshotData { members: members.clone(), machine: machine.snapshot(), ..SnapshotData::default() };
-        let data = encode_snapshot(Level::default(), &data);
+        let data = encode_snapshot(Level::default(), data);
         SnapshotRecord { index: 1, term: 1, conf_state: founders(members), data: data.into() }
     }
 
@@ -30,20 +30,24 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// The log does not hold what was applied.
     pub fn image(&self) -> Result<SnapshotRecord, String> {
+        self.freeze().map(Frozen::encode)
+    }
+
+    /// [`Group::image`], to be encoded later.
+    ///
+    /// # Errors
+    /// The log does not hold what was applied.
+    pub fn freeze(&self) -> Result<Frozen, String> {
         let term = self.raft.raft.raft_log.term(self.applied);
         let term = term.map_err(|e| format!("the term of entry {} is gone: {e}", self.applied))?;
-        let data = SnapshotData {
-            members: self.members.clone(),
-            stamp: self.stamp.0,
-            machine: self.machine.snapshot(),
-            done: self.done.clone(),
-        };
-        Ok(SnapshotRecord {
-            index: self.applied,
-            term,
-            conf_state: self.conf_state.clone(),
-            data: encode_snapshot(rules::form(self.level(), self.planted), &data).into(),
-        })
+        let (index, conf_state, form) =
+            (self.applied, self.conf_state.clone(), rules::form(self.level(), self.planted));
+        let (members, stamp, done, machine) =
+            (self.members.clone(), self.stamp.0, self.done.clone(), self.machine.freeze());
+        Ok(Frozen(Box::new(move || {
+            let data = encode_snapshot(form, SnapshotData { members, stamp, machine: machine(), done }).into();
+            SnapshotRecord { index, term, conf_state, data }
+        })))
     }
 
     /// A group that only reads what a stopped node has left, `machine` being empty. It applies every entry, also those that are not known to
@@ -89,7 +93,7 @@ impl<M: StateMachine> Group<M> {
             index: image.index.saturating_add(rise),
             term: image.term,
             conf_state: founders(members),
-            data: encode_snapshot(level, &data).into(),
+            data: encode_snapshot(level, data).into(),
         })
     }
 }

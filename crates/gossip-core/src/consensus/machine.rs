@@ -53,12 +53,21 @@ pub trait StateMachine: Debug {
     /// The whole state as bytes, the same on every node that applied the same entries.
     fn snapshot(&self) -> Vec<u8>;
 
+    /// [`StateMachine::snapshot`] of the present state, to be encoded later and on any thread. A large machine makes a cheap copy here.
+    fn freeze(&self) -> Encoder {
+        let bytes = self.snapshot();
+        Box::new(move || bytes)
+    }
+
     /// Replaces the state by a snapshot's.
     ///
     /// # Errors
     /// A snapshot that cannot be read: the node must stop.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 }
+
+/// Encodes a state that was copied before.
+pub type Encoder = Box<dyn FnOnce() -> Vec<u8> + Send>;
 
 /// A snapshot that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -20,14 +20,15 @@ mod moves;
 mod reads;
 mod requests;
 mod rules;
+mod snapshots;
 mod stall;
 mod waiters;
 
 pub use api::{
-    Change, Config, Consistency, Decided, Input, Member, Members, NodeId, Output, Persist, Recovered, Refusal, Role,
-    SnapshotData, SnapshotRecord, Status, Ticket, Token,
+    Change, Config, Consistency, Decided, Frozen, Input, Member, Members, NodeId, Output, Persist, Recovered, Refusal,
+    Role, SnapshotData, SnapshotRecord, Status, Ticket, Token,
 };
 pub use group::Group;
 pub use incoming::BadMessage;
 pub use log::StartError;
-pub use machine::{RestoreError, StateMachine};
+pub use machine::{Encoder, RestoreError, StateMachine};

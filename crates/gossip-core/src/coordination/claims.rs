@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::answer::ShardStatus;
 use super::ids::Stamp;
+use super::paged::PagedVec;
 use super::range::Range;
 use super::shard::{Shard, Slot};
 
@@ -49,7 +50,7 @@ impl Claims {
 
     /// The shard without a live lease whose turn it is. Each expired lease is looked at once, so a claim costs
     /// O(log n) on average also when a crash let thousands of leases expire at one moment.
-    pub(super) fn first_free(&mut self, shards: &[Shard], live: impl Fn(Stamp) -> bool) -> Option<Slot> {
+    pub(super) fn first_free(&mut self, shards: &PagedVec<Shard>, live: impl Fn(Stamp) -> bool) -> Option<Slot> {
         while let Some(&(deadline, slot)) = self.leased.first() {
             if live(deadline) {
                 break;

@@ -115,7 +115,7 @@ fn check_run((counted, there): (u64, u64), run: &Run, planted: Planted) -> Check
         format!("the tenant has {there} shards and counts {counted}")
     })?;
     check_references(run)?;
-    for shard in &run.shards {
+    for shard in run.shards.iter() {
         check_shard(run, shard, planted)?;
     }
     check_counts(run)?;
@@ -126,7 +126,8 @@ fn check_run((counted, there): (u64, u64), run: &Run, planted: Planted) -> Check
 /// Slots come first: the other checks follow them.
 fn check_references(run: &Run) -> Checked {
     let slots = run.shards.len() as u64;
-    let (roots, children) = run.shards.split_at_checked(run.roots.len()).unwrap_or((&run.shards, &[]));
+    let shards: Vec<&Shard> = run.shards.iter().collect();
+    let (roots, children) = shards.split_at_checked(run.roots.len()).unwrap_or((&shards, &[]));
     for (slot, shard) in (0..).zip(roots) {
         let right = shard.parent.is_none() && shard.root == slot;
         ensure(right, Rule::Bookkeeping, Some(shard), || "it stands where a root must stand".into())?;
@@ -149,7 +150,7 @@ fn check_references(run: &Run) -> Checked {
         format!("the shards list {kept:?} evictable answers and bytes, the op log {:?}", run.log.evictable())
     })?;
     let named = run.names.len() == run.shards.len()
-        && (0..).zip(&run.shards).all(|(slot, shard): (Slot, &Shard)| run.names.get(&shard.name) == Some(&slot));
+        && (0..).zip(run.shards.iter()).all(|(slot, shard): (Slot, &Shard)| run.names.get(&shard.name) == Some(&slot));
     ensure(named, Rule::Bookkeeping, None, || "the index of names does not match the shards".into())?;
     let roots = run.roots.len();
     ensure(roots <= MAX_ROOTS, Rule::Bookkeeping, None, || format!("there are {roots} roots"))

@@ -6,7 +6,7 @@ use super::error::Rejection;
 use super::ids::Stamp;
 use super::state::State;
 use super::waits::WaitKey;
-use crate::consensus::{RestoreError, StateMachine};
+use crate::consensus::{Encoder, RestoreError, StateMachine};
 use crate::level::Level;
 
 impl StateMachine for State {
@@ -49,7 +49,11 @@ impl StateMachine for State {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        self.to_bytes()
+        self.encoder()()
+    }
+
+    fn freeze(&self) -> Encoder {
+        self.encoder()
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {

@@ -16,6 +16,7 @@ mod leases;
 pub mod limits;
 mod machine;
 mod oplog;
+mod paged;
 pub mod range;
 mod reads;
 mod rules;

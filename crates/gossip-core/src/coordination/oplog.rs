@@ -10,7 +10,6 @@
 //!
 //! An entry keeps no more than what the command, which a replay brings along again, and the records do not say.
 
-use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::sync::Arc;
 
@@ -22,6 +21,7 @@ use super::command::{Command, Cursor};
 use super::error::Rejection;
 use super::ids::{Fence, OpId, Stamp};
 use super::limits::{OP_LOG_BYTES_PER_SHARD, OP_LOG_PER_SHARD};
+use super::paged::{PagedMap, PagedVec};
 use super::range::Range;
 use super::rules;
 use super::shard::{Shard, Slot};
@@ -140,9 +140,9 @@ impl Entry {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OpLog {
-    entries: BTreeMap<OpId, Entry>,
+    entries: PagedMap<OpId, Entry>,
 }
 
 impl OpLog {
@@ -162,7 +162,7 @@ impl OpLog {
     }
 
     /// Remembers an operation, and forgets the oldest ones of its shard that are past the bounds.
-    pub(super) fn record(&mut self, op_id: OpId, entry: Entry, shards: &mut [Shard]) {
+    pub(super) fn record(&mut self, op_id: OpId, entry: Entry, shards: &mut PagedVec<Shard>) {
         if let Some(owner) = entry.owner {
             let shard = &mut shards[owner as usize];
             shard.recent_bytes += entry.outcome.bytes();
@@ -177,7 +177,7 @@ impl OpLog {
     }
 
     /// Makes the shards' lists of their evictable entries anew.
-    pub(super) fn reindex(&self, shards: &mut [Shard]) {
+    pub(super) fn reindex(&self, shards: &mut PagedVec<Shard>) {
         let mut owned: Vec<_> = self.entries.iter().filter(|(_, entry)| entry.owner.is_some()).collect();
         owned.sort_unstable_by_key(|(_, entry)| entry.at);
         for (op_id, entry) in owned {
@@ -194,7 +194,7 @@ impl OpLog {
     }
 
     pub(super) fn contains(&self, op_id: OpId) -> bool {
-        self.entries.contains_key(&op_id)
+        self.entries.get(&op_id).is_some()
     }
 
     /// Every slot that an entry names, its owner's included.
@@ -209,6 +209,6 @@ impl OpLog {
     }
 
     pub(super) fn clear(&mut self) {
-        self.entries.clear();
+        self.entries = PagedMap::default();
     }
 }

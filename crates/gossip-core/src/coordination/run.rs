@@ -11,6 +11,7 @@ use super::command::{Command, Op};
 use super::error::Rejection;
 use super::ids::{Fence, OpId, RunId, ShardId, Stamp};
 use super::oplog::{CommandHash, Entry, OpLog, Outcome, RunMark};
+use super::paged::PagedVec;
 use super::range::Range;
 use super::shard::{Root, Shard, Slot};
 use crate::level::Level;
@@ -53,14 +54,14 @@ impl Quota {
 pub(super) struct Run {
     pub(super) status: RunStatus,
     #[serde(with = "crate::bytes")]
-    pub(super) metadata: Vec<u8>,
+    pub(super) metadata: Arc<[u8]>,
     /// Why it failed or was cancelled.
     pub(super) reason: Box<str>,
     pub(super) changed_at: u64,
     /// Children made by splits so far: the number of the next one.
     pub(super) children: u64,
-    pub(super) roots: Vec<Root>,
-    pub(super) shards: Vec<Shard>,
+    pub(super) roots: PagedVec<Root>,
+    pub(super) shards: PagedVec<Shard>,
     pub(super) log: OpLog,
     /// Derived from `shards`, like all that follows.
     #[serde(skip)]
@@ -76,20 +77,34 @@ impl Run {
     pub(super) fn created(index: u64, payload: CommandHash, op_id: OpId, metadata: &[u8]) -> Self {
         let mut run = Run {
             status: RunStatus::Open,
-            metadata: metadata.to_vec(),
+            metadata: metadata.into(),
             reason: "".into(),
             changed_at: index,
             children: 0,
-            roots: Vec::new(),
-            shards: Vec::new(),
+            roots: PagedVec::default(),
+            shards: PagedVec::default(),
             log: OpLog::default(),
             names: BTreeMap::new(),
             counts: ShardCounts::default(),
             claims: Claims::default(),
         };
         let entry = Entry::new(payload, index, None, run.mark(index));
-        run.log.record(op_id, entry, &mut []);
+        run.log.record(op_id, entry, &mut run.shards);
         run
+    }
+
+    /// A cheap copy that is only good for encoding: it shares the records and has no indexes.
+    pub(super) fn frozen(&self) -> Self {
+        Run {
+            metadata: self.metadata.clone(),
+            reason: self.reason.clone(),
+            roots: self.roots.clone(),
+            shards: self.shards.clone(),
+            log: self.log.clone(),
+            names: BTreeMap::new(),
+            claims: Claims::default(),
+            ..*self
+        }
     }
 
     /// Decides one mutation: finds the record, asks the op log, then whether the state allows it, then carries it out. The answer comes with
@@ -212,7 +227,7 @@ impl Run {
         RunSummary {
             run: name.clone(),
             status: mark.status,
-            metadata: self.metadata.clone(),
+            metadata: self.metadata.to_vec(),
             reason: if ended { self.reason.to_string() } else { String::new() },
             roots: mark.roots,
             counts: mark.counts,
@@ -269,7 +284,7 @@ impl Run {
         self.names.clear();
         self.claims.clear();
         self.counts = ShardCounts::default();
-        for (slot, shard) in (0..).zip(&self.shards) {
+        for (slot, shard) in (0..).zip(self.shards.iter()) {
             self.names.insert(shard.name.clone(), slot);
             self.claims.insert(slot, shard);
             *self.counts.of(shard.status) += 1;

@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::shard::Pace;
-use super::state::{Data, State};
-use crate::consensus::RestoreError;
+use super::state::{Data, State, Tenant};
+use crate::consensus::{Encoder, RestoreError};
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 
@@ -29,11 +29,21 @@ struct Added {
 }
 
 impl State {
-    pub(super) fn to_bytes(&self) -> Vec<u8> {
+    /// Copies the state cheaply. The function encodes that copy.
+    pub(super) fn encoder(&self) -> Encoder {
+        let frozen = |tenant: &Tenant| Tenant {
+            runs: tenant.runs.iter().map(|(name, run)| (name.clone(), run.frozen())).collect(),
+            deletions: tenant.deletions.clone(),
+            deleted_at: tenant.deleted_at.clone(),
+            ..*tenant
+        };
+        let Data { quotas, tenants, idle, .. } = &self.data;
+        let tenants = tenants.iter().map(|(name, tenant)| (name.clone(), frozen(tenant))).collect();
+        let (mut data, level) = (Data { quotas: quotas.clone(), tenants, idle: idle.clone(), ..self.data }, self.level);
         if self.planted.is(Mutant::SnapshotWithoutOpLog) {
-            return encode(&without_op_log(&self.data), self.level);
+            data.tenants.values_mut().flat_map(|tenant| tenant.runs.values_mut()).for_each(|run| run.log.clear());
         }
-        encode(&self.data, self.level)
+        Box::new(move || encode(&data, level))
     }
 
     /// Leaves the state as it is when the bytes are refused.
@@ -60,7 +70,7 @@ fn encode(data: &Data, level: Level) -> Vec<u8> {
         return bytes;
     }
     let runs = data.tenants.values().flat_map(|tenant| tenant.runs.values());
-    let paces = runs.flat_map(|run| &run.shards).map(|shard| shard.pace).collect();
+    let paces = runs.flat_map(|run| run.shards.iter()).map(|shard| shard.pace).collect();
     let deleted_at = data.tenants.values().flat_map(|tenant| &tenant.deleted_at).copied().collect();
     postcard::to_extend(&Added { paces, deleted_at }, bytes).expect(known)
 }
@@ -100,16 +110,8 @@ fn add(data: &mut Data, Added { paces, deleted_at }: Added) -> Result<(), Restor
     let (mut paces, mut deleted_at) = (paces.into_iter(), deleted_at.into_iter());
     for tenant in data.tenants.values_mut() {
         tenant.deleted_at = deleted_at.by_ref().take(tenant.deletions.len()).collect();
-        let shards = tenant.runs.values_mut().flat_map(|run| &mut run.shards);
+        let shards = tenant.runs.values_mut().flat_map(|run| run.shards.iter_mut());
         shards.zip(paces.by_ref()).for_each(|(shard, pace)| shard.pace = pace);
     }
     Ok(())
-}
-
-fn without_op_log(data: &Data) -> Data {
-    let mut data = data.clone();
-    for run in data.tenants.values_mut().flat_map(|tenant| tenant.runs.values_mut()) {
-        run.log.clear();
-    }
-    data
 }

@@ -61,8 +61,8 @@ impl State {
     }
 
     fn woken_by_end(&self, command: &Command) -> Vec<WaitKey> {
-        let shards = self.run(&command.tenant, &command.run).map(|run| &run.shards[..]).unwrap_or_default();
-        let cancelled = shards.iter().filter(|shard| shard.status == ShardStatus::Cancelled);
+        let shards = self.run(&command.tenant, &command.run).into_iter().flat_map(|run| run.shards.iter());
+        let cancelled = shards.filter(|shard| shard.status == ShardStatus::Cancelled);
         let shard_keys = cancelled.map(|shard| WaitKey::shard(command, &shard.name));
         shard_keys.chain([WaitKey::run(command)]).collect()
     }

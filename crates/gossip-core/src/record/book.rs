@@ -1,10 +1,11 @@
 //! The books: what is on the disk, which records a write changes, and what a start finds.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use raft::eraftpb::Entry;
 
-use super::chunks::Chunks;
+use super::chunks::{Chunks, ENTRIES};
 use super::forms::{HardStateRecord, SnapshotHead};
 use super::{Change, Changes, Damaged, PIECE, Values, open, open_bytes, seal, seal_bytes};
 use crate::consensus::{Persist, Recovered, SnapshotRecord};
@@ -18,12 +19,37 @@ fn part_key(snapshot: u64, part: u32) -> Vec<u8> {
     [PARTS, &snapshot.to_be_bytes(), &part.to_be_bytes()].concat()
 }
 
+/// The keys of all records but the parts of snapshots begin with one of these.
+pub const KEPT: [&[u8]; 3] = [ENTRIES, HARD_STATE, SNAPSHOT];
+
+/// Whether this is the key of a part of a snapshot.
+pub fn is_part(key: &[u8]) -> bool {
+    key.starts_with(PARTS)
+}
+
+/// The keys of the parts of all snapshots before entry `index`.
+pub fn parts_before(index: u64) -> Range<Vec<u8>> {
+    part_key(0, 0)..part_key(index, 0)
+}
+
+/// A snapshot's data as keys and values.
+pub fn parts(record: &SnapshotRecord) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    (0..).zip(record.data.chunks(PIECE)).map(|(number, bytes)| {
+        let key = part_key(record.index, number);
+        let value = seal_bytes(&key, bytes);
+        (key, value)
+    })
+}
+
 /// What is on one node's disk, without the contents.
 #[derive(Debug, Default)]
 pub struct Book {
     chunks: Chunks,
     /// Index and parts.
     snapshot: Option<(u64, u32)>,
+    /// Entries up to here may go.
+    compact_to: u64,
+    without_parts: bool,
 }
 
 impl Book {
@@ -49,7 +75,13 @@ impl Book {
             return Err(Damaged(format!("entry {start} is missing")).into());
         }
         recovered.entries = entries;
-        Ok((recovered, Book { chunks, snapshot }))
+        Ok((recovered, Book { chunks, snapshot, ..Book::default() }))
+    }
+
+    /// For a store that writes a snapshot's [`parts`] itself. They must be durable before the snapshot is put, and stay until the next one is.
+    #[must_use]
+    pub fn without_parts(self) -> Self {
+        Book { without_parts: true, ..self }
     }
 
     /// Puts the founding snapshot into an empty database.
@@ -90,23 +122,18 @@ impl Book {
             }
         }
         self.chunks.append(&mut changes, values, &appended)?;
-        if let Some(index) = writes.iter().filter_map(|write| write.compact_to).max() {
-            self.chunks.compact(&mut changes, index);
-        }
+        self.compact_to = writes.iter().filter_map(|write| write.compact_to).fold(self.compact_to, u64::max);
+        self.chunks.compact(&mut changes, self.compact_to);
         Ok(changes)
     }
 
     fn put_snapshot(&mut self, changes: &mut Changes, record: &SnapshotRecord) {
-        if let Some((index, parts)) = self.snapshot {
-            changes.extend((0..parts).map(|part| Change { key: part_key(index, part), value: None }));
+        if !self.without_parts {
+            let (index, old) = self.snapshot.unwrap_or_default();
+            changes.extend((0..old).map(|part| Change { key: part_key(index, part), value: None }));
+            changes.extend(parts(record).map(|(key, value)| Change { key, value: Some(value) }));
         }
-        let mut parts = 0;
-        for (number, bytes) in (0u32..).zip(record.data.chunks(PIECE)) {
-            let key = part_key(record.index, number);
-            let value = Some(seal_bytes(&key, bytes));
-            changes.push(Change { key, value });
-            parts = number + 1;
-        }
+        let parts = u32::try_from(record.data.len().div_ceil(PIECE)).expect("a snapshot of less than 64 TiB");
         let head = SnapshotHead::new(record.index, record.term, parts, &record.conf_state);
         changes.push(Change { key: SNAPSHOT.to_vec(), value: Some(seal(SNAPSHOT, &head)) });
         self.snapshot = Some((record.index, parts));

@@ -9,7 +9,7 @@ use super::forms::EntryRecord;
 use super::{Change, Changes, Damaged, PIECE, Values, open_bytes, seal_bytes};
 use crate::mutants::Planted;
 
-const ENTRIES: &[u8] = b"e";
+pub(super) const ENTRIES: &[u8] = b"e";
 
 fn piece_key(first: u64, piece: u32) -> Vec<u8> {
     [ENTRIES, &first.to_be_bytes(), &piece.to_be_bytes()].concat()
@@ -73,10 +73,13 @@ impl Chunks {
         changes.extend(sealed);
     }
 
-    /// Removes the chunks that hold nothing after `index`.
+    /// Removes the chunks that hold nothing after `index`. Callers wait for each write, so one step removes only the oldest of them.
     pub(super) fn compact(&mut self, changes: &mut Changes, index: u64) {
+        const AT_ONCE: usize = 1_024;
+        let left = self.0.len().saturating_sub(AT_ONCE);
         while let Some((&first, &(last, pieces))) = self.0.first_key_value()
             && last <= index
+            && self.0.len() > left
         {
             remove(changes, first, pieces);
             self.0.remove(&first);

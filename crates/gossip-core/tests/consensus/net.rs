@@ -335,6 +335,7 @@ impl Net {
                 Output::Changed { token, node } => self.reply(token, Reply::Changed(node)),
                 Output::Refused { token, refusal } => self.reply(token, Reply::Refused(refusal)),
                 Output::BadMessage { from, problem } => self.bad.push((from, problem)),
+                Output::Encode(_) => unreachable!("these groups encode their own snapshots"),
                 Output::Fatal(line) => self.fatal.push((id, line)),
             }
         }

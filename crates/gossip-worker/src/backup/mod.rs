@@ -17,7 +17,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
-use gossip_core::consensus::{Group, SnapshotRecord};
+use gossip_core::consensus::{Frozen, Group, SnapshotRecord};
 use gossip_core::coordination::State;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -87,30 +87,45 @@ pub struct Backup {
     state: Bytes,
 }
 
-impl Backup {
+/// A backup whose state is not encoded yet. It is cheap to take.
+#[derive(Debug)]
+pub struct Draft {
+    head: Head,
+    state: Frozen,
+}
+
+impl Draft {
     /// All that this node of `cluster` has applied.
     ///
     /// # Errors
     /// The group cannot be put into words: a bug, or a log that was not what it should be.
     pub fn take(cluster: &str, group: &Group<State>) -> Result<Self, String> {
-        let SnapshotRecord { index, term, data: state, .. } = group.image()?;
+        let state = group.freeze()?;
         let totals = group.machine().totals();
         let members = group.members().nodes.iter();
         let head = Head {
             cluster: cluster.to_owned(),
-            index,
-            term,
+            index: 0,
+            term: 0,
             level: group.level().0,
             lease_clock_ms: group.status().stamp,
             members: members.map(|m| Place { node: m.name.clone(), address: m.address.clone() }).collect(),
             runs: totals.runs,
             shards: totals.shards,
-            bytes: state.len() as u64,
+            bytes: 0,
             build: crate::BUILD.into(),
         };
-        Ok(Backup { head, state })
+        Ok(Draft { head, state })
     }
 
+    /// Takes time in proportion to the state.
+    pub fn encode(self) -> Backup {
+        let SnapshotRecord { index, term, data: state, .. } = self.state.encode();
+        Backup { head: Head { index, term, bytes: state.len() as u64, ..self.head }, state }
+    }
+}
+
+impl Backup {
     /// Reads a file and holds it against its checksum.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::budget::{Budget, Place};
 use super::pump::Event;
-use crate::backup::Backup;
+use crate::backup::Draft;
 use crate::memory::Reserved;
 
 /// Why a request failed.
@@ -173,7 +173,7 @@ impl Handle {
     }
 
     /// The whole state as it stands here, as a backup of `cluster`; `None` when the core is gone.
-    pub async fn backup(&self, cluster: &str) -> Option<Result<Backup, String>> {
+    pub async fn backup(&self, cluster: &str) -> Option<Result<Draft, String>> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Backup(cluster.to_owned(), reply));
         answer.await.ok()

@@ -3,6 +3,7 @@
 mod budget;
 mod disk;
 mod handle;
+mod notices;
 mod pump;
 
 pub(crate) use handle::RETRY_AFTER;

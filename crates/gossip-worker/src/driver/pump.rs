@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use gossip_core::consensus::{
-    Change, Consistency, Decided, Member, Members, NodeId, Output, Persist, Refusal, Role, Status, Ticket, Token,
+    Change, Consistency, Decided, Frozen, Member, Members, NodeId, Output, Persist, Refusal, Role, SnapshotRecord,
+    Status, Ticket, Token,
 };
 use gossip_core::coordination::{Answer, Command, OpId, TenantQuery};
 use gossip_core::level::Level;
@@ -17,12 +18,13 @@ use tokio::time::timeout;
 use super::budget::{Budget, Bytes, Place};
 use super::disk::Disk;
 use super::handle::{Failure, Handle, ReadAnswer, Reply, Seen, StatusPage};
+use super::notices::Notices;
 use super::{ServiceGroup, ServiceInput, ServiceOutput};
-use crate::backup::Backup;
+use crate::backup::Draft;
 use crate::clock::Clock;
 use crate::memory::Reserved;
 use crate::store::thread::{Report, Writer};
-use crate::store::{Storage, StoreError};
+use crate::store::{self, StoreError};
 
 /// Events taken together: they share one write and one message to each follower.
 const BATCH: usize = 512;
@@ -53,12 +55,13 @@ pub(super) enum Event {
     Cancel(Token),
     Status(oneshot::Sender<StatusPage>),
     Standing(oneshot::Sender<Option<u64>>),
-    Backup(String, oneshot::Sender<Result<Backup, String>>),
+    Backup(String, oneshot::Sender<Result<Draft, String>>),
     Peer(Box<Message>, #[expect(dead_code, reason = "held for its end")] Bytes),
     Unreachable(NodeId),
     SnapshotSent(NodeId, bool),
     Level(NodeId, Level),
     Stored(Report),
+    Encoded(Result<Box<SnapshotRecord>, StoreError>),
     Stop,
 }
 
@@ -77,9 +80,9 @@ pub enum Stopped {
 
 /// What the driver needs beside the group.
 #[derive(Debug)]
-pub struct Parts<S, F> {
+pub struct Parts<F> {
     /// The node's store.
-    pub storage: S,
+    pub storage: store::Disk,
     /// The node's clock.
     pub clock: Clock,
     /// The planted bug.
@@ -104,11 +107,13 @@ pub struct Driver<F> {
     clock: Clock,
     events: UnboundedReceiver<Event>,
     writer: Writer,
+    encoder: std::sync::mpsc::Sender<Frozen>,
     send: F,
     /// Who waits, with the bytes of the request.
     waiting: BTreeMap<Token, (Waiting, Reserved)>,
     /// Messages that wait for a write.
     held: VecDeque<(Ticket, Box<Message>)>,
+    notices: Notices,
     durable: Ticket,
     writes: Vec<Persist>,
     disk: Disk,
@@ -125,9 +130,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     ///
     /// # Errors
     /// The system gives no thread for the store.
-    pub fn new<S: Storage + 'static>(group: ServiceGroup, parts: Parts<S, F>) -> std::io::Result<(Self, Handle)> {
+    pub fn new(group: ServiceGroup, parts: Parts<F>) -> std::io::Result<(Self, Handle)> {
         let (sender, events) = unbounded_channel();
-        let reports = sender.clone();
+        let (reports, encoded) = (sender.clone(), sender.clone());
+        let encoder =
+            parts.storage.snapshots().start(move |record| drop(encoded.send(Event::Encoded(record.map(Box::new)))))?;
         let writer = Writer::start(parts.storage, parts.planted, move |report| {
             // The core may have ended first: then nobody waits for this.
             let _ = reports.send(Event::Stored(report));
@@ -143,9 +150,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             clock: parts.clock,
             events,
             writer,
+            encoder,
             send: parts.send,
             waiting: BTreeMap::new(),
             held: VecDeque::new(),
+            notices: Notices::default(),
             durable: Ticket(0),
             writes: Vec::new(),
             disk: Disk::default(),
@@ -166,7 +175,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             return stopped;
         }
         loop {
-            let patience = self.clock.until(self.group.deadline());
+            let patience = self.clock.until(self.group.deadline().min(self.notices.deadline()));
             match timeout(patience, self.events.recv()).await {
                 Ok(Some(event)) => {
                     if let Some(stopped) = self.accept(event, &mut inputs) {
@@ -192,6 +201,9 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             self.group.handle_all(now, inputs.drain(..));
             if let Some(stopped) = self.take_outputs() {
                 return stopped;
+            }
+            while let Some(notice) = self.notices.due(now) {
+                (self.send)(notice, &self.group.members().nodes);
             }
             self.publish();
         }
@@ -226,40 +238,48 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 let _ = reply.send(StatusPage { status, members, removed, totals, levels: self.group.levels() });
             }
             Event::Standing(reply) => drop(reply.send(self.group.machine().longest_standing())),
-            Event::Backup(cluster, reply) => drop(reply.send(Backup::take(&cluster, &self.group))),
+            Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),
             Event::Unreachable(node) => inputs.push(ServiceInput::Unreachable(node)),
             Event::SnapshotSent(node, arrived) => inputs.push(ServiceInput::SnapshotSent(node, arrived)),
             Event::Level(node, level) => inputs.push(ServiceInput::Level(node, level)),
             Event::Stored(Report::Durable(ticket)) => {
-                self.durable = self.durable.max(ticket);
-                self.disk.wrote(ticket);
-                self.release();
-                inputs.push(ServiceInput::Persisted(ticket));
+                let ticket = self.writer.settled(ticket);
+                inputs.push(self.persisted(ticket));
             }
-            Event::Stored(Report::Failed(error)) => return Some(Stopped::Store(error)),
+            Event::Encoded(Ok(record)) => inputs.push(ServiceInput::Encoded(record)),
+            Event::Stored(Report::Failed(error)) | Event::Encoded(Err(error)) => return Some(Stopped::Store(error)),
             Event::Stop => return Some(Stopped::Asked),
         }
         None
     }
 
     /// Sends what waited for the writes that are durable now.
-    fn release(&mut self) {
+    fn persisted(&mut self, ticket: Ticket) -> ServiceInput {
+        self.durable = self.durable.max(ticket);
+        self.disk.wrote(ticket);
         while self.held.front().is_some_and(|(after, _)| *after <= self.durable) {
             if let Some((_, message)) = self.held.pop_front() {
                 (self.send)(*message, &self.group.members().nodes);
             }
         }
+        ServiceInput::Persisted(ticket)
     }
 
     fn take_outputs(&mut self) -> Option<Stopped> {
         while let Some(output) = self.group.poll() {
             match output {
                 Output::Persist(write) => self.writes.push(*write),
+                // The thread ends only with this driver.
+                Output::Encode(frozen) => drop(self.encoder.send(frozen)),
                 Output::Send { message, after: Some(ticket) } if ticket > self.durable => {
                     self.held.push_back((ticket, message));
                 }
-                Output::Send { message, .. } => (self.send)(*message, &self.group.members().nodes),
+                Output::Send { message, .. } => {
+                    for message in self.notices.pass(self.clock.now(), *message) {
+                        (self.send)(message, &self.group.members().nodes);
+                    }
+                }
                 Output::BadMessage { from, problem } => {
                     tracing::warn!(node = from, %problem, "a message of the group makes no sense");
                 }
@@ -270,9 +290,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         }
         if let Some(last) = self.writes.last() {
             self.disk.begins(Ticket(last.ticket));
-            self.writer.send(std::mem::take(&mut self.writes));
         }
-        None
+        let ticket = self.writer.send(std::mem::take(&mut self.writes))?;
+        let input = self.persisted(ticket);
+        self.group.handle(self.clock.now(), input);
+        self.take_outputs()
     }
 
     fn answer(&mut self, output: ServiceOutput) {
@@ -298,7 +320,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 }
             }
             Output::Refused { token, refusal } => self.refused(token, refusal),
-            Output::Persist(_) | Output::Send { .. } | Output::BadMessage { .. } | Output::Fatal(_) => {
+            Output::Persist(_)
+            | Output::Encode(_)
+            | Output::Send { .. }
+            | Output::BadMessage { .. }
+            | Output::Fatal(_) => {
                 unreachable!("taken before")
             }
         }

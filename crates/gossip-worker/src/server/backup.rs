@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::error::refused;
-use crate::backup::Backup;
+use crate::backup::Draft;
 
 /// How long a caller may take for one piece. Meanwhile this node holds the whole state for it.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -39,8 +39,13 @@ impl Backups {
 }
 
 /// Sends the backup piece by piece, until it is gone or its caller is.
-pub(super) async fn send(backup: Backup, place: OwnedSemaphorePermit) -> Result<Pieces, Status> {
-    let sealed = tokio::task::spawn_blocking(move || backup.seal()).await.map_err(|e| broken(e.to_string()))?;
+pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit) -> Result<Pieces, Status> {
+    let encode = move || {
+        let backup = draft.encode();
+        tracing::info!(entry = backup.head.index, "a backup is taken");
+        (backup.seal(), place)
+    };
+    let (sealed, place) = tokio::task::spawn_blocking(encode).await.map_err(|e| broken(e.to_string()))?;
     // One piece at a time: the other place is for the word that it took too long.
     let (out, stream) = mpsc::channel(2);
     tokio::spawn(async move {

@@ -237,7 +237,6 @@ impl ClusterService for Cluster {
         }
         let backup = self.gate.core.backup(&self.local.cluster).await;
         let backup = backup.ok_or_else(|| error::refused(&Refusal::Stopping, None))?.map_err(broken)?;
-        tracing::info!(entry = backup.head.index, "a backup is taken");
         audit::changed(&pass, "backup", audit::Subject::default(), None);
         Ok(Response::new(backup::send(backup, place).await?))
     }

@@ -1,4 +1,4 @@
-//! The store on sled 0.34, with the guards that it needs.
+//! The store: snapshots in sled 0.34, and the log in a [`Journal`]. At level 0 sled holds both. sled needs these guards:
 //!
 //! * sled takes no lock that survives all its versions: we hold a lock file of our own.
 //! * A crash while sled opens can leave `snap.*.generating`, which a later open takes for a snapshot: we delete it first
@@ -7,75 +7,24 @@
 //!   database's file ourselves (issue 1452).
 //! * A damaged record at the end of its log is dropped in silence: [`super::witness`] notices.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fs4::fs_std::FileExt;
 use gossip_core::consensus::{Persist, Recovered, SnapshotRecord};
 use gossip_core::mutants::{Mutant, Planted};
-use gossip_core::record::{Book, Changes, open, seal};
+use gossip_core::record::{Book, Change, Changes, KEPT, open, seal};
 use sled::{Batch, Db};
 
+use super::Opened;
+use super::error::{StoreError, io, one_line};
+use super::folder::{check_room, lock, make, sync_folder};
 use super::identity::{Card, Identity, look_past_failure};
-use super::record::{FORMAT, OWNER, Records, SEGMENT, VERSION, WRITES, batch};
+use super::journal::{self, Journal};
+use super::record::{Database, FORMAT, JOURNALED, OWNER, Records, SEGMENT, VERSION, WRITES, batch};
+use super::snapshots::Snapshots;
 use super::witness::Witness;
-use super::{Opened, Storage, failed};
-
-/// Below this many free bytes no more is written: a log torn by a full disk would cost the node.
-const RESERVE: u64 = 64 << 20;
-
-/// Why the store cannot be used. All of them end the process.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// Another process has the folder.
-    #[error("data folder {0} is in use by another process")]
-    InUse(PathBuf),
-    /// The folder belongs to someone else, has another layout, or cannot be used at all.
-    #[error("{0}")]
-    Foreign(String),
-    /// A record is not what was written.
-    #[error("the store is damaged: {0}")]
-    Damaged(String),
-    /// A sync failed here before.
-    #[error(
-        "a sync has failed in data folder {0} ({1}): what it holds may not be on the disk. Look after the disk, remove this node from \
-         the cluster, empty the folder, add it again"
-    )]
-    Unsynced(PathBuf, String),
-    /// Too little room.
-    #[error("disk full: {free} bytes free for {}, {needed} are needed and {RESERVE} kept in reserve", folder.display())]
-    Full {
-        /// Where.
-        folder: PathBuf,
-        /// Free bytes.
-        free: u64,
-        /// What the write takes.
-        needed: u64,
-    },
-    /// The system refused.
-    #[error("{what}: {source}")]
-    Io {
-        /// What was tried.
-        what: String,
-        /// The system's words.
-        source: std::io::Error,
-    },
-    /// The database refused.
-    #[error("the database failed: {}", one_line(.0))]
-    Database(#[from] sled::Error),
-}
-
-/// Sled tells of damage with line breaks and a backtrace that is empty.
-fn one_line(error: &sled::Error) -> String {
-    let words: Vec<String> = error.to_string().split_whitespace().map(str::to_owned).collect();
-    words.join(" ").trim_end_matches("backtrace ()").trim_end().to_owned()
-}
-
-fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> StoreError {
-    let what = what.into();
-    move |source| StoreError::Io { what, source }
-}
 
 /// Stores that are being opened.
 static OPENING: AtomicUsize = AtomicUsize::new(0);
@@ -104,15 +53,17 @@ impl Drop for Opens {
 #[derive(Debug)]
 pub struct Disk {
     folder: PathBuf,
-    db: Db,
-    /// sled's own file, opened once more to sync it.
-    pub(super) file: File,
+    card: Arc<Card>,
+    pub(super) database: Database,
+    /// `None` at level 0, where the database holds the log too.
+    pub(super) journal: Option<Journal>,
+    snapshots: Snapshots,
     book: Book,
-    /// Writes so far, as the database counts them.
+    /// Writes so far, as journal or database count them.
     writes: u64,
     witness: Witness,
     // Unlocked when it is closed, after everything above.
-    _lock: File,
+    _lock: fs::File,
 }
 
 impl Disk {
@@ -125,25 +76,40 @@ impl Disk {
         let _opens = Opens::begin();
         make(folder).map_err(|e| StoreError::Foreign(format!("cannot make data folder {}: {e}", folder.display())))?;
         let lock = lock(folder)?;
-        let card = Card::take(folder, identity)?;
-        let database = folder.join("db");
-        let db = open_database(&database)?;
+        let card = Arc::new(Card::take(folder, identity)?);
+        let db = open_database(&folder.join("db"))?;
         sync_folder(folder).map_err(io(format!("cannot sync {}", folder.display())))?;
-        let file = database.join("db");
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .open(&file)
-            .map_err(io(format!("cannot open {}", file.display())))?;
-        check_owner(&db, &file, &card, folder)?;
-        let (recovered, book) = Book::recover(&Records(&db), planted)?;
-        let writes = db.get(WRITES)?.map(|value| open::<u64>(WRITES, &value, planted)).transpose()?.unwrap_or_default();
+        let database = Database::new(db.clone(), folder)?;
+        check_owner(&database, &card, folder)?;
+        let journal = read_journal(&db, folder, card.identity().life)?;
+        let writes = match &journal {
+            Some(journal) => journal.newest(),
+            None => db.get(WRITES)?.map(|value| open(WRITES, &value, planted)).transpose()?.unwrap_or_default(),
+        };
         let witness = Witness::open(folder)?;
         if !planted.is(Mutant::ChecksumUnchecked) {
             witness.check(writes)?;
         }
-        let disk = Disk { folder: folder.into(), db, file, book, writes, witness, _lock: lock };
+        let (recovered, book) = Book::recover(&Records(&db, journal.as_ref()), planted)?;
+        // A process that was killed may have written what it had not synced yet. This one will acknowledge it.
+        database.sync()?;
+        let disk = Disk {
+            folder: folder.into(),
+            card: Arc::clone(&card),
+            snapshots: Snapshots::new(db, folder, recovered.snapshot.as_ref().map_or(0, |record| record.index)),
+            database,
+            journal: journal.map(Journal::resume).transpose()?,
+            book: book.without_parts(),
+            writes,
+            witness,
+            _lock: lock,
+        };
         Ok(Opened { disk, card, recovered })
+    }
+
+    /// Lets another thread write a snapshot's data ahead, so that [`Disk::write`] need not.
+    pub fn snapshots(&self) -> Snapshots {
+        self.snapshots.clone()
     }
 
     /// Writes the founding snapshot, durably.
@@ -151,27 +117,69 @@ impl Disk {
     /// # Errors
     /// The node must not start.
     pub fn found(&mut self, snapshot: &SnapshotRecord) -> Result<(), StoreError> {
-        check_room(&self.folder, snapshot.data.len() as u64)?;
+        self.snapshots.stage(snapshot)?;
         let changes = self.book.found(snapshot);
         self.apply(changes)
     }
 
+    /// Applies `writes` in order as one atomic step, and returns when that is durable.
+    ///
+    /// # Errors
+    /// The node must stop: it is unknown what is on disk.
+    pub fn write(&mut self, writes: &[Persist]) -> Result<(), StoreError> {
+        let entries = writes.iter().flat_map(|write| &write.entries);
+        check_room(&self.folder, entries.map(|entry| (entry.data.len() + entry.context.len() + 64) as u64).sum())?;
+        if self.journal.is_none() && self.card.level().has_journal() {
+            self.move_to_journal()?;
+        }
+        let snapshot = writes.iter().rev().find_map(|write| write.snapshot.as_ref());
+        snapshot.into_iter().try_for_each(|record| self.snapshots.stage(record))?;
+        let changes = self.book.put(&Records(&self.database.db, self.journal.as_ref()), writes)?;
+        self.apply(changes)?;
+        if let Some(record) = snapshot {
+            self.snapshots.set_current(record.index);
+        }
+        Ok(())
+    }
+
     fn apply(&mut self, changes: Changes) -> Result<(), StoreError> {
         self.writes += 1;
-        let mut batch = batch(changes);
-        batch.insert(WRITES, seal(WRITES, &self.writes));
-        self.db.apply_batch(batch)?;
-        sync(&self.db, &self.file, &self.folder)?;
+        if let Some(journal) = &mut self.journal {
+            journal.append(self.writes, &changes)?;
+        } else {
+            let mut batch = batch(changes);
+            batch.insert(WRITES, seal(WRITES, &self.writes));
+            self.database.apply(batch)?;
+        }
         self.witness.say(self.writes)
+    }
+
+    /// Copies the log into a new journal. The journal counts only once the database says so; after a crash before that it is made again.
+    fn move_to_journal(&mut self) -> Result<(), StoreError> {
+        let (mut copies, mut moved) = (Changes::new(), Batch::default());
+        for item in KEPT.iter().flat_map(|prefix| self.database.db.scan_prefix(prefix)) {
+            let (key, value) = item?;
+            copies.push(Change { key: key.to_vec(), value: Some(value.to_vec()) });
+            moved.remove(key);
+        }
+        check_room(&self.folder, copies.iter().flat_map(|copy| &copy.value).map(|value| value.len() as u64).sum())?;
+        let mut journal = Journal::create(&self.folder, self.card.identity().life)?;
+        self.writes += 1;
+        journal.append(self.writes, &copies)?;
+        moved.insert(FORMAT, seal(FORMAT, &JOURNALED));
+        self.database.apply(moved)?;
+        self.journal = Some(journal);
+        Ok(())
     }
 }
 
-impl Storage for Disk {
-    fn write(&mut self, writes: &[Persist]) -> Result<(), StoreError> {
-        check_room(&self.folder, writes.iter().map(weight).sum())?;
-        let changes = self.book.put(&Records(&self.db), writes)?;
-        self.apply(changes)
-    }
+fn read_format(db: &Db) -> Result<Option<u32>, StoreError> {
+    Ok(db.get(FORMAT)?.map(|value| open(FORMAT, &value, Planted::NONE)).transpose()?)
+}
+
+/// The journal, if the database says that there is one.
+fn read_journal(db: &Db, folder: &Path, life: u64) -> Result<Option<Journal>, StoreError> {
+    (read_format(db)? == Some(JOURNALED)).then(|| Journal::read(folder, life)).transpose()
 }
 
 /// What a stopped node has left: who it is, and its snapshot and log. Also from a folder in which a sync has failed: what can be read of it may
@@ -190,7 +198,8 @@ pub fn read(folder: &Path) -> Result<(Identity, Recovered), StoreError> {
         return Err(StoreError::Damaged(format!("the database in {} is gone", folder.display())));
     }
     let db = open_database(&database)?;
-    let (recovered, _) = Book::recover(&Records(&db), Planted::NONE)?;
+    let journal = read_journal(&db, folder, identity.life)?;
+    let (recovered, _) = Book::recover(&Records(&db, journal.as_ref()), Planted::NONE)?;
     Ok((identity, recovered))
 }
 
@@ -201,9 +210,8 @@ pub fn read(folder: &Path) -> Result<(Identity, Recovered), StoreError> {
 pub fn clear(folder: &Path) -> Result<(), StoreError> {
     let _lock = lock(folder)?;
     let fail = |path: &Path| io(format!("cannot remove {}", path.display()));
-    let database = folder.join("db");
-    if database.exists() {
-        fs::remove_dir_all(&database).map_err(fail(&database))?;
+    for inner in ["db", journal::FOLDER].map(|name| folder.join(name)).iter().filter(|inner| inner.exists()) {
+        fs::remove_dir_all(inner).map_err(fail(inner))?;
     }
     // The identity last: without it the rest would be somebody else's.
     for file in ["witness", "starts", "identity"].map(|name| folder.join(name)) {
@@ -220,45 +228,6 @@ fn open_database(database: &Path) -> Result<Db, StoreError> {
     let config = sled::Config::default().path(database).flush_every_ms(None).cache_capacity(32 << 20);
     let config = config.segment_size(SEGMENT).mode(sled::Mode::HighThroughput);
     config.open().map_err(|e| unusable(database, e))
-}
-
-/// Whether so many bytes may be written to a folder, which may not be there yet.
-///
-/// # Errors
-/// They may not.
-pub fn check_room(folder: &Path, needed: u64) -> Result<(), StoreError> {
-    let there = folder.ancestors().find(|above| above.exists()).unwrap_or(Path::new("."));
-    let free = fs4::available_space(there).map_err(io("cannot ask for the disk's free space"))?;
-    if free < RESERVE.saturating_add(needed) {
-        Err(StoreError::Full { folder: folder.into(), free, needed })
-    } else {
-        Ok(())
-    }
-}
-
-/// Makes the folder and those above it that are missing, durably.
-fn make(folder: &Path) -> std::io::Result<()> {
-    let missing = folder.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.exists());
-    let missing: Vec<PathBuf> = missing.map(Path::to_path_buf).collect();
-    fs::create_dir_all(folder)?;
-    missing.iter().filter_map(|made| made.parent()).try_for_each(sync_folder)
-}
-
-fn sync_folder(folder: &Path) -> std::io::Result<()> {
-    // A name alone is in the folder where the process runs.
-    let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    File::open(folder)?.sync_all()
-}
-
-fn lock(folder: &Path) -> Result<File, StoreError> {
-    let path = folder.join("LOCK");
-    let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-    let file = file.map_err(|e| StoreError::Foreign(format!("cannot open {}: {e}", path.display())))?;
-    match FileExt::try_lock_exclusive(&file) {
-        Ok(true) => Ok(file),
-        Ok(false) => Err(StoreError::InUse(folder.into())),
-        Err(e) => Err(io(format!("cannot lock {}", path.display()))(e)),
-    }
 }
 
 fn remove_leftovers(database: &Path) -> Result<(), StoreError> {
@@ -283,35 +252,22 @@ fn unusable(database: &Path, error: sled::Error) -> StoreError {
     }
 }
 
-/// Bytes that a write takes, about.
-fn weight(write: &Persist) -> u64 {
-    let snapshot = write.snapshot.as_ref().map_or(0, |record| record.data.len());
-    let entries: usize = write.entries.iter().map(|entry| entry.data.len() + entry.context.len() + 64).sum();
-    (snapshot + entries) as u64
-}
-
-fn sync(db: &Db, file: &File, folder: &Path) -> Result<(), StoreError> {
-    let synced = db.flush().map_err(StoreError::from);
-    let synced = synced.and_then(|_| file.sync_data().map_err(io("cannot sync the database")));
-    synced.inspect_err(|error| failed::note(folder, error))
-}
-
 /// The database must be the one that was made for this folder's identity. sled takes whatever it cannot read for an empty database,
 /// so once ours was made an empty one is a loss.
-fn check_owner(db: &Db, file: &File, card: &Card, folder: &Path) -> Result<(), StoreError> {
+fn check_owner(database: &Database, card: &Card, folder: &Path) -> Result<(), StoreError> {
     let identity = card.identity();
-    let (format, owner) = (db.get(FORMAT)?, db.get(OWNER)?);
-    let format = format.map(|value| open::<u32>(FORMAT, &value, Planted::NONE)).transpose()?;
+    let db = &database.db;
+    let (format, owner) = (read_format(db)?, db.get(OWNER)?);
     let owner = owner.map(|value| open::<u64>(OWNER, &value, Planted::NONE)).transpose()?;
     let shown = folder.display();
     match (format, owner) {
-        (Some(VERSION), Some(life)) if life == identity.life => {}
-        (Some(VERSION), _) => {
+        (Some(VERSION | JOURNALED), Some(life)) if life == identity.life => {}
+        (Some(VERSION | JOURNALED), _) => {
             return Err(StoreError::Foreign(format!("the database in {shown} is that of another node's folder")));
         }
         (Some(other), _) => {
             return Err(StoreError::Foreign(format!(
-                "data folder {shown} has format {other}, this build reads {VERSION}"
+                "data folder {shown} has format {other}, this build reads {VERSION} to {JOURNALED}"
             )));
         }
         (None, _) if identity.stored => {
@@ -324,8 +280,7 @@ fn check_owner(db: &Db, file: &File, card: &Card, folder: &Path) -> Result<(), S
             let mut batch = Batch::default();
             batch.insert(FORMAT, seal(FORMAT, &VERSION));
             batch.insert(OWNER, seal(OWNER, &identity.life));
-            db.apply_batch(batch)?;
-            sync(db, file, folder)?;
+            database.apply(batch)?;
         }
     }
     if identity.stored { Ok(()) } else { card.set_stored() }

@@ -1,14 +1,19 @@
 //! What a node keeps on disk: who it is, its log, its newest snapshot.
 //!
-//! One thread owns the database (see [`thread`]). Every value carries a checksum over its key and itself; what does not match ends the
+//! One [`thread`] writes the log, and another one writes [`Snapshots`]. Every value carries a checksum over its key and itself; what does not match ends the
 //! process, it is never served.
 
 mod disk;
+mod error;
 mod failed;
+mod folder;
+mod frame;
 mod identity;
+mod journal;
 mod plain;
 mod record;
 mod size;
+mod snapshots;
 mod starts;
 pub mod thread;
 mod witness;
@@ -16,20 +21,16 @@ mod witness;
 #[cfg(test)]
 mod tests;
 
-pub use disk::{Disk, StoreError, check_room, clear, is_opening, read};
+pub use disk::{Disk, clear, is_opening, read};
+pub use error::StoreError;
+pub use folder::check_room;
 pub use identity::{Card, Identity, Stranger, look};
 pub use size::watch_size;
+pub use snapshots::Snapshots;
 
-use gossip_core::consensus::{Persist, Recovered};
+use std::sync::Arc;
 
-/// A durable store of one node. `gossip-worker` runs on [`Disk`]; tests may bring another.
-pub trait Storage: Send {
-    /// Applies `writes` in order as one atomic step, and returns when that is durable.
-    ///
-    /// # Errors
-    /// The node must stop: nobody knows what is on disk.
-    fn write(&mut self, writes: &[Persist]) -> Result<(), StoreError>;
-}
+use gossip_core::consensus::Recovered;
 
 /// A store that was just opened, with what it holds.
 #[derive(Debug)]
@@ -37,7 +38,7 @@ pub struct Opened {
     /// To write to.
     pub disk: Disk,
     /// Who the node is.
-    pub card: Card,
+    pub card: Arc<Card>,
     /// Log and snapshot.
     pub recovered: Recovered,
 }

@@ -4,27 +4,39 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use gossip_core::consensus::{Persist, SnapshotRecord};
+use gossip_core::consensus::{Persist, SnapshotRecord, Ticket};
+use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use raft::eraftpb::{Entry, HardState};
 
-use super::{Disk, Identity, Opened, Storage, look};
+use super::journal::Journal;
+use super::thread::Writer;
+use super::{Disk, Identity, Opened, StoreError, look};
 
-fn identity() -> Identity {
-    Identity::new("c".into(), "n1".into(), 1, String::new())
+fn new_disk(folder: &Path, level: Level) -> Disk {
+    let opened = Disk::open(folder, Identity::new("c".into(), "n1".into(), 1, String::new()), Planted::NONE).unwrap();
+    opened.card.set_level(level).unwrap();
+    opened.disk
 }
 
+/// Without a journal, and with one.
+const LEVELS: [Level; 2] = [Level(0), Level::NEWEST];
+
 /// The store as it is after a stop. sled gives its file back some time after it is dropped, which in production is the process's end.
-fn opened_again(folder: &Path) -> Opened {
+fn reopen(folder: &Path) -> Result<Opened, StoreError> {
     let start = Instant::now();
     loop {
         let found = look(folder).unwrap().unwrap();
         match Disk::open(folder, found, Planted::NONE) {
-            Ok(opened) => return opened,
-            Err(error) => assert!(start.elapsed() < Duration::from_secs(30), "{error}"),
+            Err(StoreError::Foreign(_) | StoreError::InUse(_)) if start.elapsed() < Duration::from_secs(30) => {}
+            outcome => return outcome,
         }
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+fn opened_again(folder: &Path) -> Opened {
+    reopen(folder).unwrap()
 }
 
 fn size(folder: &Path) -> u64 {
@@ -75,77 +87,157 @@ fn round(disk: &mut Disk, number: u64) {
 
 #[test]
 fn large_values_that_are_replaced_leave_nothing_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(folder.path(), identity(), Planted::NONE).unwrap().disk;
-    let mut sizes = Vec::new();
-    for number in 0..40 {
-        round(&mut disk, number);
-        sizes.push(size(folder.path()) >> 20);
+    for level in LEVELS {
+        let folder = tempfile::tempdir().unwrap();
+        let mut disk = new_disk(folder.path(), level);
+        let mut sizes = Vec::new();
+        for number in 0..40 {
+            round(&mut disk, number);
+            sizes.push(size(folder.path()) >> 20);
+        }
+        let blobs = fs::read_dir(folder.path().join("db/blobs")).unwrap().count();
+        assert_eq!(blobs, 0, "sled keeps values in files of their own");
+        // 8.6 MiB come and go in each round.
+        assert!(sizes[39] <= sizes[12] * 3 / 2, "MiB on disk after each round: {sizes:?}");
+        drop(disk);
+        let opened = opened_again(folder.path());
+        assert_eq!(opened.recovered.snapshot.unwrap().data, entry(320, 4 << 20).data);
     }
-    let blobs = fs::read_dir(folder.path().join("db/blobs")).unwrap().count();
-    assert_eq!(blobs, 0, "sled keeps values in files of their own");
-    // 8.6 MiB come and go in each round.
-    assert!(sizes[39] <= sizes[12] * 3 / 2, "MiB on disk after each round: {sizes:?}");
-    drop(disk);
-    let opened = opened_again(folder.path());
-    assert_eq!(opened.recovered.snapshot.unwrap().data, entry(320, 4 << 20).data);
 }
 
 #[test]
 fn entries_that_are_replaced_in_the_middle_of_a_chunk_are_found_as_they_are() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut disk = Disk::open(folder.path(), identity(), Planted::NONE).unwrap().disk;
-    let write = |ticket, entries: Vec<Entry>| Persist { ticket, entries, must_sync: true, ..Persist::default() };
-    disk.write(&[write(1, (1..=9).map(|index| entry(index, 30_000)).collect())]).unwrap();
-    disk.write(&[write(2, vec![entry(5, 50), entry(6, 70_000)])]).unwrap();
-    drop(disk);
-    let opened = opened_again(folder.path());
-    let expected: Vec<Entry> =
-        (1..=4).map(|index| entry(index, 30_000)).chain([entry(5, 50), entry(6, 70_000)]).collect();
-    assert!(opened.recovered.entries == expected);
+    for level in LEVELS {
+        let folder = tempfile::tempdir().unwrap();
+        let mut disk = new_disk(folder.path(), level);
+        let write = |ticket, entries: Vec<Entry>| Persist { ticket, entries, must_sync: true, ..Persist::default() };
+        disk.write(&[write(1, (1..=9).map(|index| entry(index, 30_000)).collect())]).unwrap();
+        disk.write(&[write(2, vec![entry(5, 50), entry(6, 70_000)])]).unwrap();
+        drop(disk);
+        let opened = opened_again(folder.path());
+        let expected: Vec<Entry> =
+            (1..=4).map(|index| entry(index, 30_000)).chain([entry(5, 50), entry(6, 70_000)]).collect();
+        assert!(opened.recovered.entries == expected);
+    }
 }
 
 #[test]
 fn a_database_that_lost_a_durable_vote_is_damaged() {
-    let folder = tempfile::tempdir().unwrap();
-    let vote = |vote| Persist {
-        ticket: 1,
-        hard_state: Some(HardState { term: 2, vote, ..HardState::default() }),
-        must_sync: true,
-        ..Persist::default()
-    };
-    let mut disk = Disk::open(folder.path(), identity(), Planted::NONE).unwrap().disk;
-    disk.write(&[vote(0)]).unwrap();
-    drop(disk);
-    let mut disk = opened_again(folder.path()).disk;
-    let (database, older) = (folder.path().join("db"), folder.path().join("older"));
-    copy(&database, &older);
-    disk.write(&[vote(3)]).unwrap();
-    drop(disk);
-    assert_eq!(opened_again(folder.path()).recovered.hard_state.vote, 3);
-    fs::remove_dir_all(&database).unwrap();
-    fs::rename(&older, &database).unwrap();
-    let found = look(folder.path()).unwrap().unwrap();
-    let refused = Disk::open(folder.path(), found, Planted::NONE).unwrap_err().to_string();
-    assert_eq!(refused, "the store is damaged: write 2 was durable, and the newest in the database is 1");
+    for level in LEVELS {
+        let folder = tempfile::tempdir().unwrap();
+        let vote = |vote| Persist {
+            ticket: 1,
+            hard_state: Some(HardState { term: 2, vote, ..HardState::default() }),
+            must_sync: true,
+            ..Persist::default()
+        };
+        let mut disk = new_disk(folder.path(), level);
+        disk.write(&[vote(0)]).unwrap();
+        drop(disk);
+        let mut disk = opened_again(folder.path()).disk;
+        let (database, older) =
+            (folder.path().join(if level.has_journal() { "journal" } else { "db" }), folder.path().join("older"));
+        copy(&database, &older);
+        disk.write(&[vote(3)]).unwrap();
+        drop(disk);
+        assert_eq!(opened_again(folder.path()).recovered.hard_state.vote, 3);
+        fs::remove_dir_all(&database).unwrap();
+        fs::rename(&older, &database).unwrap();
+        let refused = reopen(folder.path()).unwrap_err().to_string();
+        let (kept, lost) = if level.has_journal() { (2, 3) } else { (1, 2) };
+        assert_eq!(
+            refused,
+            format!("the store is damaged: write {lost} was durable, and the newest in the store is {kept}")
+        );
+    }
 }
 
 #[test]
 fn a_folder_in_which_a_sync_failed_is_refused_until_it_is_emptied() {
-    let parent = tempfile::tempdir().unwrap();
-    let folder = parent.path().join("new/n1");
-    let mut disk = Disk::open(&folder, identity(), Planted::NONE).unwrap().disk;
-    let write = Persist { ticket: 1, entries: vec![entry(1, 100)], must_sync: true, ..Persist::default() };
-    disk.write(std::slice::from_ref(&write)).unwrap();
-    // What cannot be synced.
-    disk.file = fs::File::open("/dev/null").unwrap();
-    let failed = disk.write(&[write]).unwrap_err().to_string();
-    assert!(failed.starts_with("cannot sync the database"), "{failed}");
-    drop(disk);
-    for _ in 0..2 {
-        let refused = look(&folder).unwrap_err().to_string();
-        assert!(refused.contains("a sync has failed") && refused.contains("empty the folder"), "{refused}");
+    for level in LEVELS {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("new/n1");
+        let mut disk = new_disk(&folder, level);
+        let write = Persist { ticket: 1, entries: vec![entry(1, 100)], must_sync: true, ..Persist::default() };
+        disk.write(std::slice::from_ref(&write)).unwrap();
+        // What cannot be synced.
+        let file = disk.journal.as_mut().and_then(|journal| journal.file.as_mut()).unwrap_or(&mut disk.database.file);
+        *file = fs::File::options().write(true).open("/dev/null").unwrap();
+        let failed = disk.write(&[write]).unwrap_err().to_string();
+        assert!(failed.starts_with("cannot sync "), "{failed}");
+        drop(disk);
+        for _ in 0..2 {
+            let refused = look(&folder).unwrap_err().to_string();
+            assert!(refused.contains("a sync has failed") && refused.contains("empty the folder"), "{refused}");
+        }
+        fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(look(&folder).unwrap(), None);
     }
-    fs::remove_dir_all(&folder).unwrap();
-    assert_eq!(look(&folder).unwrap(), None);
+}
+
+fn append(index: u64) -> Persist {
+    let hard_state = Some(HardState { term: 1, commit: index, ..HardState::default() });
+    Persist { ticket: index, entries: vec![entry(index, 40)], hard_state, must_sync: true, ..Persist::default() }
+}
+
+#[test]
+fn the_log_moves_into_a_journal_when_the_level_rises_also_after_a_crash_in_the_move() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = new_disk(folder.path(), Level(0));
+    round(&mut disk, 0);
+    disk.write(&[append(9)]).unwrap();
+    drop(disk);
+    assert!(!folder.path().join("journal").exists(), "the release before could not read this folder");
+    let life = look(folder.path()).unwrap().unwrap().life;
+    Journal::create(folder.path(), life).unwrap().append(99, &[]).unwrap();
+    let Opened { mut disk, card, recovered: mut expected } = opened_again(folder.path());
+    assert_eq!(expected.entries, [entry(9, 40)]);
+    card.set_level(Level::NEWEST).unwrap();
+    disk.write(&[Persist { hard_state: None, ..append(10) }]).unwrap();
+    drop(disk);
+    expected.entries.push(entry(10, 40));
+    let moved = opened_again(folder.path());
+    assert!(moved.disk.journal.is_some() && moved.recovered == expected);
+}
+
+#[test]
+fn a_snapshot_that_the_log_never_named_does_not_count_and_goes_later() {
+    for level in LEVELS {
+        let folder = tempfile::tempdir().unwrap();
+        let mut disk = new_disk(folder.path(), level);
+        round(&mut disk, 0);
+        for index in [9, 10] {
+            let orphan = SnapshotRecord { index, term: 1, conf_state: Default::default(), data: vec![1].into() };
+            disk.snapshots().stage(&orphan).unwrap();
+        }
+        drop(disk);
+        let Opened { mut disk, recovered, .. } = opened_again(folder.path());
+        assert!(recovered.snapshot.unwrap().data == entry(8, 4 << 20).data);
+        (1..=2).for_each(|number| round(&mut disk, number));
+        assert_eq!(disk.database.db.range(gossip_core::record::parts_before(16)).count(), 0);
+    }
+}
+
+#[test]
+fn a_long_log_is_removed_over_several_writes() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = new_disk(folder.path(), Level::NEWEST);
+    (1..=1_600).for_each(|index| disk.write(&[append(index)]).unwrap());
+    round(&mut disk, 200);
+    let chunks = |disk: &Disk| disk.journal.as_ref().unwrap().scan(b"e".into()).count();
+    assert!(chunks(&disk) > 0);
+    disk.write(&[append(1_609)]).unwrap();
+    assert_eq!(chunks(&disk), 1);
+}
+
+#[test]
+fn a_lazy_write_never_counts_before_an_earlier_one_is_durable() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut writer = Writer::start(new_disk(folder.path(), Level::NEWEST), Planted::NONE, drop).unwrap();
+    let mut send = |ticket, must_sync| writer.send(vec![Persist { must_sync, ..append(ticket) }]);
+    assert_eq!(send(1, false), Some(Ticket(1)));
+    assert_eq!([send(2, true), send(3, false), send(4, true), send(5, true), send(6, false)], [None; 5]);
+    assert_eq!([writer.settled(Ticket(2)), writer.settled(Ticket(5))], [Ticket(3), Ticket(6)]);
+    drop(writer);
+    assert_eq!(opened_again(folder.path()).recovered.hard_state.commit, 6);
 }

@@ -1,6 +1,6 @@
-//! What the database must at least hold, said beside it.
+//! What the store must at least hold, said beside it.
 //!
-//! sled takes a record whose checksum does not match for the torn end of its own log, and drops it with all that follows: a bit that
+//! sled and the journal take a record whose checksum does not match for a torn end, and drop it with all that follows: a bit that
 //! flipped in what was acknowledged would go unnoticed, a vote as well as an entry. So every write carries its number, and after
 //! each durable one a small file beside the database repeats it. That file is not synced: after a crash of the machine it may
 //! say less than was durable, never more.
@@ -59,7 +59,7 @@ impl Witness {
             return Ok(());
         }
         let said = self.said;
-        Err(StoreError::Damaged(format!("write {said} was durable, and the newest in the database is {found}")))
+        Err(StoreError::Damaged(format!("write {said} was durable, and the newest in the store is {found}")))
     }
 
     /// After a durable write.

@@ -19,12 +19,14 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test]
 async fn damage_of_any_kind_ends_a_start_with_words() {
     let mut cluster = Cluster::start(1, &[]).await;
+    cluster.journaled().await;
     cluster.prepare(300).await;
     cluster.nodes[0].signal(Signal::SIGTERM);
     assert!(cluster.nodes[0].ended().success());
     let (folder, kept) = (cluster.folder.path().join("n1"), cluster.folder.path().join("kept"));
     copy(&folder, &kept);
-    let files: Vec<_> = fs::read_dir(kept.join("db")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let files = ["db", "journal"].into_iter().flat_map(|inner| fs::read_dir(kept.join(inner)).unwrap());
+    let files: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
     let mut random = 1_u64;
     let mut draw = |below: usize| {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -35,7 +37,7 @@ async fn damage_of_any_kind_ends_a_start_with_words() {
         rounds += 1;
         fs::remove_dir_all(&folder).unwrap();
         copy(&kept, &folder);
-        let damaged = folder.join("db").join(file.file_name().unwrap());
+        let damaged = folder.join(file.strip_prefix(&kept).unwrap());
         let mut bytes = fs::read(&damaged).unwrap();
         // What is written lies at the beginning.
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or_default() + 1;

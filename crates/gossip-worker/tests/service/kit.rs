@@ -204,6 +204,15 @@ impl Cluster {
         }
     }
 
+    /// Until n1 has moved its log into a journal, which it does with the first write at level 1.
+    pub(crate) async fn journaled(&self) {
+        let has_moved = async || {
+            self.client.start_run(OpId::random(), "none").await.unwrap_err();
+            self.folder.path().join("n1/journal").exists()
+        };
+        until("the journal", has_moved).await;
+    }
+
     /// The index of the leader.
     pub(crate) async fn leader(&self) -> usize {
         let start = Instant::now();

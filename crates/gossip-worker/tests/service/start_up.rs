@@ -271,10 +271,11 @@ fn help_for_a_reader_that_has_gone_is_no_failure() {
 #[tokio::test]
 async fn a_disk_that_cannot_be_trusted() {
     let mut cluster = Cluster::start(1, &[]).await;
+    cluster.journaled().await;
     cluster.prepare(50).await;
     cluster.nodes[0].signal(Signal::SIGTERM);
     assert!(cluster.nodes[0].ended().success());
-    let file = cluster.folder.path().join("n1/db/db");
+    let file = fs::read_dir(cluster.folder.path().join("n1/journal")).unwrap().next().unwrap().unwrap().path();
     let mut bytes = fs::read(&file).unwrap();
     let needle = b"s17";
     let at: Vec<usize> = (0..bytes.len() - 3).filter(|&at| &bytes[at..at + 3] == needle).collect();

@@ -276,6 +276,7 @@ impl<M: Service> Replica<M> {
                     }
                     Output::Refused { token, refusal } => self.refused(token, &refusal),
                     Output::Changed { .. } => {}
+                    Output::Encode(_) => unreachable!("this group encodes its own snapshots"),
                     Output::BadMessage { from, problem } => {
                         self.effects.push(Effect::Log(format!("a Raft message of node {from} dropped: {problem}")));
                     }

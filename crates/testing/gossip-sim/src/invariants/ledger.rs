@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use gossip_check::service::Quotas;
-use gossip_core::consensus::{RestoreError, StateMachine};
+use gossip_core::consensus::{Encoder, RestoreError, StateMachine};
 use gossip_core::coordination::{
     Answer, Command, Fence, LeaseRef, OpId, Rejection, RunId, ShardId, Stamp, State, TenantId, TenantQuery, View,
     WaitKey, WorkerId,
@@ -289,6 +289,14 @@ impl StateMachine for Watched {
         let mut bytes = self.applied.to_le_bytes().to_vec();
         bytes.extend(state);
         bytes
+    }
+
+    fn freeze(&self) -> Encoder {
+        let (bytes, later) = (self.snapshot(), self.state.freeze());
+        Box::new(move || {
+            assert!(later() == bytes[size_of::<u64>()..], "a later entry changed a frozen state");
+            bytes
+        })
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {

@@ -29,7 +29,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use gossip_core::consensus::{Group, Member, Members, NodeId, SnapshotRecord, Token};
+use gossip_core::consensus::{Frozen, Group, Member, Members, NodeId, SnapshotRecord, Token};
 use gossip_core::coordination::RunId;
 use gossip_core::level::Level as Known;
 use gossip_core::mutants::Planted;
@@ -69,6 +69,12 @@ enum Event {
         life: u32,
         to: NodeId,
         snapshot: Option<bool>,
+    },
+    /// The thread that encodes a snapshot is done.
+    Encoded {
+        place: usize,
+        life: u32,
+        frozen: Frozen,
     },
     Synced {
         place: usize,
@@ -363,6 +369,7 @@ impl World {
         match event {
             Event::Deliver { from, to, message } => self.deliver(from, to, message),
             Event::Undelivered { place, life, to, snapshot } => self.undelivered(place, life, to, snapshot),
+            Event::Encoded { place, life, frozen } => self.encoded(place, life, frozen),
             Event::Synced { place, life } => self.synced(place, life),
             Event::Wake { place, life } => self.wake(place, life),
             Event::Packet { to, packet } => self.packet(to, packet),

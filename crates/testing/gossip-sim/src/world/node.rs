@@ -124,6 +124,7 @@ impl Machine {
         Config {
             tick: self.tick,
             snapshot_entries: self.snapshot_entries,
+            driver_encodes: self.build > Known::default(),
             keep_entries: self.keep_entries,
             max_in_flight: self.max_in_flight,
             max_waiters: self.max_waiters,

@@ -1,6 +1,6 @@
 //! The pump of a node: inputs in, outputs out, nothing visible before what it depends on is durable.
 
-use gossip_core::consensus::{Input, NodeId, Output, Persist, Role, Ticket, Token};
+use gossip_core::consensus::{Frozen, Input, NodeId, Output, Persist, Role, Ticket, Token};
 use gossip_core::coordination::{Command, Rejection};
 use raft::eraftpb::{Message, MessageType};
 
@@ -26,7 +26,7 @@ impl World {
         let machine = &mut self.machines[place];
         let Some(process) = &mut machine.process else { return };
         if let Some(inbox) = &mut process.stopped {
-            if inbox.len() < BACKLOG {
+            if inbox.len() < BACKLOG || matches!(input, Input::Encoded(_)) {
                 inbox.push(input);
             }
             return;
@@ -52,6 +52,11 @@ impl World {
             }
             match output {
                 Output::Persist(write) => self.write(place, *write),
+                Output::Encode(frozen) => {
+                    // 1 to 512 ms: long enough for a leader's snapshot to overtake it.
+                    let (takes, life) = (MILLI << (self.queue.planned() % 10), self.machines[place].life);
+                    self.queue.after(takes, Event::Encoded { place, life, frozen });
+                }
                 Output::Send { message, after } => match after {
                     Some(Ticket(ticket)) if ticket > process.durable => process.held.push_back((ticket, message)),
                     _ => self.transmit(place, message),
@@ -129,6 +134,12 @@ impl World {
             Err(why) => return self.give_up(place, &why),
         }
         self.sync(place);
+    }
+
+    pub(super) fn encoded(&mut self, place: usize, life: u32, frozen: Frozen) {
+        if self.machines[place].life == life {
+            self.input(place, Input::Encoded(Box::new(frozen.encode())));
+        }
     }
 
     /// All writes up to this ticket count as durable.

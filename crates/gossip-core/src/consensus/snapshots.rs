@@ -1,0 +1,66 @@
+//! A node's own snapshots: when one is due, and how it replaces the log.
+
+use super::api::{NodeId, Output, Persist, SnapshotRecord, Ticket};
+use super::group::Group;
+use super::machine::StateMachine;
+
+impl<M: StateMachine> Group<M> {
+    /// Makes a snapshot when enough was applied since the last one, or when a follower needs one; drops what lies far behind it.
+    ///
+    /// The nodes take theirs at different entries, so that their disks are not all busy at once. A
+    /// large state waits for more entries than a small one, so that little time goes into writing it again.
+    pub(super) fn maybe_snapshot(&mut self) {
+        let last = self.raft.store().snapshot_index();
+        let (every, offset) = (self.config.snapshot_entries, own_share(self.id, self.config.snapshot_entries));
+        let size = self.raft.store().snapshot_size();
+        let due = self.config.snapshot_bytes.max(size);
+        let many = (self.applied + offset) / every > (last + offset) / every && self.grown >= size / 4;
+        let wanted = self.raft.store().wants_snapshot() && self.applied > last;
+        if self.encoding || (!many && self.grown < due && !wanted) {
+            return;
+        }
+        self.grown = 0;
+        match self.freeze() {
+            Ok(frozen) if self.config.driver_encodes => {
+                self.encoding = true;
+                self.outputs.push_back(Output::Encode(frozen));
+            }
+            Ok(frozen) => self.keep_snapshot(frozen.encode()),
+            Err(problem) => self.fail(problem),
+        }
+    }
+
+    pub(super) fn keep_snapshot(&mut self, record: SnapshotRecord) {
+        self.encoding = false;
+        let log = self.raft.mut_store();
+        // A newer snapshot came from the leader while this one was encoded.
+        if record.index <= log.snapshot_index() {
+            return;
+        }
+        let compact_to = log.cut(record.index, self.config.keep_entries, self.config.keep_bytes);
+        log.keep(record.clone());
+        let compact_to = (compact_to >= log.first()).then_some(compact_to);
+        if let Some(index) = compact_to {
+            log.compact(index);
+        }
+        self.tickets += 1;
+        // Nothing waits for it: until it is durable the log on disk still says the same.
+        let newest = self.unsynced.back().map(|(_, number)| *number);
+        if let Some(number) = newest {
+            self.unsynced.push_back((Ticket(self.tickets), number));
+        }
+        self.outputs.push_back(Output::Persist(Box::new(Persist {
+            ticket: self.tickets,
+            snapshot: Some(record),
+            keeps_log: true,
+            compact_to,
+            ..Persist::default()
+        })));
+    }
+}
+
+/// A part of `whole` by which a node's beat differs from the others': multiples of the golden ratio lie apart, however many there are.
+pub(super) fn own_share(id: NodeId, whole: u64) -> u64 {
+    let part = id.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
+    ((u128::from(whole) * u128::from(part)) >> 32) as u64
+}
