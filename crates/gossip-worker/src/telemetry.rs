@@ -82,6 +82,10 @@ fn describe() {
     for (name, help) in [
         ("gossip_operations_total", "Calls answered, by reason of the error table, OK for success."),
         ("gossip_peer_dropped_messages_total", "Messages dropped for a peer that cannot keep up or cannot be reached."),
+        ("gossip_peer_dropped_packets_total", "Outgoing gossip packets that were dropped."),
+        ("gossip_peer_late_packets_total", "Incoming gossip packets that were dropped."),
+        ("gossip_forwarded_requests_total", "Requests forwarded to the leader."),
+        ("gossip_pipelined_calls_total", "Calls that arrived over a Pipeline stream."),
         ("gossip_peer_refused_messages_total", "Messages of peers that made no sense."),
         ("gossip_log_lines_lost_total", "Log lines that stderr did not take."),
         ("gossip_refused_callers_total", "Calls refused for want of a certificate or a role."),

@@ -1,7 +1,7 @@
 //! Nodes and clients that speak TLS, and the way there.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use gossip_client::{Client, Consistency, OpId, Options, Tls};
 use gossip_proto::v1;
@@ -259,39 +259,5 @@ async fn open_doors_are_warned_of_unless_they_are_meant() {
         let client = Client::lazy(vec![address], Options::default()).unwrap();
         until("a node", async || client.status().await.is_ok_and(|status| status.ready)).await;
         assert_eq!(node.log().contains("--insecure"), warns, "{}", node.log());
-    }
-}
-
-/// From the leader's end until each of these many clients has an answer of the next one.
-async fn fail_over(clients: usize, certs: Option<&Certs>) -> Duration {
-    let tls = certs.map(|certs| certs.tls("operator"));
-    let flags = |name: &str| certs.map_or_else(Vec::new, |certs| certs.flags(name));
-    let mut cluster = Cluster::start_as(3, &[], tls.clone(), flags).await;
-    cluster.prepare(1).await;
-    // Each has connections of its own.
-    let clients: Vec<Client> = (0..clients).map(|_| client(&cluster, tls.clone())).collect();
-    let all_ask = async || {
-        let mut asked = tokio::task::JoinSet::new();
-        for client in &clients {
-            let client = client.clone();
-            asked.spawn(async move { client.get_run(RUN, Consistency::Linearizable).await.map(drop) });
-        }
-        asked.join_all().await.into_iter().for_each(|answer| answer.unwrap());
-    };
-    all_ask().await;
-    let leader = cluster.leader().await;
-    cluster.nodes[leader].kill();
-    let start = Instant::now();
-    all_ask().await;
-    start.elapsed()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "measures: run it with --release --ignored --nocapture"]
-async fn many_clients_that_dial_anew_cost_little_more_with_tls() {
-    let certs = Certs::of_three_nodes();
-    for _ in 0..3 {
-        let [plain, tls] = [fail_over(2_000, None).await, fail_over(2_000, Some(&certs)).await];
-        println!("fail-over with 2,000 clients: plain {plain:.2?}, TLS {tls:.2?}");
     }
 }
