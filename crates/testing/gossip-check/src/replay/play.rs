@@ -174,9 +174,8 @@ impl<'a> Play<'a> {
         let run = self.service.run_mut("", &crate::history::name(run));
         let lease = run.and_then(|run| run.shards.get_mut(&shard[..])).and_then(|shard| shard.lease.as_mut());
         let seen = call.output_int("deadline").and_then(|deadline| u64::try_from(deadline).ok());
-        if let Some((lease, seen)) = lease.zip(seen).filter(|(lease, _)| lease.deadline < lease.latest) {
-            lease.deadline = seen.clamp(lease.deadline, lease.latest);
-            lease.latest = lease.deadline;
+        if let Some((lease, seen)) = lease.zip(seen) {
+            lease.learn_deadline(seen);
         }
     }
 
@@ -253,8 +252,7 @@ fn shown(run: &mut Run, seen: &Value) -> Checked {
     let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never made")) };
     if let Some(lease) = shard.lease.as_mut().filter(|lease| lease.deadline < lease.latest) {
         let deadline = seen.get("deadline").and_then(Value::as_i64).and_then(|deadline| u64::try_from(deadline).ok());
-        lease.deadline = deadline.unwrap_or(lease.deadline).clamp(lease.deadline, lease.latest);
-        lease.latest = lease.deadline;
+        lease.learn_deadline(deadline.unwrap_or(lease.deadline));
     }
     same(&record(&name, shard), seen).map_err(|why| Wrong { what: format!("{name}: {}", why.what), ..why })
 }

@@ -192,7 +192,7 @@ impl Tenant {
         match self.runs.get(&request.run) {
             None => Some("run-not-found"),
             Some(run) if run.knows(&request.op_id) => Some("op-id-conflict"),
-            Some(run) => (!run.status.is_over()).then_some("run-not-ended"),
+            Some(run) => run.status.refuses(&request.ask),
         }
         .into()
     }

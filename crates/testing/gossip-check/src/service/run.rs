@@ -9,8 +9,8 @@ use super::shape::ROOTS;
 use super::shard::{Moment, Shard};
 
 /// Answers that are remembered of each shard, and the bytes of ranges and cursors that they may hold.
-const ANSWERS: usize = 64;
-const ANSWER_BYTES: usize = 256 * 1024;
+pub(crate) const ANSWERS: usize = 64;
+pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 
 /// What an entry of the log brings along beside its request.
 #[derive(Clone, Copy, Debug)]
@@ -145,9 +145,9 @@ impl Run {
         }
         match (&request.ask, named.flatten()) {
             (Ask::Acquire { .. }, Some(shard)) => {
-                self.refuses_grants().or_else(|| shard.refuses_grant(entry.at)).into()
+                self.status.refuses(&request.ask).or_else(|| shard.refuses_grant(entry.at)).into()
             }
-            (Ask::Claim { .. }, _) => self.refuses_grants().or_else(|| self.refuses_claim(entry)).into(),
+            (Ask::Claim { .. }, _) => self.status.refuses(&request.ask).or_else(|| self.refuses_claim(entry)).into(),
             (Ask::Unpark { .. }, Some(shard)) => shard.refuses_unpark().into(),
             (Ask::Write(held, write), Some(shard)) => match shard.refuses_write(entry.at, held) {
                 None => refuses_own(entry, shard, write).into(),
@@ -184,9 +184,7 @@ impl Run {
         self.known.insert(request.op_id.clone(), known);
         let owner = match (&request.ask, answer) {
             (_, Answer::Granted(grant)) => Some(&grant.shard),
-            // What ends a shard or makes others is never forgotten.
-            (Ask::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }), _) => None,
-            (ask, _) => ask.shard(),
+            (ask, _) => ask.shard().filter(|_| ask.can_be_forgotten()),
         };
         let Some(owner) = owner else { return };
         let ring = self.rings.entry(owner.clone()).or_default();
@@ -196,14 +194,6 @@ impl Run {
             let Some((oldest, bytes)) = ring.answers.pop_front() else { break };
             ring.bytes -= bytes;
             self.known.remove(&oldest);
-        }
-    }
-
-    fn refuses_grants(&self) -> Option<Refusal> {
-        match self.status {
-            Status::Open => Some("run-not-started"),
-            Status::Active => None,
-            _ => Some("run-ended"),
         }
     }
 
@@ -246,39 +236,16 @@ impl Run {
 
     fn write(&mut self, entry: &Entry<'_>, held: &Held, write: &Write) -> Answer {
         let Some(shard) = self.shards.get_mut(&held.shard) else { return Answer::Done };
-        if let Some(cursor) = write.cursor() {
-            shard.cursor = Some(cursor.clone());
+        let ranges = shard.write(entry.at, write);
+        if let (Write::Renew { .. }, Some(lease)) = (write, &shard.lease) {
+            return Answer::Renewed { granted: entry.at.now, deadline: lease.deadline };
         }
-        match write {
-            Write::Renew { lease_ms } => {
-                let deadline = shard.renew(entry.at, *lease_ms);
-                return Answer::Renewed { granted: entry.at.now, deadline };
-            }
-            Write::Checkpoint(_) => {}
-            Write::Release => shard.lease = None,
-            Write::Complete(_) => shard.leave(Status::Done),
-            Write::Park { .. } => shard.leave(Status::Parked),
-            Write::SplitReplace { cuts } => {
-                let parent = shard.clone();
-                shard.leave(Status::Split);
-                return self.replace(entry, &held.shard, parent, cuts);
-            }
-            Write::SplitResidual { at } => {
-                let (end, metadata) = (std::mem::replace(&mut shard.range.end, at.clone()), shard.metadata.clone());
-                let range = Range { start: at.clone(), end };
-                return Answer::Split(self.add_child(entry, &held.shard, range, None, &metadata));
-            }
-        }
-        Answer::Done
-    }
-
-    fn replace(&mut self, entry: &Entry<'_>, name: &str, parent: Shard, cuts: &[Bytes]) -> Answer {
-        let Shard { range: Range { start, end }, mut cursor, metadata, .. } = parent;
-        let starts = [start].into_iter().chain(cuts.iter().cloned());
-        let ranges = starts.zip(cuts.iter().cloned().chain([end])).map(|(start, end)| Range { start, end });
-        // The first one goes on where its parent was.
-        let children = ranges.map(|range| self.add_child(entry, name, range, cursor.take(), &metadata));
-        Answer::Replaced(children.collect())
+        let replaced = shard.status == Status::Split;
+        // The first child goes on where its parent was.
+        let (mut cursor, metadata) = (shard.cursor.clone().filter(|_| replaced), shard.metadata.clone());
+        let mut parts =
+            ranges.into_iter().map(|range| self.add_child(entry, &held.shard, range, cursor.take(), &metadata));
+        if replaced { Answer::Replaced(parts.collect()) } else { parts.next().map_or(Answer::Done, Answer::Split) }
     }
 
     fn add_child(
@@ -299,33 +266,22 @@ impl Run {
 
     fn refuses_on_run(&self, ask: &Ask) -> Option<Refusal> {
         let unfinished = || self.shards.values().any(|shard| !shard.status.is_over());
-        match ask {
-            Ask::CreateRun { .. } => Some("run-exists"),
-            _ if self.status.is_over() => Some("run-ended"),
-            Ask::Register { .. } | Ask::StartRun if self.status != Status::Open => Some("run-not-open"),
-            Ask::CompleteRun if self.status == Status::Open => Some("run-not-started"),
-            Ask::CompleteRun if unfinished() => Some("run-unfinished"),
-            _ => None,
-        }
+        self.status.refuses(ask).or_else(|| (*ask == Ask::CompleteRun && unfinished()).then_some("run-unfinished"))
     }
 
     fn on_run(&mut self, entry: &Entry<'_>, ask: &Ask) -> Answer {
         match ask {
-            Ask::Register { shards, start } => {
+            Ask::Register { shards, .. } => {
                 self.roots += shards.len() as u64;
                 let made = |root: &Root| {
                     (root.shard.clone(), Shard::new(root.range.clone(), entry.floor, root.metadata.clone()))
                 };
                 self.shards.extend(shards.iter().map(made));
-                self.status = if *start { Status::Active } else { self.status };
             }
-            Ask::StartRun => self.status = Status::Active,
-            Ask::CompleteRun => self.status = Status::Done,
-            _ => {
-                self.status = if matches!(ask, Ask::FailRun { .. }) { Status::Failed } else { Status::Cancelled };
-                self.shards.values_mut().filter(|shard| !shard.status.is_over()).for_each(Shard::cancel);
-            }
+            Ask::FailRun { .. } | Ask::CancelRun { .. } => self.shards.values_mut().for_each(Shard::cancel),
+            _ => {}
         }
+        self.status = self.status.after(ask);
         Answer::Run(self.view())
     }
 
@@ -343,15 +299,48 @@ impl Run {
     }
 }
 
-/// What a write checks by itself, once the lease allows it.
+impl Status {
+    /// Why a run of this status refuses a mutation, whatever its shards say.
+    pub(crate) fn refuses(self, ask: &Ask) -> Option<Refusal> {
+        match ask {
+            Ask::CreateRun { .. } => Some("run-exists"),
+            Ask::DeleteRun => (!self.is_over()).then_some("run-not-ended"),
+            _ if self.is_over() => Some("run-ended"),
+            Ask::Register { .. } | Ask::StartRun => (self != Status::Open).then_some("run-not-open"),
+            Ask::FailRun { .. } | Ask::CancelRun { .. } => None,
+            _ => (self == Status::Open).then_some("run-not-started"),
+        }
+    }
+
+    /// The status in which a mutation leaves a run.
+    pub(crate) fn after(self, ask: &Ask) -> Status {
+        match ask {
+            Ask::Register { start: true, .. } | Ask::StartRun => Status::Active,
+            Ask::CompleteRun => Status::Done,
+            Ask::FailRun { .. } => Status::Failed,
+            Ask::CancelRun { .. } => Status::Cancelled,
+            _ => self,
+        }
+    }
+}
+
+impl Ask {
+    /// Whether its answer stands in the ring of a shard. What ends a shard or makes others is never forgotten.
+    pub(crate) fn can_be_forgotten(&self) -> bool {
+        match self {
+            Ask::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
+            Ask::Claim { .. } => true,
+            ask => ask.shard().is_some(),
+        }
+    }
+}
+
+/// What stands in the way of a write that the lease allows.
 fn refuses_own(entry: &Entry<'_>, shard: &Shard, write: &Write) -> Vec<Refusal> {
-    let (cuts, more) = match write {
-        Write::SplitReplace { cuts } => (&cuts[..], cuts.len() as u64 + 1),
-        Write::SplitResidual { at } => (std::slice::from_ref(at), 1),
-        _ => return write.cursor().map_or_else(Vec::new, |cursor| shard.refuses_cursor(cursor)),
-    };
-    let fits = cuts.iter().all(|cut| shard.may_be_cut_at(cut)) && cuts.windows(2).all(|two| two[0] < two[1]);
-    due([(!fits, "split-point-invalid"), (more > entry.room, "limit-exceeded")])
+    let more = write.cuts().len() as u64 + u64::from(matches!(write, Write::SplitReplace { .. }));
+    let mut refused = shard.refuses_content(write);
+    refused.extend((more > entry.room).then_some("limit-exceeded"));
+    refused
 }
 
 /// Bytes of range and cursor that a remembered answer holds.

@@ -33,7 +33,7 @@ pub struct Moment {
 }
 
 impl Shard {
-    pub(super) fn new(range: Range, fence: u64, metadata: Bytes) -> Self {
+    pub(crate) fn new(range: Range, fence: u64, metadata: Bytes) -> Self {
         Shard { range, status: Status::Active, fence, lease: None, cursor: None, metadata }
     }
 
@@ -50,11 +50,11 @@ impl Shard {
         }
     }
 
-    pub(super) fn refuses_grant(&self, at: Moment) -> Option<Refusal> {
+    pub(crate) fn refuses_grant(&self, at: Moment) -> Option<Refusal> {
         self.set_aside().or_else(|| self.live(at).map(|_| "lease-held"))
     }
 
-    pub(super) fn refuses_unpark(&self) -> Option<Refusal> {
+    pub(crate) fn refuses_unpark(&self) -> Option<Refusal> {
         match self.status {
             Status::Parked => None,
             Status::Active => Some("shard-not-parked"),
@@ -62,7 +62,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn refuses_write(&self, at: Moment, held: &Held) -> Option<Refusal> {
+    pub(crate) fn refuses_write(&self, at: Moment, held: &Held) -> Option<Refusal> {
         if let Some(why) = self.set_aside() {
             return Some(why);
         }
@@ -76,54 +76,107 @@ impl Shard {
     }
 
     /// Why the cursor may not move there. Which of two reasons comes first is not promised.
-    pub(super) fn refuses_cursor(&self, cursor: &Cursor) -> Vec<Refusal> {
+    fn refuses_cursor(&self, cursor: &Cursor) -> Vec<Refusal> {
         let outside = (!self.range.owns(&cursor.key)).then_some("cursor-out-of-range");
         let back = self.cursor.as_ref().is_some_and(|old| cursor.key < old.key).then_some("cursor-regression");
         outside.into_iter().chain(back).collect()
     }
 
+    /// What a write checks by itself, once the lease allows it.
+    pub(crate) fn refuses_content(&self, write: &Write) -> Vec<Refusal> {
+        if let Some(cursor) = write.cursor() {
+            return self.refuses_cursor(cursor);
+        }
+        let cuts = write.cuts();
+        let fits = cuts.iter().all(|cut| self.may_be_cut_at(cut)) && cuts.windows(2).all(|two| two[0] < two[1]);
+        if fits { Vec::new() } else { vec!["split-point-invalid"] }
+    }
+
     /// A cut leaves keys on both sides, and what is processed on the left.
-    pub(super) fn may_be_cut_at(&self, at: &[u8]) -> bool {
+    fn may_be_cut_at(&self, at: &[u8]) -> bool {
         self.range.is_cut_at(at) && self.cursor.as_ref().is_none_or(|cursor| *cursor.key < *at)
     }
 
-    pub(super) fn grant(&mut self, at: Moment, worker: &Id, lease_ms: u64) {
+    /// Carries out a write. Gives the ranges of the shards that it makes.
+    pub(crate) fn write(&mut self, at: Moment, write: &Write) -> Vec<Range> {
+        if let Some(cursor) = write.cursor() {
+            self.cursor = Some(cursor.clone());
+        }
+        match write {
+            Write::Renew { lease_ms } => self.renew(at, *lease_ms),
+            Write::Checkpoint(_) => {}
+            Write::Release => self.lease = None,
+            Write::Complete(_) => self.leave(Status::Done),
+            Write::Park { .. } => self.leave(Status::Parked),
+            Write::SplitReplace { cuts } => {
+                self.leave(Status::Split);
+                let starts = [&self.range.start].into_iter().chain(cuts).cloned();
+                let ends = cuts.iter().chain([&self.range.end]).cloned();
+                return starts.zip(ends).map(|(start, end)| Range { start, end }).collect();
+            }
+            Write::SplitResidual { at } => {
+                let end = std::mem::replace(&mut self.range.end, at.clone());
+                return vec![Range { start: at.clone(), end }];
+            }
+        }
+        Vec::new()
+    }
+
+    pub(crate) fn grant(&mut self, at: Moment, worker: &Id, lease_ms: u64) {
         self.fence += 1;
         let (deadline, latest) = (at.now.saturating_add(lease_ms), at.latest.saturating_add(lease_ms));
         self.lease = Some(Lease { worker: worker.clone(), granted: at.now, deadline, latest });
     }
 
-    /// Moves the deadline, never back. Gives the new one.
-    pub(super) fn renew(&mut self, at: Moment, lease_ms: u64) -> u64 {
-        let Some(lease) = &mut self.lease else { return 0 };
+    /// Moves the deadline, never back.
+    fn renew(&mut self, at: Moment, lease_ms: u64) {
+        let Some(lease) = &mut self.lease else { return };
         lease.granted = at.now;
         lease.deadline = lease.deadline.max(at.now.saturating_add(lease_ms));
         lease.latest = lease.latest.max(at.latest.saturating_add(lease_ms));
-        lease.deadline
     }
 
     /// Gives the raised fence.
-    pub(super) fn unpark(&mut self) -> u64 {
+    pub(crate) fn unpark(&mut self) -> u64 {
         self.status = Status::Active;
         self.fence += 1;
         self.fence
     }
 
     /// It gets this status, and nobody holds it any more.
-    pub(super) fn leave(&mut self, status: Status) {
+    fn leave(&mut self, status: Status) {
         (self.status, self.lease) = (status, None);
     }
 
     /// Its run has failed or was cancelled.
-    pub(super) fn cancel(&mut self) {
-        self.leave(Status::Cancelled);
-        self.fence += 1;
+    pub(crate) fn cancel(&mut self) {
+        if !self.status.is_over() {
+            self.leave(Status::Cancelled);
+            self.fence += 1;
+        }
+    }
+}
+
+impl Lease {
+    /// An answer shows the deadline, of which only bounds may have been known.
+    pub(crate) fn learn_deadline(&mut self, seen: u64) {
+        self.deadline = seen.clamp(self.deadline, self.latest);
+        self.latest = self.deadline;
     }
 }
 
 impl Write {
+    /// Where it splits the shard.
+    pub(crate) fn cuts(&self) -> &[Bytes] {
+        match self {
+            Write::SplitReplace { cuts } => cuts,
+            Write::SplitResidual { at } => std::slice::from_ref(at),
+            _ => &[],
+        }
+    }
+
     /// The cursor that it brings along.
-    pub(super) fn cursor(&self) -> Option<&Cursor> {
+    pub(crate) fn cursor(&self) -> Option<&Cursor> {
         match self {
             Write::Checkpoint(cursor) | Write::Complete(Some(cursor)) => Some(cursor),
             _ => None,
