@@ -1,18 +1,18 @@
 //! The judge beside its peers: histories read as EDN beside `clojure-reader`, and searched for a linearization beside
-//! Porcupine, which gets the very same histories and models (`porcupine/main.go`).
+//! Porcupine, which gets the very same histories and a model of the calls in them (`porcupine/main.go`).
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use gossip_check::history::{Op, read_str, write};
+use gossip_check::history::{Call, Op, calls, read_str, write};
 use gossip_check::judge::Validity;
 use gossip_check::model::generate::{self, Shape};
 use gossip_check::model::{Register, RegisterInput, RegisterOutput};
-use gossip_check::shards::check_parts;
-use gossip_check::shards::{self, Known, LostFences, ShardHistory, ShardInput, ShardOutput, Write as UnderLease};
+use gossip_check::search::Parts;
 use gossip_check::wgl::{Entry, Limits, Outcome, check};
 use serde_json::{Value, json};
 
@@ -50,9 +50,7 @@ fn parsing() -> Result<()> {
 
 fn searching() -> Result<()> {
     let peer = Peer::build()?;
-    println!(
-        "Searching for a linearization, seconds; Porcupine is given the parts into which we took the history before"
-    );
+    println!("Searching for a linearization, seconds; Porcupine is given the history taken apart by shard");
     println!("  {:44} {:>8} {:>10} {:>10} {:>10} {:>8}", "history", "verdict", "apart", "search", "Porcupine", "ratio");
     let whole = Shape { shards: 100, operations: 100_000, ..SHAPE };
     for (name, shape) in [
@@ -102,12 +100,12 @@ fn row(
 
 fn time_shards(ops: &[Op]) -> Result<(&'static str, Took)> {
     let begun = Instant::now();
-    let parts = shards::shards(ops)?;
+    let parts = Parts::new(ops)?;
     let apart = begun.elapsed().as_secs_f64();
     let begun = Instant::now();
-    let checked = check_parts(&parts, Limits::default());
+    let checked = parts.search(Limits::default());
     let took = Took { apart, search: begun.elapsed().as_secs_f64() };
-    let verdict = match checked.validity {
+    let verdict = match checked.validity() {
         Validity::True => "Ok",
         Validity::False => "Illegal",
         Validity::Unknown => "Unknown",
@@ -171,60 +169,45 @@ impl Peer {
 }
 
 fn shards_for_peer(ops: &[Op]) -> Result<Value> {
-    let parts = shards::shards(ops)?.iter().map(shard_part).collect::<Result<Vec<_>>>()?;
-    Ok(json!({ "model": "shard", "parts": parts }))
-}
-
-fn shard_part(history: &ShardHistory<'_>) -> Result<Value> {
-    let LostFences::UpTo { highest, except } = &history.model.lost_fences else {
-        anyhow::bail!("shard {}: any fence may be lost", history.shard);
-    };
-    let lost: Vec<i64> = (1..=*highest).filter(|fence| !except.contains(fence)).collect();
-    let range = history.entries.iter().find_map(|entry| match entry.input {
-        ShardInput::Create { start, end, .. } => Some((start, end)),
-        _ => None,
-    });
-    let (start, end) = range.with_context(|| format!("shard {} is never made", history.shard))?;
-    let ops = history.entries.iter().map(shard_op).collect::<Result<Vec<_>>>()?;
-    Ok(json!({ "start": start, "end": end, "lost_fences": lost, "unsure": history.model.unsure, "ops": ops }))
-}
-
-fn shard_op(entry: &Entry<ShardInput<'_>, ShardOutput<'_>>) -> Result<Value> {
-    let (f, input) = match entry.input {
-        ShardInput::Create { .. } => ("create", json!({})),
-        ShardInput::Grant { worker } => ("grant", json!({ "worker": worker })),
-        ShardInput::Read => ("read", json!({})),
-        ShardInput::Write { worker, fence, what } => {
-            let (f, cursor) = match what {
-                UnderLease::Renew => ("renew", None),
-                UnderLease::Release => ("release", None),
-                UnderLease::Checkpoint(cursor, _) => ("checkpoint", cursor),
-                other => anyhow::bail!("{other:?} is not generated"),
-            };
-            (f, json!({ "worker": worker, "fence": fence, "cursor": cursor }))
-        }
-        other => anyhow::bail!("{other:?} is not generated"),
-    };
-    let output = match entry.output {
-        None | Some(ShardOutput::Done) => json!({}),
-        Some(ShardOutput::Granted { fence, cursor, granted, deadline, .. }) => {
-            json!({ "fence": told(fence)?, "cursor": told(cursor)?, "granted": granted, "deadline": told(deadline)? })
-        }
-        Some(ShardOutput::Renewed { granted, deadline }) => {
-            json!({ "granted": granted, "deadline": told(deadline)? })
-        }
-        Some(ShardOutput::Record(record)) => json!({ "fence": told(record.fence)?, "cursor": told(record.cursor)? }),
-        Some(other) => anyhow::bail!("{other:?} is not generated"),
-    };
-    Ok(op(entry.invoked, entry.answered, f, &input, &output))
-}
-
-/// Generated histories tell everything that is answered.
-fn told<T>(known: Known<T>) -> Result<T> {
-    match known {
-        Known::Is(value) => Ok(value),
-        Known::Unknown => anyhow::bail!("an answer without its value is not generated"),
+    let calls = calls(ops)?;
+    let mut by_shard: BTreeMap<_, Vec<&Call<'_>>> = BTreeMap::new();
+    for call in calls.iter().filter(|call| call.ok() || (call.open() && call.f() != "read-shard")) {
+        by_shard.entry(call.shard()).or_default().push(call);
     }
+    let roots = calls.iter().find_map(|call| call.input("shards")?.items()).context("no registration")?;
+    let parts = roots.iter().filter_map(|root| {
+        let text = |key| root.get(key)?.as_str();
+        Some(shard_part([text("start"), text("end")], by_shard.get(&Some(text("shard")?.into()))?))
+    });
+    Ok(json!({ "model": "shard", "parts": parts.collect::<Vec<_>>() }))
+}
+
+/// With the hints that keep its search small: the fences that lost grants may have made, and those with a lost renewal.
+fn shard_part([start, end]: [Option<&str>; 2], calls: &[&Call<'_>]) -> Value {
+    let fences = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<i64> {
+        calls.iter().filter(|call| is_wanted(call)).filter_map(|call| call.output_int("fence")).collect()
+    };
+    let (told, unsure) = (fences(|call| call.f() == "acquire"), fences(|call| call.f() == "renew" && call.open()));
+    let highest = fences(|_| true).pop_last().unwrap_or(0);
+    let lost: Vec<i64> = (1..=highest).filter(|fence| !told.contains(fence)).collect();
+    let mut ops = vec![op(0, Some(1), "create", &json!({}), &json!({}))];
+    ops.extend(calls.iter().map(|call| shard_op(call)));
+    json!({ "start": start, "end": end, "lost_fences": lost, "unsure": unsure, "ops": ops })
+}
+
+fn shard_op(call: &Call<'_>) -> Value {
+    let f = match call.f() {
+        "acquire" => "grant",
+        "read-shard" => "read",
+        f => f,
+    };
+    let (text, number) = (|key| call.output(key)?.as_str(), |key| call.output_int(key));
+    let worker = text("worker").and_then(|name| name.strip_prefix('w')?.parse::<i64>().ok());
+    let input = json!({ "worker": worker, "fence": number("fence"), "cursor": text("cursor") });
+    let output = json!({
+        "fence": number("fence"), "cursor": text("cursor"), "granted": number("granted"), "deadline": number("deadline"),
+    });
+    op(call.at as u64, call.ok().then(|| call.end() as u64), f, &input, &output)
 }
 
 fn register_for_peer(entries: &[Entry<RegisterInput, RegisterOutput>]) -> Value {

@@ -1,6 +1,9 @@
 //! What judges find.
 
+use std::collections::BTreeMap;
 use std::fmt;
+
+use crate::history::Call;
 
 /// False beats unknown beats true.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -61,7 +64,7 @@ pub struct Violation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Linearizability {
     pub validity: Validity,
-    /// `wgl`, `knossos`.
+    /// `replay`, `wgl`, `knossos`.
     pub checker: String,
     /// Operations that were ordered; none makes it unknown.
     pub count: u64,
@@ -83,5 +86,72 @@ impl Tally {
     pub(crate) fn add(&mut self, outcome: Option<Violation>) {
         self.count += 1;
         self.violations.extend(outcome);
+    }
+}
+
+/// What came of holding the answers of a recording against the model.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Findings {
+    pub broken: Vec<Broken>,
+    /// What could not be decided.
+    pub unsure: Vec<String>,
+    /// Answers that were checked.
+    pub count: u64,
+    /// How many of them were held against each promise.
+    pub counts: BTreeMap<&'static str, u64>,
+}
+
+impl Findings {
+    /// Nothing checked is no pass.
+    pub fn validity(&self) -> Validity {
+        match (self.broken.is_empty(), self.unsure.is_empty() && self.count > 0) {
+            (false, _) => Validity::False,
+            (true, false) => Validity::Unknown,
+            (true, true) => Validity::True,
+        }
+    }
+
+    /// Counts an answer that is held against these promises.
+    pub(crate) fn checked(&mut self, promises: &[&'static str]) {
+        self.count += 1;
+        promises.iter().for_each(|id| *self.counts.entry(id).or_default() += 1);
+    }
+
+    pub(crate) fn violations(&self, of: &str) -> impl Iterator<Item = Violation> {
+        let broken = self.broken.iter().filter(move |broken| broken.id == of).cloned();
+        broken.map(|Broken { message, ops, time, .. }| Violation { message, ops, time })
+    }
+
+    /// `doubt` says why this checker leaves things undecided.
+    pub(crate) fn linearizability(&self, checker: &str, doubt: &str) -> Linearizability {
+        Linearizability {
+            validity: self.validity(),
+            checker: checker.to_owned(),
+            count: self.count,
+            anomalies: self.violations("L").collect(),
+            note: (!self.unsure.is_empty()).then(|| format!("{doubt}: {}", self.unsure.join("; "))),
+        }
+    }
+}
+
+/// An answer that cannot be right.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Broken {
+    /// The promise that it breaks: `S1` to `S8`, or `L`.
+    pub id: &'static str,
+    pub message: String,
+    /// Indices of the ops that show it, ascending; the last is the culprit.
+    pub ops: Vec<u64>,
+    /// Of the culprit, in nanoseconds of the recorder.
+    pub time: i64,
+}
+
+impl Broken {
+    /// Shown by the ends of these calls.
+    pub(crate) fn new<'a>(id: &'static str, message: String, calls: impl IntoIterator<Item = &'a Call<'a>>) -> Self {
+        let ends = calls.into_iter().map(|call| call.completion.unwrap_or(call.invoke));
+        let ends: BTreeMap<u64, i64> = ends.map(|op| (op.index, op.time)).collect();
+        let time = ends.last_key_value().map_or(0, |(_, time)| *time);
+        Broken { id, message, ops: ends.into_keys().collect(), time }
     }
 }

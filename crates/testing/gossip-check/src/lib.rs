@@ -1,7 +1,7 @@
 //! Histories, models, judges and reports. Shares no code with what it judges.
 //!
 //! [`history`] reads and writes what was done, in Jepsen's form. [`judge`] plays the log through a model of the [`service`]. Where a recording
-//! does not tell the log's order, the rules of the [`invariants`] and a search for a linearization of each of its [`shards`] stand in.
+//! does not tell the log's order, a [`search`] looks for one on the same model. The [`invariants`] judge what no order shows.
 //! [`report`] says it to people and to machines.
 //!
 //! ```
@@ -29,6 +29,6 @@ pub mod judge;
 pub mod model;
 pub mod replay;
 pub mod report;
+pub mod search;
 pub mod service;
-pub mod shards;
 pub mod wgl;

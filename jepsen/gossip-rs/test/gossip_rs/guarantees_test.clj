@@ -16,13 +16,8 @@
   [file]
   (set (for [[id {:keys [valid?]}] (guarantees/judge (history file)), :when (false? valid?)] id)))
 
-(def ^:private of-others
-  "Names that are used again after a deletion, and requests of which some tries have an op id and others none: no run of this tier has them."
-  #{"run-of-before-is-deleted-first.edn" "end-of-run-asked-for-again-with-and-without-its-op-id.edn"
-    "tries-without-op-id-with-notes-of-the-recorder.edn"})
-
 (deftest a-service-that-keeps-its-promises-is-not-accused
-  (let [files (remove #(of-others (.getName ^java.io.File %)) (.listFiles (io/file "../../histories/good")))]
+  (let [files (.listFiles (io/file "../../histories/good"))]
     (is (< 50 (count files)))
     (doseq [file files] (is (= #{} (violated file)) (str file)))))
 

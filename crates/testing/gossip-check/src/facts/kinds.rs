@@ -14,10 +14,6 @@ pub(crate) fn is_lease_end(f: &str) -> bool {
     matches!(f, "complete" | "release" | "park" | "split-replace")
 }
 
-pub(crate) fn is_shard_end(f: &str) -> bool {
-    matches!(f, "complete" | "split-replace")
-}
-
 pub(crate) fn is_run_end(f: &str) -> bool {
     matches!(f, "complete-run" | "fail-run" | "cancel-run")
 }
@@ -42,25 +38,8 @@ pub(crate) fn is_judged(f: &str) -> bool {
     is_of_service(f) || matches!(f, "section" | "publish" | "read-view" | "plant" | "read-report")
 }
 
-pub(crate) fn is_read(f: &str) -> bool {
-    matches!(f, "read-shard" | "read-run" | "read-view")
-}
-
-pub(crate) fn is_cursor_write(f: &str) -> bool {
-    matches!(f, "checkpoint" | "complete")
-}
-
-/// A status in lower case, however the recorder spelled it.
-pub(crate) fn status(value: &Value) -> Option<String> {
-    value.name().map(str::to_ascii_lowercase)
-}
-
 pub(crate) fn is_terminal(status: &str) -> bool {
     matches!(status, "done" | "split" | "cancelled")
-}
-
-pub(crate) fn is_run_terminal(status: &str) -> bool {
-    matches!(status, "done" | "failed" | "cancelled")
 }
 
 pub(crate) fn is_final(call: &Call<'_>) -> bool {
@@ -72,7 +51,14 @@ pub(crate) fn is_fresh(call: &Call<'_>) -> bool {
     ["stale", "stale?"].into_iter().all(|key| !call.output(key).is_some_and(Value::is_truthy))
 }
 
-/// Whether an answer is of now, as all are but those of stale reads.
-pub(crate) fn is_of_now(call: &Call<'_>) -> bool {
-    !is_read(call.f()) || is_fresh(call)
+/// Whether a call was answered that what it asks for is not there: as much an answer of the group as a record is.
+pub(crate) fn finds_nothing(call: &Call<'_>) -> bool {
+    call.failed() && matches!(call.reason().as_deref(), Some("run-not-found" | "shard-not-found"))
+}
+
+/// Why the state machine refused a call. A refusal by a node that did not take the request, or for its shape, tells nothing of the state.
+pub(crate) fn refusal(call: &Call<'_>) -> Option<String> {
+    const OF_THE_STATE: [&str; 9] =
+        ["run-", "shard-", "lease-", "cursor-", "fence-", "split-", "op-id-conflict", "no-shard-free", "not-owner"];
+    call.reason().filter(|reason| call.failed() && OF_THE_STATE.iter().any(|start| reason.starts_with(start)))
 }

@@ -17,8 +17,6 @@ pub(crate) struct Lease<'a> {
     pub(crate) first_deadline: Option<i64>,
     /// The latest that is known: as granted, or as moved by answered renewals.
     pub(crate) known_deadline: i64,
-    /// A renewal was never answered, which may have moved the deadline any further.
-    pub(crate) renewal_is_open: bool,
     /// Answered renewals.
     pub(crate) renewals: Vec<Call<'a>>,
     /// All answers to the grant, replays included.
@@ -92,7 +90,6 @@ fn lease<'a>(answers: Vec<Call<'a>>, writes: &HashMap<i64, Vec<Call<'a>>>) -> Op
         granted: first.output_int("granted"),
         first_deadline,
         known_deadline: deadlines.chain(first_deadline).max().unwrap_or(0),
-        renewal_is_open: own.iter().any(|c| c.f() == "renew" && c.open()),
         ended_from: ends().map(|c| c.at).min(),
         ended_at: ends().map(Call::time).min(),
         renewals,

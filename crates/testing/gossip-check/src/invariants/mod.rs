@@ -1,27 +1,12 @@
-//! The catalogue of invariants. Each has a file of its own with its statement and its argument at the head, and a `check`
-//! that counts what it compared: nothing compared is *unknown*, never a pass.
+//! The catalogue of invariants, and the checks of what no order of the calls shows; the model of the [`service`](crate::service) judges
+//! the rest. Each check has a file with its statement at the head, and counts what it compared: nothing compared is *unknown*, never a pass.
 
 pub(crate) mod coverage;
-mod deletions;
-mod existence;
-mod floors;
 mod g1;
 mod g2;
-mod lease_clock;
-mod makers;
-mod origins;
-mod refusals;
-mod run_status;
 mod s1;
-mod s2;
-mod s3;
-mod s4;
-mod s5;
 mod s6;
-mod s7;
-mod s8;
 mod s9;
-mod shown;
 
 #[cfg(test)]
 pub(crate) mod build;
@@ -102,29 +87,13 @@ impl Invariant {
         g2::check(facts, bound)
     }
 
+    /// What the model does not judge of it.
     pub(crate) fn check(self, facts: &Facts<'_>) -> Tally {
         match self {
             Self::S1 => s1::check(facts),
-            Self::S2 => s2::check(facts),
-            Self::S3 => s3::check(facts),
-            Self::S4 => s4::check(facts),
-            Self::S5 => s5::check(facts),
             Self::S6 => s6::check(facts),
-            Self::S7 => s7::check(facts),
-            Self::S8 => s8::check(facts),
             Self::S9 => s9::check(facts),
             Self::G1 => g1::check(facts),
-            Self::G2 | Self::Faults | Self::Names => Tally::default(),
-        }
-    }
-}
-
-impl Invariant {
-    /// What the order of the log does not show.
-    pub(crate) fn check_beside(self, facts: &Facts<'_>) -> Tally {
-        match self {
-            Self::S1 => s1::beliefs(facts),
-            Self::S6 | Self::S9 | Self::G1 => self.check(facts),
             _ => Tally::default(),
         }
     }

@@ -1,40 +1,17 @@
-//! S1, lease exclusivity: no two leases on one shard overlap.
+//! S1, lease exclusivity as believed: no two holders count on one shard at the same time.
 //!
-//! As granted: a lease lives on the lease clock from its grant to its deadline, which renewals move. It ends earlier when its
-//! holder gave it up (release, complete, park, split), and then no later grant overlaps it, if the giving up was invoked
-//! before that grant was answered. A renewal whose answer was lost may have moved the deadline; such a lease's true end is
-//! unknown and only its last known deadline counts, which a grant may not precede either. The deadline itself is outside:
-//! live means `now < deadline`. A lease that had run out cannot be renewed, nor written under; after a renewal that was answered
-//! without its deadline nobody knows when it runs out, and one that does not tell when it came may have come first. The clock
-//! itself never goes back ([`super::lease_clock`]).
-//!
-//! As believed: a holder believes from the answer on until `:believed-until`, in the recorder's real time, or until it sent
+//! A holder believes from the answer on until `:believed-until`, in the recorder's real time, or until it sent
 //! what gives the lease up. Sections are what it did in that belief: no section may meet another holder's section or belief. One
 //! that tells until when its holder believed counts no longer than that, since what is done after it is the holder's own risk.
 //! Judged only while the rates of monotonic clocks were sane: beyond the drift margin beliefs may overlap, and the fence (S2)
 //! must do.
 
-use super::lease_clock;
 use crate::facts::Facts;
 use crate::facts::leases::Lease;
 use crate::findings::Tally;
-use crate::history::{Call, Name, name};
+use crate::history::{Name, name};
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
-    let mut tally = Tally::default();
-    lease_clock::check(facts, &mut tally);
-    for (shard, leases) in &facts.leases {
-        granted_overlaps(facts, shard, leases, &mut tally);
-        late_renewals(facts, shard, leases, &mut tally);
-    }
-    let Tally { count, violations } = beliefs(facts);
-    tally.count += count;
-    tally.violations.extend(violations);
-    tally
-}
-
-/// What holders believed and did.
-pub(super) fn beliefs(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
     for (shard, leases) in facts.leases.iter().filter(|_| facts.rates_are_sane) {
         let mut intervals = beliefs_in(leases);
@@ -42,64 +19,6 @@ pub(super) fn beliefs(facts: &Facts<'_>) -> Tally {
         interval_overlaps(facts, shard, intervals, &mut tally);
     }
     tally
-}
-
-/// Compares each lease with the one before it on the lease clock that reaches furthest.
-fn granted_overlaps(facts: &Facts<'_>, shard: &str, leases: &[Lease<'_>], tally: &mut Tally) {
-    let mut timed: Vec<(i64, &Lease<'_>)> = leases.iter().filter_map(|l| Some((l.granted?, l))).collect();
-    timed.sort_by_key(|(granted, lease)| (*granted, lease.fence));
-    let mut reach: Option<&Lease<'_>> = None;
-    for (granted, b) in timed {
-        if let Some(a) = reach {
-            let clash = granted < a.known_deadline && !a.given_up_before(b);
-            tally.add(clash.then(|| {
-                let message = format!(
-                    "shard {shard}: fence {} was granted to {} at {granted}, while fence {} of {} lived until {}",
-                    b.fence, b.worker, a.fence, a.worker, a.known_deadline
-                );
-                facts.violation(message, [a.end, b.end])
-            }));
-        }
-        if reach.is_none_or(|a| a.known_deadline <= b.known_deadline || a.given_up_before(b)) {
-            reach = Some(b);
-        }
-    }
-}
-
-/// Renewals of a lease that had run out when they were applied.
-fn late_renewals(facts: &Facts<'_>, shard: &str, leases: &[Lease<'_>], tally: &mut Tally) {
-    for lease in leases.iter().filter(|l| !l.renewal_is_open) {
-        let Some((mut deadline, steps)) = timed_renewals(lease) else { continue };
-        for (at, until, renewal) in steps {
-            tally.add((deadline <= at).then(|| {
-                let fence = lease.fence;
-                let message =
-                    format!("shard {shard}: fence {fence} was renewed at {at}, but had run out at {deadline}");
-                facts.violation(message, [lease.end, renewal.end()])
-            }));
-            let Some(until) = until else { break };
-            deadline = deadline.max(until);
-        }
-    }
-}
-
-/// When a renewal came, until when it said that the lease lives, and the call.
-type Step<'l, 'a> = (i64, Option<i64>, &'l Call<'a>);
-
-/// Until when a lease lived at least before the first of its renewals that tell when they came, and these, in order. None if
-/// nobody knows. Of those that came at one moment the one that does not say until when is the first.
-fn timed_renewals<'l, 'a>(lease: &'l Lease<'a>) -> Option<(i64, Vec<Step<'l, 'a>>)> {
-    let mut deadline = lease.first_deadline?;
-    let mut steps = Vec::new();
-    for renewal in &lease.renewals {
-        let until = renewal.output_int("deadline");
-        match renewal.output_int("granted") {
-            Some(at) => steps.push((at, until, renewal)),
-            None => deadline = deadline.max(until?),
-        }
-    }
-    steps.sort_by_key(|(at, until, _)| (*at, *until));
-    Some((deadline, steps))
 }
 
 /// A stretch of real time, in nanoseconds of the recorder.

@@ -12,10 +12,9 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use super::refusals;
-use crate::facts::{Facts, Sight, is_final, is_fresh, is_terminal};
+use crate::facts::{Facts, finds_nothing, is_final, is_fresh, is_terminal, records};
 use crate::findings::Tally;
-use crate::history::{Call, Name, OPEN_END, name};
+use crate::history::{Call, Name, OPEN_END, Value, name};
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
@@ -23,15 +22,17 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         return tally;
     }
     nodes(facts, &mut tally);
-    let sights: Vec<Sight<'_>> = facts.sights().into_iter().filter(Sight::is_final).collect();
-    for sight in &sights {
-        if let Some(status) = sight.status() {
-            let left = !is_terminal(&status);
-            let message = || format!("shard {} is left {status}", sight.shard);
-            tally.add(left.then(|| facts.violation(message(), [sight.call.end()])));
+    let mut seen = HashSet::new();
+    for call in facts.final_reads("read-shard").chain(facts.final_reads("read-run")) {
+        for (shard, record) in records(call) {
+            if let Some(status) = record.get("status").and_then(Value::name).map(str::to_ascii_lowercase) {
+                let message = || format!("shard {shard} is left {status}");
+                tally.add((!is_terminal(&status)).then(|| facts.violation(message(), [call.end()])));
+            }
+            seen.insert(shard);
         }
     }
-    never_read(facts, &sights, &mut tally);
+    never_read(facts, seen, &mut tally);
     tally
 }
 
@@ -48,31 +49,31 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
         }
     }
     for (node, calls) in asked.into_iter().filter(|(node, _)| facts.healing.owes(node)) {
-        let silent = !calls.iter().any(|c| c.ok() || refusals::finds_nothing(c));
+        let silent = !calls.iter().any(|c| c.ok() || finds_nothing(c));
         let message = || format!("node {node} answered no final read");
         tally.add(silent.then(|| facts.violation(message(), calls.iter().map(|c| c.completed_at.unwrap_or(c.at)))));
     }
 }
 
 /// Shards that are known and in no final read.
-fn never_read(facts: &Facts<'_>, sights: &[Sight<'_>], tally: &mut Tally) {
+fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Tally) {
     let (mut last, mut absent_runs) = (None::<&Call<'_>>, HashSet::new());
-    let mut seen: HashSet<Name<'_>> = sights.iter().map(|s| s.shard.clone()).collect();
     // In order of invocation. A read that shows no shard bounds what is missed as well, or a service that forgot all is in order.
     for call in facts.calls.iter().filter(|c| is_final(c) && shows_service(c)) {
-        let absent = refusals::finds_nothing(call);
+        let absent = finds_nothing(call);
         if call.ok() || absent {
             last = Some(call);
         }
         if absent {
-            seen.extend(call.shard().filter(|shard| facts.is_meant(call, shard)));
+            seen.extend(call.shard().filter(|shard| facts.run_of(call) == facts.runs.of(shard)));
             absent_runs.extend(call.input("run").map(name).filter(|_| call.f() == "read-run"));
         }
     }
     let Some(last) = last else { return };
-    for (shard, exists) in facts.known_shards() {
-        let is_answered = seen.contains(&shard) || facts.runs.get(&shard).is_some_and(|run| absent_runs.contains(run));
-        if last.at < exists || is_answered || facts.may_be_gone(&shard, OPEN_END) {
+    for (shard, known) in facts.known_shards() {
+        let (run, exists) = (facts.runs.of(&shard), known.end());
+        let is_answered = seen.contains(&shard) || absent_runs.contains(&run);
+        if last.at < exists || is_answered || facts.may_be_deleted(&run, OPEN_END) {
             continue;
         }
         let message = format!("shard {shard} is in no final read");

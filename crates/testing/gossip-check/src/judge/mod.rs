@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::facts::Facts;
 use crate::facts::healing::{self, Healing};
-use crate::facts::{Facts, judged, names};
 use crate::findings::Tally;
 use crate::history::{self, FileError, HistoryError, Op};
 use crate::invariants::{Invariant, coverage};
-use crate::replay::{Broken, Replayed, replay};
-use crate::shards::check_shards;
+use crate::replay::replay;
+use crate::search::Parts;
 use crate::wgl::Limits;
 
 mod reason;
 mod troubles;
 
-pub use crate::findings::{Linearizability, Validity, Violation};
+pub use crate::findings::{Broken, Findings, Linearizability, Validity, Violation};
 pub use crate::invariants::coverage::MustHappen;
 pub use troubles::Troubles;
 
@@ -47,8 +47,8 @@ pub struct Options {
     pub must_happen: Vec<MustHappen>,
     /// Within how many nanoseconds a published fact must be seen wherever it can go; none leaves the gossip's speed unjudged.
     pub gossip_bound_ns: Option<i64>,
-    /// When the search for a linearization gives up; none leaves it out.
-    pub linearizability: Option<Limits>,
+    /// When the search for a linearization gives up.
+    pub limits: Limits,
     /// The recording ends before the run did, so that nobody owes what a run ends with.
     pub broken_off: bool,
     /// Whether a recording that tells the place of each answer in the log is replayed. A part of one cannot be.
@@ -63,7 +63,7 @@ impl Default for Options {
             rates_are_sane: None,
             must_happen: Vec::new(),
             gossip_bound_ns: None,
-            linearizability: Some(Limits::default()),
+            limits: Limits::default(),
             broken_off: false,
             replay: true,
         }
@@ -71,9 +71,9 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Judges by one invariant alone.
+    /// Checks and requires one invariant alone.
     pub fn only(invariant: Invariant) -> Self {
-        Self { invariants: [invariant].into(), required: [invariant].into(), linearizability: None, ..Self::default() }
+        Self { invariants: [invariant].into(), required: [invariant].into(), ..Self::default() }
     }
 }
 
@@ -117,7 +117,7 @@ impl Verdict {
     /// Takes what came of the search for a linearization into the verdict. Nothing to order is no reason for unknown.
     #[must_use]
     pub fn with_linearizability(mut self, found: Linearizability) -> Self {
-        if found.count > 0 {
+        if found.count > 0 || found.validity == Validity::False || found.note.is_some() {
             let before = self.has_verdict().then_some(self.validity);
             self.validity = Validity::merge(before.into_iter().chain([found.validity]));
         }
@@ -126,8 +126,8 @@ impl Verdict {
     }
 }
 
-/// Judges a history. Where each answer says its place in the log, the log is replayed ([`crate::replay`]); otherwise the rules of each
-/// invariant and the search for a linearization work out what may have happened.
+/// Judges a history. Where each answer says its place in the log, the log is replayed ([`crate::replay`]); otherwise an order is
+/// searched for ([`crate::search`]).
 ///
 /// Of a history without places a part can be judged as well: order is that of the slice, not of the ops' indices. What is about a name that stands
 /// for several things is left out of it; the verdict is then unknown at best, and [`Invariant::Names`] says why. So it is with what needs
@@ -137,23 +137,21 @@ impl Verdict {
 ///
 /// Ops that are no history, such as a process with two calls at a time.
 pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
-    let calls = judged(ops)?;
-    let unclear = names::unclear(ops, &calls);
-    let (clear, calls) = match &unclear {
-        None => (ops, calls),
-        Some(unclear) => (&unclear.rest[..], judged(&unclear.rest)?),
-    };
-    let mut facts = Facts::of(clear, calls, options.rates_are_sane);
+    let mut facts = Facts::new(ops, options.rates_are_sane)?;
     if options.broken_off {
         facts.healing = Healing::BrokenOff;
     }
     let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
+    let is_searched = replayed.is_none();
+    let (found, checker, doubt) = match replayed {
+        Some(found) => (found, "replay", "not followed because of calls without an answer"),
+        None => (Parts::of(&facts)?.search(options.limits), "wgl", "gave up"),
+    };
     let mut checks: Vec<Check> = Vec::new();
     for &id in &options.invariants {
-        let tally = match &replayed {
-            Some(replayed) => id.check_beside(&facts).with(replayed, id),
-            None => id.check(&facts),
-        };
+        let mut tally = id.check(&facts);
+        tally.count += found.counts.get(id.id()).copied().unwrap_or(0);
+        tally.violations.extend(found.violations(id.id()));
         let check = finish(id, tally, options.required.contains(&id), note(id, &facts));
         checks.push(if id == Invariant::S6 { without_unmended(check, &facts) } else { check });
     }
@@ -170,8 +168,8 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         }
         checks.push(check);
     }
-    if let Some(unclear) = unclear.as_ref().filter(|_| replayed.is_none()) {
-        let note = format!("left out: {}", unclear.left_out.join("; "));
+    if is_searched && !facts.left_out.is_empty() {
+        let note = format!("left out: {}", facts.left_out.join("; "));
         checks.push(finish(Invariant::Names, Tally::default(), true, Some(note)));
     }
     let counted = checks.iter().filter(|c| c.validity != Validity::Unknown || c.required);
@@ -179,49 +177,11 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let rates_are_sane = facts.rates_are_sane;
     let troubles = Troubles::default();
     let mut verdict = Verdict { validity, checks, rates_are_sane, linearizability: None, reason: None, troubles };
-    if let Some(replayed) = replayed {
-        verdict = verdict.with_linearizability(replayed.into());
-    } else if let Some(limits) = options.linearizability {
-        verdict = verdict.with_linearizability(check_shards(clear, limits)?.into());
-    }
+    verdict = verdict.with_linearizability(found.linearizability(checker, doubt));
     if verdict.validity == Validity::Unknown && !verdict.tells_why() {
-        verdict.reason = Some(reason::of_nothing_judged(clear, &facts.calls));
+        verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
     }
     Ok(verdict)
-}
-
-impl Tally {
-    /// What the replay found of one promise as well.
-    fn with(mut self, replayed: &Replayed, id: Invariant) -> Self {
-        self.count += replayed.counts.get(id.id()).copied().unwrap_or(0);
-        self.violations.extend(replayed.violations(id.id()));
-        self
-    }
-}
-
-impl Replayed {
-    fn violations(&self, of: &str) -> impl Iterator<Item = Violation> {
-        let broken = self.broken.iter().filter(move |broken| broken.id == of);
-        broken.map(|Broken { message, ops, time, .. }| Violation {
-            message: message.clone(),
-            ops: ops.clone(),
-            time: *time,
-        })
-    }
-}
-
-impl From<Replayed> for Linearizability {
-    fn from(replayed: Replayed) -> Self {
-        let anomalies: Vec<Violation> = replayed.violations("L").collect();
-        let validity = match (replayed.broken.is_empty(), replayed.unsure.is_empty()) {
-            (false, _) => Validity::False,
-            (true, false) => Validity::Unknown,
-            (true, true) => Validity::True,
-        };
-        let note = format!("not followed because of calls without an answer: {}", replayed.unsure.join("; "));
-        let note = (!replayed.unsure.is_empty()).then_some(note);
-        Self { validity, checker: "replay".to_owned(), count: replayed.count, anomalies, note }
-    }
 }
 
 /// Reads a history of any tier and judges it. One that breaks off is judged as far as it goes, and is no pass.

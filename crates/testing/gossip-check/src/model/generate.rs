@@ -5,6 +5,9 @@
 
 use super::{RegisterInput, RegisterOutput};
 use crate::history::{Op, OpType, Process, Value, number};
+use crate::service::{
+    Answer, Ask, Bytes, Cursor, Due, Held, Id, Logged, Moment, Range, Request, Root, Service, Write, record,
+};
 use crate::wgl::Entry;
 
 /// How much of it, and from which seed.
@@ -104,250 +107,138 @@ fn apply_to_register(state: &mut Option<i64>, input: RegisterInput) -> RegisterO
     }
 }
 
+/// A service that does what the model says, for the one run `r`.
+#[derive(Debug, Default)]
+pub struct Faithful {
+    pub service: Service,
+    /// Of the last entry of its log.
+    index: u64,
+}
+
+impl Faithful {
+    /// Decides an invocation at its own time. Gives its completion, with its place in the log, and the answer to a mutation.
+    pub fn complete(&mut self, mut op: Op) -> (Op, Option<Answer>) {
+        op.typ = OpType::Ok;
+        let Ok(Some(request)) = Request::read(&op.f, &op.value) else { return (self.read(op), None) };
+        self.index += 1;
+        let (index, now) = (self.index, op.time.unsigned_abs() / 1_000_000);
+        let at = Moment { now, latest: now, wished: false };
+        let logged = Logged { index, at, request: &request, claimed: None, by_turns: None };
+        let (answer, effect) = match self.service.due(&logged) {
+            Due::Refused(why) => (Err(why[0]), 0),
+            Due::Repeated(answer, first) => (Ok(answer), first),
+            Due::New => (Ok(self.service.carry_out(&logged)), index),
+        };
+        let places = [("index", index), ("effect", effect), ("clock", now)];
+        op.ext.insert("log".into(), Value::map(places.map(|(key, place)| (key, place as i64))));
+        match answer {
+            Ok(answer) => (Op { value: answer.told(op.value), ..op }, Some(answer)),
+            Err(why) => (Op { typ: OpType::Fail, ..op }.with_error(why, ""), None),
+        }
+    }
+
+    /// Of the shard that it names, or else of the run.
+    fn read(&self, mut op: Op) -> Op {
+        op.ext.insert("log".into(), Value::map([("index", self.index as i64)]));
+        let Some(run) = self.service.run("", "r") else {
+            return Op { typ: OpType::Fail, ..op }.with_error("run-not-found", "");
+        };
+        if let Some((name, shard)) = op.value.get("shard").and_then(|name| run.shards.get_key_value(name.as_str()?)) {
+            return Op { value: record(name, shard), ..op };
+        }
+        let records: Vec<Value> = run.shards.iter().map(|(name, shard)| record(name, shard)).collect();
+        Op { value: op.value.with("status", Value::keyword(run.status.name())).with("shards", records), ..op }
+    }
+}
+
 /// Milliseconds of the lease clock.
-const LEASE_MS: i64 = 50;
+const LEASE_MS: u64 = 100;
 
-#[derive(Debug, Clone, Default)]
-struct TrueShard {
-    fence: i64,
-    holder: Option<usize>,
-    deadline: i64,
-    cursor: Option<i64>,
-}
-
-/// The lease that a client last got.
-#[derive(Debug, Clone, Copy)]
-struct Held {
-    fence: i64,
-    cursor: i64,
-}
-
-#[derive(Debug, Clone)]
-struct Client {
-    /// Changes when an answer is lost.
-    process: i64,
-    phase: Phase<Call, Result<Value, &'static str>>,
-    lease: Option<Held>,
-}
-
-#[derive(Debug, Clone, Copy)]
-enum Call {
-    Acquire,
-    Renew(Held),
-    Checkpoint(Held),
-    Release(Held),
-    Read,
-}
-
-/// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read.
+/// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not sent again.
 pub fn shards(shape: &Shape) -> Vec<Op> {
-    let mut world = World {
-        dice: Dice(shape.seed),
-        lost: shape.lost,
-        shards: vec![TrueShard::default(); shape.shards],
-        clients: (0..shape.shards * shape.clients)
-            .map(|process| Client { process: process as i64, phase: Phase::Idle, lease: None })
-            .collect(),
-        per_shard: shape.clients,
-        ops: Vec::with_capacity(2 * shape.operations + 2),
-        left: shape.operations,
-        lease_clock: 0,
-    };
-    world.register();
-    world.run();
-    number(&mut world.ops);
-    world.ops
+    let (mut dice, mut service) = (Dice(shape.seed), Faithful::default());
+    let mut ops = Vec::with_capacity(2 * shape.operations + 4);
+    let root =
+        |i| Root { shard: shard_name(i), range: Range { start: key(i, 0), end: key(i + 1, 0) }, metadata: [].into() };
+    let register = Ask::Register { shards: (0..shape.shards).map(root).collect(), start: true };
+    for ask in [Ask::CreateRun { metadata: [].into() }, register] {
+        let op = Op::new(Process::Client(0), OpType::Invoke, ask.name(), told(ask, ops.len()), 0);
+        ops.extend([op.clone(), service.complete(op).0]);
+    }
+    let all = shape.shards * shape.clients;
+    let client = |i| Client { process: i as i64, shard: i / shape.clients, phase: Phase::Idle, held: None };
+    let mut clients: Vec<Client> = (0..all).map(client).collect();
+    let (mut time, mut left) = (0, shape.operations);
+    while ops.len() < 2 * shape.operations + 4 {
+        time += 1_000_000 / shape.shards as i64;
+        let client = &mut clients[dice.below(all as u64) as usize];
+        match std::mem::replace(&mut client.phase, Phase::Idle) {
+            Phase::Idle if left == 0 => {}
+            Phase::Idle => {
+                left -= 1;
+                let (f, value) = client.draw(&mut dice, ops.len());
+                client.phase = Phase::Invoked { call: ops.len(), input: () };
+                ops.push(Op::new(Process::Client(client.process), OpType::Invoke, f, value, time));
+            }
+            Phase::Invoked { call, .. } if dice.below(1000) < shape.lost => {
+                let op = Op { time, typ: OpType::Info, ..ops[call].clone() };
+                // Half of them take effect all the same.
+                if dice.below(2) == 0 {
+                    service.complete(op.clone());
+                }
+                ops.push(op);
+                (client.process, client.held) = (client.process + all as i64, None);
+            }
+            Phase::Invoked { call, .. } => {
+                let (output, answer) = service.complete(Op { time, ..ops[call].clone() });
+                if let Some(Answer::Granted(grant)) = answer {
+                    client.held = Some(Held { shard: grant.shard, worker: grant.worker, fence: grant.fence });
+                } else if output.typ == OpType::Fail || output.f == "release" {
+                    client.held = None;
+                }
+                client.phase = Phase::Applied { call, output };
+            }
+            Phase::Applied { output, .. } => ops.push(Op { time, ..output }),
+        }
+    }
+    number(&mut ops);
+    ops
 }
 
 #[derive(Debug)]
-struct World {
-    dice: Dice,
-    lost: u64,
-    shards: Vec<TrueShard>,
-    clients: Vec<Client>,
-    per_shard: usize,
-    ops: Vec<Op>,
-    left: usize,
-    lease_clock: i64,
+struct Client {
+    /// Changes when an answer is lost.
+    process: i64,
+    shard: usize,
+    phase: Phase<(), Op>,
+    held: Option<Held>,
 }
 
-impl World {
-    fn register(&mut self) {
-        let key = |i: usize| (i > 0 && i < self.shards.len()).then(|| format!("{i:08x}00000000"));
-        let shards: Vec<Value> = (0..self.shards.len())
-            .map(|i| {
-                let bounds = Value::map([("shard", shard_name(i))]);
-                bounds.with("start", key(i)).with("end", key(i + 1))
-            })
-            .collect();
-        let value = Value::map([("run", "r")]).with("shards", shards);
-        let process = self.clients.len() as i64;
-        self.record(process, OpType::Invoke, "register", value.clone());
-        self.record(process, OpType::Ok, "register", value);
-    }
-
-    fn run(&mut self) {
-        let mut busy = 0;
-        while self.left > 0 || busy > 0 {
-            self.lease_clock += i64::from(self.dice.below(2 * self.shards.len() as u64) == 0);
-            let i = self.dice.below(self.clients.len() as u64) as usize;
-            match self.clients[i].phase.clone() {
-                Phase::Idle if self.left > 0 => {
-                    self.left -= 1;
-                    busy += 1;
-                    self.invoke(i);
-                }
-                Phase::Idle => {}
-                Phase::Invoked { call, input } if self.is_lost() => {
-                    busy -= 1;
-                    self.lose(i, call, input);
-                }
-                Phase::Invoked { call, input } => {
-                    let output = self.apply(i, input);
-                    self.clients[i].phase = Phase::Applied { call, output };
-                }
-                Phase::Applied { call, output } => {
-                    busy -= 1;
-                    self.answer(i, call, output);
-                }
+impl Client {
+    /// Its next call, which stands at this place of the history.
+    fn draw(&self, dice: &mut Dice, at: usize) -> (&'static str, Value) {
+        let shard = shard_name(self.shard);
+        let ask = match (self.held.clone(), dice.below(20)) {
+            (_, 0..=3) | (None, 4..=18) => return ("read-shard", Value::map([("run", "r"), ("shard", &shard)])),
+            (None, _) => Ask::Acquire { shard, worker: format!("w{}", self.process).into(), lease_ms: LEASE_MS },
+            (Some(held), 4) => Ask::Write(held, Write::Release),
+            (Some(held), 5..=6) => Ask::Write(held, Write::Renew { lease_ms: LEASE_MS }),
+            (Some(held), _) => {
+                Ask::Write(held, Write::Checkpoint(Cursor { key: key(self.shard, at), token: [].into() }))
             }
-        }
-    }
-
-    fn is_lost(&mut self) -> bool {
-        self.dice.below(1000) < self.lost
-    }
-
-    fn record(&mut self, process: i64, typ: OpType, f: &str, value: Value) {
-        let time = self.ops.len() as i64 * 1000;
-        self.ops.push(Op::new(Process::Client(process), typ, f, value, time));
-    }
-
-    fn invoke(&mut self, i: usize) {
-        let call = match (self.clients[i].lease, self.dice.below(20)) {
-            (_, 0..=3) | (None, 4..=18) => Call::Read,
-            (None, _) => Call::Acquire,
-            (Some(held), 4) => Call::Release(held),
-            (Some(held), 5..=6) => Call::Renew(held),
-            (Some(held), _) => Call::Checkpoint(Held { cursor: held.cursor + 1, ..held }),
         };
-        let at = self.ops.len();
-        let (f, value) = self.describe(i, call, at);
-        self.record(self.clients[i].process, OpType::Invoke, f, value);
-        self.clients[i].phase = Phase::Invoked { call: at, input: call };
-    }
-
-    fn describe(&self, i: usize, call: Call, at: usize) -> (&'static str, Value) {
-        let shard = Value::map([("shard", shard_name(self.shard_of(i)))]);
-        let op_id = format!("{at:x}");
-        let worker = |value: Value| value.with("worker", format!("w{i}"));
-        let under = |held: Held| worker(shard.clone()).with("fence", held.fence);
-        match call {
-            Call::Read => ("read-shard", shard),
-            Call::Acquire => ("acquire", worker(shard).with("op-id", op_id)),
-            Call::Renew(held) => ("renew", under(held)),
-            Call::Release(held) => ("release", under(held).with("op-id", op_id)),
-            Call::Checkpoint(held) => {
-                ("checkpoint", under(held).with("cursor", self.key(i, held.cursor)).with("op-id", op_id))
-            }
-        }
-    }
-
-    fn shard_of(&self, i: usize) -> usize {
-        i / self.per_shard
-    }
-
-    fn key(&self, i: usize, cursor: i64) -> String {
-        format!("{:08x}{cursor:08x}", self.shard_of(i))
-    }
-
-    /// On the one true state; what the answer adds, or the reason of the refusal.
-    fn apply(&mut self, i: usize, call: Call) -> Result<Value, &'static str> {
-        let now = self.lease_clock;
-        let place = self.shard_of(i);
-        let cursor_of = |shard: &TrueShard| shard.cursor.map(|cursor| format!("{place:08x}{cursor:08x}"));
-        let shard = &mut self.shards[place];
-        let held = match call {
-            Call::Read => {
-                let record = Value::map([("status", Value::keyword("active"))]);
-                return Ok(record.with("fence", shard.fence).with("cursor", cursor_of(shard)));
-            }
-            Call::Acquire => {
-                if shard.holder.is_some() && now < shard.deadline {
-                    return Err("lease-held");
-                }
-                shard.fence += 1;
-                (shard.holder, shard.deadline) = (Some(i), now + LEASE_MS);
-                let lease = Value::map([("fence", shard.fence), ("granted", now), ("deadline", shard.deadline)]);
-                return Ok(lease.with("cursor", cursor_of(shard)));
-            }
-            Call::Renew(held) | Call::Checkpoint(held) | Call::Release(held) => held,
-        };
-        if held.fence != shard.fence {
-            return Err("fence-mismatch");
-        }
-        if shard.holder != Some(i) || shard.deadline <= now {
-            return Err("lease-expired");
-        }
-        match call {
-            Call::Renew(_) => {
-                shard.deadline = now + LEASE_MS;
-                return Ok(Value::map([("granted", now), ("deadline", shard.deadline)]));
-            }
-            Call::Checkpoint(_) => shard.cursor = Some(held.cursor),
-            _ => shard.holder = None,
-        }
-        Ok(Value::map::<&str, Value>([]))
-    }
-
-    fn lose(&mut self, i: usize, at: usize, input: Call) {
-        // Half of them take effect all the same.
-        if self.dice.below(2) == 0 {
-            // Nobody learns what came of it.
-            let _ = self.apply(i, input);
-        }
-        let invoke = self.ops[at].clone();
-        self.record(self.clients[i].process, OpType::Info, &invoke.f, invoke.value);
-        let clients = self.clients.len() as i64;
-        self.clients[i].process += clients + 1;
-        self.clients[i].lease = None;
-        self.clients[i].phase = Phase::Idle;
-    }
-
-    fn answer(&mut self, i: usize, at: usize, output: Result<Value, &'static str>) {
-        let Op { f, value, .. } = self.ops[at].clone();
-        let (added, typ) = match &output {
-            Ok(added) => (Some(added), OpType::Ok),
-            Err(_) => (None, OpType::Fail),
-        };
-        let mut said = value;
-        for (key, value) in added.and_then(Value::as_map).into_iter().flat_map(|map| map.iter()) {
-            said = said.with(key.name().unwrap_or_default(), value.clone());
-        }
-        self.learn(i, &f, &said, output.is_ok());
-        self.record(self.clients[i].process, typ, &f, said);
-        if let (Err(reason), Some(op)) = (output, self.ops.last_mut()) {
-            op.error = Some(Value::Vec(vec![Value::keyword(reason), Value::from("")]));
-        }
-        self.clients[i].phase = Phase::Idle;
-    }
-
-    fn learn(&mut self, i: usize, f: &str, said: &Value, ok: bool) {
-        let cursor = self.shards[self.shard_of(i)].cursor;
-        let lease = &mut self.clients[i].lease;
-        match (f, ok) {
-            ("read-shard", _) => {}
-            ("acquire", true) => {
-                let fence = said.some("fence").and_then(Value::as_i64).unwrap_or_default();
-                *lease = Some(Held { fence, cursor: cursor.unwrap_or(0) });
-            }
-            ("checkpoint", true) => *lease = lease.map(|held| Held { cursor: held.cursor + 1, ..held }),
-            ("renew", true) => {}
-            _ => *lease = None,
-        }
+        (ask.name(), told(ask, at))
     }
 }
 
-fn shard_name(i: usize) -> String {
-    format!("s{i:03}")
+fn told(ask: Ask, at: usize) -> Value {
+    Request { tenant: "".into(), run: "r".into(), op_id: format!("{at:x}").into(), ask }.told()
+}
+
+fn key(shard: usize, within: usize) -> Bytes {
+    ((shard as u64) << 32 | within as u64).to_be_bytes().into()
+}
+
+fn shard_name(i: usize) -> Id {
+    format!("s{i:03}").into()
 }

@@ -8,36 +8,12 @@ mod events;
 mod lost;
 mod play;
 
-use std::collections::BTreeMap;
-
+use crate::facts::is_of_service;
+use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Op, calls};
 use crate::service::Wrong;
 use lost::Lost;
 use play::Play;
-
-/// What came of a replay.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replayed {
-    pub broken: Vec<Broken>,
-    /// What could not be followed because of calls without an answer.
-    pub unsure: Vec<String>,
-    /// Answers that were checked.
-    pub count: u64,
-    /// How many of them were held against each promise.
-    pub counts: BTreeMap<&'static str, u64>,
-}
-
-/// An answer that cannot be right.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
-    /// The promise that it breaks: `S1` to `S8`, or `L`.
-    pub id: &'static str,
-    pub message: String,
-    /// Indices of the ops that show it, ascending; the last is the culprit.
-    pub ops: Vec<u64>,
-    /// Of the culprit, in nanoseconds of the recorder.
-    pub time: i64,
-}
 
 struct Found<'a> {
     calls: &'a [Call<'a>],
@@ -46,44 +22,15 @@ struct Found<'a> {
 
 impl Found<'_> {
     fn add(&mut self, Wrong { id, what: message }: Wrong, calls: impl IntoIterator<Item = usize>) {
-        let end = |call: usize| self.calls[call].completion.unwrap_or(self.calls[call].invoke);
-        let mut ops: Vec<&Op> = calls.into_iter().map(end).collect();
-        ops.sort_by_key(|op| op.index);
-        let time = ops.last().map_or(0, |op| op.time);
-        let ops = ops.into_iter().map(|op| op.index).collect();
-        self.broken.push(Broken { id, message, ops, time });
+        self.broken.push(Broken::new(id, message, calls.into_iter().map(|call| &self.calls[call])));
     }
-}
-
-/// Whether the service is asked.
-fn is_of_service(f: &str) -> bool {
-    const MUTATIONS: [&str; 17] = [
-        "create-run",
-        "register",
-        "start-run",
-        "complete-run",
-        "fail-run",
-        "cancel-run",
-        "delete-run",
-        "acquire",
-        "claim",
-        "unpark",
-        "renew",
-        "checkpoint",
-        "release",
-        "complete",
-        "park",
-        "split-replace",
-        "split-residual",
-    ];
-    MUTATIONS.contains(&f) || events::is_read(f)
 }
 
 /// Replays a history. `None`: not every answer in it says where it was decided, or it does not tell of the making of every run.
 ///
 /// # Errors
 /// Ops that are no history, or a call without a key that it must have.
-pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Replayed>, HistoryError> {
+pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, HistoryError> {
     let mut calls = calls(ops)?;
     calls.retain(|call| is_of_service(call.f()));
     if !events::is_complete(&calls) {
@@ -95,5 +42,5 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Replayed>, Hist
     let lost = Lost::new(&calls, &events)?;
     let mut play = Play::new(&calls);
     let unsure = play.all(&events, lost, &mut found)?;
-    Ok(Some(Replayed { broken: found.broken, unsure, count: events.len() as u64, counts: play.counts }))
+    Ok(Some(Findings { broken: found.broken, unsure, count: events.len() as u64, counts: play.counts }))
 }

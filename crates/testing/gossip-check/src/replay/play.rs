@@ -6,7 +6,9 @@ use super::Found;
 use super::events::{Event, Kind};
 use super::lost::{Lost, Mended};
 use crate::history::{Call, HistoryError, Name, Value};
-use crate::service::{Checked, Heard, Id, Logged, Missing, Moment, Request, Run, Service, Wrong, record, same, wrong};
+use crate::service::{
+    Checked, Heard, Id, Logged, Missing, Moment, Request, Run, Service, Wrong, promises, record, same, wrong,
+};
 
 /// More than any lease here, in milliseconds.
 const LONG: u64 = 100_000_000;
@@ -26,21 +28,6 @@ pub(super) struct Play<'a> {
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// There are calls that may have taken place unseen: what seems wrong may have to be tried again.
     mends: bool,
-}
-
-/// The promises that an answer is held against.
-fn promises(event: &Event<'_>, call: &Call<'_>) -> &'static [&'static str] {
-    match (event.kind, call.f()) {
-        (Kind::Status, _) => &["S3", "S8"],
-        (Kind::Shard | Kind::Shards, _) => &["S1", "S2", "S3", "S4", "S7", "S8"],
-        (_, "acquire" | "claim") => &["S1", "S2", "S3", "S4", "S7"],
-        (_, "checkpoint" | "complete") => &["S1", "S2", "S3", "S7"],
-        (_, "split-replace" | "split-residual") => &["S1", "S2", "S3", "S4"],
-        (_, "renew" | "release" | "park") => &["S1", "S2", "S3"],
-        (_, "unpark") => &["S2", "S3"],
-        (_, "register") => &["S3", "S4"],
-        _ => &["S3"],
-    }
 }
 
 impl<'a> Play<'a> {
@@ -108,7 +95,8 @@ impl<'a> Play<'a> {
     fn count(&mut self, event: &Event<'_>, call: &Call<'_>) {
         let repeats = matches!(event.kind, Kind::Answered(effect) if effect != event.index);
         let again = repeats || call.reason().as_deref() == Some("op-id-conflict");
-        for id in promises(event, call).iter().chain(again.then_some(&"S5")) {
+        let f = if event.kind == Kind::Shards { "read-shard" } else { call.f() };
+        for id in promises(f).iter().chain(again.then_some(&"S5")) {
             *self.counts.entry(id).or_default() += 1;
         }
     }
@@ -221,15 +209,7 @@ fn answer<'a>(call: &Call<'a>) -> &'a Value {
 
 /// The mutation that a call asks for.
 pub(super) fn request(call: &Call<'_>) -> Result<Request, HistoryError> {
-    let missing = |Missing(key)| HistoryError {
-        line: call.invoke.index + 1,
-        index: Some(call.invoke.index),
-        field: Some(key.to_owned()),
-        message: format!("is missing in a call of :{}", call.f()),
-        breaks_off: false,
-        source: None,
-    };
-    Request::read(call.f(), &call.invoke.value).map_err(missing)?.ok_or_else(|| missing(Missing("f")))
+    Request::read(call.f(), &call.invoke.value).and_then(|read| read.ok_or(Missing("f"))).map_err(|key| key.of(call))
 }
 
 fn absent(call: &Call<'_>, expected: &str) -> Checked {

@@ -89,8 +89,23 @@ impl Service {
     }
 }
 
+/// The promises that an answer to such a call is held against. Of a read of a run this is about its status.
+pub(crate) fn promises(f: &str) -> &'static [&'static str] {
+    match f {
+        "read-run" => &["S3", "S8"],
+        "read-shard" => &["S1", "S2", "S3", "S4", "S7", "S8"],
+        "acquire" | "claim" => &["S1", "S2", "S3", "S4", "S7"],
+        "checkpoint" | "complete" => &["S1", "S2", "S3", "S7"],
+        "split-replace" | "split-residual" => &["S1", "S2", "S3", "S4"],
+        "renew" | "release" | "park" => &["S1", "S2", "S3"],
+        "unpark" => &["S2", "S3"],
+        "register" => &["S3", "S4"],
+        _ => &["S3"],
+    }
+}
+
 /// What breaks a success that must be refused for this reason.
-fn broken_by(refusal: &str) -> &'static str {
+pub(crate) fn broken_by(refusal: &str) -> &'static str {
     match refusal {
         "lease-held" | "lease-expired" | "no-shard-free" | "not-owner" => "S1",
         "fence-mismatch" => "S2",

@@ -19,6 +19,10 @@ pub use run::{Due, Run};
 pub use shard::{Lease, Moment, Shard};
 pub use told::{Missing, record};
 
+pub(crate) use check::{broken_by, promises};
+pub(crate) use run::{ANSWER_BYTES, ANSWERS};
+pub(crate) use told::{read_bytes, read_cursor, read_range};
+
 use run::Entry;
 
 /// Deletions that a tenant remembers.

@@ -23,7 +23,7 @@ pub struct Cursor {
 }
 
 /// What every write under a lease carries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Held {
     pub shard: Id,
     pub worker: Id,
@@ -31,7 +31,7 @@ pub struct Held {
 }
 
 /// A shard to register.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Root {
     pub shard: Id,
     pub range: Range,
@@ -48,7 +48,7 @@ pub struct Request {
 }
 
 /// What a mutation asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Ask {
     CreateRun { metadata: Bytes },
     Register { shards: Vec<Root>, start: bool },
@@ -64,7 +64,7 @@ pub enum Ask {
 }
 
 /// What a holder does under its lease.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Write {
     Renew { lease_ms: u64 },
     Checkpoint(Cursor),

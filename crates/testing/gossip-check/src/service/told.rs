@@ -2,11 +2,25 @@
 
 use super::request::{Answer, Ask, Bytes, Cursor, Held, Id, Part, Range, Request, Root, RunView, Status, Write};
 use super::shard::Shard;
-use crate::history::Value;
+use crate::history::{Call, HistoryError, Value};
 
 /// A key without which a call cannot be judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing(pub &'static str);
+
+impl Missing {
+    /// As an error of the history in which the call stands.
+    pub(crate) fn of(self, call: &Call<'_>) -> HistoryError {
+        HistoryError {
+            line: call.invoke.index + 1,
+            index: Some(call.invoke.index),
+            field: Some(self.0.to_owned()),
+            message: format!("is missing in a call of :{}", call.f()),
+            breaks_off: false,
+            source: None,
+        }
+    }
+}
 
 type Read<T> = Result<T, Missing>;
 
@@ -94,6 +108,14 @@ impl Request {
     /// # Errors
     /// The key that is missing.
     pub fn read(f: &str, value: &Value) -> Read<Option<Request>> {
+        let Some(ask) = Ask::read(f, value)? else { return Ok(None) };
+        Ok(Some(Request { tenant: Id::from(""), run: text(value, "run")?, op_id: text(value, "op-id")?, ask }))
+    }
+}
+
+impl Ask {
+    /// As [`Request::read`], without run and op id.
+    pub(crate) fn read(f: &str, value: &Value) -> Read<Option<Ask>> {
         let text = |key| text(value, key);
         let held = || -> Read<Held> {
             Ok(Held { shard: text("shard")?, worker: text("worker")?, fence: int(value, "fence")? })
@@ -132,7 +154,7 @@ impl Request {
             }
             _ => return Ok(None),
         };
-        Ok(Some(Request { tenant: Id::from(""), run: text("run")?, op_id: text("op-id")?, ask }))
+        Ok(Some(ask))
     }
 }
 
@@ -170,7 +192,7 @@ impl Answer {
 }
 
 fn text(value: &Value, key: &'static str) -> Read<Id> {
-    value.some(key).and_then(Value::name).map(Id::from).ok_or(Missing(key))
+    value.some(key).map(crate::history::name).map(Id::from).ok_or(Missing(key))
 }
 
 fn int(value: &Value, key: &'static str) -> Read<u64> {
@@ -178,19 +200,22 @@ fn int(value: &Value, key: &'static str) -> Read<u64> {
 }
 
 /// What is no hexadecimal number stands for itself.
-fn read_bytes(value: Option<&Value>) -> Bytes {
+pub(crate) fn read_bytes(value: Option<&Value>) -> Bytes {
     let text = |value: &Value| value.name().unwrap_or_default().as_bytes().to_vec();
     value.map(|value| value.as_hex_key().unwrap_or_else(|| text(value))).unwrap_or_default().into()
 }
 
-fn read_cursor(value: &Value) -> Cursor {
+pub(crate) fn read_cursor(value: &Value) -> Cursor {
     match value.get("key") {
         Some(key) => Cursor { key: read_bytes(Some(key)), token: read_bytes(value.get("token")) },
         None => Cursor { key: read_bytes(Some(value)), token: Bytes::default() },
     }
 }
 
+pub(crate) fn read_range(value: &Value) -> Range {
+    Range { start: read_bytes(value.get("start")), end: read_bytes(value.get("end")) }
+}
+
 fn read_root(value: &Value) -> Read<Root> {
-    let range = Range { start: read_bytes(value.get("start")), end: read_bytes(value.get("end")) };
-    Ok(Root { shard: text(value, "shard")?, range, metadata: read_bytes(value.get("metadata")) })
+    Ok(Root { shard: text(value, "shard")?, range: read_range(value), metadata: read_bytes(value.get("metadata")) })
 }

@@ -83,7 +83,7 @@ fn an_error_names_the_line_of_the_file() {
     assert!(error.contains("line 4: :process 0 invokes :renew"), "{error}");
 }
 
-/// A bad history is named for what it violates, and each invariant has at least five.
+/// A bad history is named for what it violates. Each invariant that the model does not judge alone has at least five.
 #[test]
 fn each_invariant_is_violated_by_histories_named_for_it() {
     let mut named: BTreeMap<String, usize> = BTreeMap::new();
@@ -96,7 +96,7 @@ fn each_invariant_is_violated_by_histories_named_for_it() {
         assert!(expected.violated.contains(id), "{file}");
         *named.entry(id.to_owned()).or_default() += 1;
     }
-    for id in ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "G1", "G2", "L"] {
+    for id in ["S1", "S6", "S9", "G1", "G2"] {
         assert!(named.get(id).is_some_and(|count| *count >= 5), "{id}: {:?}", named.get(id));
     }
 }

@@ -3,8 +3,8 @@
 
 mod files;
 mod histories;
-mod replay;
-mod spent;
+mod model_made;
+mod released;
 mod wgl_brute_force;
 mod wgl_generated;
 mod wgl_open;

@@ -1,10 +1,7 @@
 //! The search against brute force on small histories: every order of every choice of open operations is tried, and both
 //! must come to the same verdict. Histories are drawn so that about half have a linearization.
 
-use gossip_check::model::{
-    Counter, CounterInput, CounterOutput, Register, RegisterInput, RegisterOutput, Set, SetInput, SetOutput,
-};
-use gossip_check::shards::{Known, LostFences, Record, Shard, ShardInput, ShardOutput, ShardState, Write};
+use gossip_check::model::{Register, RegisterInput, RegisterOutput, Set, SetInput, SetOutput};
 use gossip_check::wgl::{Entry, Limits, Model, Outcome, check};
 use proptest::prelude::*;
 
@@ -112,13 +109,6 @@ fn register_operation() -> impl Strategy<Value = (RegisterInput, RegisterOutput)
     ]
 }
 
-fn counter_operation() -> impl Strategy<Value = (CounterInput, CounterOutput)> {
-    prop_oneof![
-        (-1..3_i64).prop_map(|n| (CounterInput::Add(n), CounterOutput::Added)),
-        (0..4_i64).prop_map(|n| (CounterInput::Read, CounterOutput::Read(n))),
-    ]
-}
-
 fn set_operation() -> impl Strategy<Value = (SetInput, SetOutput)> {
     prop_oneof![
         2 => (0..3_i64).prop_map(|n| (SetInput::Add(n), SetOutput::Added)),
@@ -126,54 +116,25 @@ fn set_operation() -> impl Strategy<Value = (SetInput, SetOutput)> {
     ]
 }
 
-/// Mostly one worker for each fence, since few histories would be valid otherwise.
-fn worker_and_fence() -> impl Strategy<Value = (u32, i64)> {
-    (1..3_i64, 0..8).prop_map(|(fence, odd)| (u32::from((fence == 1) != (odd == 0)), fence))
-}
+/// A register that refuses to fall, as fences and cursors do: a write that it has passed is spent.
+pub(crate) struct Rising;
 
-fn shard_operation() -> impl Strategy<Value = (ShardInput<'static>, ShardOutput<'static>)> {
-    let cursor = || prop_oneof![Just(None), Just(Some("10")), Just(Some("20"))];
-    let token = || prop_oneof![3 => Just(Known::Unknown), 1 => Just(Known::Is(0)), 1 => Just(Known::Is(7))];
-    let write = prop_oneof![
-        (cursor(), token()).prop_map(|(cursor, token)| Write::Checkpoint(cursor, token)),
-        Just(Write::Release),
-        Just(Write::Park),
-        (cursor(), token()).prop_map(|(cursor, token)| Write::Complete(cursor, token)),
-        Just(Write::SplitResidual(Some("20"))),
-    ];
-    prop_oneof![
-        6 => (worker_and_fence(), cursor(), token(), 0..4).prop_map(|((worker, fence), cursor, token, told)| {
-            let cursor = if told == 0 { Known::Is(cursor) } else { Known::Unknown };
-            let (fence, deadline) = (Known::Is(fence), Known::Unknown);
-            let out = ShardOutput::Granted { fence, cursor, token, granted: None, deadline };
-            (ShardInput::Grant { worker }, out)
-        }),
-        4 => (worker_and_fence(), write).prop_map(|((worker, fence), what)| {
-            (ShardInput::Write { worker, fence: Some(fence), what }, ShardOutput::Done)
-        }),
-        1 => (1..4_i64).prop_map(|f| (ShardInput::Unpark, ShardOutput::Unparked { fence: Known::Is(f) })),
-        1 => Just((ShardInput::EndRun, ShardOutput::Done)),
-        2 => (0..3_i64, 0..3, cursor(), 0..3, token()).prop_map(|(fence, has_fence, cursor, has_cursor, token)| {
-            let record = Record {
-                status: Known::Unknown,
-                fence: if has_fence > 0 { Known::Is(fence) } else { Known::Unknown },
-                lease: Known::Unknown,
-                cursor: if has_cursor == 0 { Known::Is(cursor) } else { Known::Unknown },
-                token,
-                start: Known::Unknown,
-                end: Known::Unknown,
-            };
-            (ShardInput::Read, ShardOutput::Record(record))
-        }),
-    ]
-}
+impl Model for Rising {
+    type State = Option<i64>;
+    type Input = RegisterInput;
+    type Output = RegisterOutput;
 
-fn shard(init: ShardState<'static>) -> Shard<'static> {
-    Shard { init, lost_fences: LostFences::Any, unsure: [].into() }
-}
+    fn init(&self) -> Option<i64> {
+        Some(0)
+    }
 
-fn new() -> ShardState<'static> {
-    ShardState::made(None, None, Known::Is(None))
+    fn step(&self, state: &Option<i64>, input: &RegisterInput, output: Option<&RegisterOutput>) -> Option<Option<i64>> {
+        Register::default().step(state, input, output).filter(|next| next >= state)
+    }
+
+    fn is_spent(&self, state: &Option<i64>, input: &RegisterInput, _: Option<&RegisterOutput>) -> bool {
+        matches!(input, RegisterInput::Write(value) if Some(*value) <= *state)
+    }
 }
 
 proptest! {
@@ -185,23 +146,13 @@ proptest! {
     }
 
     #[test]
-    fn counters(entries in history(counter_operation(), 7)) {
-        agree(&Counter, &entries)?;
-    }
-
-    #[test]
     fn sets(entries in history(set_operation(), 7)) {
         agree(&Set, &entries)?;
     }
 
     #[test]
-    fn one_shard(entries in history(shard_operation(), 5)) {
-        agree(&shard(new()), &entries)?;
-    }
-
-    #[test]
-    fn a_shard_of_which_nothing_is_known(entries in history(shard_operation(), 5)) {
-        agree(&shard(ShardState::unknown()), &entries)?;
+    fn operations_that_get_spent(entries in history(register_operation(), 7)) {
+        agree(&Rising, &entries)?;
     }
 }
 
@@ -220,9 +171,8 @@ fn both_verdicts_are_common() {
 
     let shares = [
         share(&Register { init: Some(0) }, history(register_operation(), 7)),
-        share(&Counter, history(counter_operation(), 7)),
+        share(&Rising, history(register_operation(), 7)),
         share(&Set, history(set_operation(), 4)),
-        share(&shard(new()), history(shard_operation(), 5)),
     ];
     assert!(shares.iter().all(|share| (0.1..0.9).contains(share)), "{shares:?}");
 }

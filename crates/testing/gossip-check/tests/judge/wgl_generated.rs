@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use gossip_check::history::{Op, OpType, Value};
-use gossip_check::judge::{Linearizability, Validity};
+use gossip_check::judge::{Findings, Options, Validity, judge};
 use gossip_check::model::generate::{self, Shape};
 use gossip_check::model::{Register, RegisterInput, RegisterOutput};
-use gossip_check::shards::{ShardsChecked, check_shards};
+use gossip_check::search::Parts;
 use gossip_check::wgl::{Limits, Outcome, check};
 
 const SHAPE: Shape = Shape { seed: 0, shards: 3, clients: 4, operations: 240, lost: 20 };
 
-fn checked(ops: &[Op]) -> ShardsChecked {
-    check_shards(ops, Limits::default()).unwrap()
+fn checked(ops: &[Op]) -> Findings {
+    Parts::new(ops).unwrap().search(Limits::default())
 }
 
 /// The answers of one kind, by place.
@@ -31,8 +31,7 @@ fn what_is_true_is_never_accused() {
     for seed in 0..300 {
         let ops = generate::shards(&Shape { seed, ..SHAPE });
         let checked = checked(&ops);
-        assert_eq!(checked.validity, Validity::True, "seed {seed}: {:?}", checked.anomalies);
-        assert_eq!(checked.checked_shards, 3);
+        assert_eq!(checked.validity(), Validity::True, "seed {seed}: {:?}", checked.broken);
         let entries = generate::register(&Shape { seed, ..SHAPE });
         let outcome = check(&Register::default(), &entries, Limits::default());
         assert!(matches!(outcome, Outcome::Linearizable(_)), "seed {seed}: {outcome:?}");
@@ -41,13 +40,13 @@ fn what_is_true_is_never_accused() {
 
 #[test]
 fn a_generated_history_has_everything_in_it() {
-    let ops = generate::shards(&SHAPE);
+    let ops = generate::shards(&Shape { operations: 2_000, ..SHAPE });
     for f in ["acquire", "renew", "checkpoint", "release", "read-shard"] {
         assert!(!answers(&ops, f, OpType::Ok).is_empty(), "no {f} was answered");
     }
     assert!(ops.iter().any(|op| op.typ == OpType::Info), "no answer was lost");
     assert!(ops.iter().any(|op| op.typ == OpType::Fail), "nothing was refused");
-    assert_eq!(ops.iter().filter(|op| op.typ == OpType::Invoke).count(), SHAPE.operations + 1);
+    assert_eq!(ops.iter().filter(|op| op.typ == OpType::Invoke).count(), 2_002);
 }
 
 /// Where the call was invoked that is answered at this place.
@@ -64,10 +63,9 @@ fn every_lie_is_found(f: &str, lie: impl Fn(&mut Op)) {
         let liar = answers[answers.len() / 2 + seed as usize % (answers.len() / 2)];
         lie(&mut ops[liar]);
         let checked = checked(&ops);
-        let [anomaly] = &checked.anomalies[..] else { panic!("seed {seed}: {:?}", checked.anomalies) };
+        let [anomaly] = &checked.broken[..] else { panic!("seed {seed}: {:?}", checked.broken) };
         let stuck = *anomaly.ops.last().unwrap() as usize;
         assert!((invoked(&ops, liar)..=liar).contains(&stuck), "seed {seed}: {stuck} and not {liar}");
-        assert!(!anomaly.states.is_empty());
     }
 }
 
@@ -94,7 +92,7 @@ fn a_read_that_forgets_the_cursor_is_found() {
         let Some(liar) = answers(&ops, "read-shard", OpType::Ok).pop() else { continue };
         assert!(ops[liar].value.some("cursor").is_some());
         ops[liar].value = std::mem::take(&mut ops[liar].value).with("cursor", Value::Nil);
-        assert_eq!(checked(&ops).validity, Validity::False, "seed {seed}");
+        assert_eq!(checked(&ops).validity(), Validity::False, "seed {seed}");
     }
 }
 
@@ -116,22 +114,21 @@ fn lies_of_a_register_are_found() {
 fn many_shards_come_to_the_same_on_many_threads() {
     let shape = Shape { shards: 40, operations: 12_000, lost: 1, ..SHAPE };
     let mut ops = generate::shards(&shape);
-    assert_eq!(checked(&ops).validity, Validity::True);
+    assert_eq!(checked(&ops).validity(), Validity::True);
     for liar in answers(&ops, "read-shard", OpType::Ok).into_iter().step_by(500) {
         add(&mut ops[liar], "fence", 100);
     }
     let (first, second) = (checked(&ops), checked(&ops));
-    assert!(first.anomalies.len() > 3);
+    assert!(first.broken.len() > 3);
     assert_eq!(first, second);
-    assert!(first.anomalies.is_sorted_by_key(|a| &a.shard));
+    assert!(first.broken.is_sorted_by_key(|a| a.ops.last()));
 }
 
 #[test]
 fn out_of_time_is_unknown_and_says_so() {
     let shape = Shape { shards: 1, clients: 10, operations: 4000, ..SHAPE };
-    let checked =
-        check_shards(&generate::shards(&shape), Limits { time: Duration::ZERO, ..Limits::default() }).unwrap();
-    assert_eq!(checked.validity, Validity::Unknown);
-    let found = Linearizability::from(checked);
-    assert_eq!(found.note.as_deref(), Some("gave up: s000 out of time"));
+    let limits = Limits { time: Duration::ZERO, ..Limits::default() };
+    let verdict = judge(&generate::shards(&shape), &Options { limits, replay: false, ..Options::default() }).unwrap();
+    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(verdict.linearizability.unwrap().note.as_deref(), Some("gave up: shard s000 out of time"));
 }

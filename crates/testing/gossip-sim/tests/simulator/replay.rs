@@ -23,9 +23,9 @@ fn honest_runs_are_replayed_as_a_whole_and_found_right() {
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// Recordings of before, and those of the Jepsen tier.
+/// As in a run during which nodes of the last release answer.
 #[test]
-fn honest_runs_that_tell_no_places_are_judged_by_the_rules_and_found_right() {
+fn honest_runs_that_tell_no_places_are_searched_and_found_right() {
     let mut wrong = Vec::new();
     for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
         for seed in 1..=60 {

@@ -165,9 +165,9 @@ fn violations_name_their_places() {
     let ops = history(&parts![acquire("a", 1), acquire("b", 2), checkpoint("a", 1, "05")]);
     let verdict = judge(&ops, &Options::default()).unwrap();
     let violation = &verdict.check(S2).unwrap().violations[0];
-    assert_eq!(violation.ops, [3, 5]);
+    assert_eq!(violation.ops, [1, 3, 5]);
     assert_eq!(violation.time, 5_000_000);
-    assert!(violation.message.starts_with("shard s: checkpoint of a under fence 1"));
+    assert!(violation.message.starts_with("shard s: no order explains the checkpoint"));
     // In a part of a history places are the ops' own indices.
     let part: Vec<Op> = ops[2..].to_vec();
     let verdict = judge(&part, &Options::only(S2)).unwrap();

@@ -53,12 +53,13 @@ fn a_page_shows_leases_faults_and_violations() {
     ] {
         assert!(page.contains(expected), "{expected} is not in {page}");
     }
-    assert_eq!(page.matches("<mark>").count(), 2, "the culprit is marked in the trace of S2 and in that of L");
+    assert_eq!(page.matches("<mark>").count(), 1, "the culprit is marked");
 }
 
 #[test]
 fn many_violations_do_not_bury_the_timeline() {
-    let again = |i: i64| Part::from(acquire("a", 1).input("op-id", i));
+    let again =
+        |i: i64| Part::from(acquire("a", 1).input("op-id", i).out("believed-until", i64::MAX).input("worker", i));
     let parts: Vec<Part> = (0..300).map(again).chain([acquire("b", 3).into()]).collect();
     let page = page(&parts, &[]);
     let (timeline, violations) = (page.find("<svg class=\"timeline\""), page.find("<h2>Violations</h2>"));

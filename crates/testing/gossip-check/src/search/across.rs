@@ -1,0 +1,118 @@
+//! What holds across shards, and so is seen by no search of a single one.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use super::operations::Recorded;
+use super::shown::{natural, status};
+use crate::facts::{Facts, finds_nothing, is_fresh, is_of_service, records};
+use crate::findings::{Broken, Findings};
+use crate::history::{Call, Name, Value};
+use crate::service::{Ask, Range, Status, read_range};
+
+/// A number of the whole service that never falls, with the answers that showed it higher than all before them.
+pub(super) struct Rising<'a>(Vec<(u64, Call<'a>)>);
+
+impl<'a> Rising<'a> {
+    pub(super) fn new(facts: &Facts<'a>, key: &str) -> Self {
+        let answers = facts.calls.iter().filter(|call| call.ok() && is_of_service(call.f()));
+        let mut shown: Vec<_> = answers.filter_map(|call| Some((natural(call.output(key))?, *call))).collect();
+        shown.sort_by_cached_key(|(_, call)| call.end());
+        shown.dedup_by(|(later, _), (highest, _)| later <= highest);
+        Rising(shown)
+    }
+
+    /// The highest that was shown before a place.
+    pub(super) fn before(&self, place: usize) -> Option<(u64, Call<'a>)> {
+        self.0[..self.0.partition_point(|(_, call)| call.completed_at < Some(place))].last().copied()
+    }
+}
+
+/// A fresh read shows no older state than any answer before it.
+pub(super) fn check_applied(facts: &Facts<'_>, found: &mut Findings) {
+    let applied = Rising::new(facts, "applied");
+    for call in facts.calls.iter().filter(|call| call.ok() && is_of_service(call.f())) {
+        if let Some((highest, before)) = applied.before(call.at)
+            && let Some(shown) = natural(call.output("applied"))
+            && shown < highest
+            && is_fresh(call)
+        {
+            let message = format!("a fresh read shows entry {shown}, after entry {highest} was shown");
+            found.broken.push(Broken::new("S8", message, [&before, call]));
+        }
+    }
+}
+
+/// A shard that an answer has shown is found, and is in each read of its run, until the run is deleted.
+pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
+    let mut known: HashMap<Name<'_>, BTreeMap<Name<'_>, &Call<'_>>> = HashMap::new();
+    for (shard, since) in facts.known_shards() {
+        known.entry(facts.runs.of(&shard)).or_default().insert(shard, since);
+    }
+    let lists = |call: &Call<'_>| call.f() == "read-run" && call.ok() && call.output("shards").is_some();
+    for call in facts.calls.iter().filter(|call| (lists(call) || finds_nothing(call)) && is_fresh(call)) {
+        let run = facts.run_of(call);
+        let Some(known) = known.get(&run).filter(|_| !facts.may_be_deleted(&run, call.end())) else { continue };
+        let listed: HashSet<Name<'_>> = records(call).map(|(shard, _)| shard).collect();
+        let is_missed =
+            |shard: &Name<'_>| if call.ok() { !listed.contains(shard) } else { call.shard().as_ref() == Some(shard) };
+        if let Some((shard, since)) = known.iter().find(|(shard, since)| since.end() < call.at && is_missed(shard)) {
+            found.broken.push(Broken::new("S8", format!("shard {shard} is gone"), [since, call]));
+        }
+    }
+}
+
+/// No two roots of a run own one key. In each read of it the leaves own the keys of the roots, and they have ended if the run has.
+pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>, found: &mut Findings) {
+    let mut broken =
+        |id, what, call: &Call<'_>| found.broken.push(Broken::new(id, format!("run {run}: {what}"), [call]));
+    let mut roots: HashMap<&str, &Range> = HashMap::new();
+    // Of registrations without an answer. `None`: they differ.
+    let mut lost: HashMap<&str, Option<&Range>> = HashMap::new();
+    for operation in operations {
+        let Ask::Register { shards, .. } = &operation.ask else { continue };
+        for root in shards {
+            if operation.is_answered {
+                roots.insert(&root.shard, &root.range);
+            } else {
+                lost.entry(&root.shard).or_insert(Some(&root.range)).take_if(|range| **range != root.range);
+            }
+        }
+        if operation.is_answered && joined(roots.values().copied().cloned()).is_none() {
+            broken("S4", "roots were registered that overlap or own no key", &operation.call);
+        }
+    }
+    let status_of = |record: &Value| record.some("status").and_then(status);
+    for call in calls.iter().filter(|call| call.f() == "read-run" && call.ok() && is_fresh(call)) {
+        let shown = || records(call).map(|(_, record)| record);
+        let has_ended = call.output("status").and_then(status).is_some_and(Status::is_over);
+        if has_ended && shown().filter_map(status_of).any(|status| !status.is_over()) {
+            broken("S3", "it has ended, and one of its shards has not", call);
+        }
+        if shown().any(|record| record.get("start").is_none() || status_of(record).is_none()) {
+            continue;
+        }
+        let leaves = joined(shown().filter(|record| status_of(record) != Some(Status::Split)).map(read_range));
+        let root = |shard: &str| roots.get(shard).copied().map(Some).or_else(|| lost.get(shard).copied());
+        let owned: Option<Vec<&Range>> = records(call).filter_map(|(shard, _)| root(&shard)).collect();
+        let owned = owned.filter(|roots| !roots.is_empty());
+        if leaves.is_none() || owned.is_some_and(|roots| joined(roots.into_iter().cloned()) != leaves) {
+            broken("S4", "its shards do not cover the registered ranges exactly", call);
+        }
+    }
+}
+
+/// The keys of some ranges, in as few ranges as it takes. `None`: two own one key, or one owns none.
+fn joined(ranges: impl Iterator<Item = Range>) -> Option<Vec<Range>> {
+    let mut ranges: Vec<Range> = ranges.collect();
+    ranges.sort_by(|a, b| a.start.cmp(&b.start));
+    let mut joined: Vec<Range> = Vec::new();
+    for range in ranges {
+        match joined.last_mut() {
+            _ if !range.owns(&range.start) => return None,
+            Some(last) if last.owns(&range.start) => return None,
+            Some(last) if last.end == range.start => last.end = range.end,
+            _ => joined.push(range),
+        }
+    }
+    Some(joined)
+}

@@ -1,0 +1,91 @@
+//! Judges a recording whose answers do not say where in the log they were decided: [`wgl`](crate::wgl) searches for an order that the
+//! model of the [`service`](crate::service) allows.
+//!
+//! A search through a whole tenant would not end. So the tries of each request are made one operation, and the operations of each shard
+//! and of each run's status are ordered by themselves. Where a search gives up, nothing is decided.
+//!
+//! This sees less than a replay, always to the service's favour. A refusal only shows whether the run or shard was there. The orders
+//! of two shards need not fit together. Names of children, quotas and the first fence after a deletion are taken as they come.
+
+mod across;
+mod operations;
+mod part;
+mod run;
+mod shard;
+mod shards;
+mod shown;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use crate::facts::Facts;
+use crate::findings::Findings;
+use crate::history::{HistoryError, Op};
+use crate::wgl::Limits;
+use part::Part;
+
+/// With fewer answers than these, threads cost more than they save.
+const WORTH_THREADS: u64 = 4_096;
+
+/// A history, taken apart into what is ordered by itself.
+#[derive(Debug)]
+pub struct Parts<'a> {
+    runs: Vec<Part<'a, run::OneRun>>,
+    shards: Vec<Part<'a, shard::OneShard>>,
+    /// What showed without a search.
+    found: Findings,
+}
+
+impl<'a> Parts<'a> {
+    /// # Errors
+    /// Ops that are no history, or a call without a key that it must have.
+    pub fn new(ops: &'a [Op]) -> Result<Self, HistoryError> {
+        Self::of(&Facts::new(ops, None)?)
+    }
+
+    pub(crate) fn of(facts: &Facts<'a>) -> Result<Self, HistoryError> {
+        let mut parts = Parts { runs: Vec::new(), shards: Vec::new(), found: Findings::default() };
+        let found = &mut parts.found;
+        let clock = across::Rising::new(facts, "granted");
+        across::check_applied(facts, found);
+        across::check_presence(facts, found);
+        for recorded in operations::by_run(facts, found)? {
+            across::check_coverage(&recorded, found);
+            parts.shards.extend(shards::parts(facts, &recorded, &clock, found));
+            if !recorded.run.is_empty() {
+                parts.runs.push(run::part(&recorded, found));
+            }
+        }
+        Ok(parts)
+    }
+
+    /// Searches an order of each part. The limit of time holds for all together.
+    pub fn search(&self, limits: Limits) -> Findings {
+        let deadline = Instant::now() + limits.time;
+        let left = || Limits { time: deadline.saturating_duration_since(Instant::now()), ..limits };
+        let mut found = self.found.clone();
+        self.runs.iter().for_each(|part| part.search(left(), &mut found));
+        let next = AtomicUsize::new(0);
+        let work = |mut found: Findings| {
+            while let Some(part) = self.shards.get(next.fetch_add(1, Ordering::Relaxed)) {
+                part.search(left(), &mut found);
+            }
+            found
+        };
+        let threads =
+            if found.count < WORTH_THREADS { 1 } else { std::thread::available_parallelism().map_or(1, usize::from) };
+        std::thread::scope(|scope| {
+            let others: Vec<_> =
+                (1..threads.min(self.shards.len())).map(|_| scope.spawn(|| work(Findings::default()))).collect();
+            let mut found = work(found);
+            for other in others {
+                let more = other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+                found.broken.extend(more.broken);
+                found.unsure.extend(more.unsure);
+            }
+            found.broken.sort_by(|a, b| (a.ops.last(), &a.message).cmp(&(b.ops.last(), &b.message)));
+            found.unsure.sort();
+            found
+        })
+    }
+}

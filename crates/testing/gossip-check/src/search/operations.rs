@@ -1,0 +1,216 @@
+//! Makes one operation of all tries of a request, and judges S5 on the way: one op id has one effect and one answer.
+//!
+//! That holds while the service remembers the op id. A recording does not tell when it forgot one, so it is asked whether it may have.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, HashMap};
+
+use super::shown::{Shown, ask};
+use crate::facts::{Facts, is_of_service, made, refusal};
+use crate::findings::{Broken, Findings};
+use crate::history::{Call, HistoryError, Map, Name, name};
+use crate::service::{ANSWER_BYTES, ANSWERS, Ask, Write};
+
+/// A mutation that took place, or may have.
+#[derive(Debug)]
+pub(super) struct Operation<'a> {
+    pub(super) ask: Ask,
+    /// Place of the first try that was not refused.
+    pub(super) from: usize,
+    /// The try that was answered first, if any was.
+    pub(super) call: Call<'a>,
+    /// Otherwise it may take place at any later time, or never.
+    pub(super) is_answered: bool,
+}
+
+/// What was recorded of one run.
+#[derive(Debug)]
+pub(super) struct Recorded<'a> {
+    /// Empty for the shards of which no call tells the run.
+    pub(super) run: Name<'a>,
+    pub(super) calls: Vec<Call<'a>>,
+    /// In the order of their first tries.
+    pub(super) operations: Vec<Operation<'a>>,
+}
+
+type Try<'a> = (Call<'a>, Ask);
+
+pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<Recorded<'a>>, HistoryError> {
+    let mut calls: BTreeMap<Name<'a>, Vec<Call<'a>>> = BTreeMap::new();
+    // What names neither is of another workload, whose operations are called alike.
+    let is_ours = |call: &&Call<'a>| is_of_service(call.f()) && (call.input("run").is_some() || call.shard().is_some());
+    for call in facts.calls.iter().filter(is_ours) {
+        calls.entry(facts.run_of(call)).or_default().push(*call);
+    }
+    let mut all = Vec::new();
+    for (run, calls) in calls {
+        let op_ids = by_op_id(&calls)?;
+        let log = OpLog { facts, run: &run, op_ids: &op_ids, rings: OnceCell::new() };
+        let mut operations: Vec<_> = op_ids.iter().flat_map(|tries| log.operations(tries, found)).collect();
+        operations.sort_by_key(|operation| operation.from);
+        all.push(Recorded { run, calls, operations });
+    }
+    Ok(all)
+}
+
+/// The tries under each op id. A call that tells none stands alone, unless it asks the same of the run as another.
+fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Try<'a>>>, HistoryError> {
+    let mut all: Vec<Vec<Try<'a>>> = Vec::new();
+    let (mut by_id, mut by_ask) = (HashMap::new(), HashMap::<Ask, (usize, bool)>::new());
+    for call in calls {
+        let op_id = call.op_id().or_else(|| call.invoke.ext.get("op-id").filter(|id| !id.is_nil()).map(name));
+        let ask = match ask(call) {
+            Ok(Some(ask)) if op_id.is_some() || !call.failed() => ask,
+            Err(missing) if !call.failed() => return Err(missing),
+            _ => continue,
+        };
+        let is_of_run = ask.shard().is_none() && !ask.can_be_forgotten() && !call.failed();
+        let twin = is_of_run.then(|| by_ask.get(&ask)).flatten().filter(|&&(_, has_id)| !has_id || op_id.is_none());
+        let place = twin.map_or(all.len(), |&(place, _)| place);
+        let place = op_id.clone().map_or(place, |op_id| *by_id.entry(op_id).or_insert(place));
+        if is_of_run {
+            by_ask.insert(ask.clone(), (place, op_id.is_some()));
+        }
+        match all.get_mut(place) {
+            Some(tries) => tries.push((*call, ask)),
+            None => all.push(vec![(*call, ask)]),
+        }
+    }
+    Ok(all)
+}
+
+struct OpLog<'l, 'a> {
+    facts: &'l Facts<'a>,
+    run: &'l str,
+    op_ids: &'l [Vec<Try<'a>>],
+    rings: OnceCell<Rings<'a>>,
+}
+
+impl<'a> OpLog<'_, 'a> {
+    /// What the tries under one op id come to.
+    fn operations(&self, tries: &[Try<'a>], found: &mut Findings) -> Vec<Operation<'a>> {
+        let mut ended: Vec<&Try<'a>> = tries.iter().collect();
+        ended.sort_by_key(|(call, _)| call.end());
+        let mut operations: Vec<Operation<'a>> = Vec::new();
+        for (call, ask) in ended {
+            let is_it = |known: &&Operation<'_>| known.ask == *ask && (!call.ok() || agree(&known.call, call));
+            let known = operations.iter().find(is_it);
+            if let Some(last) = operations.iter().rfind(|known| known.is_answered) {
+                self.check_again(last, call, ask, known.is_some(), found);
+            }
+            if call.failed() {
+                continue;
+            }
+            check_echo(call, found);
+            let (from, is_answered) = match known {
+                None => {
+                    let first = tries.iter().find(|(other, same)| !other.failed() && same == ask);
+                    (first.map_or(call.at, |(first, _)| first.at), call.ok())
+                }
+                // It may have taken place once more, where no answer would show that.
+                Some(known) if (call.open() || call.f() == "checkpoint") && self.may_forget(known, call) => {
+                    (call.at, false)
+                }
+                Some(_) => continue,
+            };
+            operations.push(Operation { ask: ask.clone(), from, call: *call, is_answered });
+        }
+        operations
+    }
+
+    /// Holds a try against what its op id was answered before.
+    fn check_again(&self, first: &Operation<'a>, call: &Call<'a>, ask: &Ask, agrees: bool, found: &mut Findings) {
+        let is_same = first.ask == *ask;
+        let wrong = match refusal(call) {
+            None if !call.ok() => return,
+            None if agrees => None,
+            None if is_same => Some("got another answer".to_owned()),
+            None => Some("was answered for another request".to_owned()),
+            Some(reason) if reason == "op-id-conflict" && !is_told_alike(&first.call, call) => None,
+            Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was refused as {reason}")),
+        };
+        found.checked(&["S5"]);
+        let is_gone = first.ask != Ask::DeleteRun && self.facts.may_be_deleted(self.run, call.end());
+        if let Some(wrong) = wrong.filter(|_| !is_gone && !self.may_forget(first, call)) {
+            let message = format!("op id {} was answered, and then {wrong}", call.op_id().unwrap_or_default());
+            found.broken.push(Broken::new("S5", message, [&first.call, call]));
+        }
+    }
+
+    /// Whether so many other op ids may have been answered between an operation and a try that its ring had no room for it any more.
+    fn may_forget(&self, known: &Operation<'a>, call: &Call<'a>) -> bool {
+        let Rings { spans, room } = self.rings.get_or_init(|| Rings::new(self.op_ids));
+        let (from, to) = (known.from.min(call.at), call.end());
+        let between = |shard: &Option<Name<'a>>| {
+            let Some([starts, ends]) = spans.get(shard) else { return 0 };
+            starts.partition_point(|&start| start < to) - ends.partition_point(|&end| end < from)
+        };
+        let is_full = |shard: &Option<Name<'a>>| between(shard) + shard.as_ref().map_or(0, |_| between(&None)) > *room;
+        let is_lost_claim = call.open() && call.shard().is_none();
+        known.ask.can_be_forgotten()
+            && if is_lost_claim { spans.keys().any(is_full) } else { is_full(&known.call.shard()) }
+    }
+}
+
+/// What may have gone into the rings of answers.
+struct Rings<'a> {
+    /// For each shard the places where op ids were first sent, and where their last tries ended, each ascending. Under `None` are
+    /// the lost claims, which may be in any ring.
+    spans: HashMap<Option<Name<'a>>, [Vec<usize>; 2]>,
+    /// Answers that a ring surely holds.
+    room: usize,
+}
+
+impl<'a> Rings<'a> {
+    fn new(op_ids: &[Vec<Try<'a>>]) -> Self {
+        let mut spans: HashMap<_, [Vec<usize>; 2]> = HashMap::new();
+        for tries in op_ids {
+            let mut own = BTreeMap::new();
+            for (call, _) in tries.iter().filter(|(call, ask)| !call.failed() && ask.can_be_forgotten()) {
+                let (_, end) = own.entry(call.shard()).or_insert((call.at, 0));
+                *end = call.end().max(*end);
+            }
+            for (shard, (start, end)) in own {
+                let [starts, ends] = spans.entry(shard).or_default();
+                starts.push(start);
+                ends.push(end);
+            }
+        }
+        spans.values_mut().flatten().for_each(|places| places.sort_unstable());
+        // An answer holds two bounds and a cursor.
+        let heaviest = 3 * op_ids.iter().flatten().filter_map(|(_, ask)| longest(ask)).max().unwrap_or(0);
+        Rings { spans, room: (ANSWER_BYTES / heaviest.max(1)).min(ANSWERS) }
+    }
+}
+
+/// Bytes of the longest bound or cursor in a request.
+fn longest(ask: &Ask) -> Option<usize> {
+    match ask {
+        Ask::Register { shards, .. } => {
+            shards.iter().map(|root| root.range.start.len().max(root.range.end.len())).max()
+        }
+        Ask::Write(_, Write::Checkpoint(cursor)) => Some(cursor.key.len() + cursor.token.len()),
+        Ask::Write(_, write) => write.cuts().iter().map(|cut| cut.len()).max(),
+        _ => None,
+    }
+}
+
+/// Whether the service said the same both times.
+fn agree(one: &Call<'_>, other: &Call<'_>) -> bool {
+    one.shard() == other.shard() && made(one).eq(made(other)) && Shown::of_answer(one) == Shown::of_answer(other)
+}
+
+/// A recorder may send what is not known here. Whom it asks and how long it waits is no part of a request.
+fn is_told_alike(one: &Call<'_>, other: &Call<'_>) -> bool {
+    let pairs = [one, other].into_iter().filter_map(|call| call.invoke.value.as_map()).flat_map(Map::iter);
+    let mut keys = pairs.filter_map(|(key, _)| key.name());
+    keys.all(|key| matches!(key, "node" | "wait-ms") || one.input(key) == other.input(key))
+}
+
+/// An answer is one to what was asked.
+fn check_echo(call: &Call<'_>, found: &mut Findings) {
+    let differs = |key: &&str| call.input(key).is_some_and(|sent| call.output(key) != Some(sent));
+    if let Some(key) = ["shard", "worker", "shards"].into_iter().find(differs) {
+        found.broken.push(Broken::new("S5", format!("the answer to a {} is about another :{key}", call.f()), [call]));
+    }
+}

@@ -1,0 +1,55 @@
+//! The calls of one shard or run, and what their search comes to.
+
+use crate::facts::is_fresh;
+use crate::findings::{Broken, Findings};
+use crate::history::Call;
+use crate::service::Wrong;
+use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
+
+/// A model that can say why it does not allow a step.
+pub(super) trait Explains: Model {
+    fn why_not(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Wrong>;
+}
+
+#[derive(Debug)]
+pub(super) struct Part<'a, M: Model> {
+    /// For example `shard s1`.
+    title: String,
+    pub(super) model: M,
+    pub(super) entries: Vec<Entry<M::Input, M::Output>>,
+    /// The call of each entry, where the recording has one.
+    calls: Vec<Option<Call<'a>>>,
+}
+
+impl<'a, M: Explains> Part<'a, M> {
+    pub(super) fn new(title: String, model: M) -> Self {
+        Part { title, model, entries: Vec::new(), calls: Vec::new() }
+    }
+
+    /// A step between the place `from` and the end of the call. Without an answer it may come at any later time, or never.
+    pub(super) fn add(&mut self, from: usize, call: Option<&Call<'a>>, input: M::Input, output: Option<M::Output>) {
+        let answered = call.filter(|_| output.is_some()).map(|call| call.end() as u64);
+        self.entries.push(Entry { invoked: from as u64, answered, input, output });
+        self.calls.push(call.copied());
+    }
+
+    pub(super) fn search(&self, limits: Limits, found: &mut Findings) {
+        let failure = match check(&self.model, &self.entries, limits) {
+            Outcome::Linearizable(_) => return,
+            Outcome::Unknown(Exhausted::Time) => return found.unsure.push(format!("{} out of time", self.title)),
+            Outcome::Unknown(Exhausted::Memory) => return found.unsure.push(format!("{} out of memory", self.title)),
+            Outcome::Illegal(failure) => failure,
+        };
+        let (entry, culprit) = (&self.entries[failure.stuck], self.calls[failure.stuck]);
+        let why =
+            failure.states.iter().find_map(|state| self.model.why_not(state, &entry.input, entry.output.as_ref()));
+        let Wrong { id, what } = why.unwrap_or(Wrong { id: "L", what: "the answers beside it rule it out".to_owned() });
+        let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { "S8" };
+        let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
+        let is_change = |entry: &Entry<_, _>| entry.answered.is_some() && !self.model.is_read(&entry.input);
+        let last_change = failure.prefix.iter().rfind(|&&entry| is_change(&self.entries[entry]));
+        let calls = failure.part.iter().chain(last_change).filter_map(|&entry| self.calls[entry].as_ref());
+        let calls = calls.filter(|call| call.completed_at.unwrap_or(call.at) <= end);
+        found.broken.push(Broken::new(id, format!("{}: no order explains the {f}: {what}", self.title), calls));
+    }
+}

@@ -1,0 +1,153 @@
+//! The status of one run, as the search steps through it.
+
+use std::collections::BTreeMap;
+
+use super::operations::{Operation, Recorded};
+use super::part::{Explains, Part};
+use super::shown::status;
+use crate::facts::{is_fresh, is_run_maker, refusal};
+use crate::findings::Findings;
+use crate::history::Call;
+use crate::service::{Ask, Status, Wrong, promises};
+use crate::wgl::Model;
+
+/// All that a run may be at one moment. `None`: it is not there.
+type Possible = Vec<Option<Status>>;
+
+fn possible(fits: impl Fn(Option<Status>) -> bool) -> Possible {
+    let there = [Status::Open, Status::Active, Status::Done, Status::Failed, Status::Cancelled].map(Some);
+    there.into_iter().chain([None]).filter(|status| fits(*status)).collect()
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Step {
+    /// One of these takes place.
+    Change(Vec<Ask>),
+    /// An answer shows that it is one of these.
+    Is(Possible),
+    /// Somebody outside the recording makes it again, and does to it what they like.
+    Anew,
+}
+
+#[derive(Debug)]
+pub(super) struct OneRun {
+    /// It may be older than the recording.
+    is_older: bool,
+}
+
+/// What a mutation leaves of a run, unless it is refused.
+fn after(before: Option<Status>, ask: &Ask) -> Option<Option<Status>> {
+    match before {
+        None => matches!(ask, Ask::CreateRun { .. }).then_some(Some(Status::Open)),
+        Some(status) => status.refuses(ask).is_none().then(|| (*ask != Ask::DeleteRun).then(|| status.after(ask))),
+    }
+}
+
+impl Model for OneRun {
+    type State = Possible;
+    type Input = Step;
+    type Output = ();
+
+    fn init(&self) -> Possible {
+        possible(|status| self.is_older || status.is_none())
+    }
+
+    fn step(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Possible> {
+        let next = possible(|next| match step {
+            Step::Anew => state.contains(&None),
+            Step::Is(shown) => state.contains(&next) && shown.contains(&next),
+            Step::Change(asks) => state.iter().any(|&before| asks.iter().any(|ask| after(before, ask) == Some(next))),
+        });
+        (!next.is_empty()).then_some(next)
+    }
+
+    fn is_read(&self, step: &Step) -> bool {
+        matches!(step, Step::Is(_))
+    }
+}
+
+impl Explains for OneRun {
+    fn why_not(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Wrong> {
+        let words: Vec<&str> = state.iter().map(|status| status.map_or("not there", Status::name)).collect();
+        let id = if *step == Step::Is(vec![None]) { "S8" } else { "S3" };
+        self.step(state, step, None)
+            .is_none()
+            .then(|| Wrong { id, what: format!("the run was {}", words.join(" or ")) })
+    }
+}
+
+/// The answers that show one thing. A status never comes back, so that the first and the last of them stand for all.
+struct Sightings<'c, 'a> {
+    shown: Possible,
+    ends: [(usize, &'c Call<'a>); 2],
+}
+
+pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a, OneRun> {
+    let Recorded { run, calls, operations } = recorded;
+    let makers = || operations.iter().filter(|operation| is_run_maker(operation.call.f()));
+    let is_older = makers().next().is_none() || operations.first().is_some_and(|first| first.ask == Ask::DeleteRun);
+    let mut part = Part::new(format!("run {run}"), OneRun { is_older });
+    let create = || Step::Change(vec![Ask::CreateRun { metadata: [].into() }]);
+    if makers().next().is_none() {
+        for deletion in operations.iter().filter(|operation| operation.ask == Ask::DeleteRun) {
+            part.add(deletion.from, None, Step::Anew, None);
+        }
+    } else if makers().all(|maker| maker.call.f() == "register") {
+        // Older recorders create a run without a word.
+        part.add(0, None, create(), None);
+    }
+    // The op log goes with a deleted run, so that a late copy makes the run anew, or the creation before a refused registration.
+    for late in calls.iter().filter(|call| !call.ok() && is_run_maker(call.f())) {
+        part.add(late.at, Some(late), create(), None);
+    }
+    let mut seen: BTreeMap<&str, Sightings<'_, 'a>> = BTreeMap::new();
+    let mut see = |what, from: usize, call, fits: &dyn Fn(Option<Status>) -> bool| {
+        let known = seen.entry(what).or_insert_with(|| Sightings { shown: possible(fits), ends: [(from, call); 2] });
+        let [first, last] = &mut known.ends;
+        *first = std::cmp::min_by_key(*first, (from, call), |(_, call)| call.end());
+        *last = std::cmp::max_by_key(*last, (from, call), |(from, _)| *from);
+    };
+    for operation @ Operation { ask, from, call, is_answered } in operations {
+        if ask.shard().is_none() && !matches!(ask, Ask::Claim { .. }) {
+            part.add(*from, Some(call), change(operation), is_answered.then_some(()));
+            if *is_answered && !is_run_maker(call.f()) {
+                found.checked(promises(call.f()));
+            }
+        } else if *is_answered {
+            see("worked on", *from, call, &|status| after(status, ask).is_some());
+        }
+    }
+    for call in calls {
+        // A stale read shows any moment before its answer.
+        let from = if is_fresh(call) { call.at } else { 0 };
+        match (refusal(call).as_deref(), call.f()) {
+            (Some("run-not-found"), _) if is_fresh(call) => part.add(from, Some(call), Step::Is(vec![None]), Some(())),
+            // The op ids of deletions outlive their runs.
+            (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
+            (None, _) if !call.ok() => {}
+            (None, "read-run") if call.output("status").is_some() => {
+                let shown = call.output("status").and_then(status);
+                see(shown.map_or("", Status::name), from, call, &|status| status.is_some() && status == shown);
+                if !operations.is_empty() {
+                    found.checked(promises(call.f()));
+                }
+            }
+            _ => see("there", from, call, &|status| status.is_some()),
+        }
+    }
+    for Sightings { shown, ends } in seen.into_values() {
+        for (from, call) in ends {
+            part.add(from, Some(call), Step::Is(shown.clone()), Some(()));
+        }
+    }
+    part
+}
+
+fn change(operation: &Operation<'_>) -> Step {
+    let register = |start| Ask::Register { shards: Vec::new(), start };
+    Step::Change(match &operation.ask {
+        // Older recorders do not tell whether it starts the run.
+        Ask::Register { .. } if operation.call.input("start?").is_none() => vec![register(false), register(true)],
+        ask => vec![ask.clone()],
+    })
+}

@@ -1,0 +1,222 @@
+//! One shard of the model, as the search steps through it. What nobody was told is unknown until the first answer that shows it.
+
+use std::collections::BTreeSet;
+
+use super::part::Explains;
+use super::shown::Shown;
+use crate::service::{Held, Id, Moment, Range, Refusal, Shard, Write, Wrong, broken_by, record};
+use crate::wgl::Model;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct State {
+    /// A holder without a name is not known yet.
+    pub(super) shard: Shard,
+    pub(super) unknown: Unknown,
+    /// The lease clock at its last grant or renewal that told it.
+    pub(super) clock: u64,
+}
+
+/// What the shard holds only a stand-in for, one that refuses nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Unknown {
+    pub(super) fence: bool,
+    pub(super) cursor: bool,
+    pub(super) start: bool,
+    pub(super) end: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Step {
+    Make(Box<State>),
+    Grant(Id),
+    Unpark,
+    Write(Held, Write),
+    /// Its run fails or is cancelled.
+    Cancel,
+    CompleteRun,
+    Read,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct OneShard {
+    /// Fences that answered calls made, and so no lost one.
+    pub(super) told: BTreeSet<u64>,
+    /// Who may hold it without having been told. `None`: anybody.
+    pub(super) askers: Option<BTreeSet<Id>>,
+}
+
+/// Why a step does not fit. Most steps that are tried do not, so this is put into words only at the end.
+enum Misfit {
+    Refused(Refusal),
+    /// The promise, and what is wrong.
+    Breaks(&'static str, &'static str),
+}
+
+fn unless(refused: Option<Refusal>) -> Result<(), Misfit> {
+    refused.map_or(Ok(()), |why| Err(Misfit::Refused(why)))
+}
+
+fn must(holds: bool, id: &'static str, otherwise: &'static str) -> Result<(), Misfit> {
+    if holds { Ok(()) } else { Err(Misfit::Breaks(id, otherwise)) }
+}
+
+fn learn<T: Clone>(is_unknown: &mut bool, value: &mut T, shown: Option<&T>) {
+    if let Some(shown) = shown.filter(|_| *is_unknown) {
+        (*is_unknown, *value) = (false, shown.clone());
+    }
+}
+
+impl OneShard {
+    fn apply(&self, before: Option<&State>, step: &Step, answer: Option<&Shown>) -> Result<State, Misfit> {
+        let Some(before) = before else {
+            let Step::Make(made) = step else { return Err(Misfit::Refused("shard-not-found")) };
+            return Ok((**made).clone());
+        };
+        let nothing = Shown::default();
+        let shown = answer.unwrap_or(&nothing);
+        let mut state = before.clone();
+        self.learn(&mut state, step, shown);
+        let parts = state.carry_out(step, shown)?;
+        if state.unknown.fence {
+            state.shard.fence = 0;
+        }
+        let takes_fence = answer.is_none() && !before.unknown.fence && state.shard.fence != before.shard.fence;
+        must(!takes_fence || !self.told.contains(&state.shard.fence), "S2", "another call made that fence")?;
+        must(shown.parts.is_empty() || shown.parts == parts, "S4", "its parts are not what was cut off")?;
+        compare(&state.shard, shown)?;
+        Ok(state)
+    }
+
+    /// Settles what was unknown before a step, as the step needs it.
+    fn learn(&self, State { shard, unknown, .. }: &mut State, step: &Step, shown: &Shown) {
+        let (fence, worker) = match step {
+            Step::Write(held, _) => (Some(held.fence), Some(&held.worker)),
+            Step::Read => (shown.fence, shown.worker.as_ref().and_then(Option::as_ref)),
+            _ => (shown.fence.map(|raised| raised.saturating_sub(1)), None),
+        };
+        let first = shown.parts.first().filter(|_| matches!(step, Step::Write(_, Write::SplitReplace { .. })));
+        learn(&mut unknown.fence, &mut shard.fence, fence.as_ref());
+        learn(&mut unknown.cursor, &mut shard.cursor, shown.cursor.as_ref());
+        learn(&mut unknown.start, &mut shard.range.start, shown.start.as_ref().or(first.map(|part| &part.start)));
+        learn(&mut unknown.end, &mut shard.range.end, shown.end.as_ref().or(shown.parts.last().map(|part| &part.end)));
+        if let Some((lease, worker)) = shard.lease.as_mut().zip(worker)
+            && lease.worker.is_empty()
+            && self.askers.as_ref().is_none_or(|askers| askers.contains(worker) || askers.contains(""))
+        {
+            lease.worker = worker.clone();
+        }
+    }
+}
+
+impl State {
+    /// Asks the model. A step that does not tell its moment gets the one that suits it best. Gives the ranges that it splits off.
+    fn carry_out(&mut self, step: &Step, shown: &Shown) -> Result<Vec<Range>, Misfit> {
+        let State { shard, unknown, clock } = self;
+        let earliest = shown.clock.max(*clock);
+        let now = shown.granted.unwrap_or(earliest);
+        // A lease is at least a millisecond long. How long it is shows in the deadline alone.
+        let (at, lease_ms) = (Moment { now, latest: u64::MAX, wished: true }, 1);
+        let mut parts = Vec::new();
+        match step {
+            Step::Make(_) => unless(Some("shard-exists"))?,
+            Step::Grant(worker) => {
+                unless(shard.refuses_grant(Moment { now: shown.granted.unwrap_or(u64::MAX), wished: false, ..at }))?;
+                shard.grant(at, worker, lease_ms);
+            }
+            Step::Unpark => {
+                unless(shard.refuses_unpark())?;
+                shard.unpark();
+            }
+            Step::Write(held, write) => {
+                unless(shard.refuses_write(at, held).filter(|&why| why != "not-owner" || !held.worker.is_empty()))?;
+                unless(shard.refuses_content(write).first().copied())?;
+                parts = shard.write(at, write);
+                unknown.cursor &= write.cursor().is_none();
+                unknown.end &= !matches!(write, Write::SplitResidual { .. });
+            }
+            Step::Cancel => shard.cancel(),
+            Step::CompleteRun => unless((!shard.status.is_over()).then_some("run-unfinished"))?,
+            Step::Read => {}
+        }
+        must(earliest <= now, "S1", "the lease clock falls")?;
+        *clock = shown.granted.unwrap_or(*clock);
+        if let Some((lease, deadline)) = shard.lease.as_mut().zip(shown.deadline) {
+            lease.learn_deadline(deadline);
+        }
+        Ok(parts)
+    }
+}
+
+fn compare(shard: &Shard, shown: &Shown) -> Result<(), Misfit> {
+    fn fits<T: PartialEq>(shown: Option<T>, is: T) -> bool {
+        shown.is_none_or(|shown| shown == is)
+    }
+    let (lease, Range { start, end }) = (shard.lease.as_ref(), &shard.range);
+    must(fits(shown.status, Some(shard.status)), "S3", "it shows a wrong status")?;
+    must(fits(shown.fence, shard.fence), "S2", "it shows a wrong fence")?;
+    let cursor = if shown.parts.is_empty() { "it shows a wrong cursor" } else { "its first child has a wrong cursor" };
+    must(fits(shown.cursor.as_ref(), &shard.cursor), "S7", cursor)?;
+    must(fits(shown.start.as_ref(), start) && fits(shown.end.as_ref(), end), "S4", "it shows a wrong range")?;
+    let worker = shown.worker.as_ref().map(Option::as_ref);
+    must(fits(worker, lease.map(|lease| &lease.worker)), "S1", "it shows a wrong holder")?;
+    must(fits(shown.deadline.map(Some), lease.map(|lease| lease.deadline)), "S1", "it shows a wrong deadline")
+}
+
+impl Model for OneShard {
+    /// `None`: it is not made yet.
+    type State = Option<State>;
+    type Input = Step;
+    type Output = Shown;
+
+    fn init(&self) -> Option<State> {
+        None
+    }
+
+    fn step(&self, state: &Option<State>, step: &Step, answer: Option<&Shown>) -> Option<Option<State>> {
+        self.apply(state.as_ref(), step, answer).ok().map(Some)
+    }
+
+    fn is_read(&self, step: &Step) -> bool {
+        matches!(step, Step::Read | Step::CompleteRun)
+    }
+
+    /// Fences and cursors only rise, a range only shrinks, and an end is for ever.
+    fn is_spent(&self, state: &Option<State>, step: &Step, _: Option<&Shown>) -> bool {
+        let Some(State { shard, .. }) = state else { return false };
+        match step {
+            Step::Make(_) => true,
+            _ if shard.status.is_over() => true,
+            Step::Write(held, write) => held.fence < shard.fence || !shard.refuses_content(write).is_empty(),
+            _ => false,
+        }
+    }
+}
+
+impl Explains for OneShard {
+    fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Shown>) -> Option<Wrong> {
+        let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
+            Misfit::Refused(why) => (broken_by(why), format!("it must be refused as {why}")),
+            Misfit::Breaks(id, what) => (id, what.to_owned()),
+        };
+        let was = state.as_ref().map_or_else(|| "not made".to_owned(), State::in_words);
+        Some(Wrong { id, what: format!("{what}; the shard was {was}") })
+    }
+}
+
+impl State {
+    /// What is known of it.
+    fn in_words(&self) -> String {
+        let (record, lease) = (record("", &self.shard), self.shard.lease.as_ref());
+        let keys = [
+            ("fence", self.unknown.fence),
+            ("worker", lease.is_some_and(|lease| lease.worker.is_empty())),
+            ("deadline", lease.is_none_or(|lease| lease.deadline < lease.latest)),
+            ("cursor", self.unknown.cursor),
+            ("start", self.unknown.start),
+            ("end", self.unknown.end),
+        ];
+        let known = keys.into_iter().filter(|(_, is_unknown)| !is_unknown);
+        let words: Vec<String> = known.filter_map(|(key, _)| Some(format!(", {key} {}", record.get(key)?))).collect();
+        format!("{}{}", self.shard.status.name(), words.concat())
+    }
+}

@@ -1,0 +1,196 @@
+//! Hands the operations of a run to its shards. A split stands in the part of each child too; the end of the run, a read of it and a
+//! lost claim in that of every shard.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use super::across::Rising;
+use super::operations::{Operation, Recorded};
+use super::part::Part;
+use super::shard::{OneShard, State, Step, Unknown};
+use super::shown::Shown;
+use crate::facts::{Facts, is_fresh, is_run_end, made, records};
+use crate::findings::{Broken, Findings};
+use crate::history::{Name, OPEN_END, Value};
+use crate::service::{Ask, Bytes, Cursor, Id, Moment, Range, Shard, Status, promises, read_range};
+use crate::wgl::Entry;
+
+type ShardPart<'a> = Part<'a, OneShard>;
+type ByName<'a> = BTreeMap<Name<'a>, ShardPart<'a>>;
+
+fn part_of<'p, 'a>(parts: &'p mut ByName<'a>, shard: Name<'a>) -> &'p mut ShardPart<'a> {
+    let model = OneShard { askers: Some(BTreeSet::new()), ..OneShard::default() };
+    parts.entry(shard).or_insert_with_key(|shard| Part::new(format!("shard {shard}"), model))
+}
+
+pub(super) fn parts<'a>(
+    facts: &Facts<'a>,
+    recorded: &Recorded<'a>,
+    clock: &Rising<'a>,
+    found: &mut Findings,
+) -> Vec<ShardPart<'a>> {
+    let mut parts = ByName::new();
+    for call in &recorded.calls {
+        for (shard, record) in records(call) {
+            // A stale read shows any moment before its answer.
+            let from = if is_fresh(call) { call.at } else { 0 };
+            part_of(&mut parts, shard).add(from, Some(call), Step::Read, Some(Shown::of_record(record)));
+            found.checked(promises("read-shard"));
+        }
+    }
+    // The last first, so that what children show is there when their split is added.
+    for operation in recorded.operations.iter().rev() {
+        add_own(&mut parts, operation, clock, found);
+        add_made(&mut parts, operation, facts);
+    }
+    parts.retain(|_, part| part.entries.iter().any(|entry| entry.answered.is_some()));
+    add_unmade(&mut parts, recorded, facts);
+    add_lost_grants(&mut parts, recorded, found);
+    for end in recorded.operations.iter().filter(|operation| is_run_end(operation.call.f())) {
+        let step = if end.ask == Ask::CompleteRun { Step::CompleteRun } else { Step::Cancel };
+        for part in parts.values_mut() {
+            part.add(end.from, Some(&end.call), step.clone(), end.is_answered.then(Shown::default));
+        }
+    }
+    drop_untold_tokens(&mut parts, recorded);
+    parts.into_values().collect()
+}
+
+/// Where no write tells a token, nothing is known of those that answers show.
+fn drop_untold_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
+    let mut written = recorded.operations.iter().filter_map(|operation| match &operation.ask {
+        Ask::Write(_, write) => write.cursor(),
+        _ => None,
+    });
+    if written.all(|cursor| cursor.token.is_empty()) {
+        let answers = parts.values_mut().flat_map(|part| &mut part.entries).filter_map(|entry| entry.output.as_mut());
+        answers.filter_map(|shown| shown.cursor.as_mut()?.as_mut()).for_each(|cursor| cursor.token = Bytes::default());
+    }
+}
+
+/// Adds an operation to the shard that it names or was given.
+fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising<'a>, found: &mut Findings) {
+    let Operation { ask, from, call, is_answered } = operation;
+    let step = match ask {
+        Ask::Acquire { worker, .. } | Ask::Claim { worker, .. } if *is_answered => Step::Grant(worker.clone()),
+        Ask::Unpark { .. } => Step::Unpark,
+        Ask::Write(held, write) => Step::Write(held.clone(), write.clone()),
+        _ => return,
+    };
+    let Some(shard) = call.shard() else { return };
+    let answer = is_answered.then(|| {
+        found.checked(promises(call.f()));
+        let mut shown = Shown::of_answer(call);
+        shown.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
+        if call.f() == "split-replace" {
+            shown.cursor = made(call).next().and_then(|(heir, _)| first_cursor(parts.get(&heir)?));
+        }
+        shown
+    });
+    let part = part_of(parts, shard);
+    part.model.told.extend(answer.as_ref().and_then(|shown| shown.fence));
+    part.add(*from, Some(call), step, answer);
+}
+
+/// The cursor that a shard was made with, where an answer shows it before anybody moves it.
+fn first_cursor(part: &ShardPart<'_>) -> Option<Option<Cursor>> {
+    let moves = |entry: &&Entry<Step, Shown>| matches!(&entry.input, Step::Write(_, write) if write.cursor().is_some());
+    let moved = part.entries.iter().filter(moves).map(|entry| entry.invoked).min().unwrap_or(u64::MAX);
+    let before = part.entries.iter().filter(|entry| entry.answered.is_some_and(|at| at < moved));
+    before
+        .filter_map(|entry| Some((entry.answered, entry.output.as_ref()?.cursor.clone()?)))
+        .min_by_key(|(at, _)| *at)
+        .map(|(_, cursor)| cursor)
+}
+
+fn new_shard(range: Range, unknown: Unknown) -> Box<State> {
+    Box::new(State { shard: Shard::new(range, 0, [].into()), unknown, clock: 0 })
+}
+
+/// Adds an operation to the shards that it makes.
+fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. }: &Operation<'a>, facts: &Facts<'a>) {
+    for (place, (shard, told)) in made(call).enumerate() {
+        // After a deletion new shards begin at a higher fence. The first child goes on at its parent's cursor.
+        let (fence, cursor) = (facts.may_be_deleted("", call.end()), place == 0 && call.f() == "split-replace");
+        let state = new_shard(read_range(told), Unknown { fence, cursor, ..Unknown::default() });
+        part_of(parts, shard).add(*from, Some(call), Step::Make(state), is_answered.then(Shown::default));
+    }
+}
+
+/// A shard that no call tells the making of is older than the recording, or the child of a lost split. Otherwise it stays unmade.
+fn add_unmade<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts<'a>) {
+    let operations = || recorded.operations.iter();
+    let is_registered = operations().any(|operation| operation.call.f() == "register");
+    let lost_split =
+        operations().find(|Operation { call, .. }| call.f().starts_with("split-") && made(call).next().is_none());
+    let unseen = |fence| new_shard(read_range(&Value::Nil), Unknown { fence, cursor: true, start: true, end: true });
+    for (shard, part) in parts {
+        if facts.runs.of(shard) != recorded.run || part.entries.iter().any(|entry| matches!(entry.input, Step::Make(_)))
+        {
+            continue;
+        }
+        if !is_registered {
+            part.model.askers = None;
+            let mut held = unseen(true);
+            held.shard.grant(Moment { now: 0, latest: u64::MAX, wished: true }, &Id::default(), 0);
+            held.shard.fence = 0;
+            part.add(0, None, Step::Make(held), None);
+            for status in Status::OF_SHARDS {
+                let mut state = unseen(true);
+                state.shard.status = status;
+                part.add(0, None, Step::Make(state), None);
+            }
+        } else if let Some(split) = lost_split {
+            part.add(split.from, None, Step::Make(unseen(facts.may_be_deleted("", OPEN_END))), None);
+        }
+    }
+}
+
+/// Lost grants are all alike to the search, since their holders are left unknown, and a shard is offered no more of them than its
+/// fences have room for. Otherwise every choice of them would be tried.
+fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &mut Findings) {
+    let mut lost: HashMap<Option<&str>, Vec<(&Operation<'a>, &Id)>> = HashMap::new();
+    for operation in recorded.operations.iter().filter(|operation| !operation.is_answered) {
+        if let Ask::Acquire { worker, .. } | Ask::Claim { worker, .. } = &operation.ask {
+            lost.entry(operation.ask.shard().map(|shard| &shard[..])).or_default().push((operation, worker));
+        }
+    }
+    let claims = lost.remove(&None).unwrap_or_default();
+    let mut claims_needed = 0;
+    for (shard, part) in parts {
+        let mut grants = lost.get(&Some(&shard[..])).cloned().unwrap_or_default();
+        let unparks = part.entries.iter().filter(|entry| entry.input == Step::Unpark).count();
+        claims_needed += untold_fences(part, true).saturating_sub(grants.len() + unparks).min(claims.len());
+        grants.extend(&claims);
+        grants.sort_by_key(|(grant, _)| grant.from);
+        if let Some(askers) = &mut part.model.askers {
+            askers.extend(grants.iter().map(|&(_, worker)| worker.clone()));
+        }
+        // One more may have made the lowest fence that shows, and one a fence that never does.
+        for (grant, _) in grants.into_iter().take(untold_fences(part, false).saturating_add(2)) {
+            part.add(grant.from, Some(&grant.call), Step::Grant(Id::default()), None);
+        }
+    }
+    if claims_needed > claims.len() {
+        let message = format!(
+            "run {}: its fences need {claims_needed} lost claims, and there are {}",
+            recorded.run,
+            claims.len()
+        );
+        let last = recorded.calls.iter().rfind(|call| call.ok());
+        found.broken.push(Broken::new("S2", message, claims.iter().map(|(claim, _)| &claim.call).chain(last)));
+    }
+}
+
+/// How many fences a shard went through that no answered call made: `surely` by a grant or an unpark, or else at most.
+fn untold_fences(part: &ShardPart<'_>, surely: bool) -> usize {
+    let fence = |entry: &Entry<Step, Shown>| match (&entry.input, &entry.output) {
+        (_, None) if surely => None,
+        (Step::Make(made), _) => (!made.unknown.fence).then_some(0),
+        (Step::Write(held, _), _) => Some(held.fence),
+        (Step::Read, Some(shown)) if surely && shown.status != Some(Some(Status::Active)) => None,
+        (_, shown) => shown.as_ref()?.fence,
+    };
+    let fences = || part.entries.iter().filter_map(fence);
+    let Some((lowest, highest)) = fences().min().zip(fences().max()) else { return 0 };
+    usize::try_from(highest - lowest).unwrap_or(usize::MAX).saturating_sub(part.model.told.range(lowest + 1..).count())
+}

@@ -1,0 +1,82 @@
+//! Requests and answers as far as a recording tells them. Older recorders leave out much: what is not told fits anything.
+
+use crate::facts::{is_grant, made};
+use crate::history::{Call, HistoryError, Value, name};
+use crate::service::{Ask, Bytes, Cursor, Id, Missing, Range, Status, Write, read_bytes, read_cursor, read_range};
+
+/// What an answer shows of a shard. The outer `None` is always: it does not tell.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Shown {
+    /// The lease clock had got so far, on whatever shard, before the call was sent.
+    pub(super) clock: u64,
+    pub(super) status: Option<Option<Status>>,
+    pub(super) fence: Option<u64>,
+    pub(super) worker: Option<Option<Id>>,
+    pub(super) granted: Option<u64>,
+    pub(super) deadline: Option<u64>,
+    pub(super) cursor: Option<Option<Cursor>>,
+    pub(super) start: Option<Bytes>,
+    pub(super) end: Option<Bytes>,
+    /// The ranges that a split made.
+    pub(super) parts: Vec<Range>,
+}
+
+impl Shown {
+    /// Of a record, or of a grant.
+    pub(super) fn of_record(record: &Value) -> Self {
+        let bound = |key| record.get(key).map(|bound| read_bytes(Some(bound)));
+        let cursor = || record.some("cursor").map(|cursor| with_ids(read_cursor(cursor), record));
+        Shown {
+            status: record.some("status").map(status),
+            fence: natural(record.get("fence")),
+            worker: record.get("worker").map(|worker| (!worker.is_nil()).then(|| name(worker).into())),
+            deadline: natural(record.get("deadline")),
+            cursor: record.get("cursor").map(|_| cursor()),
+            start: bound("start"),
+            end: bound("end"),
+            ..Shown::default()
+        }
+    }
+
+    /// Of a mutation that was answered.
+    pub(super) fn of_answer(call: &Call<'_>) -> Self {
+        let answer = call.completion.map_or(&Value::Nil, |op| &op.value);
+        let number = |key| natural(answer.get(key));
+        match call.f() {
+            f if is_grant(f) => Shown { granted: number("granted"), ..Shown::of_record(answer) },
+            "renew" => Shown { granted: number("granted"), deadline: number("deadline"), ..Shown::default() },
+            "unpark" => Shown { fence: number("fence"), ..Shown::default() },
+            _ => Shown { parts: made(call).map(|(_, part)| read_range(part)).collect(), ..Shown::default() },
+        }
+    }
+}
+
+pub(super) fn natural(value: Option<&Value>) -> Option<u64> {
+    value?.as_i64().map(|number| u64::try_from(number).unwrap_or(0))
+}
+
+/// `None`: there is no such status.
+pub(super) fn status(value: &Value) -> Option<Status> {
+    Status::ALL.into_iter().find(|status| name(value).eq_ignore_ascii_case(status.name()))
+}
+
+/// The Jepsen tier tells a token as the `:ids` that it keeps in it, four bytes each.
+fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
+    let Some(ids) = beside.get("ids").and_then(Value::items).filter(|_| cursor.token.is_empty()) else { return cursor };
+    Cursor { token: ids.iter().filter_map(Value::as_i64).flat_map(|id| (id as u32).to_be_bytes()).collect(), ..cursor }
+}
+
+/// What a call asks for. `None`: it is a read.
+pub(super) fn ask(call: &Call<'_>) -> Result<Option<Ask>, HistoryError> {
+    let sent = &call.invoke.value;
+    let read = Ask::read(call.f(), sent).or_else(|Missing(_)| {
+        // The length of a lease shows in its answer. A worker without a name is anybody.
+        let worker = call.output("worker").cloned().unwrap_or_else(|| "".into());
+        Ask::read(call.f(), &sent.clone().with("lease-ms", 0).with("worker", worker))
+    });
+    let mut ask = read.map_err(|key| key.of(call))?;
+    if let Some(Ask::Write(_, Write::Checkpoint(cursor) | Write::Complete(Some(cursor)))) = &mut ask {
+        *cursor = with_ids(cursor.clone(), sent);
+    }
+    Ok(ask)
+}
