@@ -109,7 +109,9 @@ impl Call {
         let value = add(value);
         recorder.note(|time| {
             let mut op = Op::new(process, typ, f, value, time);
-            op.ext.extend(log.map(|log| ("log".to_owned(), log)));
+            if let Some(log) = log {
+                op.ext.set("log", log);
+            }
             make(op)
         });
     }

@@ -55,7 +55,7 @@ impl Recorder {
     /// Says of the last line where in the log it was decided.
     pub fn at(&mut self, log: Option<Value>) {
         if let Some((line, log)) = self.lines.last_mut().zip(log) {
-            line.ext.insert("log".to_owned(), log);
+            line.ext.set("log", log);
         }
     }
 
@@ -76,7 +76,7 @@ impl Recorder {
             let Some(key) = name("run").zip(name("op-id")) else { continue };
             let entries = unheard.remove(&key);
             if entries.is_some() || open.contains(&at) {
-                line.ext.insert("unheard".to_owned(), Value::Vec(entries.unwrap_or_default()));
+                line.ext.set("unheard", Value::Vec(entries.unwrap_or_default()));
             }
         }
     }

@@ -332,14 +332,14 @@ impl<'a> Parser<'a> {
     fn map(&mut self, namespace: Option<&str>) -> Result<Map> {
         self.at += 1;
         self.nested(|p| {
-            let mut pairs = Vec::with_capacity(4);
+            let mut pairs = Vec::with_capacity(8);
             let mut keys = Keys::default();
             loop {
                 match p.skip_blank()? {
                     None => return Err(p.incomplete("ends within a map")),
                     Some(b'}') => {
                         p.at += 1;
-                        return Ok(Map::from_pairs(pairs));
+                        return Ok(Map::from_pairs(pairs).tight());
                     }
                     Some(_) => {}
                 }

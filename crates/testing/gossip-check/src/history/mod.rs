@@ -14,7 +14,6 @@ mod write;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 pub use calls::{Call, Name, OPEN_END, calls, name};
@@ -38,14 +37,14 @@ pub struct Op {
     pub value: Value,
     /// `[reason detail]`, with `reason` from the error table.
     pub error: Option<Value>,
-    /// Fields this crate does not know, by name without the colon. They are kept and written back.
-    pub ext: BTreeMap<String, Value>,
+    /// Fields this crate does not know. They are kept and written back.
+    pub ext: Map,
 }
 
 impl Op {
     /// An op without error or unknown fields. [`Writer`] and [`number`] give it its index.
     pub fn new(process: Process, typ: OpType, f: impl Into<String>, value: Value, time: i64) -> Self {
-        Self { index: 0, time, process, typ, f: f.into(), value, error: None, ext: BTreeMap::new() }
+        Self { index: 0, time, process, typ, f: f.into(), value, error: None, ext: Map::new() }
     }
 
     /// The op with `:error [reason detail]`; `reason` is a keyword of the error table such as `lease-held`.

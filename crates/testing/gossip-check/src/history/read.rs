@@ -3,7 +3,7 @@
 use std::io::{BufRead, ErrorKind};
 
 use super::edn::{Parser, SyntaxError};
-use super::{HistoryError, Op, OpType, Process, Value};
+use super::{HistoryError, Map, Op, OpType, Process, Value};
 
 /// The tag that Jepsen writes before its ops.
 const OP_TAG: &[u8] = b"#jepsen.history.Op";
@@ -235,7 +235,8 @@ impl<R: BufRead> Reader<R> {
             f: draft.f.ok_or_else(|| missing("f"))?,
             value: draft.value,
             error: draft.error,
-            ext: draft.ext,
+            ext: Map::from_pairs(draft.ext.into_iter().map(|(name, field)| (Value::Keyword(name), field)).collect())
+                .tight(),
         })
     }
 }

@@ -87,7 +87,7 @@ fn reads_jepsens_tag_the_nemesis_errors_and_unknown_fields() {
                   :error [:lease-held \"x\"], :clock {:n1 0.5}}");
     assert_eq!(op.process, Process::Nemesis);
     assert_eq!(op.reason().as_deref(), Some("lease-held"));
-    assert_eq!(op.ext["clock"].get("n1"), Some(&Value::Float(0.5)));
+    assert_eq!(op.ext.get("clock").unwrap().get("n1"), Some(&Value::Float(0.5)));
     let shouted = one("{:process 1 :type :fail :f :x :time 0 :error [\"LEASE_HELD\" \"\"]}");
     assert_eq!(shouted.reason().as_deref(), Some("lease-held"));
 }
@@ -108,17 +108,17 @@ fn what_clojure_prints_of_no_use_to_a_history_is_read_and_written_back() {
         :thread #object[java.lang.Thread 0x1f36e637 "Thread[#1,main]"] :ratio 1/3 :big 99999999999999999999N
         :pattern #"a\"\d}" :octal "\0\101x" :char \o101 :pair "\ud83d\ude00!" :half "\ud83dx" :var #'user/x :odd \foo
         :error #error{:via [{:type java.io.IOException :at [a.b$c "invoke" 1]}]}}"##);
-    let text = |key: &str| op.ext[key].to_string();
+    let text = |key: &str| op.ext.get(key).unwrap().to_string();
     assert_eq!(text("thread"), "#object [java.lang.Thread 0x1f36e637 \"Thread[#1,main]\"]");
     assert_eq!(
         [text("ratio"), text("big"), text("var"), text("odd")],
         ["1/3", "99999999999999999999N", "#'user/x", "\\foo"]
     );
-    assert_eq!(op.ext["pattern"].as_str(), Some("a\\\"\\d}"));
-    assert_eq!(op.ext["octal"].as_str(), Some("\0Ax"));
-    assert_eq!(op.ext["char"], Value::Char('A'));
-    assert_eq!(op.ext["pair"].as_str(), Some("😀!"));
-    assert_eq!(op.ext["half"].as_str(), Some("\u{fffd}x"));
+    assert_eq!(op.ext.get("pattern").unwrap().as_str(), Some("a\\\"\\d}"));
+    assert_eq!(op.ext.get("octal").unwrap().as_str(), Some("\0Ax"));
+    assert_eq!(*op.ext.get("char").unwrap(), Value::Char('A'));
+    assert_eq!(op.ext.get("pair").unwrap().as_str(), Some("😀!"));
+    assert_eq!(op.ext.get("half").unwrap().as_str(), Some("\u{fffd}x"));
     assert_eq!(one(&op.to_string()), op);
 }
 
@@ -223,7 +223,7 @@ fn hex_keys_are_bytes() {
 #[test]
 fn what_is_written_is_one_line_and_reads_back() {
     let mut op = one(INVOKE).with_error("timeout", "line one\nline \"two\" \\ \t");
-    op.ext.insert("node".into(), Value::Char('\n'));
+    op.ext.set("node", Value::Char('\n'));
     let mut out = Vec::new();
     write(&mut out, std::slice::from_ref(&op)).unwrap();
     let text = String::from_utf8(out).unwrap();

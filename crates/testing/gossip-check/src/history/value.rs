@@ -39,6 +39,13 @@ impl Map {
         Self(pairs)
     }
 
+    /// Without room to spare, since a history holds millions. Copied: an allocator need not give back what is shrunk in place.
+    pub(crate) fn tight(mut self) -> Self {
+        let mut pairs = Vec::with_capacity(self.len());
+        pairs.append(&mut self.0);
+        Self(pairs)
+    }
+
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -67,6 +74,11 @@ impl Map {
             Some((_, old)) => *old = value,
             None => self.0.push((key, value)),
         }
+    }
+
+    /// Puts or replaces what stands at a keyword.
+    pub fn set(&mut self, keyword: &str, value: Value) {
+        self.insert(Value::keyword(keyword), value);
     }
 
     /// This map with the pairs of `newer` put over it.

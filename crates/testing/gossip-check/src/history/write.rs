@@ -66,8 +66,8 @@ fn print(out: &mut impl fmt::Write, op: &Op, index: u64) -> fmt::Result {
         out.write_str(", :error ")?;
         value(out, error)?;
     }
-    for (name, field) in &op.ext {
-        write!(out, ", :{name} ")?;
+    for (name, field) in op.ext.iter() {
+        write!(out, ", {name} ")?;
         value(out, field)?;
     }
     out.write_char('}')

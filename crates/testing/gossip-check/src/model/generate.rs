@@ -130,7 +130,7 @@ impl Faithful {
             Due::New => (Ok(self.service.carry_out(&logged)), index),
         };
         let places = [("index", index), ("effect", effect), ("clock", now)];
-        op.ext.insert("log".into(), Value::map(places.map(|(key, place)| (key, place as i64))));
+        op.ext.set("log", Value::map(places.map(|(key, place)| (key, place as i64))));
         match answer {
             Ok(answer) => (Op { value: answer.told(op.value), ..op }, Some(answer)),
             Err(why) => (Op { typ: OpType::Fail, ..op }.with_error(why, ""), None),
@@ -139,7 +139,7 @@ impl Faithful {
 
     /// Of the shard that it names, or else of the run.
     fn read(&self, mut op: Op) -> Op {
-        op.ext.insert("log".into(), Value::map([("index", self.index as i64)]));
+        op.ext.set("log", Value::map([("index", self.index as i64)]));
         let Some(run) = self.service.run("", "r") else {
             return Op { typ: OpType::Fail, ..op }.with_error("run-not-found", "");
         };

@@ -218,9 +218,9 @@ fn each_success_that_must_be_a_refusal_breaks_its_promise() {
             reason,
             |ops| ops.iter().position(is_one),
             |op| {
-                let log = op.ext["log"].clone();
+                let log = op.ext.get("log").unwrap().clone();
                 op.value = op.value.clone().with("granted", log.get("clock").cloned());
-                op.ext.insert("log".into(), log.clone().with("effect", log.get("index").cloned()));
+                op.ext.set("log", log.clone().with("effect", log.get("index").cloned()));
                 (op.typ, op.error) = (OpType::Ok, None);
             },
         );

@@ -1,5 +1,6 @@
 //! Recordings whose answers tell their place in the log are judged by playing that log through a model of the service.
 
+use gossip_check::history::Map;
 use gossip_check::judge::{Options, Validity, judge};
 use gossip_check::replay::replay;
 use gossip_sim::faults::options::Level;
@@ -31,7 +32,7 @@ fn honest_runs_that_tell_no_places_are_searched_and_found_right() {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let mut history = run(&plan).history;
-            history.iter_mut().for_each(|op| op.ext.clear());
+            history.iter_mut().for_each(|op| op.ext = Map::new());
             let verdict = judge(&history, &Options::default()).expect("it is a history");
             let found = verdict.linearizability.as_ref().expect("it was searched");
             assert_eq!(found.checker, "wgl");
