@@ -46,7 +46,8 @@ impl<'a, M: Explains> Part<'a, M> {
         let Wrong { id, what } = why.unwrap_or(Wrong { id: "L", what: "the answers beside it rule it out".to_owned() });
         let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { "S8" };
         let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
-        let is_change = |entry: &Entry<_, _>| entry.answered.is_some() && !self.model.is_read(&entry.input);
+        let is_change =
+            |entry: &Entry<_, _>| entry.answered.is_some_and(|at| at < end as u64) && !self.model.is_read(&entry.input);
         let last_change = failure.prefix.iter().rfind(|&&entry| is_change(&self.entries[entry]));
         let calls = failure.part.iter().chain(last_change).filter_map(|&entry| self.calls[entry].as_ref());
         let calls = calls.filter(|call| call.completed_at.unwrap_or(call.at) <= end);

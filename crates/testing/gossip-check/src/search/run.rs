@@ -117,6 +117,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             see("worked on", *from, call, &|status| after(status, ask).is_some());
         }
     }
+    let known = calls.iter().filter(|call| call.ok()).map(Call::end).min();
     for call in calls {
         // A stale read shows any moment before its answer.
         let from = if is_fresh(call) { call.at } else { 0 };
@@ -125,6 +126,8 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             // The op ids of deletions outlive their runs.
             (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
             (None, _) if !call.ok() => {}
+            // Stored runs keep their verdicts, and their judge took no refusal for a sign of a run that no answer had shown yet.
+            (Some(_), _) if known.is_none_or(|known| call.end() < known) => {}
             (None, "read-run") if call.output("status").is_some() => {
                 let shown = call.output("status").and_then(status);
                 see(shown.map_or("", Status::name), from, call, &|status| status.is_some() && status == shown);
