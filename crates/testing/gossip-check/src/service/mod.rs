@@ -19,6 +19,10 @@ pub use run::{Due, Run};
 pub use shard::{Lease, Moment, Shard};
 pub use told::{Missing, record};
 
+pub(crate) use check::{broken_by, promises};
+pub(crate) use run::{ANSWER_BYTES, ANSWERS};
+pub(crate) use told::{read_bytes, read_cursor, read_range};
+
 use run::Entry;
 
 /// Deletions that a tenant remembers.
@@ -192,7 +196,7 @@ impl Tenant {
         match self.runs.get(&request.run) {
             None => Some("run-not-found"),
             Some(run) if run.knows(&request.op_id) => Some("op-id-conflict"),
-            Some(run) => (!run.status.is_over()).then_some("run-not-ended"),
+            Some(run) => run.status.refuses(&request.ask),
         }
         .into()
     }
