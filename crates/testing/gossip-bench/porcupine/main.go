@@ -1,7 +1,7 @@
 // Judges one history with Porcupine: the peer of our own search in `make bench`.
 //
-// Reads the parts of a history as JSON from standard input and prints the verdict and the seconds that the search took. The models
-// are those of crates/testing/gossip-check/src/model, and the same parts went to our search, so both look through the same space.
+// Reads the parts of a history as JSON from standard input and prints the verdict and the seconds that the search took. Our search
+// gets the same parts. The shard model here is a simpler one than the judge's.
 package main
 
 import (
