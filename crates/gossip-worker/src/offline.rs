@@ -19,10 +19,14 @@ use crate::store::{Disk, Identity, check_room, look, read};
 /// # Errors
 /// [`Exit`].
 pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
-    let (identity, recovered) = read(data)?;
+    let (identity, recovered, damage) = read(data)?;
     let empty = State::new(Quotas::default(), Planted::NONE);
     let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
     let backup = Draft::take(&identity.cluster, &group).map_err(Exit::Fatal)?.encode();
+    if let Some(damage) = damage {
+        let lacks = format!("The backup may lack acknowledged work after entry {}", backup.head.index);
+        let _ = writeln!(std::io::stderr(), "gossip-worker: warning: {damage}. {lacks}");
+    }
     if file == Path::new("-") {
         let mut out = std::io::stdout().lock();
         let written = backup.seal().pieces().try_for_each(|piece| out.write_all(piece)).and_then(|()| out.flush());

@@ -27,9 +27,9 @@ pub fn is_part(key: &[u8]) -> bool {
     key.starts_with(PARTS)
 }
 
-/// The keys of the parts of all snapshots before entry `index`.
-pub fn parts_before(index: u64) -> Range<Vec<u8>> {
-    part_key(0, 0)..part_key(index, 0)
+/// The keys of the parts of all snapshots at these entries.
+pub fn part_keys(indexes: Range<u64>) -> Range<Vec<u8>> {
+    part_key(indexes.start, 0)..part_key(indexes.end, 0)
 }
 
 /// A snapshot's data as keys and values.

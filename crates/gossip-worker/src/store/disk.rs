@@ -82,10 +82,7 @@ impl Disk {
         let database = Database::new(db.clone(), folder)?;
         check_owner(&database, &card, folder)?;
         let journal = read_journal(&db, folder, card.identity().life)?;
-        let writes = match &journal {
-            Some(journal) => journal.newest(),
-            None => db.get(WRITES)?.map(|value| open(WRITES, &value, planted)).transpose()?.unwrap_or_default(),
-        };
+        let writes = newest_write(&db, journal.as_ref(), planted)?;
         let witness = Witness::open(folder)?;
         if !planted.is(Mutant::ChecksumUnchecked) {
             witness.check(writes)?;
@@ -93,12 +90,13 @@ impl Disk {
         let (recovered, book) = Book::recover(&Records(&db, journal.as_ref()), planted)?;
         // A process that was killed may have written what it had not synced yet. This one will acknowledge it.
         database.sync()?;
+        let journal = journal.map(Journal::resume).transpose()?;
         let disk = Disk {
             folder: folder.into(),
             card: Arc::clone(&card),
-            snapshots: Snapshots::new(db, folder, recovered.snapshot.as_ref().map_or(0, |record| record.index)),
+            snapshots: Snapshots::new(db, folder, recovered.snapshot.as_ref().map_or(0, |record| record.index))?,
             database,
-            journal: journal.map(Journal::resume).transpose()?,
+            journal,
             book: book.without_parts(),
             writes,
             witness,
@@ -169,7 +167,15 @@ impl Disk {
         moved.insert(FORMAT, seal(FORMAT, &JOURNALED));
         self.database.apply(moved)?;
         self.journal = Some(journal);
+        tracing::info!("the Raft log is now in the folder `journal`");
         Ok(())
+    }
+}
+
+fn newest_write(db: &Db, journal: Option<&Journal>, planted: Planted) -> Result<u64, StoreError> {
+    match journal {
+        Some(journal) => journal.check().map(|()| journal.newest()),
+        None => Ok(db.get(WRITES)?.map(|value| open(WRITES, &value, planted)).transpose()?.unwrap_or_default()),
     }
 }
 
@@ -183,11 +189,11 @@ fn read_journal(db: &Db, folder: &Path, life: u64) -> Result<Option<Journal>, St
 }
 
 /// What a stopped node has left: who it is, and its snapshot and log. Also from a folder in which a sync has failed: what can be read of it may
-/// be all that is left.
+/// be all that is left. If the log ends early, the third value says why.
 ///
 /// # Errors
 /// A node runs there, or the folder holds none's data, or damaged data.
-pub fn read(folder: &Path) -> Result<(Identity, Recovered), StoreError> {
+pub fn read(folder: &Path) -> Result<(Identity, Recovered, Option<StoreError>), StoreError> {
     let _opens = Opens::begin();
     let Some(identity) = look_past_failure(folder)?.filter(|identity| identity.stored) else {
         return Err(StoreError::Foreign(format!("{} holds no node's data", folder.display())));
@@ -200,7 +206,9 @@ pub fn read(folder: &Path) -> Result<(Identity, Recovered), StoreError> {
     let db = open_database(&database)?;
     let journal = read_journal(&db, folder, identity.life)?;
     let (recovered, _) = Book::recover(&Records(&db, journal.as_ref()), Planted::NONE)?;
-    Ok((identity, recovered))
+    let whole =
+        newest_write(&db, journal.as_ref(), Planted::NONE).and_then(|found| Witness::open(folder)?.check(found));
+    Ok((identity, recovered, whole.err()))
 }
 
 /// Forgets what a founder wrote that never took part.

@@ -34,6 +34,8 @@ pub(super) struct Journal {
     places: BTreeMap<Vec<u8>, (u64, Range<usize>)>,
     /// How many live values each segment holds.
     segments: BTreeMap<u64, usize>,
+    /// Segments follow the last write that could be read.
+    has_hole: bool,
     /// The last segment, once it is open for writing.
     pub(super) file: Option<File>,
     /// Where its frames end, and where its zeros end.
@@ -56,13 +58,14 @@ impl Journal {
     pub(super) fn read(data_folder: &Path, life: u64) -> Result<Self, StoreError> {
         let mut journal = Journal { data_folder: data_folder.into(), life, ..Journal::default() };
         let folder = journal.folder();
-        let lacks = |number: u64| StoreError::Damaged(format!("write {number} is missing in {}", folder.display()));
-        let segments = journal.list().map_err(journal.cannot("read"))?;
-        let first = *segments.first().ok_or_else(|| StoreError::Damaged(format!("{} is empty", folder.display())))?;
+        let segments = if folder.exists() { journal.list().map_err(journal.cannot("read"))? } else { Vec::new() };
+        let first =
+            *segments.first().ok_or_else(|| StoreError::Damaged(format!("{} is gone or empty", folder.display())))?;
         let (mut next, mut oldest) = (first, None);
         for segment in segments {
             if segment != next {
-                return Err(lacks(next));
+                journal.has_hole = true;
+                break;
             }
             let bytes = fs::read(journal.path(segment)).map_err(journal.cannot("read"))?;
             journal.begin(segment);
@@ -73,12 +76,22 @@ impl Journal {
         }
         match oldest {
             Some(oldest) if oldest >= first => Ok(journal),
-            _ => Err(lacks(oldest.unwrap_or(first))),
+            _ => Err(journal.lacks(oldest.unwrap_or(first))),
         }
+    }
+
+    /// Fails if reading stopped before the last segment.
+    pub(super) fn check(&self) -> Result<(), StoreError> {
+        if self.has_hole { Err(self.lacks(self.newest + 1)) } else { Ok(()) }
+    }
+
+    fn lacks(&self, number: u64) -> StoreError {
+        StoreError::Damaged(format!("write {number} is missing in {}", self.folder().display()))
     }
 
     /// Cuts a torn end off, and makes durable what was read.
     pub(super) fn resume(mut self) -> Result<Self, StoreError> {
+        self.check()?;
         let file = File::options().write(true).open(self.path(self.last())).map_err(self.cannot("open"))?;
         file.set_len(self.end as u64).map_err(self.cannot("write"))?;
         self.synced(file.sync_all().and_then(|()| sync_folder(&self.folder())))?;

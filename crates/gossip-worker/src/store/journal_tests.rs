@@ -13,6 +13,7 @@ fn remove(key: u8) -> Change {
 /// The keys that a start finds. Checks their values.
 fn keys(folder: &Path) -> Result<Vec<u8>, StoreError> {
     let journal = Journal::read(folder, LIFE)?;
+    journal.check()?;
     let items = journal.scan(Vec::new()).map(Result::unwrap);
     Ok(items.inspect(|(key, value)| assert!(value.iter().all(|byte| *byte == key[0]))).map(|(key, _)| key[0]).collect())
 }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gossip_core::consensus::{Frozen, SnapshotRecord};
-use gossip_core::record::{parts, parts_before};
+use gossip_core::record::{part_keys, parts};
 use sled::Db;
 
 use super::error::StoreError;
@@ -36,12 +36,13 @@ struct Indexes {
 }
 
 impl Snapshots {
-    pub(super) fn new(db: Db, folder: &Path, current: u64) -> Self {
-        Snapshots {
-            db,
-            folder: folder.into(),
-            indexes: Arc::new(Mutex::new(Indexes { current, staged: BTreeSet::new() })),
+    /// Removes what earlier processes wrote of snapshots after the `current` one.
+    pub(super) fn new(db: Db, folder: &Path, current: u64) -> Result<Self, StoreError> {
+        for key in db.range(part_keys(current.saturating_add(1)..u64::MAX)).keys() {
+            db.remove(key?)?;
         }
+        let indexes = Arc::new(Mutex::new(Indexes { current, staged: BTreeSet::new() }));
+        Ok(Snapshots { db, folder: folder.into(), indexes })
     }
 
     fn indexes(&self) -> MutexGuard<'_, Indexes> {
@@ -74,7 +75,7 @@ impl Snapshots {
         }
         let (database, current) = (Database::new(self.db.clone(), &self.folder)?, self.indexes().current);
         check_room(&self.folder, record.data.len() as u64)?;
-        let removals = self.db.range(parts_before(current)).keys().map(|key| self.db.remove(key?));
+        let removals = self.db.range(part_keys(0..current)).keys().map(|key| self.db.remove(key?));
         let insertions = parts(record).map(|(key, value)| self.db.insert(key, value));
         for (count, changed) in (1..).zip(removals.chain(insertions)) {
             changed?;

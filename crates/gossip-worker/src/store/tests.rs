@@ -201,7 +201,7 @@ fn the_log_moves_into_a_journal_when_the_level_rises_also_after_a_crash_in_the_m
 }
 
 #[test]
-fn a_snapshot_that_the_log_never_named_does_not_count_and_goes_later() {
+fn a_snapshot_that_the_log_never_named_does_not_count_and_is_removed() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();
         let mut disk = new_disk(folder.path(), level);
@@ -213,8 +213,9 @@ fn a_snapshot_that_the_log_never_named_does_not_count_and_goes_later() {
         drop(disk);
         let Opened { mut disk, recovered, .. } = opened_again(folder.path());
         assert!(recovered.snapshot.unwrap().data == entry(8, 4 << 20).data);
+        assert_eq!(disk.database.db.range(gossip_core::record::part_keys(9..11)).count(), 0);
         (1..=2).for_each(|number| round(&mut disk, number));
-        assert_eq!(disk.database.db.range(gossip_core::record::parts_before(16)).count(), 0);
+        assert_eq!(disk.database.db.range(gossip_core::record::part_keys(0..16)).count(), 0);
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, until};
+use crate::kit::{Cluster, Node, run_to_end, until};
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
@@ -87,4 +87,29 @@ async fn a_copy_of_a_folder_that_is_started_beside_its_origin_ends_with_words() 
     cluster.ready().await;
     assert!(lines(&cluster) - before < 40, "{}", cluster.nodes[0].log());
     cluster.client.create_run(gossip_client::OpId::random(), "after", Vec::new()).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_export_saves_what_precedes_the_damage_and_warns_of_the_rest() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    cluster.journaled().await;
+    for run in 0..300 {
+        cluster.client.create_run(cluster.client.op_id(), &format!("r{run}"), vec![7; 16_000]).await.unwrap();
+    }
+    cluster.nodes[0].kill();
+    let (data, file) = (cluster.folder.path().join("n1"), cluster.folder.path().join("backup"));
+    let export = || {
+        let ended = run_to_end(&["export", "--data", data.to_str().unwrap(), file.to_str().unwrap()]);
+        assert!(ended.status.success(), "{ended:?}");
+        let runs = gossip_worker::backup::Backup::read(&file).unwrap().head.runs;
+        (runs, String::from_utf8_lossy(&ended.stderr).contains("may lack acknowledged work"))
+    };
+    assert_eq!(export(), (300, false));
+    let mut segments: Vec<_> = fs::read_dir(data.join("journal")).unwrap().map(|entry| entry.unwrap().path()).collect();
+    segments.sort();
+    for (segment, expected) in [(1, 250..300), (0, 1..10)] {
+        fs::File::options().write(true).open(&segments[segment]).unwrap().set_len(100_000).unwrap();
+        let (runs, warned) = export();
+        assert!(warned && expected.contains(&runs), "{runs} runs");
+    }
 }
