@@ -44,9 +44,9 @@ pub fn changed(pass: &Pass, what: &str, subject: Subject<'_>, refusal: Option<&S
         // Of a right it was told where it was refused, and of all else the leader tells.
         return;
     }
-    let (who, from) = pass.who();
+    let (who, subject_name, from) = pass.who();
     let [tenant, run, op_id] = subject.fields();
-    tracing::info!(target: "audit", %who, %from, call = pass.call(), what, tenant, run, op_id, outcome, "audit");
+    tracing::info!(target: "audit", %who, subject = subject_name, %from, call = pass.call(), what, tenant, run, op_id, outcome, "audit");
 }
 
 /// So many refusals are told of in each [`SPAN`]: whoever has no right must not fill the disk.
@@ -67,9 +67,9 @@ pub(super) fn refused(pass: &Pass, subject: Subject<'_>, reason: &'static str, w
         before + 1
     };
     if count <= MOST {
-        let (who, from) = pass.who();
+        let (who, subject_name, from) = pass.who();
         let (call, [tenant, run, op_id], why) = (pass.call(), subject.fields(), cut(why, 1_000));
-        tracing::warn!(target: "audit", %who, %from, call, tenant, run, op_id, outcome = reason, why, "audit");
+        tracing::warn!(target: "audit", %who, subject = subject_name, %from, call, tenant, run, op_id, outcome = reason, why, "audit");
     }
     if count == MOST {
         tracing::warn!(target: "audit", "many calls are refused: the next ones are only counted, in gossip_refused_callers_total");

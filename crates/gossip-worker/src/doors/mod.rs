@@ -24,7 +24,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinSet;
 
 pub use args::{DoorArgs, Plain};
-pub use rights::{BEHALF, Caller, Pass, enter, explain};
+pub use rights::{Caller, Pass, enter, explain};
 
 /// What every client of HTTP/2 says first (RFC 9113, section 3.4).
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

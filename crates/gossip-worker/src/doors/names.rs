@@ -106,17 +106,17 @@ impl Names {
         self.0.as_ref().is_some_and(|inner| inner.keys.is_some())
     }
 
-    /// The URIs of the roles that the holder of a token has.
+    /// A token's subject, and the URIs of its roles.
     ///
     /// # Errors
     /// Why it has none.
-    pub(super) fn shown(&self, token: &str) -> Result<Vec<String>, String> {
+    pub(super) fn shown(&self, token: &str) -> Result<(String, Vec<String>), String> {
         let no_tokens = || "this node takes no tokens".to_owned();
         let inner = self.0.as_ref().ok_or_else(no_tokens)?;
         let mut state = inner.lock();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        if let Some((_, uris)) = state.seen.get(token).filter(|(claims, _)| now < claims.exp + LEEWAY_S) {
-            return Ok(uris.clone());
+        if let Some((claims, uris)) = state.seen.get(token).filter(|(claims, _)| now < claims.exp + LEEWAY_S) {
+            return Ok((claims.sub.clone(), uris.clone()));
         }
         let claims = state.keys.as_ref().ok_or_else(no_tokens)?.verify(token, &inner.audience)?;
         let uris = state.grants.of(&claims.sub).to_vec();
@@ -126,8 +126,9 @@ impl Names {
         if state.seen.len() >= MOST {
             state.seen.clear();
         }
+        let subject = claims.sub.clone();
         state.seen.insert(token.to_owned(), (claims, uris.clone()));
-        Ok(uris)
+        Ok((subject, uris))
     }
 }
 

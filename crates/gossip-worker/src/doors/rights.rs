@@ -11,7 +11,7 @@ use gossip_core::mutants::{Mutant, Planted};
 use gossip_proto::errors::ErrorDetail;
 use tonic::body::Body;
 use tonic::codegen::http::header::AUTHORIZATION;
-use tonic::codegen::http::{HeaderValue, Request};
+use tonic::codegen::http::{HeaderMap, HeaderValue, Request};
 use tonic::{Extensions, Status};
 
 use super::audit::{self, Subject};
@@ -19,7 +19,10 @@ use super::names::Names;
 use Need::{Everywhere, Known, Node, Within};
 
 /// With a call that a node passes on: for whom. It counts from nodes only.
-pub const BEHALF: &str = "gossip-behalf";
+const BEHALF: &str = "gossip-behalf";
+
+/// Beside [`BEHALF`]: that caller's own name.
+const BEHALF_NAME: &str = "gossip-behalf-name";
 
 /// In [`BEHALF`]: for somebody who needs no name here.
 const ANYBODY: &str = "anybody";
@@ -141,6 +144,8 @@ fn need(path: &str) -> Option<Need> {
 #[derive(Clone, Debug)]
 pub struct Caller {
     who: Arc<Who>,
+    /// For the audit log: a token's subject, or a certificate's URI that is no role. It gives no right.
+    name: Option<Arc<str>>,
     from: Option<SocketAddr>,
     /// Whoever speaks no TLS may do everything.
     plain: bool,
@@ -201,7 +206,14 @@ impl fmt::Display for Who {
 impl Caller {
     /// Somebody without TLS. `plain`: who may do everything.
     pub(super) fn plain(from: SocketAddr, plain: bool, planted: Planted) -> Self {
-        Caller { who: Arc::new(Caller::unnamed(plain)), from: Some(from), plain, names: Names::default(), planted }
+        Caller {
+            who: Arc::new(Caller::unnamed(plain)),
+            name: None,
+            from: Some(from),
+            plain,
+            names: Names::default(),
+            planted,
+        }
     }
 
     /// Somebody whose certificate has these URIs, or none that counts.
@@ -212,15 +224,20 @@ impl Caller {
         names: Names,
         planted: Planted,
     ) -> Self {
+        let name = uris.iter().flatten().find(|uri| Grant::read(uri).is_none()).map(|uri| uri.as_str().into());
         let who = Arc::new(Who::of(uris.map(|uris| names.certified(uris))));
-        Caller { who, from: Some(from), plain, names, planted }
+        Caller { who, name, from: Some(from), plain, names, planted }
     }
 
     /// The holder of the token that came with a call. It counts instead of the certificate.
     fn with_token(self, authorization: &HeaderValue) -> Self {
         let words = authorization.to_str().ok().and_then(|text| text.trim().split_once(' '));
         match words.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer") && self.names.take_tokens()) {
-            Some((_, token)) => Caller { who: Arc::new(Who::of(self.names.shown(token.trim()))), ..self },
+            Some((_, token)) => {
+                let shown = self.names.shown(token.trim());
+                let name = shown.as_ref().ok().map(|(subject, _)| subject.as_str().into());
+                Caller { who: Arc::new(Who::of(shown.map(|(_, uris)| uris))), name, ..self }
+            }
             None => self,
         }
     }
@@ -230,13 +247,14 @@ impl Caller {
     }
 
     /// For whom a node passes this on.
-    fn on_behalf(&self, of: &HeaderValue) -> Self {
+    fn on_behalf(&self, of: &HeaderValue, name: Option<HeaderValue>) -> Self {
         let who = match of.to_str() {
             Ok(ANYBODY) => Caller::unnamed(self.plain),
             Ok(names) => Who::named(names.split(',')),
             Err(_) => Who::Nobody("the node that passed this on gave no name".into()),
         };
-        Caller { who: Arc::new(who), ..self.clone() }
+        let name = name.map(|name| String::from_utf8_lossy(name.as_bytes()).into());
+        Caller { who: Arc::new(who), name, ..self.clone() }
     }
 }
 
@@ -254,7 +272,7 @@ pub struct Pass {
 /// # Errors
 /// `UNAUTHENTICATED`, `FORBIDDEN`.
 pub fn enter(caller: &Caller, request: &mut Request<Body>) -> Result<(), Status> {
-    let behalf = request.headers_mut().remove(BEHALF);
+    let [behalf, name] = [BEHALF, BEHALF_NAME].map(|header| request.headers_mut().remove(header));
     let path = request.uri().path();
     if path.starts_with("/grpc.health.v1.Health/") {
         // For probes, some of which know no TLS.
@@ -268,7 +286,7 @@ pub fn enter(caller: &Caller, request: &mut Request<Body>) -> Result<(), Status>
     if let (Some(behalf), Who::Named(grants)) = (behalf, &*caller.who)
         && grants.iter().any(|grant| grant.role == Role::Node)
     {
-        caller = caller.on_behalf(&behalf);
+        caller = caller.on_behalf(&behalf, name);
     }
     let pass = Pass { need: need.unwrap_or(Known), caller, call };
     let may = pass.caller.who.may(|grant| match pass.need {
@@ -293,7 +311,8 @@ impl Pass {
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_else(|| {
             let who = Arc::new(Who::Nobody("the call did not come in by the door".into()));
-            let caller = Caller { who, from: None, plain: false, names: Names::default(), planted: Planted::NONE };
+            let caller =
+                Caller { who, name: None, from: None, plain: false, names: Names::default(), planted: Planted::NONE };
             Pass { caller, need: Everywhere(Role::Operator), call: "?".into() }
         })
     }
@@ -323,9 +342,9 @@ impl Pass {
     }
 
     /// Who calls, and from where: of a call that was passed on, the node that did so.
-    pub(super) fn who(&self) -> (String, String) {
-        let Caller { who, from, .. } = &self.caller;
-        (who.to_string(), from.map(|from| from.to_string()).unwrap_or_default())
+    pub(super) fn who(&self) -> (String, Option<&str>, String) {
+        let Caller { who, name, from, .. } = &self.caller;
+        (who.to_string(), name.as_deref(), from.map(|from| from.to_string()).unwrap_or_default())
     }
 
     /// As in `RunService/CreateRun`.
@@ -333,9 +352,14 @@ impl Pass {
         &self.call
     }
 
-    /// For [`BEHALF`].
-    pub fn behalf(&self) -> Option<HeaderValue> {
-        HeaderValue::try_from(self.caller.who.to_string()).ok()
+    /// Says in the headers of a call that this node passes on whose call it is.
+    pub fn name_caller(&self, headers: &mut HeaderMap) {
+        let Caller { who, name, .. } = &self.caller;
+        for (header, text) in [(BEHALF, Some(&who.to_string()[..])), (BEHALF_NAME, name.as_deref())] {
+            if let Some(value) = text.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()) {
+                headers.insert(header, value);
+            }
+        }
     }
 
     fn refusal(&self, subject: Option<Subject<'_>>) -> Status {
@@ -380,7 +404,8 @@ mod tests {
         let called = |as_whom: &str, behalf: &str, plain| {
             let from = "127.0.0.1:1".parse().unwrap();
             let caller = Caller::shown(from, Ok(vec![as_whom.into()]), plain, Names::default(), Planted::NONE);
-            let request = Request::post("/gossip.v1.ShardService/Claim").header(BEHALF, behalf);
+            let request =
+                Request::post("/gossip.v1.ShardService/Claim").header(BEHALF, behalf).header(BEHALF_NAME, "ann");
             let mut request = request.body(Body::empty()).unwrap();
             enter(&caller, &mut request).map(|()| {
                 assert!(!request.headers().contains_key(BEHALF));
@@ -389,10 +414,13 @@ mod tests {
         };
         let pass = called("gossip:node/n1", "gossip:worker/a,gossip:reader/b", false).unwrap();
         assert!(pass.within(Subject::tenant("a")).is_ok() && pass.within(Subject::tenant("b")).is_err());
-        assert_eq!(pass.behalf().unwrap(), "gossip:worker/a,gossip:reader/b");
+        let mut headers = HeaderMap::new();
+        pass.name_caller(&mut headers);
+        assert_eq!([&headers[BEHALF], &headers[BEHALF_NAME]], ["gossip:worker/a,gossip:reader/b", "ann"]);
         assert!(called("gossip:node/n1", "anybody", false).is_err(), "this node wants names");
         assert!(called("gossip:node/n1", "anybody", true).unwrap().within(Subject::tenant("a")).is_ok());
         let own = called("gossip:worker/b", "gossip:operator/*", false).unwrap();
+        assert_eq!(own.caller.name, None);
         assert!(own.within(Subject::tenant("a")).is_err() && own.within(Subject::tenant("b")).is_ok());
     }
 }

@@ -23,7 +23,7 @@ use tower::{Service, ServiceExt};
 
 use super::error::refused;
 use crate::accept::Guest;
-use crate::doors::{BEHALF, Pass, enter};
+use crate::doors::{Pass, enter};
 use crate::driver::{Handle, RETRY_AFTER};
 use crate::transport::{Addresses, connect};
 
@@ -107,8 +107,8 @@ impl Forwarder {
         let channel = self.channel(&address).await.ok_or_else(unreached)?;
         request.headers_mut().remove(FORWARD);
         // The leader is called by this node, and decides what the caller may do.
-        if let Some(behalf) = request.extensions().get::<Pass>().and_then(Pass::behalf) {
-            request.headers_mut().insert(BEHALF, behalf);
+        if let Some(pass) = request.extensions_mut().remove::<Pass>() {
+            pass.name_caller(request.headers_mut());
         }
         request.extensions_mut().clear();
         metrics::counter!("gossip_forwarded_requests_total").increment(1);

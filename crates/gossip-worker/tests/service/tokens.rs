@@ -96,6 +96,8 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
     until("the old key is gone", async || worker.get_run(RUN, Consistency::Stale).await.is_err()).await;
     token("good", next.token(CRAWLER, "gossip", -10, 3600));
     until("the new role", async || worker.cancel_run(OpId::random(), RUN, "").await.is_ok()).await;
+    let names_subject = |line: &str| line.contains("cancel-run") && line.contains(CRAWLER);
+    until("the audit event", async || cluster.nodes.iter().any(|node| node.log().lines().any(names_subject))).await;
     fs::write(certs.file("grants"), "half a li").unwrap();
     let warns = "--grants: the files have changed and cannot be used";
     until("a warning", async || cluster.nodes.iter().all(|node| node.log().contains(warns))).await;
