@@ -32,3 +32,5 @@ pub mod report;
 pub mod search;
 pub mod service;
 pub mod wgl;
+
+pub use facts::DRIFT_MARGIN_PPM;

@@ -183,3 +183,9 @@ fn the_core_reads_no_clock_no_system_and_no_hash_order() {
         }
     }
 }
+
+/// The judge links none of the product, so it has its own constant.
+#[test]
+fn judge_and_client_have_the_same_drift_margin() {
+    assert_eq!((gossip_client::DRIFT_MARGIN * 1e6).round() as u64, gossip_check::DRIFT_MARGIN_PPM);
+}

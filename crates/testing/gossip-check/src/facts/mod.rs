@@ -121,7 +121,7 @@ fn deleted_from<'a>(calls: &[Call<'a>]) -> HashMap<Name<'a>, usize> {
 }
 
 /// A holder counts its lease shorter by this much, so that rates off by less cannot make beliefs overlap.
-const DRIFT_MARGIN_PPM: u64 = 100_000;
+pub const DRIFT_MARGIN_PPM: u64 = 100_000;
 
 /// Whether no skew in the history went beyond the drift margin. The value of a `:skew` is a map from nodes to their clocks
 /// (`{"n1" {:wall-ms 0, :rate-ppm 960000}}`), or one node's clock alone (`{:node "n1", :rate-ppm 960000}`), or a list of

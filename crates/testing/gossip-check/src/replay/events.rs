@@ -168,6 +168,6 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
 }
 
 /// A clock that is right runs by less than the drift margin too fast.
-const FASTEST: f64 = 1.1;
+const FASTEST: f64 = 1.0 + crate::facts::DRIFT_MARGIN_PPM as f64 / 1e6;
 /// The lease clock counts whole milliseconds.
 const ROUNDING_MS: f64 = 5.0;

@@ -64,9 +64,9 @@ pub(super) fn span(range: &Range) -> (u32, u32) {
     (number(&range.start), end)
 }
 
-/// A holder gives up a tenth of its lease early, for clocks whose rates differ.
+/// A holder gives up a part of its lease early, for clocks whose rates differ.
 fn believed(lease_ms: u64) -> Duration {
-    Duration::from_micros(lease_ms * 900)
+    Duration::from_nanos(lease_ms * (1_000_000 - gossip_check::DRIFT_MARGIN_PPM))
 }
 
 impl Worker {
