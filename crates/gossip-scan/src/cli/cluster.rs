@@ -127,8 +127,8 @@ pub(crate) struct WorkArgs {
     /// Threads that scan; without it as many as there are cores, or 16 for a bucket
     #[arg(long, short = 'j', value_name = "NUMBER")]
     threads: Option<NonZero<usize>>,
-    /// How many seconds a part stays nobody's when its worker dies
-    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = clap::value_parser!(u64).range(2..=3600))]
+    /// How long a dead worker's part waits for another worker: seconds, or a time such as 2m
+    #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     lease: u64,
     /// Read at most so many MB a second, to spare the file server that all workers share
     #[arg(long, value_name = "MB", value_parser = rate)]
@@ -137,6 +137,13 @@ pub(crate) struct WorkArgs {
     #[cfg(feature = "mutants")]
     #[arg(long)]
     mutant: Option<gossip_scan::mutants::Mutant>,
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    let seconds = text.parse().ok().or_else(|| Some(humantime::parse_duration(text).ok()?.as_secs()));
+    seconds
+        .filter(|seconds| (2..=3600).contains(seconds))
+        .ok_or_else(|| "must be 2 to 3600 seconds, as in 30 or 2m".into())
 }
 
 fn rate(text: &str) -> Result<f64, String> {

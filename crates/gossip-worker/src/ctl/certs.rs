@@ -94,6 +94,7 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let cert = params.self_signed(&key).map_err(own)?;
+    fs::create_dir_all(dir).map_err(|e| Failure::Own(format!("--dir: cannot make {}: {e}", dir.display())))?;
     write_pair((&cert_file, &cert.pem()), (&key_file, &key.serialize_pem()))?;
     let files = vec![cert_file.display().to_string(), key_file.display().to_string()];
     let text = format!("{}: give it to every node and client\n{}: keep it to yourself", files[0], files[1]);

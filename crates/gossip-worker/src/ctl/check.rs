@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use gossip_client::{Client, Cursor, Error, ShardSpec};
 use serde_json::json;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::args::Check;
@@ -85,9 +86,17 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Figures, 
     let shard = |number| ShardSpec::new(name(number), name(number), name(number + 1));
     client.register_shards(client.op_id(), run, (0..WORKERS).map(shard).collect(), true).await?;
     let (term, begun) = (term(client).await, Instant::now());
-    let mut workers = JoinSet::new();
+    let (mut workers, (stop, stopped)) = (JoinSet::new(), watch::channel(false));
+    tokio::spawn(async move {
+        // Ctrl-C ends the load early, so that the run is still removed.
+        tokio::select! {
+            () = tokio::time::sleep(time) => {}
+            Ok(()) = tokio::signal::ctrl_c() => {}
+        }
+        stop.send_replace(true);
+    });
     for number in 0..WORKERS {
-        workers.spawn(work(client.clone(), run.to_owned(), name(number), begun + time));
+        workers.spawn(work(client.clone(), run.to_owned(), name(number), stopped.clone()));
     }
     let mut took = Vec::new();
     while let Some(worked) = workers.join_next().await {
@@ -107,10 +116,15 @@ async fn term(client: &Client) -> u64 {
 }
 
 /// One lease after the other until the time is over. Answers how long each write took.
-async fn work(client: Client, run: String, shard: String, until: Instant) -> Result<Vec<Duration>, Error> {
+async fn work(
+    client: Client,
+    run: String,
+    shard: String,
+    stopped: watch::Receiver<bool>,
+) -> Result<Vec<Duration>, Error> {
     let (mut took, mut written) = (Vec::new(), 0_u64);
     let mut note = |sent: Instant| took.push(sent.elapsed());
-    while Instant::now() < until {
+    while !*stopped.borrow() {
         let sent = Instant::now();
         let grant = client.acquire(client.op_id(), &run, &shard, "check", LEASE, Duration::ZERO).await?;
         note(sent);

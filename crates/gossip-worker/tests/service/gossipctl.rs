@@ -228,5 +228,13 @@ fn a_check_says_whether_the_machines_are_fast_enough_and_leaves_nothing_behind()
     assert!(figures["writes"].as_u64().unwrap() > 16, "{figures}");
     let slow = node.ctl("check --for 200ms --election-timeout-ms 0");
     assert_eq!((slow.code, slow.out.contains("too slow")), (4, true), "{slow:?}");
+    let mut long = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
+    let long = long.args(["--endpoints", &node.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
+    work::until("the load", || {
+        let runs = node.json("run list");
+        runs["runs"][0]["run"].as_str().is_some_and(|run| node.ctl(&format!("shard get {run} 00")).out.contains("00/"))
+    });
+    work::signal(&long, nix::sys::signal::Signal::SIGINT);
+    assert!(!long.wait_with_output().unwrap().stdout.is_empty(), "no report after Ctrl-C");
     assert_eq!(node.json("run list")["runs"], json!([]));
 }
