@@ -70,9 +70,12 @@ async fn it_is_refused_by_who_has_met_it_since_and_its_folder_stays_refused() {
 #[tokio::test]
 async fn a_node_that_has_what_the_others_lost_says_so_and_keeps_it() {
     let mut cluster = Cluster::start(3, &[]).await;
+    cluster.journaled().await;
     cluster.prepare(1).await;
     let (data, old) = (cluster.folder.path().join("n3"), cluster.folder.path().join("old"));
     cluster.nodes[1].kill();
+    // If n2 led, the copy must have the next term. Otherwise that term is used twice, and its entries cannot be told apart.
+    cluster.client.create_run(OpId::random(), "elected", Vec::new()).await.unwrap();
     copy(&data, &old);
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();
     cluster.client.complete(OpId::random(), RUN, &grant.lease, None).await.unwrap();
