@@ -57,7 +57,12 @@ const ALL: &[Row] = &[
     (M::ChecksumUnchecked, Radioactive, &["disk", "stopped"]),
     (M::EmptyLearnerVotes, Radioactive, &["voters"]),
     (M::RestoreKeepsFences, Sunny, &["S2"]),
-    (M::SetBackUnnoticed, Radioactive, &["applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"]),
+    // Lost entries can also keep a run from coming to its end.
+    (
+        M::SetBackUnnoticed,
+        Radioactive,
+        &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"],
+    ),
     (M::GossipOwnFactsOnly, Stormy, &["G1"]),
     // A node that took an older fact may pass it on, and the others refuse the message: the world's own assertion.
     (M::OlderFactOverwrites, Stormy, &["G1", "panic"]),
