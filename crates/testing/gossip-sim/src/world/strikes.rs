@@ -51,6 +51,10 @@ impl World {
             action => place.is_some_and(|place| self.strike_machine(place, action)),
         };
         if !took_hold {
+            // A machine keeps its new rate for its next process, so the judge must know it.
+            if matches!(planned.action, Action::Rate(..)) {
+                self.tell_strike(&planned, place);
+            }
             return;
         }
         self.mark_fault(planned.fault);

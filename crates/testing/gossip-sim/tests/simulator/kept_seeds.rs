@@ -38,6 +38,12 @@ fn what_was_found_stays_mended() {
     }
 }
 
+/// Its leader's clock runs 60 % fast, so beliefs may overlap.
+#[test]
+fn the_judge_hears_of_a_clock_that_was_bent_while_its_node_was_down() {
+    assert_eq!(run(&Plan::new(261_243_945, Radioactive, Length::Short)).violation, None);
+}
+
 #[cfg(feature = "mutants")]
 mod mutants {
     use super::*;
