@@ -121,8 +121,8 @@ pub struct Driver<F> {
     ready: watch::Sender<bool>,
     members: watch::Sender<Members>,
     level: watch::Sender<Level>,
-    /// The leader that was spoken of last.
-    leader: Option<NodeId>,
+    /// The leader that was logged last, and the term at that time.
+    leader: (Option<NodeId>, u64),
 }
 
 impl<F: FnMut(Message, &[Member])> Driver<F> {
@@ -162,7 +162,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             ready,
             members,
             level,
-            leader: None,
+            leader: (None, 0),
         };
         Ok((driver, handle))
     }
@@ -346,20 +346,29 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     }
 
     /// One line for each change of the leader that this node knows.
-    fn tell_leader(&mut self, status: &Status) {
+    fn log_leader(&mut self, status: &Status) {
         let named = |id: NodeId| {
             let member = self.group.members().nodes.iter().find(|member| member.id == id);
             member.map_or_else(|| format!("node {id}"), |member| member.name.clone())
         };
         let term = status.term;
-        match (self.leader, status.leader) {
+        match (self.leader.0, status.leader) {
             (_, Some(leader)) if leader == status.id => tracing::info!("leads in term {term}"),
             (_, Some(leader)) => tracing::info!("follows {} in term {term}", named(leader)),
-            (Some(lost), None) if lost == status.id => tracing::warn!("leads no more"),
+            (Some(lost), None) if lost == status.id => {
+                let cause = if term > self.leader.1 {
+                    "another node began an election"
+                } else if self.group.is_removed() {
+                    "this node was removed"
+                } else {
+                    "no majority of the nodes answered within the election time-out"
+                };
+                tracing::warn!("leads no more: {cause}");
+            }
             (Some(lost), None) => tracing::warn!("lost the leader {}", named(lost)),
             (None, None) => {}
         }
-        self.leader = status.leader;
+        self.leader = (status.leader, term);
     }
 
     /// Tells the async world what has moved.
@@ -375,8 +384,8 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             tracing::info!(level = status.level.0, "the cluster's level has risen");
         }
         let leads = status.role == Role::Leader;
-        if status.leader != self.leader {
-            self.tell_leader(&status);
+        if status.leader != self.leader.0 {
+            self.log_leader(&status);
         }
         metrics::gauge!("gossip_level").set(f64::from(status.level.0));
         metrics::gauge!("gossip_raft_term").set(status.term as f64);

@@ -55,7 +55,13 @@ impl Cluster {
 
     /// An empty `op_id` is none.
     async fn change(&self, pass: &Pass, op_id: &str, change: Change) -> Result<u64, Status> {
-        let (what, subject) = (format!("{change:?}"), audit::Subject { op_id, ..audit::Subject::default() });
+        let what = match &change {
+            Change::AddNode { name, address } => format!("add-node {name} at {address}"),
+            Change::RemoveNode { name } => format!("remove-node {name}"),
+            Change::MoveNode { node, address } => format!("move-node {node} to {address}"),
+            Change::TransferLeader { to } => format!("transfer-leader to {}", to.as_deref().unwrap_or("any voter")),
+        };
+        let subject = audit::Subject { op_id, ..audit::Subject::default() };
         let outcome = self.carry_out(op_id, change).await;
         audit::changed(pass, &what, subject, outcome.as_ref().err());
         outcome
