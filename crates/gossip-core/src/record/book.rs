@@ -32,9 +32,9 @@ pub fn part_keys(indexes: Range<u64>) -> Range<Vec<u8>> {
     part_key(indexes.start, 0)..part_key(indexes.end, 0)
 }
 
-/// A snapshot's data as keys and values.
-pub fn parts(record: &SnapshotRecord) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
-    (0..).zip(record.data.chunks(PIECE)).map(|(number, bytes)| {
+/// A snapshot's data as keys and values, in parts of `size` bytes. A reader takes parts of any size.
+pub fn parts(record: &SnapshotRecord, size: usize) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
+    (0..).zip(record.data.chunks(size)).map(|(number, bytes)| {
         let key = part_key(record.index, number);
         let value = seal_bytes(&key, bytes);
         (key, value)
@@ -49,7 +49,8 @@ pub struct Book {
     snapshot: Option<(u64, u32)>,
     /// Entries up to here may go.
     compact_to: u64,
-    without_parts: bool,
+    /// The size of the parts, if the store writes them itself.
+    without_parts: Option<usize>,
 }
 
 impl Book {
@@ -80,8 +81,8 @@ impl Book {
 
     /// For a store that writes a snapshot's [`parts`] itself. They must be durable before the snapshot is put, and stay until the next one is.
     #[must_use]
-    pub fn without_parts(self) -> Self {
-        Book { without_parts: true, ..self }
+    pub fn without_parts(self, size: usize) -> Self {
+        Book { without_parts: Some(size), ..self }
     }
 
     /// Puts the founding snapshot into an empty database.
@@ -128,12 +129,13 @@ impl Book {
     }
 
     fn put_snapshot(&mut self, changes: &mut Changes, record: &SnapshotRecord) {
-        if !self.without_parts {
+        if self.without_parts.is_none() {
             let (index, old) = self.snapshot.unwrap_or_default();
             changes.extend((0..old).map(|part| Change { key: part_key(index, part), value: None }));
-            changes.extend(parts(record).map(|(key, value)| Change { key, value: Some(value) }));
+            changes.extend(parts(record, PIECE).map(|(key, value)| Change { key, value: Some(value) }));
         }
-        let parts = u32::try_from(record.data.len().div_ceil(PIECE)).expect("a snapshot of less than 64 TiB");
+        let parts = record.data.len().div_ceil(self.without_parts.unwrap_or(PIECE));
+        let parts = u32::try_from(parts).expect("a snapshot of less than 16 TiB");
         let head = SnapshotHead::new(record.index, record.term, parts, &record.conf_state);
         changes.push(Change { key: SNAPSHOT.to_vec(), value: Some(seal(SNAPSHOT, &head)) });
         self.snapshot = Some((record.index, parts));

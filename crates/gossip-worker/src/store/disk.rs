@@ -23,7 +23,7 @@ use super::folder::{check_room, lock, make, sync_folder};
 use super::identity::{Card, Identity, look_past_failure};
 use super::journal::{self, Journal};
 use super::record::{Database, FORMAT, JOURNALED, OWNER, Records, SEGMENT, VERSION, WRITES, batch};
-use super::snapshots::Snapshots;
+use super::snapshots::{PART, Snapshots};
 use super::witness::Witness;
 
 /// Stores that are being opened.
@@ -97,7 +97,7 @@ impl Disk {
             snapshots: Snapshots::new(db, folder, recovered.snapshot.as_ref().map_or(0, |record| record.index))?,
             database,
             journal,
-            book: book.without_parts(),
+            book: book.without_parts(PART),
             writes,
             witness,
             _lock: lock,
@@ -233,7 +233,7 @@ pub fn clear(folder: &Path) -> Result<(), StoreError> {
 
 fn open_database(database: &Path) -> Result<Db, StoreError> {
     remove_leftovers(database)?;
-    let config = sled::Config::default().path(database).flush_every_ms(None).cache_capacity(32 << 20);
+    let config = sled::Config::default().path(database).flush_every_ms(None).cache_capacity(8 << 20);
     let config = config.segment_size(SEGMENT).mode(sled::Mode::HighThroughput);
     config.open().map_err(|e| unusable(database, e))
 }

@@ -13,8 +13,11 @@ use super::error::StoreError;
 use super::folder::check_room;
 use super::record::Database;
 
+/// Bytes of one part. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
+pub(super) const PART: usize = 4 << 10;
+
 /// Parts between two syncs. A sync of the log may have to wait for all that is unsynced on the same disk.
-const UNSYNCED: usize = 32;
+const UNSYNCED: usize = (512 << 10) / PART;
 
 /// The thread that encodes gives way to those that serve callers.
 const NICE: i32 = 10;
@@ -76,7 +79,7 @@ impl Snapshots {
         let (database, current) = (Database::new(self.db.clone(), &self.folder)?, self.indexes().current);
         check_room(&self.folder, record.data.len() as u64)?;
         let removals = self.db.range(part_keys(0..current)).keys().map(|key| self.db.remove(key?));
-        let insertions = parts(record).map(|(key, value)| self.db.insert(key, value));
+        let insertions = parts(record, PART).map(|(key, value)| self.db.insert(key, value));
         for (count, changed) in (1..).zip(removals.chain(insertions)) {
             changed?;
             if count % UNSYNCED == 0 {
