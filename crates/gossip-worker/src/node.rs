@@ -26,7 +26,7 @@ use tower::util::{MapRequestLayer, MapResponseLayer};
 use crate::accept;
 use crate::clock::Clock;
 use crate::config::Settings;
-use crate::driver::{Driver, Handle, Parts, Stopped, Verdict};
+use crate::driver::{Driver, Handle, Parts, Stopped, Verdict, discard};
 use crate::founding;
 use crate::gauges;
 use crate::gossip::{Gossip, GossipView};
@@ -221,7 +221,7 @@ fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored:
     let now = clock.now();
     let mut config = settings.group.clone();
     config.seed = local.id.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ now.as_nanos() ^ u64::from(std::process::id());
-    let machine = State::new(settings.quotas.clone(), settings.planted);
+    let machine = State::new(settings.quotas.clone(), settings.planted).discarding_with(discard);
     let group = Group::new(local.id, config, stored.recovered, machine, settings.planted, now)
         .map_err(|e| Exit::Fatal(e.to_string()))?;
     let slot = Arc::new(OnceLock::new());

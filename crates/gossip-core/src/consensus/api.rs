@@ -232,16 +232,15 @@ impl std::fmt::Debug for Frozen {
     }
 }
 
-/// The payload of a snapshot.
+/// The payload of a snapshot. A reader borrows the machine's bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct SnapshotData {
+pub struct SnapshotData<B = Vec<u8>> {
     /// Who is in the group.
     pub members: Members,
     /// The lease clock.
     pub stamp: u64,
     /// [`StateMachine::snapshot`].
-    #[serde(deserialize_with = "crate::bytes::deserialize")]
-    pub machine: Vec<u8>,
+    pub machine: B,
     /// What became of changes of members. It stands behind all else, and not before its level.
     #[serde(skip)]
     pub(super) done: Done,

@@ -85,7 +85,7 @@ pub(super) fn decode_entry<'a, C: Deserialize<'a>>(bytes: &'a [u8], knows: Level
     }
 }
 
-pub(super) fn decode_snapshot(bytes: &[u8], knows: Level) -> Result<(Level, SnapshotData), String> {
+pub(super) fn decode_snapshot(bytes: &[u8], knows: Level) -> Result<(Level, SnapshotData<&[u8]>), String> {
     match parts(bytes)? {
         (PLAIN, rest) => Ok((Level::default(), read(rest)?)),
         (_, rest) => {

@@ -159,7 +159,8 @@ impl<M: StateMachine> Group<M> {
     fn install(&mut self, record: &super::api::SnapshotRecord) -> Result<(), String> {
         let (level, data) = decode_snapshot(&record.data, self.config.knows)?;
         self.set_level(level);
-        self.machine.restore(&data.machine).map_err(|e| e.to_string())?;
+        self.machine.clear();
+        self.machine.restore(data.machine).map_err(|e| e.to_string())?;
         (self.members, self.done) = (data.members, data.done);
         self.stamp = Stamp(data.stamp);
         self.conf_state = record.conf_state.clone();
@@ -249,6 +250,10 @@ impl<M: StateMachine> Group<M> {
     }
 
     fn serve_reads(&mut self) {
+        // A snapshot that could not be read has left the machine empty.
+        if self.failed {
+            return;
+        }
         for (token, query) in self.reads.servable(self.applied) {
             let view = self.machine.read(&query);
             self.outputs.push_back(Output::Read { token, applied: self.applied, view });

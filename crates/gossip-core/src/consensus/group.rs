@@ -97,7 +97,7 @@ impl<M: StateMachine> Group<M> {
             let (level, data) = decode_snapshot(&record.data, config.knows).map_err(StartError)?;
             levels.current = level;
             machine.set_level(level);
-            machine.restore(&data.machine).map_err(|e| StartError(e.to_string()))?;
+            machine.restore(data.machine).map_err(|e| StartError(e.to_string()))?;
             (members, stamp, done) = (data.members, Stamp(data.stamp), data.done);
         }
         if planted.is(Mutant::RestartDropsTail) && recovered.entries.len() > 1 {

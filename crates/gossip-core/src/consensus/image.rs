@@ -86,9 +86,10 @@ impl<M: StateMachine> Group<M> {
         // A build of level 0 would found an empty cluster over it.
         let level = level.max(Level::FIRST_NAMED);
         machine.set_level(level);
-        machine.restore(&data.machine).map_err(|e| e.to_string())?;
+        machine.restore(data.machine).map_err(|e| e.to_string())?;
         machine.take_over(rise);
-        let data = SnapshotData { members: members.clone(), machine: machine.snapshot(), ..data };
+        let data =
+            SnapshotData { members: members.clone(), machine: machine.snapshot(), stamp: data.stamp, done: data.done };
         Ok(SnapshotRecord {
             index: image.index.saturating_add(rise),
             term: image.term,

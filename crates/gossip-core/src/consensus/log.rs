@@ -122,22 +122,21 @@ impl Log {
         self.snapshot = Some(record);
     }
 
-    /// Keeps a snapshot that this node made.
-    pub(super) fn keep(&mut self, record: SnapshotRecord) {
+    /// Keeps a snapshot that this node made. Returns the previous one.
+    pub(super) fn keep(&mut self, record: SnapshotRecord) -> Option<SnapshotRecord> {
         assert!(record.index >= self.snapshot_index(), "an older snapshot replaces a newer one");
-        self.snapshot = Some(record);
         self.wanted.set(false);
+        self.snapshot.replace(record)
     }
 
-    /// Drops entries up to `index`, which the snapshot must hold.
-    pub(super) fn compact(&mut self, index: u64) {
+    /// Removes and returns the entries up to `index`, which the snapshot must hold. The time grows only with the entries that stay.
+    pub(super) fn compact(&mut self, index: u64) -> VecDeque<Entry> {
         assert!(index <= self.snapshot_index(), "entries up to {index} dropped that no snapshot holds");
-        while self.entries.front().is_some_and(|e| e.index <= index) {
-            if let Some(gone) = self.entries.pop_front() {
-                self.bytes -= size_of(&gone);
-                self.before = (gone.index, gone.term);
-            }
-        }
+        let kept = self.entries.split_off(self.entries.partition_point(|entry| entry.index <= index));
+        let gone = std::mem::replace(&mut self.entries, kept);
+        self.bytes = self.entries.iter().map(size_of).sum();
+        self.before = gone.back().map_or(self.before, |last| (last.index, last.term));
+        gone
     }
 
     /// Whether a follower needs a newer snapshot than there is.

@@ -64,7 +64,16 @@ pub trait StateMachine: Debug {
     /// # Errors
     /// A snapshot that cannot be read: the node must stop.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
+
+    /// Frees the state before [`StateMachine::restore`] replaces it, so that a node never holds two large states.
+    fn clear(&mut self) {}
+
+    /// Frees a value that grows with the state. A large machine leaves that to another thread.
+    fn discard(&self, _: Garbage) {}
 }
+
+/// A value that is no longer needed and takes long to free.
+pub type Garbage = Box<dyn Send>;
 
 /// Encodes a state that was copied before.
 pub type Encoder = Box<dyn FnOnce() -> Vec<u8> + Send>;

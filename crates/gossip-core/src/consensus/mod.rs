@@ -31,4 +31,4 @@ pub use api::{
 pub use group::Group;
 pub use incoming::BadMessage;
 pub use log::StartError;
-pub use machine::{Encoder, RestoreError, StateMachine};
+pub use machine::{Encoder, Garbage, RestoreError, StateMachine};

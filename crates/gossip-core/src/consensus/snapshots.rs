@@ -38,11 +38,9 @@ impl<M: StateMachine> Group<M> {
             return;
         }
         let compact_to = log.cut(record.index, self.config.keep_entries, self.config.keep_bytes);
-        log.keep(record.clone());
+        let previous = log.keep(record.clone());
         let compact_to = (compact_to >= log.first()).then_some(compact_to);
-        if let Some(index) = compact_to {
-            log.compact(index);
-        }
+        self.machine.discard(Box::new((previous, compact_to.map(|index| log.compact(index)))));
         self.tickets += 1;
         // Nothing waits for it: until it is durable the log on disk still says the same.
         let newest = self.unsynced.back().map(|(_, number)| *number);

@@ -6,7 +6,7 @@ use super::error::Rejection;
 use super::ids::Stamp;
 use super::state::State;
 use super::waits::WaitKey;
-use crate::consensus::{Encoder, RestoreError, StateMachine};
+use crate::consensus::{Encoder, Garbage, RestoreError, StateMachine};
 use crate::level::Level;
 
 impl StateMachine for State {
@@ -58,5 +58,14 @@ impl StateMachine for State {
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
         self.replace_by(snapshot)
+    }
+
+    fn clear(&mut self) {
+        self.data.tenants.clear();
+        self.data.idle.clear();
+    }
+
+    fn discard(&self, garbage: Garbage) {
+        (self.discard)(garbage);
     }
 }

@@ -14,6 +14,7 @@ use super::oplog::{CommandHash, Entry, OpLog, Outcome, RunMark};
 use super::paged::PagedVec;
 use super::range::Range;
 use super::shard::{Root, Shard, Slot};
+use crate::consensus::Garbage;
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 
@@ -25,6 +26,7 @@ pub(super) struct Context {
     pub(super) payload: CommandHash,
     pub(super) level: Level,
     pub(super) planted: Planted,
+    pub(super) discard: fn(Garbage),
     /// The fence of new shards: not below any that a deleted run of the tenant has granted.
     pub(super) floor: Fence,
     /// The tenant's quota of shards, and how many it has.
@@ -284,6 +286,12 @@ impl Run {
         self.names.clear();
         self.claims.clear();
         self.counts = ShardCounts::default();
+        // A snapshot holds each root's range twice.
+        for (root, shard) in self.roots.iter().zip(self.shards.iter_mut()) {
+            if shard.range == root.range {
+                shard.range = root.range.clone();
+            }
+        }
         for (slot, shard) in (0..).zip(self.shards.iter()) {
             self.names.insert(shard.name.clone(), slot);
             self.claims.insert(slot, shard);

@@ -44,7 +44,7 @@ impl Run {
         if !rules::end_fences(cx.planted) {
             return;
         }
-        self.claims.clear();
+        (cx.discard)(Box::new(std::mem::take(&mut self.claims)));
         for shard in self.shards.iter_mut().filter(|shard| !shard.status.is_terminal()) {
             *self.counts.of(shard.status) -= 1;
             shard.status = ShardStatus::Cancelled;

@@ -21,9 +21,9 @@ const ADDED: u8 = 3;
 
 /// What level 1 added.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Added {
+struct Added<P = Pace> {
     /// Of each shard, in the order of tenants, runs and slots.
-    paces: Vec<Pace>,
+    paces: Vec<P>,
     /// Of each deletion, in the order of tenants and deletions: its log index.
     deleted_at: Vec<u64>,
 }
@@ -48,7 +48,7 @@ impl State {
 
     /// Leaves the state as it is when the bytes are refused.
     pub(super) fn replace_by(&mut self, bytes: &[u8]) -> Result<(), RestoreError> {
-        let mut next = State::new(self.data.quotas.clone(), self.planted);
+        let mut next = State::new(self.data.quotas.clone(), self.planted).discarding_with(self.discard);
         (next.data, next.level) = (decode(bytes)?, self.level);
         for run in next.data.tenants.values_mut().flat_map(|tenant| tenant.runs.values_mut()) {
             run.reindex();
@@ -70,7 +70,7 @@ fn encode(data: &Data, level: Level) -> Vec<u8> {
         return bytes;
     }
     let runs = data.tenants.values().flat_map(|tenant| tenant.runs.values());
-    let paces = runs.flat_map(|run| run.shards.iter()).map(|shard| shard.pace).collect();
+    let paces = runs.flat_map(|run| run.shards.iter()).map(|shard| &shard.pace).collect();
     let deleted_at = data.tenants.values().flat_map(|tenant| &tenant.deleted_at).copied().collect();
     postcard::to_extend(&Added { paces, deleted_at }, bytes).expect(known)
 }

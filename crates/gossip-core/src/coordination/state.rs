@@ -13,6 +13,7 @@ use super::limits::{DELETIONS_PER_TENANT, IDLE_TENANTS, Quotas};
 use super::oplog::CommandHash;
 use super::rules;
 use super::run::{Context, Quota, Run};
+use crate::consensus::Garbage;
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 
@@ -27,6 +28,7 @@ pub struct State {
     pub(super) planted: Planted,
     /// The entry in which the last mutation took place, if it was a repetition; 0 if it was refused.
     pub(super) effect: Option<u64>,
+    pub(super) discard: fn(Garbage),
     scratch: Vec<u8>,
 }
 
@@ -85,7 +87,13 @@ impl State {
             idle: VecDeque::new(),
             floor: Fence::default(),
         };
-        State { data, level: Level::default(), planted, effect: None, scratch: Vec::new() }
+        State { data, level: Level::default(), planted, effect: None, discard: drop, scratch: Vec::new() }
+    }
+
+    /// Hands large values, such as a deleted run, to `discard` instead of freeing them while callers wait.
+    #[must_use]
+    pub fn discarding_with(self, discard: fn(Garbage)) -> Self {
+        State { discard, ..self }
     }
 
     /// The lease clock as of the last applied entry.
@@ -157,8 +165,8 @@ impl State {
             max: quotas.shards_per_tenant.min(u64::from(u32::MAX)),
             used: tenant.shards,
         };
-        let (level, planted) = (self.level, self.planted);
-        let cx = Context { index, now: *clock, payload, level, planted, floor: tenant.floor, shards };
+        let (level, planted, discard) = (self.level, self.planted, self.discard);
+        let cx = Context { index, now: *clock, payload, level, planted, discard, floor: tenant.floor, shards };
         let before = run.shards.len();
         let answer = run.apply(&cx, command);
         tenant.shards += (run.shards.len() - before) as u64;
@@ -227,7 +235,7 @@ impl State {
         let highest = run.shards.iter().map(|shard| shard.fence).max().unwrap_or_default();
         tenant.floor = tenant.floor.max(highest);
         tenant.shards -= run.shards.len() as u64;
-        tenant.runs.remove(&command.run);
+        (self.discard)(Box::new(tenant.runs.remove(&command.run)));
         tenant.deletions.push_back((command.op_id, payload));
         tenant.deleted_at.push_back(rules::deleted_at(self.level, index));
         if tenant.deletions.len() > DELETIONS_PER_TENANT {

@@ -2,10 +2,12 @@
 
 mod budget;
 mod disk;
+mod garbage;
 mod handle;
 mod notices;
 mod pump;
 
+pub use garbage::discard;
 pub(crate) use handle::RETRY_AFTER;
 pub use handle::{Failure, Handle, ReadAnswer, StatusPage, Verdict};
 pub use pump::{Driver, Parts, Stopped};
