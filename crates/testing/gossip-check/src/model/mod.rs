@@ -1,8 +1,6 @@
-//! Sequential specifications, for the search in [`crate::wgl`].
+//! A register model for [`crate::wgl`], and generators of histories for tests and benchmarks.
 
 pub mod generate;
 mod register;
-mod set;
 
 pub use register::{Register, RegisterInput, RegisterOutput};
-pub use set::{Set, SetInput, SetOutput};

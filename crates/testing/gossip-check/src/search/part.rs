@@ -6,6 +6,9 @@ use crate::history::Call;
 use crate::service::Wrong;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 
+/// A violation names the last change before the wrong answer, and this many more that overlap its call.
+const MOST_CONCURRENT: usize = 3;
+
 /// A model that can say why it does not allow a step.
 pub(super) trait Explains: Model {
     fn why_not(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Wrong>;
@@ -48,8 +51,15 @@ impl<'a, M: Explains> Part<'a, M> {
         let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
         let is_change =
             |entry: &Entry<_, _>| entry.answered.is_some_and(|at| at < end as u64) && !self.model.is_read(&entry.input);
-        let last_change = failure.prefix.iter().rfind(|&&entry| is_change(&self.entries[entry]));
-        let calls = failure.part.iter().chain(last_change).filter_map(|&entry| self.calls[entry].as_ref());
+        let mut changes = failure.prefix.iter().rev().filter(|&&change| is_change(&self.entries[change]));
+        let last_change = changes.next();
+        let concurrent = changes.filter(|&&change| self.entries[change].answered > Some(entry.invoked));
+        let involved = [&failure.stuck]
+            .into_iter()
+            .chain(&failure.blocker)
+            .chain(last_change)
+            .chain(concurrent.take(MOST_CONCURRENT));
+        let calls = involved.filter_map(|&entry| self.calls[entry].as_ref());
         let calls = calls.filter(|call| call.completed_at.unwrap_or(call.at) <= end);
         found.broken.push(Broken::new(id, format!("{}: no order explains the {f}: {what}", self.title), calls));
     }

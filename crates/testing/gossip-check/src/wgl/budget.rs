@@ -1,52 +1,35 @@
-//! What a search may spend.
+//! The time and memory that a search may use.
 
 use std::time::Instant;
 
-use super::Exhausted;
+use super::{Exhausted, Limits};
 
-/// The clock is looked at once in so much work.
-const WORK_BETWEEN_LOOKS: u64 = 1024;
+/// Operations examined between two readings of the clock.
+const CLOCK_INTERVAL: usize = 1024;
 
-/// When to give up.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Budget {
-    pub(super) deadline: Instant,
-    /// Bytes.
-    pub(super) memory: usize,
-    /// A unit is one operation looked at, whatever for: a step of the search takes as many as it has to go through.
-    pub(super) work: u64,
-}
-
-/// Counts work, and looks at the clock by work and not by steps: with very many open operations one step can be long.
+/// Counts operations instead of steps, because one step can examine very many open operations.
 #[derive(Debug)]
-pub(super) struct Meter {
-    budget: Budget,
-    spent: u64,
-    next_look: u64,
+pub(super) struct Budget {
+    deadline: Instant,
+    memory: usize,
+    since_clock: usize,
 }
 
-impl Meter {
-    pub(super) fn new(budget: Budget) -> Self {
-        Self { budget, spent: 0, next_look: WORK_BETWEEN_LOOKS }
+impl Budget {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self { deadline: Instant::now() + limits.time, memory: limits.memory, since_clock: 0 }
     }
 
-    pub(super) fn spent(&self) -> u64 {
-        self.spent
-    }
-
-    pub(super) fn work(&mut self, units: usize) -> Result<(), Exhausted> {
-        self.spent += units as u64;
-        if self.spent > self.budget.work {
-            return Err(Exhausted::Time);
-        }
-        if self.spent < self.next_look {
+    pub(super) fn work(&mut self, operations: usize) -> Result<(), Exhausted> {
+        self.since_clock += operations;
+        if self.since_clock < CLOCK_INTERVAL {
             return Ok(());
         }
-        self.next_look = self.spent + WORK_BETWEEN_LOOKS;
-        if Instant::now() > self.budget.deadline { Err(Exhausted::Time) } else { Ok(()) }
+        self.since_clock = 0;
+        if Instant::now() > self.deadline { Err(Exhausted::Time) } else { Ok(()) }
     }
 
     pub(super) fn memory(&self, bytes: usize) -> Result<(), Exhausted> {
-        if bytes > self.budget.memory { Err(Exhausted::Memory) } else { Ok(()) }
+        if bytes > self.memory { Err(Exhausted::Memory) } else { Ok(()) }
     }
 }

@@ -8,64 +8,14 @@ use hashbrown::HashTable;
 /// A state that was met, by number.
 pub(super) type StateId = u32;
 
-/// A set of small numbers of which few are in it: words, and above them one bit for each word that is not zero.
-#[derive(Debug)]
-struct Sparse {
-    words: Vec<u64>,
-    summary: Vec<u64>,
-}
-
-impl Sparse {
-    fn new(most: usize) -> Self {
-        let words = most.div_ceil(64);
-        Self { words: vec![0; words], summary: vec![0; words.div_ceil(64)] }
-    }
-
-    fn set(&mut self, bit: usize) {
-        self.words[bit / 64] |= 1 << (bit % 64);
-        self.summary[bit / 4096] |= 1 << (bit / 64 % 64);
-    }
-
-    fn clear(&mut self, bit: usize) {
-        let word = &mut self.words[bit / 64];
-        *word &= !(1 << (bit % 64));
-        if *word == 0 {
-            self.summary[bit / 4096] &= !(1 << (bit / 64 % 64));
-        }
-    }
-
-    fn used(&self) -> impl Iterator<Item = usize> {
-        self.summary.iter().enumerate().flat_map(|(i, word)| bits(*word).map(move |bit| 64 * i + bit))
-    }
-
-    /// The shortest words that tell this set from any other.
-    fn write(&self, out: &mut Vec<u64>) {
-        let len = self.summary.len() - self.summary.iter().rev().take_while(|word| **word == 0).count();
-        for (i, summary) in self.summary[..len].iter().enumerate() {
-            out.push(*summary);
-            out.extend(bits(*summary).map(|bit| self.words[64 * i + bit]));
-        }
-    }
-}
-
-/// The places of a word's ones.
-fn bits(mut word: u64) -> impl Iterator<Item = usize> {
-    std::iter::from_fn(move || {
-        let bit = (word != 0).then(|| word.trailing_zeros() as usize)?;
-        word &= word - 1;
-        Some(bit)
-    })
-}
-
 /// Which operations are placed. Answered ones are numbered in order of invocation, so that all but a short window of them
 /// is full or empty; open ones have words of their own, since they would keep that window open for ever.
 #[derive(Debug)]
 pub(super) struct Placed {
     answered: Vec<u64>,
-    open: Vec<u64>,
+    open: Vec<bool>,
     /// Of the open ones those that are not spent: the others make no difference to what is still to come.
-    live: Sparse,
-    live_count: usize,
+    live: Vec<usize>,
     /// The first word of `answered` that is not full.
     base: usize,
     /// How many answered operations are placed.
@@ -76,9 +26,8 @@ impl Placed {
     pub(super) fn new(answered: usize, open: usize) -> Self {
         Self {
             answered: vec![0; answered.div_ceil(64) + 1],
-            open: vec![0; open.div_ceil(64)],
-            live: Sparse::new(open),
-            live_count: 0,
+            open: vec![false; open],
+            live: Vec::new(),
             base: 0,
             count: 0,
         }
@@ -98,35 +47,26 @@ impl Placed {
         self.base = self.base.min(bit / 64);
     }
 
-    pub(super) fn set_open(&mut self, bit: usize) {
-        self.open[bit / 64] |= 1 << (bit % 64);
-    }
-
-    pub(super) fn clear_open(&mut self, bit: usize) {
-        self.open[bit / 64] &= !(1 << (bit % 64));
+    pub(super) fn set_open(&mut self, bit: usize, is_placed: bool) {
+        self.open[bit] = is_placed;
+        self.set_live(bit, is_placed);
     }
 
     pub(super) fn has_open(&self, bit: usize) -> bool {
-        self.open[bit / 64] & (1 << (bit % 64)) != 0
+        self.open[bit]
     }
 
-    pub(super) fn set_live(&mut self, bit: usize) {
-        self.live.set(bit);
-        self.live_count += 1;
-    }
-
-    pub(super) fn clear_live(&mut self, bit: usize) {
-        self.live.clear(bit);
-        self.live_count -= 1;
-    }
-
-    pub(super) fn live_count(&self) -> usize {
-        self.live_count
+    pub(super) fn set_live(&mut self, bit: usize, is_live: bool) {
+        match (self.live.binary_search(&bit), is_live) {
+            (Err(at), true) => self.live.insert(at, bit),
+            (Ok(at), false) => _ = self.live.remove(at),
+            _ => {}
+        }
     }
 
     /// The open operations that are placed and not spent, by bit.
-    pub(super) fn live(&self) -> impl Iterator<Item = usize> {
-        self.live.used().flat_map(|word| bits(self.live.words[word]).map(move |bit| 64 * word + bit))
+    pub(super) fn live(&self) -> &[usize] {
+        &self.live
     }
 
     /// Writes the shortest words that tell this set from any other, but for the open operations that are spent.
@@ -140,7 +80,10 @@ impl Placed {
             out.push(*word);
             left -= word.count_ones();
         }
-        self.live.write(out);
+        // One word for each used group of 32 bits: the group's number, then its bits.
+        for group in self.live.chunk_by(|a, b| a / 32 == b / 32) {
+            out.push(group.iter().fold((group[0] as u64 / 32) << 32, |word, bit| word | 1 << (bit % 32)));
+        }
     }
 }
 

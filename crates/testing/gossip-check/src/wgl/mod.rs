@@ -10,20 +10,15 @@
 
 mod budget;
 mod events;
-mod explain;
-mod frontier;
 mod memo;
 mod search;
 
-#[cfg(test)]
-mod tests;
-
 use std::fmt::Debug;
 use std::hash::Hash;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use budget::Budget;
-use search::{End, Search};
+use search::Search;
 
 /// A sequential specification.
 pub trait Model {
@@ -60,7 +55,7 @@ pub struct Entry<I, O> {
     pub output: Option<O>,
 }
 
-/// When to give up. The time holds for all of a check: for making ready, for the search, and for making small what fails.
+/// When to give up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub time: Duration,
@@ -95,8 +90,8 @@ pub struct Failure<S> {
     pub stuck: usize,
     /// A linearization of what was answered before it, as long as one was found.
     pub prefix: Vec<usize>,
-    /// The smallest part of the history found that shows the failure, in order of invocation; ends with `stuck`'s answer.
-    pub part: Vec<usize>,
+    /// The last operation of `prefix` that made `stuck` impossible. `None` if it never was possible.
+    pub blocker: Option<usize>,
     /// States in which everything before that answer could have left the object, at most [`STATES_SHOWN`].
     pub states: Vec<S>,
 }
@@ -107,10 +102,5 @@ pub const STATES_SHOWN: usize = 8;
 ///
 /// Equal times count as concurrent.
 pub fn check<M: Model>(model: &M, entries: &[Entry<M::Input, M::Output>], limits: Limits) -> Outcome<M::State> {
-    let budget = Budget { deadline: Instant::now() + limits.time, memory: limits.memory, work: u64::MAX };
-    match Search::run(model, entries, model.init(), budget) {
-        (End::Found(order), _) => Outcome::Linearizable(order),
-        (End::Stuck(stuck), work) => Outcome::Illegal(explain::failure(model, entries, stuck, budget, work)),
-        (End::Exhausted(what), _) => Outcome::Unknown(what),
-    }
+    Search::new(model, entries, Budget::new(limits)).and_then(Search::run).unwrap_or_else(Outcome::Unknown)
 }

@@ -5,25 +5,21 @@ use std::hash::Hash;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::budget::{Budget, Meter};
+use super::budget::Budget;
 use super::events::{Events, Place};
 use super::memo::{Memo, Placed, StateId};
-use super::{Entry, Exhausted, Model, STATES_SHOWN};
+use super::{Entry, Exhausted, Failure, Model, Outcome, STATES_SHOWN};
 
-/// Where the search got stuck for good.
-#[derive(Debug, Clone)]
-pub(super) struct Stuck<S> {
-    pub(super) operation: usize,
-    pub(super) prefix: Vec<usize>,
-    /// States before the answer that could not be explained.
-    pub(super) states: Vec<S>,
-}
-
-#[derive(Debug)]
-pub(super) enum End<S> {
-    Found(Vec<usize>),
-    Stuck(Stuck<S>),
-    Exhausted(Exhausted),
+/// The latest answer that the search has reached.
+#[derive(Debug, Default)]
+struct Furthest {
+    rank: u32,
+    operation: usize,
+    /// The first path that led there.
+    prefix: Vec<usize>,
+    /// How many steps of `prefix` the current path still shares.
+    shared: usize,
+    states: Vec<StateId>,
 }
 
 /// The bit of an operation.
@@ -58,68 +54,48 @@ pub(super) struct Search<'a, M: Model> {
     path: Vec<Step>,
     /// Open operations that were not placed and are spent: nobody need pass by them any more.
     aside: Vec<usize>,
-    meter: Meter,
-    furthest: u32,
-    stuck: Option<(usize, Vec<usize>, Vec<StateId>)>,
+    budget: Budget,
+    furthest: Furthest,
 }
 
 impl<'a, M: Model> Search<'a, M> {
-    /// Looks for one linearization, and says how much work that was.
-    pub(super) fn run(
+    pub(super) fn new(
         model: &'a M,
         entries: &'a [Entry<M::Input, M::Output>],
-        init: M::State,
-        budget: Budget,
-    ) -> (End<M::State>, u64) {
-        let mut meter = Meter::new(budget);
-        let numbered = match number(entries, &mut meter) {
-            Ok(numbered) => numbered,
-            Err(what) => return (End::Exhausted(what), meter.spent()),
-        };
-        let mut search = Self::new(model, entries, init, numbered, meter);
-        let end = search.look().unwrap_or_else(End::Exhausted);
-        (end, search.meter.spent())
-    }
-
-    fn new(
-        model: &'a M,
-        entries: &'a [Entry<M::Input, M::Output>],
-        init: M::State,
-        (bits, answered, open): Numbered,
-        meter: Meter,
-    ) -> Self {
+        mut budget: Budget,
+    ) -> Result<Self, Exhausted> {
+        let (bits, answered, open) = number(entries, &mut budget)?;
         let mut memo = Memo::new();
-        Self {
+        Ok(Self {
             model,
             entries,
             events: Events::new(entries),
             bits,
             placed: Placed::new(answered, open.len()),
-            state: memo.state_id(init),
+            state: memo.state_id(model.init()),
             memo,
             open,
             path: Vec::new(),
             aside: Vec::new(),
-            meter,
-            furthest: 0,
-            stuck: None,
-        }
+            budget,
+            furthest: Furthest::default(),
+        })
     }
 
-    fn look(&mut self) -> Result<End<M::State>, Exhausted> {
+    pub(super) fn run(mut self) -> Result<Outcome<M::State>, Exhausted> {
         let mut place = self.events.first();
         while !self.events.all_answers_lifted() {
             match self.advance(place)? {
                 Some(next) => place = next,
-                None => return Ok(End::Stuck(self.stuck())),
+                None => return Ok(Outcome::Illegal(self.failure())),
             }
         }
-        Ok(End::Found(self.placed_so_far()))
+        Ok(Outcome::Linearizable(self.path.iter().map(|step| step.operation).collect()))
     }
 
     /// One step at a place of the list: the place to go on from, or none when everything has been tried.
     fn advance(&mut self, place: Place) -> Result<Option<Place>, Exhausted> {
-        self.meter.work(1)?;
+        self.budget.work(1)?;
         if self.events.is_invocation(place) {
             if self.try_place(place)? {
                 return Ok(Some(self.events.first()));
@@ -161,7 +137,7 @@ impl<'a, M: Model> Search<'a, M> {
             self.unplace(&step);
             return Ok(false);
         }
-        self.meter.memory(self.memo.bytes())?;
+        self.budget.memory(self.memo.bytes())?;
         self.path.push(step);
         self.state = after;
         self.events.lift(operation);
@@ -173,32 +149,26 @@ impl<'a, M: Model> Search<'a, M> {
         let mut spent = Vec::new();
         match self.bits[operation] {
             Bit::Answered(bit) => self.placed.set_answered(bit),
-            Bit::Open(bit, _) => {
-                self.placed.set_open(bit);
-                self.placed.set_live(bit);
-            }
+            Bit::Open(bit, _) => self.placed.set_open(bit, true),
         }
         if after != self.state {
-            self.meter.work(self.placed.live_count())?;
+            self.budget.work(self.placed.live().len())?;
             let state = self.memo.state(after);
             let is_spent = |bit: &usize| {
                 let entry = &self.entries[self.open[*bit]];
                 self.model.is_spent(state, &entry.input, entry.output.as_ref())
             };
-            spent.extend(self.placed.live().filter(is_spent));
-            spent.iter().for_each(|bit| self.placed.clear_live(*bit));
+            spent.extend(self.placed.live().iter().copied().filter(is_spent));
+            spent.iter().for_each(|bit| self.placed.set_live(*bit, false));
         }
         Ok(spent)
     }
 
     fn unplace(&mut self, step: &Step) {
-        step.spent.iter().for_each(|bit| self.placed.set_live(*bit));
+        step.spent.iter().for_each(|bit| self.placed.set_live(*bit, true));
         match self.bits[step.operation] {
             Bit::Answered(bit) => self.placed.clear_answered(bit),
-            Bit::Open(bit, _) => {
-                self.placed.clear_open(bit);
-                self.placed.clear_live(bit);
-            }
+            Bit::Open(bit, _) => self.placed.set_open(bit, false),
         }
     }
 
@@ -206,6 +176,7 @@ impl<'a, M: Model> Search<'a, M> {
     fn take_back(&mut self) -> Option<Place> {
         loop {
             let step = self.path.pop()?;
+            self.furthest.shared = self.furthest.shared.min(self.path.len());
             // In the opposite order of lifting, as the list needs it.
             while self.aside.len() > step.aside {
                 let operation = self.aside.pop()?;
@@ -223,30 +194,41 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     fn note_stuck(&mut self, operation: usize) {
-        let rank = self.events.rank(operation);
-        if rank > self.furthest {
-            self.furthest = rank;
-            self.stuck = Some((operation, self.placed_so_far(), Vec::new()));
+        let (rank, furthest) = (self.events.rank(operation), &mut self.furthest);
+        if rank > furthest.rank {
+            // Copying the whole path each time would take quadratic time.
+            furthest.prefix.truncate(furthest.shared);
+            furthest.prefix.extend(self.path[furthest.shared..].iter().map(|step| step.operation));
+            furthest.states.clear();
+            (furthest.rank, furthest.operation, furthest.shared) = (rank, operation, self.path.len());
         }
-        if let Some((_, _, states)) = self.stuck.as_mut().filter(|_| rank == self.furthest)
-            && states.len() < STATES_SHOWN
-            && !states.contains(&self.state)
-        {
-            states.push(self.state);
-        }
-    }
-
-    fn stuck(&self) -> Stuck<M::State> {
-        let (operation, prefix, states) = self.stuck.as_ref().expect("a failed search met an answer");
-        Stuck {
-            operation: *operation,
-            prefix: prefix.clone(),
-            states: states.iter().map(|id| self.memo.state(*id).clone()).collect(),
+        if rank == furthest.rank && furthest.states.len() < STATES_SHOWN && !furthest.states.contains(&self.state) {
+            furthest.states.push(self.state);
         }
     }
 
-    fn placed_so_far(&self) -> Vec<usize> {
-        self.path.iter().map(|step| step.operation).collect()
+    fn failure(self) -> Failure<M::State> {
+        let blocker = self.blocker();
+        let Furthest { operation, prefix, states, .. } = self.furthest;
+        let states = states.iter().map(|id| self.memo.state(*id).clone()).collect();
+        Failure { stuck: operation, prefix, blocker, states }
+    }
+
+    fn blocker(&self) -> Option<usize> {
+        let step = |state: &M::State, operation: usize| {
+            let entry = &self.entries[operation];
+            self.model.step(state, &entry.input, entry.output.as_ref())
+        };
+        let allows_stuck = |state: &M::State| step(state, self.furthest.operation).is_some();
+        let (mut state, mut found) = (self.model.init(), None);
+        for &operation in &self.furthest.prefix {
+            let next = step(&state, operation)?;
+            if allows_stuck(&state) && !allows_stuck(&next) {
+                found = Some(operation);
+            }
+            state = next;
+        }
+        found
     }
 }
 
@@ -254,7 +236,7 @@ impl<'a, M: Model> Search<'a, M> {
 type Numbered = (Vec<Bit>, usize, Vec<usize>);
 
 /// Numbers the operations.
-fn number<I: Eq + Hash, O: Eq + Hash>(entries: &[Entry<I, O>], meter: &mut Meter) -> Result<Numbered, Exhausted> {
+fn number<I: Eq + Hash, O: Eq + Hash>(entries: &[Entry<I, O>], budget: &mut Budget) -> Result<Numbered, Exhausted> {
     let mut order: Vec<usize> = (0..entries.len()).collect();
     order.sort_by_key(|i| entries[*i].invoked);
     let mut bits = vec![Bit::Answered(0); entries.len()];
@@ -262,7 +244,7 @@ fn number<I: Eq + Hash, O: Eq + Hash>(entries: &[Entry<I, O>], meter: &mut Meter
     let mut open: Vec<usize> = Vec::new();
     let mut last: HashMap<(&I, Option<&O>), usize, FixedState> = HashMap::default();
     for i in order {
-        meter.work(1)?;
+        budget.work(1)?;
         let entry = &entries[i];
         if entry.answered.is_some() {
             bits[i] = Bit::Answered(answered);

@@ -2,9 +2,8 @@
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod files;
+mod generated;
 mod histories;
 mod model_made;
 mod released;
-mod wgl_brute_force;
-mod wgl_generated;
-mod wgl_open;
+mod wgl;

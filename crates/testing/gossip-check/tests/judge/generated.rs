@@ -70,17 +70,9 @@ fn every_lie_is_found(f: &str, lie: impl Fn(&mut Op)) {
 }
 
 #[test]
-fn a_read_of_another_fence_is_found() {
+fn a_wrong_fence_or_lease_clock_is_found() {
     every_lie_is_found("read-shard", |op| add(op, "fence", 100));
-}
-
-#[test]
-fn a_grant_that_skips_fences_is_found() {
     every_lie_is_found("acquire", |op| add(op, "fence", 100));
-}
-
-#[test]
-fn a_grant_before_the_lease_clock_is_found() {
     every_lie_is_found("acquire", |op| add(op, "granted", -1_000_000));
 }
 
