@@ -2,7 +2,7 @@
 //! say in which field of an op it stands. What Clojure prints and a history has no use for (regular expressions, ratios, big
 //! integers, vars) is kept as a string or a symbol: it stands in some field that nobody judges by.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 use super::value::{Map, Value};
 
@@ -11,6 +11,9 @@ const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 
 /// Deeper than any op, and shallow enough for the stack.
 const MAX_DEPTH: usize = 64;
+
+/// A map's first keys are scanned for duplicates. Later ones go into a set, or a large map would take quadratic time.
+const FEW_KEYS: usize = 16;
 
 const AN_OP: &str = "a history holds ops in EDN, such as {:process 0, :type :invoke, :f :acquire, :value {}, :time 0}";
 
@@ -86,7 +89,7 @@ impl<'a> Parser<'a> {
             b'"' => self.string().map(Value::Str),
             b'0'..=b'9' => self.number(),
             b'+' | b'-' if self.text.get(self.at + 1).is_some_and(u8::is_ascii_digit) => self.number(),
-            b'{' => self.map(None).map(Value::Map),
+            b'{' => self.map().map(Value::Map),
             b'[' => self.sequence(b']').map(Value::Vec),
             b'(' => self.sequence(b')').map(Value::List),
             b'\\' => self.character(),
@@ -264,11 +267,13 @@ impl<'a> Parser<'a> {
         let Some(digits) = self.text.get(self.at..self.at + 4) else {
             return Err(self.incomplete("ends within a string"));
         };
-        let unit = hex_unit(digits).ok_or_else(|| self.bad("has a malformed \\u escape".to_owned()))?;
+        let unit = std::str::from_utf8(digits).ok().and_then(|digits| u16::from_str_radix(digits, 16).ok());
+        let unit = unit.ok_or_else(|| self.bad("has a malformed \\u escape".to_owned()))?;
         self.at += 4;
         Ok(unit)
     }
 
+    /// No check reads characters, so one is kept as a symbol, exactly as written.
     fn character(&mut self) -> Result<Value> {
         self.at += 1;
         let start = self.at;
@@ -279,22 +284,10 @@ impl<'a> Parser<'a> {
         }
         let token = std::str::from_utf8(&self.text[start..self.at])
             .map_err(|_| self.bad("has a character that is not UTF-8".to_owned()))?;
-        let mut chars = token.chars();
-        let c = match (token, chars.next(), chars.next()) {
-            ("newline", ..) => '\n',
-            ("return", ..) => '\r',
-            ("tab", ..) => '\t',
-            ("space", ..) => ' ',
-            ("backspace", ..) => '\u{8}',
-            ("formfeed", ..) => '\u{c}',
-            (_, Some(c), None) => c,
-            (_, None, _) => return Err(self.incomplete("ends within a character")),
-            (_, Some(kind), _) => match char_code(kind, &token[kind.len_utf8()..]) {
-                Some(code) => char::from_u32(code).unwrap_or(REPLACEMENT),
-                None => return Ok(Value::Symbol(format!("\\{token}"))),
-            },
-        };
-        Ok(Value::Char(c))
+        if token.is_empty() {
+            return Err(self.incomplete("ends within a character"));
+        }
+        Ok(Value::Symbol(format!("\\{token}")))
     }
 
     /// What follows `#"`: a regular expression, in which a backslash stands for itself.
@@ -329,11 +322,11 @@ impl<'a> Parser<'a> {
         })
     }
 
-    fn map(&mut self, namespace: Option<&str>) -> Result<Map> {
+    fn map(&mut self) -> Result<Map> {
         self.at += 1;
         self.nested(|p| {
             let mut pairs = Vec::with_capacity(8);
-            let mut keys = Keys::default();
+            let mut later_keys = BTreeSet::new();
             loop {
                 match p.skip_blank()? {
                     None => return Err(p.incomplete("ends within a map")),
@@ -343,11 +336,12 @@ impl<'a> Parser<'a> {
                     }
                     Some(_) => {}
                 }
-                let key = qualify(p.value()?, namespace);
+                let key = p.value()?;
                 if p.skip_blank()? == Some(b'}') {
                     return Err(p.bad("has a map with a key that has no value".to_owned()));
                 }
-                if keys.is_there(&pairs, &key) {
+                let is_among_first = pairs.iter().take(FEW_KEYS).any(|(known, _)| *known == key);
+                if is_among_first || (pairs.len() >= FEW_KEYS && !later_keys.insert(key.to_string())) {
                     return Err(p.bad(format!("has a map with the key {key} twice")));
                 }
                 pairs.push((key, p.value()?));
@@ -372,14 +366,7 @@ impl<'a> Parser<'a> {
                     other => Ok(Value::Symbol(format!("##{other}"))),
                 }
             }
-            Some(b':') => {
-                let namespace = self.keyword()?;
-                match self.skip_blank()? {
-                    Some(b'{') => self.map(Some(namespace)).map(Value::Map),
-                    None => Err(self.incomplete("ends after the namespace of a map")),
-                    Some(_) => Err(self.bad(format!("has #:{namespace} before something other than a map"))),
-                }
-            }
+            // The namespace in `#:ns{...}` is kept as a tag too.
             Some(_) => {
                 let tag = self.token()?;
                 if tag.is_empty() {
@@ -392,56 +379,9 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// The keys of a map that is being read. Few are compared one by one; many are looked up, or a map would take the square of its
-/// length.
-#[derive(Debug, Default)]
-struct Keys {
-    digests: HashSet<u64>,
-    /// How many of the pairs are among them.
-    known: usize,
-}
-
-impl Keys {
-    const FEW: usize = 16;
-
-    fn is_there(&mut self, pairs: &[(Value, Value)], key: &Value) -> bool {
-        if pairs.len() > Self::FEW {
-            self.digests.extend(pairs[self.known..].iter().map(|(known, _)| known.digest()));
-            self.known = pairs.len();
-            if !self.digests.contains(&key.digest()) {
-                return false;
-            }
-        }
-        pairs.iter().any(|(known, _)| known == key)
-    }
-}
-
 fn is_delimiter(byte: u8) -> bool {
     matches!(
         byte,
         b' ' | b',' | b'\t' | b'\n' | b'\r' | 0x0b | 0x0c | b'{' | b'}' | b'[' | b']' | b'(' | b')' | b'"' | b';'
     )
-}
-
-fn hex_unit(digits: &[u8]) -> Option<u16> {
-    let digits = std::str::from_utf8(digits).ok().filter(|d| d.len() == 4)?;
-    u16::from_str_radix(digits, 16).ok()
-}
-
-/// The code of `\u00e9` or `\o351`.
-fn char_code(kind: char, digits: &str) -> Option<u32> {
-    match kind {
-        'u' => hex_unit(digits.as_bytes()).map(u32::from),
-        'o' => u32::from_str_radix(digits, 8).ok().filter(|code| *code <= 0o377),
-        _ => None,
-    }
-}
-
-/// The key of a map that was written `#:namespace{...}`.
-fn qualify(key: Value, namespace: Option<&str>) -> Value {
-    match (key, namespace) {
-        (Value::Keyword(name), Some(ns)) if !name.contains('/') => Value::Keyword(format!("{ns}/{name}")),
-        (Value::Keyword(name), Some(_)) if name.starts_with("_/") => Value::Keyword(name[2..].to_owned()),
-        (key, _) => key,
-    }
 }

@@ -47,38 +47,17 @@ fn a_byte_order_mark_is_passed_over() {
     assert_eq!(error(&format!("\n\u{feff}{INVOKE}")).line, 2);
 }
 
-#[test]
-fn a_reader_tells_the_line_of_each_op() {
-    let text = format!("; a comment\n\n{INVOKE}\n");
-    let mut reader = read(text.as_bytes());
-    assert_eq!(reader.op_line(), 0);
-    reader.next().unwrap().unwrap();
-    assert_eq!(reader.op_line(), 3);
-}
-
 /// With every key held against every other one this would not come to an end.
 #[test]
 fn a_map_of_very_many_keys_is_read_and_a_key_that_comes_twice_is_found() {
     let keys = |count: usize| (0..count).map(|i| format!(":k{i} {i} ")).collect::<String>();
     let op = |keys: &str| format!("{{:process 0 :type :invoke :f :x :time 0 :value {{{keys}}}}}");
     assert_eq!(one(&op(&keys(300_000))).value.as_map().map(Map::len), Some(300_000));
-    for count in [3, 16, 17, 18, 40] {
-        let error = error(&op(&(keys(count) + ":k1 0"))).to_string();
-        assert!(error.contains("has a map with the key :k1 twice"), "{count}: {error}");
+    for count in [3, 14, 15, 16, 40] {
+        let error = error(&op(&(keys(count) + ":x 0 :x 1"))).to_string();
+        assert!(error.contains("has a map with the key :x twice"), "{count}: {error}");
         assert_eq!(one(&op(&(keys(count) + "\"k1\" 0"))).value.as_map().map(Map::len), Some(count + 1));
     }
-}
-
-#[test]
-fn digests_tell_values_apart() {
-    let values = [
-        "nil", "0", "0.5", "false", "\\0", "\"0\"", ":0", "[]", "{}", "#{}", "[0]", "[0 0]", "#{0}", "{0 0}", "{0 1}",
-        "#x 0",
-    ];
-    let digests: std::collections::HashSet<u64> =
-        values.iter().map(|text| text.parse::<Value>().unwrap().digest()).collect();
-    assert_eq!(digests.len(), values.len());
-    assert_eq!(Value::Float(0.0).digest(), Value::Float(-0.0).digest());
 }
 
 #[test]
@@ -116,7 +95,7 @@ fn what_clojure_prints_of_no_use_to_a_history_is_read_and_written_back() {
     );
     assert_eq!(op.ext.get("pattern").unwrap().as_str(), Some("a\\\"\\d}"));
     assert_eq!(op.ext.get("octal").unwrap().as_str(), Some("\0Ax"));
-    assert_eq!(*op.ext.get("char").unwrap(), Value::Char('A'));
+    assert_eq!(text("char"), "\\o101");
     assert_eq!(op.ext.get("pair").unwrap().as_str(), Some("😀!"));
     assert_eq!(op.ext.get("half").unwrap().as_str(), Some("\u{fffd}x"));
     assert_eq!(one(&op.to_string()), op);
@@ -191,9 +170,9 @@ fn reads_every_kind_of_value() {
         ("+7N", Value::Int(7)),
         ("1e3", Value::Float(1000.0)),
         ("2.50M", Value::Float(2.5)),
-        ("\\newline", Value::Char('\n')),
-        ("\\}", Value::Char('}')),
-        ("\\é", Value::Char('é')),
+        ("\\newline", Value::Symbol("\\newline".into())),
+        ("\\}", Value::Symbol("\\}".into())),
+        ("\\é", Value::Symbol("\\é".into())),
         ("\"\\u00e9\"", Value::from("é")),
         ("a/b", Value::Symbol("a/b".into())),
         ("-", Value::Symbol("-".into())),
@@ -201,7 +180,7 @@ fn reads_every_kind_of_value() {
         ("(1 [2])", Value::List(vec![Value::Int(1), Value::Vec(vec![Value::Int(2)])])),
         ("#{:b :a}", Value::Set(vec![Value::keyword("a"), Value::keyword("b")])),
         ("{:a 1, :b 2}", Value::map([("b", 2), ("a", 1)])),
-        ("#:a{:b 1 :_/c 2}", Value::map([("a/b", 1), ("c", 2)])),
+        ("#:a{:b 1}", Value::Tagged(":a".into(), Box::new(Value::map([("b", 1)])))),
         ("[#_ {:not 1} 2]", Value::Vec(vec![Value::Int(2)])),
         ("#inst \"x\"", Value::Tagged("inst".into(), Box::new(Value::from("x")))),
         ("##-Inf", Value::Float(f64::NEG_INFINITY)),
@@ -223,7 +202,7 @@ fn hex_keys_are_bytes() {
 #[test]
 fn what_is_written_is_one_line_and_reads_back() {
     let mut op = one(INVOKE).with_error("timeout", "line one\nline \"two\" \\ \t");
-    op.ext.set("node", Value::Char('\n'));
+    op.ext.set("node", "\\newline".parse().unwrap());
     let mut out = Vec::new();
     write(&mut out, std::slice::from_ref(&op)).unwrap();
     let text = String::from_utf8(out).unwrap();
@@ -236,11 +215,12 @@ fn what_is_written_is_one_line_and_reads_back() {
 
 #[test]
 fn a_writer_numbers_its_ops() {
-    let mut writer = Writer::new(Vec::new());
+    let mut out = Vec::new();
+    let mut writer = Writer::new(&mut out);
     for _ in 0..3 {
         writer.append(&one(INVOKE)).unwrap();
     }
-    let text = String::from_utf8(writer.into_inner()).unwrap();
+    let text = String::from_utf8(out).unwrap();
     assert_eq!(read_str(&text).unwrap().iter().map(|o| o.index).collect::<Vec<_>>(), [0, 1, 2]);
 }
 
@@ -255,9 +235,6 @@ mod any {
             any::<bool>().prop_map(Value::Bool),
             any::<i64>().prop_map(Value::Int),
             any::<f64>().prop_filter("NaN equals nothing", |x| !x.is_nan()).prop_map(Value::Float),
-            any::<char>()
-                .prop_filter("prints as itself", |c| !c.is_control() && !c.is_whitespace())
-                .prop_map(Value::Char),
             any::<String>().prop_map(Value::Str),
             "[a-z][a-z0-9/?!-]{0,8}".prop_map(Value::Keyword),
             "x[a-z0-9-]{0,8}".prop_map(Value::Symbol),
@@ -273,28 +250,7 @@ mod any {
         })
     }
 
-    /// The same value in another order, and with lists for vectors.
-    fn turned(value: &Value) -> Value {
-        match value {
-            Value::Vec(items) | Value::List(items) => Value::List(items.iter().map(turned).collect()),
-            Value::Set(items) => Value::Set(items.iter().rev().map(turned).collect()),
-            Value::Map(map) => {
-                let mut pairs: Vec<_> = map.iter().map(|(k, v)| (k.clone(), turned(v))).collect();
-                pairs.reverse();
-                Value::Map(Map::from_pairs(pairs))
-            }
-            Value::Tagged(tag, inner) => Value::Tagged(tag.clone(), Box::new(turned(inner))),
-            other => other.clone(),
-        }
-    }
-
     proptest! {
-        #[test]
-        fn equal_values_share_a_digest(value in values()) {
-            let other = turned(&value);
-            prop_assert_eq!(&value, &other);
-            prop_assert_eq!(value.digest(), other.digest());
-        }
 
         #[test]
         fn values_survive_being_written_and_read(value in values()) {

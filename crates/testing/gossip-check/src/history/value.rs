@@ -1,9 +1,6 @@
 //! EDN values.
 
 use std::fmt;
-use std::hash::BuildHasher;
-
-use foldhash::fast::FixedState;
 
 /// A value of EDN. Order of a map's or set's members is kept, but does not count for equality.
 #[derive(Debug, Clone, Default)]
@@ -13,7 +10,6 @@ pub enum Value {
     Bool(bool),
     Int(i64),
     Float(f64),
-    Char(char),
     Str(String),
     /// Without the colon.
     Keyword(String),
@@ -80,16 +76,6 @@ impl Map {
     pub fn set(&mut self, keyword: &str, value: Value) {
         self.insert(Value::keyword(keyword), value);
     }
-
-    /// This map with the pairs of `newer` put over it.
-    #[must_use]
-    pub fn merged(&self, newer: &Map) -> Map {
-        let mut merged = self.clone();
-        for (key, value) in newer.iter() {
-            merged.insert(key.clone(), value.clone());
-        }
-        merged
-    }
 }
 
 impl PartialEq for Map {
@@ -105,7 +91,6 @@ impl PartialEq for Value {
             (Self::Bool(a), Self::Bool(b)) => a == b,
             (Self::Int(a), Self::Int(b)) => a == b,
             (Self::Float(a), Self::Float(b)) => a == b,
-            (Self::Char(a), Self::Char(b)) => a == b,
             (Self::Str(a), Self::Str(b))
             | (Self::Keyword(a), Self::Keyword(b))
             | (Self::Symbol(a), Self::Symbol(b)) => a == b,
@@ -120,33 +105,6 @@ impl PartialEq for Value {
 }
 
 impl Value {
-    /// A number that equal values share, so that they can be looked up instead of compared one by one. As for equality, the
-    /// order of a map's or set's members does not count, nor whether a sequence is a list or a vector.
-    pub(crate) fn digest(&self) -> u64 {
-        const SEED: FixedState = FixedState::with_seed(0);
-        let sum = |of: &mut dyn Iterator<Item = u64>| of.fold(0_u64, u64::wrapping_add);
-        match self {
-            Self::Nil => SEED.hash_one(0),
-            Self::Bool(it) => SEED.hash_one((1, it)),
-            Self::Int(it) => SEED.hash_one((2, it)),
-            // The two zeros are equal.
-            Self::Float(it) => SEED.hash_one((3, (it + 0.0).to_bits())),
-            Self::Char(it) => SEED.hash_one((4, it)),
-            Self::Str(it) => SEED.hash_one((5, it)),
-            Self::Keyword(it) => SEED.hash_one((6, it)),
-            Self::Symbol(it) => SEED.hash_one((7, it)),
-            Self::Vec(items) | Self::List(items) => {
-                items.iter().fold(SEED.hash_one(8), |so_far, item| SEED.hash_one((so_far, item.digest())))
-            }
-            Self::Map(map) => {
-                let pairs = &mut map.iter().map(|(key, value)| SEED.hash_one((key.digest(), value.digest())));
-                SEED.hash_one((9, sum(pairs)))
-            }
-            Self::Set(items) => SEED.hash_one((10, sum(&mut items.iter().map(Self::digest)))),
-            Self::Tagged(tag, inner) => SEED.hash_one((11, tag, inner.digest())),
-        }
-    }
-
     pub fn keyword(name: impl Into<String>) -> Self {
         Self::Keyword(name.into())
     }
@@ -211,13 +169,6 @@ impl Value {
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Self::Int(i) => Some(*i),
-            _ => None,
-        }
-    }
-
-    pub fn as_bool(&self) -> Option<bool> {
-        match self {
-            Self::Bool(b) => Some(*b),
             _ => None,
         }
     }

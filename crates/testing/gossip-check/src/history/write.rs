@@ -31,10 +31,6 @@ impl<W: io::Write> Writer<W> {
         self.out.flush()
     }
 
-    pub fn into_inner(self) -> W {
-        self.out
-    }
-
     fn line(&mut self, op: &Op, index: u64) -> io::Result<()> {
         self.line.clear();
         print(&mut self.line, op, index).map_err(io::Error::other)?;
@@ -79,7 +75,6 @@ pub(super) fn value(out: &mut impl fmt::Write, v: &Value) -> fmt::Result {
         Value::Bool(b) => write!(out, "{b}"),
         Value::Int(i) => write!(out, "{i}"),
         Value::Float(x) => float(out, *x),
-        Value::Char(c) => character(out, *c),
         Value::Str(s) => string(out, s),
         Value::Keyword(name) => write!(out, ":{name}"),
         Value::Symbol(name) => out.write_str(name),
@@ -120,16 +115,6 @@ fn float(out: &mut impl fmt::Write, x: f64) -> fmt::Result {
     } else {
         // Debug, unlike Display, always has a point or an exponent, so that it reads back as a float.
         write!(out, "{x:?}")
-    }
-}
-
-fn character(out: &mut impl fmt::Write, c: char) -> fmt::Result {
-    match c {
-        '\n' => out.write_str("\\newline"),
-        '\r' => out.write_str("\\return"),
-        '\t' => out.write_str("\\tab"),
-        ' ' => out.write_str("\\space"),
-        c => write!(out, "\\{c}"),
     }
 }
 
