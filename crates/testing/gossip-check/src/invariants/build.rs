@@ -1,5 +1,4 @@
-//! Short words for writing histories in tests. A call is invoked and completed at once unless [`Part::Together`] says
-//! otherwise; ops are a millisecond apart.
+//! Builds histories for tests. Calls do not overlap, and ops are a millisecond apart.
 
 use crate::history::{Op, OpType, Process, Value, number};
 
@@ -42,6 +41,10 @@ impl TestCall {
         Self { typ: OpType::Info, reason: Some("timeout"), out: Value::Nil, ..self }
     }
 
+    pub(crate) fn last(self) -> Self {
+        self.input("final?", true)
+    }
+
     fn ops(&self) -> [Op; 2] {
         let mut answer = self.input.clone();
         for (key, value) in self.out.as_map().into_iter().flat_map(|m| m.iter()) {
@@ -60,8 +63,6 @@ impl TestCall {
 #[derive(Debug, Clone)]
 pub(crate) enum Part {
     One(TestCall),
-    /// All are invoked before any is answered.
-    Together(Vec<TestCall>),
     Nemesis(&'static str, Value),
 }
 
@@ -71,22 +72,11 @@ impl From<TestCall> for Part {
     }
 }
 
-impl From<Vec<TestCall>> for Part {
-    fn from(calls: Vec<TestCall>) -> Self {
-        Self::Together(calls)
-    }
-}
-
 pub(crate) fn history(parts: &[Part]) -> Vec<Op> {
     let mut ops = Vec::new();
     for part in parts {
         match part {
             Part::One(call) => ops.extend(call.ops()),
-            Part::Together(calls) => {
-                let pairs: Vec<[Op; 2]> = calls.iter().zip(0..).map(|(call, p)| call.clone().by(p).ops()).collect();
-                ops.extend(pairs.iter().map(|[invoke, _]| invoke.clone()));
-                ops.extend(pairs.iter().map(|[_, end]| end.clone()));
-            }
             Part::Nemesis(f, value) => ops.push(Op::new(Process::Nemesis, OpType::Info, *f, value.clone(), 0)),
         }
     }
@@ -136,12 +126,6 @@ pub(crate) fn read_shard(record: Value) -> TestCall {
 
 pub(crate) fn read_run(shards: Vec<Value>) -> TestCall {
     TestCall::new("read-run", Value::map([("run", "r")])).out("status", Value::keyword("active")).out("shards", shards)
-}
-
-impl TestCall {
-    pub(crate) fn last(self) -> Self {
-        self.input("final?", true)
-    }
 }
 
 pub(crate) fn status(status: &str) -> Value {

@@ -14,7 +14,6 @@ pub(crate) mod build;
 mod tests;
 
 use std::fmt;
-use std::str::FromStr;
 
 use crate::facts::Facts;
 use crate::findings::Tally;
@@ -102,20 +101,5 @@ impl Invariant {
 impl fmt::Display for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.id())
-    }
-}
-
-/// There is no invariant of this id.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no invariant has the id {0:?}")]
-pub struct UnknownInvariant(String);
-
-impl FromStr for Invariant {
-    type Err = UnknownInvariant;
-
-    /// From an id, in either case.
-    fn from_str(id: &str) -> Result<Self, Self::Err> {
-        let all = Self::CATALOGUE.into_iter().chain([Self::G2, Self::Faults, Self::Names]);
-        all.into_iter().find(|i| i.id().eq_ignore_ascii_case(id)).ok_or_else(|| UnknownInvariant(id.to_owned()))
     }
 }

@@ -4,7 +4,7 @@ use crate::invariants::Invariant;
 use crate::invariants::build::*;
 use crate::judge::{Linearizability, MustHappen, Options, Validity, Verdict, judge};
 
-fn run() -> RunInfo {
+pub(super) fn run() -> RunInfo {
     RunInfo {
         title: "JEPSEN REPORT".to_owned(),
         workload: "lease-exclusivity".to_owned(),

@@ -176,7 +176,6 @@ fn notes(verdict: &Verdict) -> Vec<String> {
 
 /// An op as one line of a trace: when, what, on what, by whom, and what tells right from wrong.
 pub(super) fn op_line(op: &Op) -> String {
-    #[expect(clippy::cast_precision_loss, reason = "shown to a tenth of a second")]
     let mut line = format!("t={:.1}s ", op.time as f64 / 1e9);
     if op.process == Process::Nemesis {
         let _ = write!(line, "NEMESIS {}", op.f);

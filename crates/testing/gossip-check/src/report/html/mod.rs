@@ -199,7 +199,6 @@ fn logged(logs: &[NodeLog], from: i64, to: i64) -> String {
 }
 
 /// Nanoseconds as seconds.
-#[expect(clippy::cast_precision_loss, reason = "drawn, not judged")]
 fn nanos(ns: i64) -> f64 {
     ns as f64 / 1e9
 }

@@ -109,12 +109,7 @@ fn draw_latency<'a>(
             .label(format!("p{:.0}", share * 100.0))
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 16, y)], color));
     }
-    chart
-        .configure_series_labels()
-        .position(SeriesLabelPosition::UpperLeft)
-        .background_style(WHITE.mix(0.8))
-        .border_style(BLACK.mix(0.2))
-        .draw()
+    legend(&mut chart)
 }
 
 /// Of each window of time, the latency below which a share of the calls stayed.
@@ -125,36 +120,22 @@ fn quantiles(points: &[Point], span: (f64, f64), share: f64) -> Vec<(f64, f64)> 
     }
     let quantile = |(window, mut latencies): (usize, Vec<f64>)| {
         latencies.sort_by(f64::total_cmp);
-        #[expect(
-            clippy::cast_possible_truncation,
-            clippy::cast_sign_loss,
-            clippy::cast_precision_loss,
-            reason = "a rank"
-        )]
         let rank = ((latencies.len() - 1) as f64 * share).round() as usize;
         (middle(window, span), latencies[rank])
     };
     windows.into_iter().map(quantile).collect()
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    clippy::cast_sign_loss,
-    clippy::cast_precision_loss,
-    reason = "a small number"
-)]
 fn window(at: f64, (from, to): (f64, f64)) -> usize {
     (((at - from) / (to - from) * WINDOWS as f64) as usize).min(WINDOWS - 1)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a small number")]
 fn middle(window: usize, (from, to): (f64, f64)) -> f64 {
     from + (to - from) * (window as f64 + 0.5) / WINDOWS as f64
 }
 
 fn draw_rate<'a>(area: &Area<'a>, points: &[Point], span: (f64, f64), faults: &[Fault]) -> Result<(), DrawError<'a>> {
     let mut counts = [[0.0f64; WINDOWS]; ENDS.len()];
-    #[expect(clippy::cast_precision_loss, reason = "a small number")]
     let seconds = (span.1 - span.0) / WINDOWS as f64;
     for p in points {
         counts[p.end][window(p.at, span)] += 1.0 / seconds;
@@ -175,12 +156,7 @@ fn draw_rate<'a>(area: &Area<'a>, points: &[Point], span: (f64, f64), faults: &[
             .label(name)
             .legend(move |(x, y)| PathElement::new([(x, y), (x + 16, y)], color.stroke_width(2)));
     }
-    chart
-        .configure_series_labels()
-        .position(SeriesLabelPosition::UpperLeft)
-        .background_style(WHITE.mix(0.8))
-        .border_style(BLACK.mix(0.2))
-        .draw()
+    legend(&mut chart)
 }
 
 fn shade<'a, Y>(
@@ -197,4 +173,13 @@ where
         faults.iter().map(|f| Rectangle::new([(clip(f.from), low), (clip(f.to), high)], SHADE.mix(0.6).filled()));
     chart.draw_series(shades)?;
     Ok(())
+}
+
+fn legend<'a: 'c, 'c>(chart: &mut ChartContext<'c, SVGBackend<'a>, impl CoordTranslate>) -> Result<(), DrawError<'a>> {
+    chart
+        .configure_series_labels()
+        .position(SeriesLabelPosition::UpperLeft)
+        .background_style(WHITE.mix(0.8))
+        .border_style(BLACK.mix(0.2))
+        .draw()
 }

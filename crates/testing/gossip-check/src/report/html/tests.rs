@@ -1,27 +1,14 @@
-use super::faults::{Fault, faults};
+use super::faults::faults;
 use super::*;
-use crate::history::{Value, number};
+use crate::history::{Value, read_str};
 use crate::invariants::build::*;
 use crate::judge::{Options, Troubles, judge};
-
-fn run() -> RunInfo {
-    RunInfo {
-        title: "JEPSEN REPORT".to_owned(),
-        workload: "lease-exclusivity".to_owned(),
-        nemesis: "<none>".to_owned(),
-        nodes: vec!["n1".to_owned()],
-        duration_s: 1.0,
-        concurrency: 1,
-        seed: 7,
-        schedule_digest: "00".to_owned(),
-        repro: "repeat --seed 7 && done".to_owned(),
-        stored: true,
-    }
-}
+use crate::report::tests::run;
 
 fn page(parts: &[Part], logs: &[NodeLog]) -> String {
     let ops = history(parts);
-    html(&run(), &judge(&ops, &Options::default()).unwrap(), &ops, logs).unwrap()
+    let run = RunInfo { nemesis: "<none>".to_owned(), repro: "repeat --seed 7 && done".to_owned(), ..run() };
+    html(&run, &judge(&ops, &Options::default()).unwrap(), &ops, logs).unwrap()
 }
 
 fn parts() -> Vec<Part> {
@@ -112,11 +99,15 @@ fn a_run_without_calls_has_a_page() {
 
 #[test]
 fn a_fault_lasts_until_what_ends_it() {
-    let fault = |f| Part::Nemesis(f, Value::Nil);
-    let mut ops =
-        history(&[fault("kill"), fault("kill"), fault("start"), fault("start"), fault("skew"), fault("start")]);
-    number(&mut ops);
-    let expected = [("kill", 0, 2_000_000), ("skew", 4_000_000, 5_000_000)];
-    let expected = expected.map(|(what, from, to)| Fault { what: what.to_owned(), from, to });
-    assert_eq!(faults(&ops), expected);
+    let spans = |steps: &[&str]| -> Vec<(i64, i64)> {
+        let line = |(time, step)| format!("{{:process :nemesis :type :info :time {time} :f :{step}}}\n");
+        let ops = read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap();
+        faults(&ops).iter().map(|fault| (fault.from, fault.to)).collect()
+    };
+    // Jepsen records each step twice.
+    assert_eq!(spans(&["kill", "kill", "start", "start", "skew", "start"]), [(0, 2), (4, 5)]);
+    assert_eq!(spans(&[r#"pause :value [[:leader "n1"]]"#, r#"pause :value ["n3"]"#, "resume", "resume"]), [(0, 2)]);
+    let both = [r#"pause :value ["n1"]"#, "pause :value {:workers [1]}", "resume", "resume :value {:workers :all}"];
+    assert_eq!(spans(&both), [(0, 2), (1, 3)], "nodes and workers resume separately");
+    assert_eq!(spans(&["kill", "kill :error [:no-effect]", "start-client-fault", "stop-client-fault"]), [(2, 3)]);
 }

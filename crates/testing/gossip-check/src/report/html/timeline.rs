@@ -83,7 +83,6 @@ fn timeline(stage: &Stage<'_, '_>, shard: &str, leases: &[Lease<'_>], scale: &Sc
     let left_out = bars.len().saturating_sub(MOST_BARS);
     bars.truncate(MOST_BARS);
     let lanes = if bars.iter().any(|b| b.lane == 2) { 3 } else { 2 };
-    #[expect(clippy::cast_precision_loss, reason = "two or three")]
     let height = LANE * (lanes as f64 + 1.0) + 6.0;
     let mut svg = format!("<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">");
     for fault in stage.faults {
@@ -110,9 +109,7 @@ fn timeline(stage: &Stage<'_, '_>, shard: &str, leases: &[Lease<'_>], scale: &Sc
 }
 
 fn lane_top(lane: usize) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "a few lanes")]
-    let lane = lane as f64;
-    2.0 + LANE * lane
+    2.0 + LANE * lane as f64
 }
 
 fn lease_bars(lease: &Lease<'_>, clock: &LeaseClock) -> Vec<Bar> {
@@ -275,7 +272,6 @@ impl LeaseClock {
 }
 
 /// Milliseconds as seconds.
-#[expect(clippy::cast_precision_loss, reason = "drawn, not judged")]
 fn millis(ms: i64) -> f64 {
     ms as f64 / 1e3
 }

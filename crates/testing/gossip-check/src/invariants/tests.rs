@@ -51,6 +51,9 @@ fn false_beats_unknown_beats_true() {
     assert_eq!(judge(&ops, &options).unwrap().validity, Unknown);
 }
 
+/// The highest clock rate within the drift margin, in ppm.
+const FASTEST: i64 = 1_000_000 + crate::DRIFT_MARGIN_PPM as i64;
+
 fn skew(rate_ppm: i64) -> Part {
     Part::Nemesis("skew", Value::map([("n1", Value::map([("wall-ms", 0), ("rate-ppm", rate_ppm)]))]))
 }
@@ -66,8 +69,8 @@ fn s1_beliefs_must_not_overlap_in_real_time() {
     // Who gives up stops believing when it says so.
     accepts!(S1: a(9_000_000), write("release", "a", 1), b(9_900_000));
     // Up to the drift margin rates are sane; beyond it beliefs may overlap.
-    rejects!(S1: skew(1_100_000), a(9_000_000), b(9_900_000));
-    accepts!(S1: skew(1_100_001), a(9_000_000), b(9_900_000));
+    rejects!(S1: skew(FASTEST), a(9_000_000), b(9_900_000));
+    accepts!(S1: skew(FASTEST + 1), a(9_000_000), b(9_900_000));
     let ops = history(&parts![a(9_000_000), b(9_900_000)]);
     let told = Options { rates_are_sane: Some(false), ..Options::only(S1) };
     let verdict = judge(&ops, &told).unwrap();
@@ -101,10 +104,10 @@ fn rates_are_read_in_every_form_of_a_skew() {
         judge(&history(&[skew]), &Options::default()).unwrap().rates_are_sane
     };
     for (value, expected) in [
-        (r#"{"n1" {:wall-ms 10 :rate-ppm 1000000} "n2" {:rate-ppm 1100000}}"#, true),
-        (r#"{"n1" {:wall-ms 10 :rate-ppm 1000000} "n2" {:rate-ppm 1100001}}"#, false),
-        (r#"{:node "n2" :rate-ppm 899999}"#, false),
-        (r#"[{:node "n1" :rate-ppm 1000000} {:node "n2" :rate-ppm 1400000}]"#, false),
+        (r#"{"n1" {:wall-ms 10 :rate-ppm 1000000} "n2" {:rate-ppm 1000001}}"#, true),
+        (r#"{"n1" {:wall-ms 10 :rate-ppm 1000000} "n2" {:rate-ppm 2000000}}"#, false),
+        (r#"{:node "n2" :rate-ppm 500000}"#, false),
+        (r#"[{:node "n1" :rate-ppm 1000000} {:node "n2" :rate-ppm 2000000}]"#, false),
         (r#"{:clock-offsets {"n1" 1.5}}"#, true),
         ("nil", true),
     ] {
@@ -135,6 +138,7 @@ fn s6_shards_end_and_nodes_serve() {
     accepts!(S6: two(), read("done"), read_run(vec![leaf("s", "done", None, None), leaf("t", "done", None, None)]).last());
 }
 
+/// The violations are in `histories/bad`.
 #[test]
 fn g1_views_converge() {
     let publish = || TestCall::new("publish", Value::map([("node", "n1"), ("key", "k")])).input("version", 2);
@@ -149,12 +153,6 @@ fn g1_views_converge() {
     };
     has_nothing_for!(G1: publish());
     accepts!(G1: publish(), view("n1", 2), view("n2", 2));
-    rejects!(G1: publish(), view("n1", 2), view("n2", 1));
-    // The same everywhere, but old.
-    rejects!(G1: publish(), view("n1", 1), view("n2", 1));
-    rejects!(G1: publish(), view("n1", 0), view("n2", 0));
-    // A node that was asked and never answered.
-    rejects!(G1: publish(), view("n1", 2), view("n2", 2).failed("timeout"));
     accepts!(G1: publish(), view("n1", 2), view("n2", 2).failed("timeout"), view("n2", 2));
     // Each node's last view counts.
     accepts!(G1: publish(), view("n2", 0), view("n1", 3), view("n2", 3));
