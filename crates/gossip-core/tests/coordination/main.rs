@@ -1,4 +1,4 @@
-//! The coordination state machine, rule by rule and against a naive model.
+//! The coordination state machine, rule by rule. The tests of `gossip-sim` compare it with the judge's model.
 
 // Clippy allows it in test functions; here all functions are.
 #![allow(clippy::unwrap_used)]
@@ -6,7 +6,6 @@
 mod kit;
 
 mod lease_rules;
-mod model;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod op_log;
@@ -17,6 +16,5 @@ mod run_rules;
 mod shapes;
 mod snapshots;
 mod split_rules;
-mod state_machine;
 mod succession;
 mod waits;

@@ -1,5 +1,6 @@
 //! The simulated world: what it finds, that it repeats itself, and that each planted bug is caught.
 
+mod details;
 mod determinism;
 mod history;
 mod kept_seeds;
@@ -10,5 +11,6 @@ mod mutants;
 mod reasons;
 mod replay;
 mod scan;
+mod state_machine;
 mod sweep;
 mod upgrade;

@@ -11,16 +11,16 @@ use gossip_sim::invariants::model::{Model, at_the_edge};
 const ALLOWED: Allowed = Allowed { runs: 2, shards: 9 };
 const LEASE: u64 = 1_000;
 
-fn shard(name: &str) -> ShardId {
+pub(crate) fn shard(name: &str) -> ShardId {
     ShardId::parse("shard", name).expect("a good name")
 }
 
-fn worker(name: &str) -> WorkerId {
+pub(crate) fn worker(name: &str) -> WorkerId {
     WorkerId::parse("worker", name).expect("a good name")
 }
 
-fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
-    ShardSpec { shard: shard(name), range: Range::new(start.as_bytes(), end.as_bytes()), metadata: vec![1] }
+pub(crate) fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
+    ShardSpec { shard: shard(name), range: Range::new(start.as_bytes(), end.as_bytes()), metadata: name.into() }
 }
 
 fn lease(name: &str, holder: &str, fence: u64) -> LeaseRef {
@@ -51,7 +51,7 @@ fn residual(at: &str) -> Op {
     Op::SplitResidual { lease: lease("a", "w1", 1), at: at.as_bytes().into() }
 }
 
-fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
+pub(crate) fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
     Op::RegisterShards { shards, start }
 }
 
@@ -127,7 +127,7 @@ fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
 }
 
 /// One of every refusal.
-fn refusals() -> Vec<Rejection> {
+pub(crate) fn refusals() -> Vec<Rejection> {
     let named = |name: &str| name.to_owned();
     let (run, of_shard) = (RunStatus::Active, ShardStatus::Done);
     vec![

@@ -1,20 +1,24 @@
-//! Random histories: the state machine and the naive model give the same answers and end in the same state, across snapshots.
+//! Random histories: the state machine and the judge's model give the same answers and end in the same state, across snapshots.
 
 use std::collections::BTreeMap;
 
+use gossip_check::service;
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::*;
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
+use gossip_sim::invariants::model::Model;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use crate::kit::*;
-use crate::model::{Model, ModelRun};
+use crate::details::{self, Change, Records};
+use crate::model::{refusals, register, shard as shard_id, spec, worker as worker_id};
 
-/// One step, said so that most of what it asks for makes sense in the state it meets.
+const QUOTAS: Quotas = Quotas { shards_per_tenant: 16, runs_per_tenant: 2 };
+
+/// One step. It is relative to the current state, so that most commands are valid.
 #[derive(Clone, Debug)]
 struct Step {
     tenant: &'static str,
@@ -23,7 +27,7 @@ struct Step {
     /// Picks among the shards there are.
     shard: prop::sample::Index,
     worker: &'static str,
-    /// Whose name the lease is used under: mostly its holder's.
+    /// Uses the lease under the name of `worker` instead of its holder's.
     pretend: bool,
     /// What is added to the current fence.
     fence: i64,
@@ -33,7 +37,7 @@ struct Step {
     /// An op id that was used before, with its own command again or with this one.
     again: Option<(prop::sample::Index, bool)>,
     flag: bool,
-    /// Helps the history along: a run that is missing, Open or ended mostly gets what brings it to life.
+    /// Prefers a command that makes progress, such as creating a missing run or starting an open one.
     help: bool,
     restore: bool,
 }
@@ -103,7 +107,7 @@ const WEIGHTED: [usize; 112] = [
     RESIDUAL, RESIDUAL, RESIDUAL, RESIDUAL, RESIDUAL, RESIDUAL, CANCEL,
 ];
 
-fn kind_of(step: &Step, run: Option<&ModelRun>) -> usize {
+fn kind_of(step: &Step, run: Option<&Records>) -> usize {
     match run.map(|run| run.summary.status) {
         _ if !step.help => step.op,
         None => CREATE,
@@ -118,7 +122,7 @@ fn kind_of(step: &Step, run: Option<&ModelRun>) -> usize {
     }
 }
 
-fn has_lease(run: &ModelRun) -> bool {
+fn has_lease(run: &Records) -> bool {
     run.shards.iter().any(|shard| shard.lease.is_some())
 }
 
@@ -145,7 +149,7 @@ fn choose<'a>(step: &Step, kind: usize, shards: &'a [ShardView]) -> Option<&'a S
     (!shards.is_empty()).then(|| step.shard.get(shards))
 }
 
-fn op_of(step: &Step, run: Option<&ModelRun>) -> Op {
+fn op_of(step: &Step, run: Option<&Records>) -> Op {
     let shards = run.map_or(&[][..], |run| &run.shards[..]);
     let kind = kind_of(step, run);
     let chosen = choose(step, kind, shards);
@@ -203,25 +207,69 @@ fn specs_of(step: &Step) -> Vec<ShardSpec> {
     all.take(if step.pretend { 1 } else { 9 }).collect()
 }
 
-fn without_other(outcome: Result<Answer, Rejection>) -> Result<Answer, Rejection> {
-    outcome.map_err(|rejection| match rejection {
-        Rejection::ShardOverlap { shard, .. } => Rejection::ShardOverlap { shard, other: String::new() },
-        other => other,
-    })
+fn ids(tenant: &str, run: &str) -> (TenantId, RunId) {
+    (TenantId::parse("tenant", tenant).expect("a good name"), RunId::parse("run", run).expect("a good name"))
 }
 
-fn views_agree(state: &State, model: &Model) {
-    for run in &model.runs {
-        let ask = |query| state.read(&TenantQuery { tenant: run.tenant.clone(), query });
-        let name = run.summary.run.clone();
-        assert_eq!(ask(Query::Run { run: name.clone() }), Ok(View::Run(run.summary())));
-        let mut shards = run.shards.clone();
-        shards.sort_by(|a, b| a.shard.cmp(&b.shard));
-        let all = Query::Shards { run: name, after: None, status: None, limit: limits::MAX_PAGE };
-        assert_eq!(ask(all), Ok(View::Shards { shards, more: false }));
+fn runs_of(state: &State, tenant: &str) -> Vec<Records> {
+    ["p", "q", "r"]
+        .map(|run| ids(tenant, run))
+        .iter()
+        .filter_map(|(tenant, run)| Records::read(state, tenant, run))
+        .collect()
+}
+
+/// The state machine and the model, fed with the same log.
+struct Pair {
+    state: State,
+    model: Model,
+    /// Successes by log index.
+    answers: BTreeMap<u64, Answer>,
+}
+
+impl Pair {
+    /// Applies one entry and checks the result. Returns the reason of the refusal, or `OK`.
+    fn apply(&mut self, index: u64, now: Stamp, command: &Command) -> &'static str {
+        let (Pair { state, model, answers }, Command { tenant, run, op, .. }) = (self, command);
+        let before = Records::read(state, tenant, run);
+        let outcome = state.apply(index, now, command);
+        let (after, effect) = (Records::read(state, tenant, run), state.effect(index));
+        assert_eq!(model.applied(index, now, command, &outcome, effect), Ok(()));
+        assert_eq!(model.compare_all(state), Ok(()), "{command:?}");
+        state.check_invariants().unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
+        if outcome.is_err() || effect != index {
+            assert_eq!(before, after, "{command:?} was refused or replayed, and changed the run");
+        }
+        match &outcome {
+            Err(refusal @ Rejection::LimitExceeded { .. }) => {
+                assert_eq!(*refusal, details::over_quota(&QUOTAS, &runs_of(state, tenant.as_str()), op));
+            }
+            Err(refusal) => before.iter().for_each(|run| details::check_refusal(run, op, now, refusal)),
+            Ok(answer) if *op == Op::DeleteRun => {
+                assert_eq!(*answer, Answer::RunDeleted);
+                assert!(effect != index || after.is_none(), "the deleted run still exists");
+            }
+            Ok(answer) if effect != index => assert_eq!(Some(answer), answers.get(&effect)),
+            Ok(answer) => {
+                let after = after.as_ref().expect("the run exists");
+                let change = Change { op, before: before.as_ref().unwrap_or(after), after };
+                change.check_answer_and_summary(index, answer);
+                change.check_shards((state.level() >= Level(1)).then_some(now));
+                answers.insert(index, answer.clone());
+            }
+        }
+        outcome.as_ref().map_or_else(Rejection::reason, |_| "OK")
     }
-    let shards: usize = model.runs.iter().map(|run| run.shards.len()).sum();
-    assert_eq!((state.totals().runs, state.totals().shards), (model.runs.len() as u64, shards as u64));
+
+    fn restore_from_snapshot(&mut self) {
+        let all_runs = |state: &State| ["t", "u"].map(|tenant| runs_of(state, tenant));
+        let bytes = self.state.snapshot();
+        let mut restored = State::new(Quotas::default(), Planted::NONE);
+        restored.set_level(self.state.level());
+        restored.restore(&bytes).expect("its own snapshot");
+        assert_eq!((restored.snapshot(), all_runs(&restored)), (bytes, all_runs(&self.state)));
+        self.state = restored;
+    }
 }
 
 /// How often each operation had each answer.
@@ -229,22 +277,20 @@ type Met = BTreeMap<(&'static str, &'static str), u64>;
 
 fn run_history(steps: &[Step]) -> Met {
     let mut met = Met::new();
-    let quotas = Quotas { shards_per_tenant: 16, runs_per_tenant: 2 };
-    let mut state = State::new(quotas.clone(), Planted::NONE);
-    let mut model = Model::new(quotas);
+    let model = Model::new(service::Quotas { runs: QUOTAS.runs_per_tenant as usize, shards: QUOTAS.shards_per_tenant });
+    let mut pair = Pair { state: State::new(QUOTAS, Planted::NONE), model, answers: BTreeMap::new() };
     let mut used: Vec<Command> = Vec::new();
     let mut now = 0;
-    // The first half at level 0, and the rest as the cluster's level has risen.
+    // The first half runs at cluster level 0, the second at the newest level.
     let raised = steps.len() as u64 / 2;
     for (index, step) in (1..).zip(steps) {
         if index == raised {
-            state.set_level(Level::NEWEST);
-            model.level = Level::NEWEST;
+            pair.state.set_level(Level::NEWEST);
+            pair.model.set_level(Level::NEWEST.0);
         }
         now += step.pass;
-        let (tenant, run) = (tenant_id(step.tenant), run_id(step.run));
-        let meets = model.runs.iter().find(|r| r.tenant == tenant && r.summary.run == run);
-        let op = op_of(step, meets);
+        let (tenant, run) = ids(step.tenant, step.run);
+        let op = op_of(step, Records::read(&pair.state, &tenant, &run).as_ref());
         let mut command = Command { tenant, run, op_id: OpId(index.into()), op };
         if let Some((which, same)) = &step.again
             && !used.is_empty()
@@ -252,21 +298,15 @@ fn run_history(steps: &[Step]) -> Met {
             let before = which.get(&used).clone();
             command = if *same { before } else { Command { op_id: before.op_id, ..command } };
         }
-        let answer = without_other(state.apply(index, Stamp(now), &command));
-        assert_eq!(answer, model.apply(index, now, &command), "step {index}: {command:?}");
-        state.check_invariants().unwrap_or_else(|violation| panic!("step {index}: {command:?}: {violation}"));
-        *met.entry((command.op.name(), answer.as_ref().map_or_else(Rejection::reason, |_| "OK"))).or_default() += 1;
+        *met.entry((command.op.name(), pair.apply(index, Stamp(now), &command))).or_default() += 1;
         used.push(command);
         if step.restore {
-            let bytes = state.snapshot();
-            let mut restored = State::new(Quotas::default(), Planted::NONE);
-            restored.set_level(state.level());
-            restored.restore(&bytes).unwrap();
-            assert_eq!(restored.snapshot(), bytes);
-            state = restored;
+            pair.restore_from_snapshot();
         }
     }
-    views_agree(&state, &model);
+    let runs: Vec<Records> = ["t", "u"].iter().flat_map(|tenant| runs_of(&pair.state, tenant)).collect();
+    let (totals, shards) = (pair.state.totals(), runs.iter().map(|run| run.shards.len() as u64).sum());
+    assert_eq!((totals.runs, totals.shards), (runs.len() as u64, shards));
     met
 }
 
@@ -310,32 +350,8 @@ fn the_histories_succeed_with_every_operation_and_meet_every_refusal() {
     for op in leased.into_iter().chain(others).chain(["acquire", "claim", "unpark"]) {
         assert!(times(op, "OK") >= 20, "{op} hardly ever succeeded: {met:#?}");
     }
-    let reasons = [
-        "LIMIT_EXCEEDED",
-        "OP_ID_CONFLICT",
-        "RUN_NOT_FOUND",
-        "RUN_EXISTS",
-        "RUN_NOT_OPEN",
-        "RUN_NOT_STARTED",
-        "RUN_ENDED",
-        "RUN_UNFINISHED",
-        "RUN_NOT_ENDED",
-        "SHARD_NOT_FOUND",
-        "SHARD_EXISTS",
-        "SHARD_OVERLAP",
-        "SHARD_TERMINAL",
-        "SHARD_PARKED",
-        "SHARD_NOT_PARKED",
-        "LEASE_HELD",
-        "NO_SHARD_FREE",
-        "FENCE_MISMATCH",
-        "LEASE_EXPIRED",
-        "NOT_OWNER",
-        "CURSOR_REGRESSION",
-        "CURSOR_OUT_OF_RANGE",
-        "SPLIT_POINT_INVALID",
-    ];
-    for reason in reasons {
+    // The generator makes no malformed commands.
+    for reason in refusals().iter().map(Rejection::reason).filter(|reason| *reason != "INVALID_ARGUMENT") {
         assert!(met.keys().any(|(_, r)| *r == reason), "{reason} never came up: {met:#?}");
     }
 }
