@@ -1,6 +1,7 @@
 //! What a run has reached: which faults took hold, which refusals were given, which rare events came to pass.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use crate::faults::Fault;
 use crate::faults::options::Level;
@@ -68,64 +69,18 @@ events! {
     Restored = "restored",
 }
 
-/// Every reason of a failure that can come up here, as in `docs/errors.md`.
-pub const REASONS: &[&str] = &[
-    "INVALID_ARGUMENT",
-    "LIMIT_EXCEEDED",
-    "OP_ID_CONFLICT",
-    "RUN_NOT_FOUND",
-    "RUN_EXISTS",
-    "RUN_NOT_OPEN",
-    "RUN_NOT_STARTED",
-    "RUN_ENDED",
-    "RUN_UNFINISHED",
-    "RUN_NOT_ENDED",
-    "SHARD_NOT_FOUND",
-    "SHARD_EXISTS",
-    "SHARD_OVERLAP",
-    "SHARD_TERMINAL",
-    "SHARD_PARKED",
-    "SHARD_NOT_PARKED",
-    "LEASE_HELD",
-    "NO_SHARD_FREE",
-    "FENCE_MISMATCH",
-    "LEASE_EXPIRED",
-    "NOT_OWNER",
-    "CURSOR_REGRESSION",
-    "CURSOR_OUT_OF_RANGE",
-    "SPLIT_POINT_INVALID",
-    "NOT_LEADER",
-    "OVERLOADED",
-    "LEADERSHIP_LOST",
-    "TIMEOUT",
-    "READ_UNCONFIRMED",
-    "CHANGE_IN_PROGRESS",
-    "BAD_CHANGE",
-    "STOPPING",
-    "UNREACHABLE",
-    "DEADLINE",
-    "TRANSPORT",
-];
+/// The error reasons that a sweep must reach. A new row of the error table is included unless [`NOT_SIMULATED`] lists it.
+static REASONS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+    let table = gossip_proto::errors::REASONS.iter().map(|reason| reason.name);
+    table.filter(|name| !NOT_SIMULATED.contains(name)).chain(CLIENT_REASONS).collect()
+});
 
-/// The reasons of `docs/errors.md` that cannot, and why.
-pub const ELSEWHERE: &[(&str, &str)] = &[
-    (
-        "CLUSTER_MISMATCH",
-        "the service checks the cluster's name where a connection comes in; there is one cluster here",
-    ),
-    ("NODE_REMOVED", "the service says it where a removed node's connection comes in; here nobody connects"),
-    (
-        "NODE_REPLACED",
-        "the service says it where a connection comes in to a node that lost its data folder or was set back; here it just ends",
-    ),
-    (
-        "LEVEL_UNKNOWN",
-        "the service says it where a connection comes in; no operator here starts a build that is too old",
-    ),
-    ("UNAUTHENTICATED", "the service says it where a call comes in; nobody here shows a certificate"),
-    ("FORBIDDEN", "the service says it where a call comes in; nobody here has a role"),
-    ("LEASE_LOST", "of the client's lease guard: workers here send what they should not, and the nodes must refuse it"),
-];
+/// A client reports these when it gets no answer, so the table has no rows for them.
+const CLIENT_REASONS: [&str; 3] = ["UNREACHABLE", "DEADLINE", "TRANSPORT"];
+
+/// The service returns these when it checks a connection or a certificate. The simulator has neither.
+const NOT_SIMULATED: &[&str] =
+    &["CLUSTER_MISMATCH", "NODE_REMOVED", "NODE_REPLACED", "LEVEL_UNKNOWN", "UNAUTHENTICATED", "FORBIDDEN"];
 
 /// Reasons that only faults bring about.
 const STORM_REASONS: &[&str] = &[
@@ -169,7 +124,7 @@ impl Reach {
     /// Somebody failed for this reason.
     ///
     /// # Panics
-    /// [`REASONS`] does not list it: coverage would not count it.
+    /// If the reason is unknown, because coverage would not count it.
     pub fn reason(&mut self, reason: &str) {
         let place = REASONS.iter().position(|known| *known == reason);
         self.reasons |= 1 << place.unwrap_or_else(|| panic!("{reason} is not in the table of reasons"));
@@ -207,7 +162,7 @@ impl Coverage {
             *self.counts.entry((kind, name)).or_default() += bits >> place & 1;
         };
         Fault::ALL.iter().for_each(|&f| count(Kind::Fault, f.name(), reach.faults, f as usize));
-        (0..).zip(REASONS).for_each(|(place, reason)| count(Kind::Reason, reason, reach.reasons, place));
+        (0..).zip(REASONS.iter()).for_each(|(place, reason)| count(Kind::Reason, reason, reach.reasons, place));
         Event::ALL.iter().for_each(|&e| count(Kind::Event, e.name(), reach.events, e as usize));
     }
 

@@ -260,12 +260,12 @@ impl Options {
 
 /// A rate within the drift margin.
 pub fn sane_rate(rng: &mut Rng) -> u64 {
-    rng.within(TRUE_RATE - MARGIN, TRUE_RATE + MARGIN)
+    rng.within(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
 }
 
-/// A rate beyond it: more than a tenth off, by which every judge knows it.
+/// A rate beyond the drift margin. Judges see it in the history and stop checking beliefs.
 pub fn wild_rate(rng: &mut Rng) -> u64 {
-    const BEYOND: u64 = TRUE_RATE / 10 + 1;
+    const BEYOND: u64 = DRIFT_MARGIN + 1;
     if rng.chance(500_000) {
         rng.within(TRUE_RATE / 2, TRUE_RATE - BEYOND)
     } else {
@@ -277,7 +277,7 @@ pub fn wild_rate(rng: &mut Rng) -> u64 {
 pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
     match rate.abs_diff(TRUE_RATE) {
         0 => None,
-        off if off <= MARGIN => Some(kind),
+        off if off <= MAX_SANE_SKEW => Some(kind),
         _ => Some(Fault::WildRate),
     }
 }
@@ -299,8 +299,11 @@ fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
     if upgraded { Builds::Upgraded } else { Builds::New }
 }
 
-/// A holder gives up a tenth of its lease early. Between 0.955 and 1.045 the ratio of two rates is below 1 / 0.9 - 1.
-const MARGIN: u64 = TRUE_RATE * 45 / 1000;
+/// The drift margin in the unit of [`TRUE_RATE`].
+const DRIFT_MARGIN: u64 = TRUE_RATE * gossip_check::DRIFT_MARGIN_PPM / 1_000_000;
+
+/// Less than half of the margin, because the leader's clock may run fast while the holder's runs slow.
+const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 
 fn draw_faults(rng: &mut Rng, level: Level) -> FaultSet {
     let all = level.faults();
