@@ -50,7 +50,7 @@ impl fmt::Display for Validity {
     }
 }
 
-/// One thing that must not be.
+/// One violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub message: String,
@@ -60,7 +60,7 @@ pub struct Violation {
     pub time: i64,
 }
 
-/// What came of the search for a linearization.
+/// The result of the linearizability check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Linearizability {
     pub validity: Validity,
@@ -89,7 +89,7 @@ impl Tally {
     }
 }
 
-/// What came of holding the answers of a recording against the model.
+/// The result of comparing a recording's answers with the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     pub broken: Vec<Broken>,
@@ -97,7 +97,7 @@ pub struct Findings {
     pub unsure: Vec<String>,
     /// Answers that were checked.
     pub count: u64,
-    /// How many of them were held against each promise.
+    /// Answers checked for each invariant.
     pub counts: BTreeMap<&'static str, u64>,
 }
 
@@ -111,7 +111,7 @@ impl Findings {
         }
     }
 
-    /// Counts an answer that is held against these promises.
+    /// Counts one answer for each of these invariants.
     pub(crate) fn checked(&mut self, promises: &[&'static str]) {
         self.count += 1;
         promises.iter().for_each(|id| *self.counts.entry(id).or_default() += 1);
@@ -147,7 +147,7 @@ pub struct Broken {
 }
 
 impl Broken {
-    /// Shown by the ends of these calls.
+    /// Points at the completions of these calls.
     pub(crate) fn new<'a>(id: &'static str, message: String, calls: impl IntoIterator<Item = &'a Call<'a>>) -> Self {
         let ends = calls.into_iter().map(|call| call.completion.unwrap_or(call.invoke));
         let ends: BTreeMap<u64, i64> = ends.map(|op| (op.index, op.time)).collect();

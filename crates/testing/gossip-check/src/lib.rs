@@ -1,8 +1,8 @@
 //! Histories, models, judges and reports. Shares no code with what it judges.
 //!
-//! [`history`] reads and writes what was done, in Jepsen's form. [`judge`] plays the log through a model of the [`service`]. Where a recording
-//! does not tell the log's order, a [`search`] looks for one on the same model. The [`invariants`] judge what no order shows.
-//! [`report`] says it to people and to machines.
+//! [`history`] reads and writes recordings in Jepsen's format. [`judge`] replays the log through a model of the
+//! [`service`]. If a recording has no log indexes, [`search`] looks for an order on the same model. [`invariants`] has
+//! the checks that the model cannot make. [`report`] formats the verdict.
 //!
 //! ```
 //! use gossip_check::history::read_str;

@@ -23,15 +23,15 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Play one seed and say what came of it
+    /// Run one seed and print the result
     Run(One),
-    /// Play one seed and write everything that happens
+    /// Run one seed and print every event
     Replay(One),
     /// Play many seeds at one or more levels and print what they reached
     Sweep(Many),
-    /// Find what of a failing seed can be left out
+    /// Shrink a failing seed to the faults and operations that it needs
     Shrink(One),
-    /// Play a seed several times: every time must be the same
+    /// Run a seed several times and check that the runs are identical
     Meta(Again),
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct One {
     /// Workers at most
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(crate) workers: Option<u16>,
-    /// Look at nothing but what the workers saw: no check of the nodes' own state
+    /// Check only the workers' history, not the nodes' internal state
     #[arg(long)]
     pub(crate) blind: bool,
     /// Write the history here, as EDN
@@ -134,7 +134,7 @@ pub(crate) enum Mix {
     All(Length),
 }
 
-/// The longest storm, a day: more virtual time than a clock of nanoseconds must hold at double rate.
+/// The longest storm in seconds: one day, which a nanosecond clock can hold even at double rate.
 const LONGEST: u64 = 24 * 3600;
 
 fn parse_length(text: &str) -> Result<Length, String> {
@@ -205,7 +205,7 @@ impl One {
 }
 
 impl Cli {
-    /// Reads the command line. A level in the environment gives way to `--swarm`; one beside it contradicts it.
+    /// Parses the command line. `--swarm` overrides a level from the environment, and conflicts with a level flag.
     pub(crate) fn read() -> Result<Cli, clap::Error> {
         let matches = gossip_flags::forget_empty(Cli::command()).try_get_matches()?;
         if let Some((_, matches)) = matches.subcommand()

@@ -25,7 +25,7 @@ fn number(n: u64) -> Value {
     Value::Int(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-/// Where in the log an answer was decided. Of a read only the entry is known that it shows.
+/// The log position of an answer. A read has only an index.
 pub fn log(place: Decided) -> Value {
     let log = Value::map([("index", number(place.index))]);
     if place.stamp == 0 {
@@ -35,31 +35,32 @@ pub fn log(place: Decided) -> Value {
 }
 
 impl Recorder {
-    /// A worker begins something.
+    /// Records an invocation.
     pub fn invoke(&mut self, now: Nanos, process: i64, f: &'static str, value: Value) {
         self.lines.push(Line::new(Process::Client(process), OpType::Invoke, f, value, time(now)));
     }
 
-    /// It took effect.
+    /// Records a success.
     pub fn ok(&mut self, now: Nanos, process: i64, f: &'static str, value: Value) {
         self.lines.push(Line::new(Process::Client(process), OpType::Ok, f, value, time(now)));
     }
 
-    /// It did not, or nobody knows.
+    /// Records a failure or an unknown outcome.
     pub fn failed(&mut self, now: Nanos, process: i64, f: &'static str, value: Value, reason: &str, definite: bool) {
         let typ = if definite { OpType::Fail } else { OpType::Info };
         let line = Line::new(Process::Client(process), typ, f, value, time(now));
         self.lines.push(line.with_error(&in_history(reason), ""));
     }
 
-    /// Says of the last line where in the log it was decided.
+    /// Adds the log position to the last line.
     pub fn at(&mut self, log: Option<Value>) {
         if let Some((line, log)) = self.lines.last_mut().zip(log) {
             line.ext.set("log", log);
         }
     }
 
-    /// Says of each mutation that nobody answered in which entries of the log it took place. Who can read the log need not ask again.
+    /// Adds to each unanswered mutation the log entries in which it took effect. The simulator can read the log, so it
+    /// need not retry.
     pub fn tell_unheard(&mut self, effects: &BTreeMap<u64, Effect>) {
         let told = |line: &Line| line.ext.get("log")?.get("effect")?.as_i64()?.try_into().ok();
         let heard: BTreeSet<u64> = self.lines.iter().filter(|line| line.typ == OpType::Ok).filter_map(told).collect();
@@ -100,10 +101,10 @@ impl Recorder {
         self.lines.push(Line::new(Process::Nemesis, OpType::Info, f, value, time(now)));
     }
 
-    /// Runs that their answered making or a registration shows, without those that may have been deleted.
+    /// Runs with a successful creation or registration, except those that may have been deleted.
     pub fn standing_runs(&self) -> BTreeSet<RunId> {
         let mut made = BTreeSet::new();
-        // Deletions that were not refused: a lost one may come to pass, and so may one that is still under way.
+        // Any deletion that was not refused may still take effect.
         let mut deletions: BTreeMap<RunId, i64> = BTreeMap::new();
         for line in &self.lines {
             let name = line.value.get("run").and_then(Value::as_str);
@@ -126,7 +127,7 @@ impl Recorder {
     }
 }
 
-/// What a mutation says at its invocation.
+/// The `:value` of a mutation's invocation.
 pub fn invocation(command: &Command) -> Value {
     request(command).told()
 }
@@ -182,7 +183,7 @@ mod tests {
         history.ok(4, 0, "delete-run", run("r0"));
         history.failed(4, 0, "delete-run", run("r1"), "RUN_NOT_ENDED", true);
         history.failed(4, 0, "delete-run", run("r2"), "TIMEOUT", false);
-        // That of r3 is under way; and of these nobody knows that they were made.
+        // The deletion of r3 is still open, and the creation of these runs is not confirmed.
         history.failed(5, 0, "register", run("r4"), "TIMEOUT", false);
         history.invoke(5, 0, "register", run("r5"));
         let standing: Vec<String> = history.standing_runs().iter().map(|run| run.as_str().to_owned()).collect();

@@ -50,7 +50,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// What a failure prints: the rule, all that the run follows from, and the command that shows it again.
+/// Prints the violated rule, the run's inputs and the command that reproduces it.
 fn tell(plan: &Plan, violation: &Violation) {
     stdout::line(format_args!("VIOLATION {violation}"));
     stdout::line(format_args!("  seed {}  level {}  commit {}", plan.seed, plan.level, commit()));

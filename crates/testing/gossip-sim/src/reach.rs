@@ -47,11 +47,11 @@ events! {
     RunRead = "run-read",
     /// A linearizable read at a node found more than an earlier stale one.
     StaleBehind = "stale-behind",
-    /// An operation ended without anybody knowing its outcome.
+    /// An operation ended with an unknown outcome.
     Indefinite = "indefinite",
     /// A shard was split.
     Split = "split",
-    /// A run ended over its workers' heads.
+    /// A run was ended while workers were using it.
     RunEnded = "run-ended",
     /// A run that stands in the history was deleted.
     RunDeleted = "run-deleted",
@@ -65,7 +65,7 @@ events! {
     ForgottenByBytes = "forgotten-by-bytes",
     /// All nodes were upgraded while the load ran, and the cluster's level has risen.
     Upgraded = "upgraded",
-    /// A cluster was founded from a backup, and outdid this one.
+    /// A cluster was restored from a backup, and granted higher fences than this one.
     Restored = "restored",
 }
 
@@ -121,7 +121,7 @@ impl Reach {
         self.faults |= 1 << fault as u32;
     }
 
-    /// Somebody failed for this reason.
+    /// Marks that a call failed for this reason.
     ///
     /// # Panics
     /// If the reason is unknown, because coverage would not count it.
@@ -130,7 +130,7 @@ impl Reach {
         self.reasons |= 1 << place.unwrap_or_else(|| panic!("{reason} is not in the table of reasons"));
     }
 
-    /// This came to pass.
+    /// Marks that this event happened.
     pub fn event(&mut self, event: Event) {
         self.events |= 1 << event as u32;
     }
@@ -184,7 +184,7 @@ impl Coverage {
         self.counts.iter().map(|(&(kind, name), &count)| (kind, name, count))
     }
 
-    /// Faults that took hold and do not exist at this level: then the level is not what its name says.
+    /// Faults that took effect although this level excludes them.
     pub fn foreign(&self, level: Level) -> Vec<&'static str> {
         let exists = |name: &str| level.faults().iter().any(|fault| fault.name() == name);
         let reached = self.lines().filter(|&(kind, name, count)| kind == Kind::Fault && count > 0 && !exists(name));

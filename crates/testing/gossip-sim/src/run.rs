@@ -14,7 +14,7 @@ use crate::invariants::{Rule, Violation};
 use crate::reach::{JUDGED, Reach};
 use crate::world::{Beginning, Stats, Step, World};
 
-/// What to run: everything that decides about it.
+/// All inputs of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The seed.
@@ -37,7 +37,7 @@ pub struct Plan {
     pub readable: bool,
     /// Whether the history goes to the judge.
     pub judged: bool,
-    /// Whether the checks on the nodes' own state are off, so that only what the workers saw can tell.
+    /// Whether to check only the history, and not the nodes' internal state.
     pub blind: bool,
 }
 
@@ -87,7 +87,7 @@ impl Plan {
         Options { builds: self.builds.unwrap_or(drawn.builds), scan: self.scan, ..drawn }
     }
 
-    /// Says what is to be left out of this run that is not in it.
+    /// Describes an omitted fault or operation that this run does not have.
     pub fn stray_cut(&self) -> Option<String> {
         let (faults, workers) = (schedule::draw(&self.drawn()).len(), self.drawn().workers);
         let strike = self.cut.strikes.iter().find(|&&number| number >= faults);
@@ -165,12 +165,12 @@ impl fmt::Display for Plan {
     }
 }
 
-/// The commit that this build comes from, where there was one to tell.
+/// The commit of this build, if known.
 pub fn commit() -> &'static str {
     option_env!("GOSSIP_COMMIT").unwrap_or("unknown")
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {
     /// The first violation, if there was one.
@@ -194,7 +194,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Whether anything was checked at all. What was not is no pass.
+    /// Whether anything was checked. A run without checks does not pass.
     pub fn is_empty(&self, plan: &Plan) -> bool {
         self.stats.applies == 0
             || (plan.judged && self.violation.is_none() && self.judged.iter().all(|&count| count == 0))
@@ -240,7 +240,7 @@ fn judged(history: &[Op]) -> (Option<Violation>, Option<String>, [u64; JUDGED.le
     (first, undecided, counts)
 }
 
-/// What a verdict says of that which it did not judge.
+/// Why a verdict is unknown.
 fn why_unknown(verdict: &judge::Verdict) -> String {
     let checks = verdict.checks.iter().filter(|check| check.required && check.validity == Validity::Unknown);
     let search = verdict.linearizability.iter().filter(|found| found.validity == Validity::Unknown);
@@ -254,7 +254,7 @@ thread_local! {
     static PANICKED_AT: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// Lets panics pass without a word on stderr: one of the core is a violation, told as such with its place.
+/// Keeps panics off stderr. A panic in the core is reported as a violation, with its location.
 pub fn quiet_panics() {
     std::panic::set_hook(Box::new(|panic| {
         PANICKED_AT.set(panic.location().map(ToString::to_string));

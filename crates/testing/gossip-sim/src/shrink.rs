@@ -1,4 +1,4 @@
-//! Leaves out of a failing run what it does not need to fail.
+//! Shrinks a failing run to the faults and operations that it needs.
 //!
 //! Each subject draws from a stream of its own, so that what stays behaves as before and most of what is left out changes nothing
 //! else. A smaller run counts if it breaks the same rule.

@@ -49,7 +49,7 @@ pub struct Swept {
 }
 
 impl Swept {
-    /// What the judge had nothing to compare for: that is not known to hold.
+    /// The invariants for which the judge made no comparison.
     pub fn unjudged(&self) -> Vec<&'static str> {
         // Short seeds do not gossip.
         let due = |id: &str| id != "G1" || self.packets > 0;
@@ -72,14 +72,13 @@ pub enum Verdict {
 /// What a sweep must have besides seeds that do not fail.
 #[derive(Clone, Copy, Debug)]
 pub struct Demands {
-    /// All that can be reached was.
+    /// Every fault, reason and event of the level must be reached.
     pub coverage: bool,
     /// The judge had something to compare.
     pub judged: bool,
 }
 
-/// The verdict on all levels together, and what is to be said of it. A fault that a level lacks may be reached whatever is demanded by
-/// none.
+/// The verdict for all levels, with messages. A fault that its level excludes is a violation regardless of `demands`.
 pub fn verdict(swept: &[Swept], demands: Demands) -> (Verdict, Vec<String>) {
     let (mut verdict, mut said) = (Verdict::Pass, Vec::new());
     for level in swept {

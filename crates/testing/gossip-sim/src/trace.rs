@@ -1,4 +1,4 @@
-//! The readable trace of a run, and a fingerprint of every event for when nobody reads.
+//! A fingerprint of all events of a run, and optionally a readable trace.
 
 use std::fmt::Write;
 
@@ -18,18 +18,18 @@ impl Trace {
         Trace { fingerprint: 0, text: readable.then(String::new) }
     }
 
-    /// Whether somebody reads it.
+    /// Whether lines are kept.
     pub fn is_readable(&self) -> bool {
         self.text.is_some()
     }
 
-    /// Something happened, told by numbers: cheap, always on.
+    /// Adds an event to the fingerprint. Cheap and always on.
     #[inline]
     pub fn mark(&mut self, now: Nanos, what: u64) {
         self.fingerprint = mix(self.fingerprint ^ now ^ what.rotate_left(40));
     }
 
-    /// Something happened, told in words, which are only made if somebody reads.
+    /// Adds a line. Its text is only built if lines are kept.
     #[inline]
     pub fn line(&mut self, now: Nanos, words: impl FnOnce() -> String) {
         if let Some(text) = &mut self.text {

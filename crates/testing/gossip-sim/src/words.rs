@@ -1,4 +1,4 @@
-//! What the core says, in the words of the judge's model.
+//! Converts the core's types to those of the judge's model.
 
 use gossip_check::service::{self, Ask, Grant, Held, Part, Request, Root, RunView, Shard, Status, Write};
 use gossip_core::coordination::answer::{ChildShard, LeaseView};

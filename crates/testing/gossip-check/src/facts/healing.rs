@@ -1,9 +1,9 @@
-//! How the end of all faults went, as the nemesis's last `:heal` tells it: who owes service since then.
+//! Which nodes must serve after the faults, according to the nemesis's last `:heal`.
 //!
-//! `:value {:unmended ["n3"]}` names the nodes of which the harness does not know that their faults are over
-//! (`histories/README.md`). Fewer than half of the nodes that the history names are excused, and nobody else. With more of them
-//! the rest may be no majority, and nothing is owed. So it is where a heal failed and names nobody; one that failed because the
-//! service did not serve (`:not-serving`) had ended all faults. A history without a heal is judged as one without faults.
+//! `:value {:unmended ["n3"]}` names the nodes that may still have faults (`histories/README.md`). If they are fewer
+//! than half of the nodes, only they are excused. Otherwise the rest may lack a majority, and all nodes are excused. A
+//! failed heal that names no nodes excuses all too, unless its error is `:not-serving`: that heal did end the faults. A
+//! history without a heal counts as free of faults.
 
 use std::collections::BTreeSet;
 
@@ -13,18 +13,18 @@ use crate::history::{Call, Name, Op, Process, Value, name};
 pub(crate) enum Healing<'a> {
     /// The faults of all nodes but these are over.
     Over { unmended: BTreeSet<Name<'a>> },
-    /// Whether anything is over is not known, or not of enough nodes.
+    /// Too many nodes may still have faults.
     Open,
     /// The recording ends before the run did.
     BrokenOff,
 }
 
 impl<'a> Healing<'a> {
-    /// What one heal tells, in a history that names these nodes.
+    /// The result of one heal, in a history with these nodes.
     pub(crate) fn of(heal: &'a Op, nodes: &BTreeSet<Name<'a>>) -> Self {
         match heal.value.some("unmended").map(Value::items) {
             Some(named) => {
-                // What cannot be read names nobody, and may have been meant for anybody.
+                // An unreadable list could name any node.
                 let Some(named) = named else { return Self::Open };
                 let unmended: BTreeSet<Name<'a>> = named.iter().map(name).collect();
                 let all = nodes.union(&unmended).count();
@@ -39,7 +39,7 @@ impl<'a> Healing<'a> {
         self.unmended().is_some_and(|unmended| !unmended.contains(node))
     }
 
-    /// None where nothing is owed by anybody.
+    /// `None` if all nodes are excused.
     pub(crate) fn unmended(&self) -> Option<&BTreeSet<Name<'a>>> {
         match self {
             Self::Over { unmended } => Some(unmended),
@@ -62,7 +62,7 @@ pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
     last_heal(ops).map_or(Healing::Over { unmended: BTreeSet::new() }, |heal| Healing::of(heal, &nodes))
 }
 
-/// What is not judged because of how the heal went, in words. A run of which this says something is no pass.
+/// Describes what a failed heal leaves unjudged. Such a run cannot pass.
 pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
         Healing::Open => Some("the faults were not ended: no node owed service".to_owned()),

@@ -18,22 +18,22 @@ pub(crate) fn is_run_end(f: &str) -> bool {
     matches!(f, "complete-run" | "fail-run" | "cancel-run")
 }
 
-/// What may make a run; a registration may, where its making is not recorded by itself.
+/// Calls that may create a run. Older recorders log only the registration.
 pub(crate) fn is_run_maker(f: &str) -> bool {
     matches!(f, "register" | "create-run")
 }
 
-/// What changes a run or its shards.
+/// Calls that change a run or its shards.
 pub(crate) fn is_change(f: &str) -> bool {
     is_grant(f) || is_lease_write(f) || is_run_end(f) || is_run_maker(f) || matches!(f, "unpark" | "start-run")
 }
 
-/// What is asked of the service about runs and shards.
+/// Calls to the service about runs and shards.
 pub(crate) fn is_of_service(f: &str) -> bool {
     is_change(f) || matches!(f, "delete-run" | "read-run" | "read-shard")
 }
 
-/// What the judges know, of the service or of the recorder.
+/// Calls that some check reads.
 pub(crate) fn is_judged(f: &str) -> bool {
     is_of_service(f) || matches!(f, "section" | "publish" | "read-view" | "plant" | "read-report")
 }
@@ -46,17 +46,18 @@ pub(crate) fn is_final(call: &Call<'_>) -> bool {
     call.input("final?").is_some_and(Value::is_truthy)
 }
 
-/// Whether a read promised to show the newest. One that was asked to be stale may show the past.
+/// Whether a read must return the newest state, unlike a stale read.
 pub(crate) fn is_fresh(call: &Call<'_>) -> bool {
     ["stale", "stale?"].into_iter().all(|key| !call.output(key).is_some_and(Value::is_truthy))
 }
 
-/// Whether a call was answered that what it asks for is not there: as much an answer of the group as a record is.
+/// Whether the service answered that the run or shard does not exist.
 pub(crate) fn finds_nothing(call: &Call<'_>) -> bool {
     call.failed() && matches!(call.reason().as_deref(), Some("run-not-found" | "shard-not-found"))
 }
 
-/// Why the state machine refused a call. A refusal by a node that did not take the request, or for its shape, tells nothing of the state.
+/// The reason, if the state machine refused the call because of its state. Only the search uses this, and it ignores
+/// unknown reasons.
 pub(crate) fn refusal(call: &Call<'_>) -> Option<String> {
     const OF_THE_STATE: [&str; 9] =
         ["run-", "shard-", "lease-", "cursor-", "fence-", "split-", "op-id-conflict", "no-shard-free", "not-owner"];

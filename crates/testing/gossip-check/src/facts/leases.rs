@@ -21,7 +21,7 @@ pub(crate) struct Lease<'a> {
     pub(crate) renewals: Vec<Call<'a>>,
     /// All answers to the grant, replays included.
     pub(crate) answers: Vec<Call<'a>>,
-    /// Where its holder first tried to give it up; a place in the history.
+    /// The position in the history where its holder first tried to give it up.
     pub(crate) ended_from: Option<usize>,
     /// When that was, in nanoseconds of the recorder.
     pub(crate) ended_at: Option<i64>,
@@ -44,8 +44,8 @@ impl<'a> Lease<'a> {
     }
 }
 
-/// The leases granted on one shard, in order of their first invocation: one for each distinct grant. Answers of one op id are of
-/// one grant if they tell the same fence: an op id that was evicted from the op log may be granted anew, with a fence of its own.
+/// The distinct grants of one shard, in order of first invocation. Answers belong to one grant if op id and fence are
+/// equal. The op id alone is not enough: once evicted from the op log, it can be granted again with a new fence.
 pub(crate) fn granted<'a>(calls: &[Call<'a>], places: &[usize]) -> Vec<Lease<'a>> {
     let own = || places.iter().map(|&i| calls[i]);
     let mut writes: HashMap<i64, Vec<Call<'a>>> = HashMap::new();
@@ -76,7 +76,7 @@ fn lease<'a>(answers: Vec<Call<'a>>, writes: &HashMap<i64, Vec<Call<'a>>>) -> Op
     let first = *answers.iter().min_by_key(|c| c.end())?;
     let fence = first.output_int("fence")?;
     let worker = first.output("worker").map(name);
-    // The fence alone says whose renewal it is where one of the two does not tell the worker.
+    // If either call omits the worker, the fence alone identifies the lease.
     let is_own = |c: &Call<'a>| c.output("worker").map(name).zip(worker.as_ref()).is_none_or(|(by, own)| by == *own);
     let own: &[Call<'a>] = writes.get(&fence).map(Vec::as_slice).unwrap_or_default();
     let renewals: Vec<Call<'a>> = own.iter().filter(|c| c.f() == "renew" && c.ok() && is_own(c)).copied().collect();

@@ -1,5 +1,5 @@
-//! What several judges need to know of a history: which calls touched a shard, which run it is in, which leases were granted. Derived
-//! once, from client calls alone; only the rates of clocks and the end of the faults are the nemesis's to tell.
+//! Facts that several checks need: the calls, run and leases of each shard. They come from client calls. Only clock
+//! rates and the final heal come from the nemesis.
 
 mod kinds;
 mod names;
@@ -30,7 +30,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) left_out: Vec<String>,
     /// The run that each shard belongs to.
     pub(crate) runs: Runs<'a>,
-    /// Where the first deletion of each run was invoked, of those that may have happened.
+    /// For each run, the position of the first deletion that may have taken effect.
     deleted_from: HashMap<Name<'a>, usize>,
     /// How the end of all faults went.
     pub(crate) healing: Healing<'a>,
@@ -39,7 +39,7 @@ pub(crate) struct Facts<'a> {
 }
 
 impl<'a> Facts<'a> {
-    /// `rates_are_sane`: as the caller knows it; otherwise as the history's skews show it.
+    /// If `rates_are_sane` is `None`, the history's skews decide.
     pub(crate) fn new(ops: &'a [Op], rates_are_sane: Option<bool>) -> Result<Self, HistoryError> {
         let mut calls = history::calls(ops)?;
         calls.retain(|call| is_judged(call.f()));
@@ -74,7 +74,7 @@ impl<'a> Facts<'a> {
         self.runs.of_call(call)
     }
 
-    /// Answered final reads that promised to be fresh, one node's or all.
+    /// Successful final reads of kind `f` that are not stale.
     pub(crate) fn final_reads<'s>(&'s self, f: &'s str) -> impl Iterator<Item = &'s Call<'a>> {
         self.calls.iter().filter(move |call| call.f() == f && call.ok() && is_final(call) && is_fresh(call))
     }
@@ -98,7 +98,7 @@ impl<'a> Facts<'a> {
         self.deleted_from.get(run).is_some_and(|at| *at < place)
     }
 
-    /// One thing that must not be: a sentence, and the places in the history that show it, the last being the culprit.
+    /// A violation at these positions in the history. The last one is the culprit.
     pub(crate) fn violation(&self, message: String, places: impl IntoIterator<Item = usize>) -> Violation {
         let mut places: Vec<usize> = places.into_iter().filter(|&p| p != OPEN_END).collect();
         places.sort_unstable();
@@ -120,12 +120,14 @@ fn deleted_from<'a>(calls: &[Call<'a>]) -> HashMap<Name<'a>, usize> {
     from
 }
 
-/// A holder counts its lease shorter by this much, so that rates off by less cannot make beliefs overlap.
+/// A holder shortens its lease by this share, so that smaller clock drift cannot make beliefs overlap. The judge links
+/// no product code, so this copies `gossip_client::DRIFT_MARGIN`; a test compares the two. The simulator derives its
+/// clock rates from it.
 pub const DRIFT_MARGIN_PPM: u64 = 100_000;
 
-/// Whether no skew in the history went beyond the drift margin. The value of a `:skew` is a map from nodes to their clocks
-/// (`{"n1" {:wall-ms 0, :rate-ppm 960000}}`), or one node's clock alone (`{:node "n1", :rate-ppm 960000}`), or a list of
-/// either; whatever tells no `:rate-ppm` tells of no rate.
+/// Whether all skews stayed within the drift margin. The value of a `:skew` maps nodes to clocks (`{"n1" {:wall-ms 0,
+/// :rate-ppm 960000}}`), or is one clock (`{:node "n1", :rate-ppm 960000}`), or a list of either. A clock without
+/// `:rate-ppm` is ignored.
 fn sane_rates(ops: &[Op]) -> bool {
     let mut skews = ops.iter().filter(|op| op.process == Process::Nemesis && op.f == "skew");
     skews.all(|op| is_sane(&op.value))

@@ -1,7 +1,7 @@
-//! Names that stand for several things, which only the order of the log tells apart.
+//! Finds runs whose names are ambiguous without the order of the log.
 //!
-//! When a run is deleted its name is free, and a shard's name counts within its run. To judge two of one name as one would accuse a
-//! service that is right. So whatever goes by names leaves out every call about such a run.
+//! A deleted run's name can be reused, and two runs can have shards of the same name. Treating the two as one would
+//! fail a correct service. Checks that go by name therefore skip all calls about such runs.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
     let strays = by_run.remove("").unwrap_or_default();
     for (run, mut calls) in by_run {
         if !calls.iter().any(|call| call.f() == "register") {
-            // Nobody knows its shards, so that those without a run may be its own.
+            // Its shards are unknown, so any shard without a run may belong to it.
             calls.extend(&strays);
         }
         if may_have_two_lives(&calls) {
@@ -49,7 +49,7 @@ fn may_have_two_lives(calls: &[&Call<'_>]) -> bool {
     calls.iter().filter(|call| call.f() == "delete-run").any(|deletion| {
         let is_shown_again = match makers().find(|maker| maker.end() > deletion.at) {
             Some(maker) => answers().any(|call| call.end() > deletion.at.max(maker.at)),
-            // Whoever made it unrecorded may have done so again.
+            // Its creation was not recorded, so a second one might not be either.
             None => {
                 let gone = if deletion.ok() { deletion.end() } else { deletion.at };
                 makers().next().is_none() && answers().any(|call| call.at > gone)

@@ -1,4 +1,4 @@
-//! Which shards a call tells of, and which run each is in: older recorders name no run in a call about a shard.
+//! Finds the shards in a call, and the run of each shard. Older recorders omit the run in calls about a shard.
 
 use std::collections::HashMap;
 use std::slice;
@@ -10,7 +10,7 @@ fn named(shards: &[Value]) -> impl Iterator<Item = (Name<'_>, &Value)> {
     shards.iter().filter_map(|shard| Some((name(shard.some("shard")?), shard)))
 }
 
-/// The shards that a call makes, each with what is told of it.
+/// The shards that a call creates, each with its recorded fields.
 pub(crate) fn made<'a>(call: &Call<'a>) -> impl Iterator<Item = (Name<'a>, &'a Value)> + use<'a> {
     let shards = match call.f() {
         "register" => call.input("shards").and_then(Value::items),

@@ -67,7 +67,7 @@ impl<'a> Call<'a> {
         self.answer(key).filter(|v| !v.is_nil())
     }
 
-    /// As [`Call::output`], with an explicit `nil` told from nothing.
+    /// Like [`Call::output`], but returns an explicit `nil`.
     pub fn answer(&self, key: &str) -> Option<&'a Value> {
         let added = self.completion.filter(|c| c.typ == OpType::Ok).and_then(|c| c.value.get(key));
         added.or_else(|| self.invoke.value.get(key))
@@ -104,8 +104,8 @@ pub fn name(value: &Value) -> Name<'_> {
 ///
 /// # Errors
 ///
-/// A process that invokes while its last call is under way, or completes what it did not invoke. Ops do not say where they were
-/// read: the error's line is that of a file with one op a line, as [`crate::history::write`] writes it, and its index the op's.
+/// A process invokes while its last call is open, or completes a call that it did not invoke. Ops carry no line number,
+/// so the error assumes one op a line, as [`crate::history::write`] writes them.
 pub fn calls(ops: &[Op]) -> Result<Vec<Call<'_>>, HistoryError> {
     let mut calls: Vec<Call<'_>> = Vec::with_capacity(ops.len() / 2 + 1);
     let mut open: HashMap<i64, usize> = HashMap::new();

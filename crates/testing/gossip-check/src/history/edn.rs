@@ -1,12 +1,11 @@
-//! A reader of EDN over a slice of bytes. Written by hand because a history has millions of ops, and because an error must
-//! say in which field of an op it stands. What Clojure prints and a history has no use for (regular expressions, ratios, big
-//! integers, vars) is kept as a string or a symbol: it stands in some field that nobody judges by.
+//! An EDN parser. It is our own because a history has millions of ops, and because an error must name the op's field.
+//! No check reads regular expressions, ratios, big integers or vars, so they are kept as strings or symbols.
 
 use std::collections::BTreeSet;
 
 use super::value::{Map, Value};
 
-/// Stands for what is no character: half of a surrogate pair.
+/// Replaces half of a surrogate pair.
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 
 /// Deeper than any op, and shallow enough for the stack.
@@ -99,8 +98,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes `open`, then calls `entry` for each keyword of the map with the parser before its value, up to the closing
-    /// brace.
+    /// Parses a map. Calls `entry` for each keyword, with the parser in front of its value.
     pub(super) fn each_field<E: From<SyntaxError>>(
         &mut self,
         mut entry: impl FnMut(&mut Self, &'a str) -> std::result::Result<(), E>,
@@ -191,8 +189,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// A number, or a symbol where a history has none of the kind: integers beyond 64 bits, ratios, other bases, and what
-    /// begins like a number in Clojure's `#object[...]`.
+    /// Parses a number. Integers beyond 64 bits, ratios, other bases and addresses in `#object[...]` become symbols.
     fn number(&mut self) -> Result<Value> {
         let token = self.token()?;
         let digits = token.strip_prefix('+').unwrap_or(token);
@@ -250,7 +247,7 @@ impl<'a> Parser<'a> {
         })
     }
 
-    /// What follows `\u`: a unit of UTF-16, or the first of a pair that makes one character. Half a pair is none.
+    /// Parses the UTF-16 unit or surrogate pair after `\u`.
     fn utf16(&mut self) -> Result<char> {
         let first = self.unit()?;
         let after = self.at;

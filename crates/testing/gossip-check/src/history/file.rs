@@ -19,7 +19,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// What a reader of the verdict must know.
+    /// The warning for a truncated recording.
     pub fn trouble(&self) -> Option<String> {
         let how = self.broken_off.as_ref()?;
         Some(format!("the recording breaks off, and what stands before was judged: {how}"))
@@ -68,7 +68,7 @@ pub fn open(path: &Path) -> Result<Reader<Box<dyn BufRead>>, FileError> {
     text(BufReader::new(file)).map(read).map_err(cannot)
 }
 
-/// How other packers' files begin.
+/// Magic numbers of unsupported archive formats.
 const PACKED: [(&[u8], &str); 6] = [
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\xfd7zXZ\0", "xz"),
@@ -78,12 +78,12 @@ const PACKED: [(&[u8], &str); 6] = [
     (b"\x04\x22\x4d\x18", "lz4"),
 ];
 
-/// Where a tar names itself.
+/// Offset and value of tar's magic number.
 const TAR: (usize, &[u8]) = (257, b"ustar");
 
 const GZIP: &[u8] = b"\x1f\x8b";
 
-/// The bytes of a text in UTF-8, whatever it was packed in.
+/// Decompresses the input and decodes it to UTF-8.
 fn text(input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
     let (start, input) = peek(input)?;
     if start.starts_with(GZIP) {
@@ -93,11 +93,11 @@ fn text(input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
     decoded(&start, input)
 }
 
-/// The first bytes, and the whole input all the same.
+/// Returns the first bytes, and a reader that still includes them.
 fn peek(mut input: impl BufRead) -> io::Result<(Vec<u8>, impl BufRead)> {
     let mut start = Vec::new();
     match input.by_ref().take((TAR.0 + TAR.1.len()) as u64).read_to_end(&mut start) {
-        // A packed text that breaks off has a beginning.
+        // The start of a truncated gzip file is still usable.
         Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
         _ => {}
     }

@@ -58,7 +58,7 @@ impl Op {
         matches!(self.process, Process::Client(_))
     }
 
-    /// Whether it tells of something that was not done. A nemesis's steps are all of the type `:info`.
+    /// Whether it records a failure. Nemesis ops are always `:info`, so only their `:error` shows one.
     pub fn has_failed(&self) -> bool {
         self.error.is_some() || self.typ == OpType::Fail
     }
@@ -125,12 +125,12 @@ impl fmt::Display for Process {
 pub struct HistoryError {
     /// Line of the file, from 1.
     pub line: u64,
-    /// Of an op that could be read and does not fit to those before it.
+    /// Set for an op that parses but contradicts earlier ops.
     pub index: Option<u64>,
     /// The op's field that is wrong, without the colon; none when the op as a whole is.
     pub field: Option<String>,
     pub message: String,
-    /// The text ends within an op: what stands before it is a history.
+    /// The text ends within an op. The ops before it are usable.
     pub breaks_off: bool,
     /// Set when the history could not be read at all.
     #[source]

@@ -14,11 +14,10 @@ const PROCESS: &[u8] = b":process";
 /// What some editors put before a text.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// Numbers that the judges compare: of a call, and of the records in a read of a run. One that cannot be read would be taken for
-/// one that was not told, and whatever is wrong with it would pass.
+/// Fields that must be integers. Otherwise a malformed value would count as omitted, and pass every check.
 const NUMBERS: [&str; 7] = ["fence", "granted", "deadline", "believed-until", "entered", "left", "applied"];
 
-/// An op over more bytes than this is taken for a file that is no history.
+/// A longer op means that the file is not a history.
 const MAX_OP_BYTES: usize = 64 << 20;
 
 /// The ops of a history, read one by one. After an error there are no more.
@@ -51,7 +50,7 @@ pub struct Reader<R> {
     /// The line of the file on which the place `at` is.
     line: u64,
     is_first_line: bool,
-    /// What closes the vector or list that all ops stand in, if they do.
+    /// The closing bracket, if all ops are in one vector or list.
     all_in: Option<u8>,
     failed: bool,
     next_index: u64,
@@ -59,7 +58,7 @@ pub struct Reader<R> {
 }
 
 impl<R> Reader<R> {
-    /// The line on which the op begins that was read last; 0 if there was none.
+    /// The first line of the last op read, or 0.
     pub fn op_line(&self) -> u64 {
         self.op_line
     }
@@ -99,7 +98,7 @@ impl<R: BufRead> Reader<R> {
                     if syntax.incomplete && self.read_to_balance()? {
                         continue;
                     }
-                    // What was used up is forgotten when more is read.
+                    // Reading more drops the consumed part of the buffer.
                     let start = start - (before - self.at);
                     let place = if syntax.incomplete { start } else { syntax.at };
                     let found = fault(self.line_of(place), field, syntax.message);
@@ -150,7 +149,7 @@ impl<R: BufRead> Reader<R> {
                 Ok(read > 0)
             }
             Err(source) => {
-                // What is packed ends too early where its writer was ended.
+                // A gzip stream ends early if its writer was killed.
                 let breaks_off = source.kind() == ErrorKind::UnexpectedEof;
                 let (line, message) = (self.line_of(self.buffer.len()), format!("cannot be read: {source}"));
                 Err(HistoryError { line, index: None, field: None, message, breaks_off, source: Some(source) })
@@ -162,8 +161,7 @@ impl<R: BufRead> Reader<R> {
         HistoryError { breaks_off: true, ..fault(self.line, None, message.to_owned()) }
     }
 
-    /// Whether the op that begins there is the last thing of the text and was not written to its end. A system that lost its power
-    /// may leave zeros behind it.
+    /// Whether the op at `start` is incomplete and ends the file. A power loss may leave zeros after it.
     fn breaks_off(&mut self, start: usize) -> Result<bool, HistoryError> {
         self.advance(start);
         let is_blank = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0;
@@ -241,19 +239,19 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// What a client's op tells: its value, and the records in it.
+/// The value of a client's op, and the shard records in it.
 fn told(draft: &Draft) -> impl Iterator<Item = &Value> {
     let records = draft.value.get("shards").and_then(Value::items).unwrap_or_default();
     let all = [&draft.value].into_iter().chain(records);
     all.filter(|_| matches!(draft.process, Some(Process::Client(_))))
 }
 
-/// A status that is none. It would be taken for one that was not told, as a number would.
+/// A malformed status, which would otherwise count as omitted.
 fn unreadable_status(draft: &Draft) -> Option<&Value> {
     told(draft).filter_map(|told| told.some("status")).find(|status| status.name().is_none())
 }
 
-/// A number of a client's op that is none, with its field.
+/// A malformed number in a client's op, with its field.
 fn unreadable_number(draft: &Draft) -> Option<(&'static str, &Value)> {
     told(draft).find_map(|told| {
         let number =
@@ -270,7 +268,7 @@ fn fault(line: u64, field: Option<String>, message: String) -> HistoryError {
     HistoryError { line, index: None, field, message, breaks_off: false, source: None }
 }
 
-/// What the fields of an op said so far.
+/// The fields of an op parsed so far.
 #[derive(Debug, Default)]
 struct Draft {
     index: Option<u64>,
@@ -286,7 +284,7 @@ struct Draft {
 }
 
 impl Draft {
-    /// Whether a field is given for the first time, which is noted.
+    /// Marks a field as present. Returns false if it already was.
     fn is_first(&mut self, name: &str) -> bool {
         let usual = ["process", "type", "f", "value", "time", "index", "error"];
         let Some(place) = usual.iter().position(|usual| *usual == name) else { return !self.ext.contains_key(name) };
@@ -310,7 +308,7 @@ impl From<SyntaxError> for FieldError {
     }
 }
 
-/// The op that stands from a place on, with where it begins, and the place after it. None if only blanks are left.
+/// Parses the next op. Returns it with its start offset, or `None` if only blanks are left, and the end offset.
 fn parse_op(text: &[u8], at: usize) -> Result<(Option<(Draft, usize)>, usize), FieldError> {
     let mut parser = Parser::new(text, at);
     if parser.skip_blank()?.is_none() {

@@ -47,7 +47,7 @@ fn a_byte_order_mark_is_passed_over() {
     assert_eq!(error(&format!("\n\u{feff}{INVOKE}")).line, 2);
 }
 
-/// With every key held against every other one this would not come to an end.
+/// A quadratic search for duplicates would not finish.
 #[test]
 fn a_map_of_very_many_keys_is_read_and_a_key_that_comes_twice_is_found() {
     let keys = |count: usize| (0..count).map(|i| format!(":k{i} {i} ")).collect::<String>();

@@ -18,7 +18,7 @@ pub enum Value {
     List(Vec<Value>),
     Map(Map),
     Set(Vec<Value>),
-    /// The tag without the `#`, and what it stands before.
+    /// The tag without the `#`, and its value.
     Tagged(String, Box<Value>),
 }
 
@@ -54,12 +54,12 @@ impl Map {
         self.0.iter().map(|(k, v)| (k, v))
     }
 
-    /// What stands at a keyword, given without its colon.
+    /// The value for a keyword, given without its colon.
     pub fn get(&self, keyword: &str) -> Option<&Value> {
         self.0.iter().find(|(k, _)| matches!(k, Value::Keyword(name) if name == keyword)).map(|(_, v)| v)
     }
 
-    /// What stands at any key.
+    /// The value for any key.
     pub fn at(&self, key: &Value) -> Option<&Value> {
         self.0.iter().find(|(k, _)| k == key).map(|(_, v)| v)
     }
@@ -72,7 +72,7 @@ impl Map {
         }
     }
 
-    /// Puts or replaces what stands at a keyword.
+    /// Sets the value for a keyword.
     pub fn set(&mut self, keyword: &str, value: Value) {
         self.insert(Value::keyword(keyword), value);
     }
@@ -125,12 +125,12 @@ impl Value {
         Self::Map(map)
     }
 
-    /// What stands at a keyword of a map; none for anything but a map.
+    /// The value for a keyword, if this is a map.
     pub fn get(&self, keyword: &str) -> Option<&Value> {
         self.as_map()?.get(keyword)
     }
 
-    /// The same, `nil` being none.
+    /// Like [`Value::get`], but treats `nil` as absent.
     pub fn some(&self, keyword: &str) -> Option<&Value> {
         self.get(keyword).filter(|v| !v.is_nil())
     }

@@ -1,9 +1,9 @@
-//! Coverage of the schedule: a run that never did what its name says is *unknown*, whatever else was right in it.
+//! Checks that the planned faults took effect. Otherwise the run is *unknown*; this check never finds a violation.
 //!
-//! A fault took hold if the nemesis recorded it without `:error` (Jepsen records each twice, when it starts and when it is
-//! done) and clients still called afterwards. Of a partition or a client's fault only its end shows whether anything met it:
-//! one that nothing but the heal ended took hold of nothing that is known. A lease expired if the next grant on its shard came
-//! at or after its deadline while its holder had not given it up. Each thing is counted; nothing here is ever a violation.
+//! A fault counts if the nemesis recorded it without `:error` and clients called afterwards. Jepsen records each fault
+//! twice: at its start and when it is done. A partition or client fault also needs its own stop op, which reports
+//! whether it affected traffic. A lease expired if its holder kept it and the shard's next grant came at or after its
+//! deadline.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -21,7 +21,7 @@ pub enum MustHappen {
     LeaseExpiry,
     /// The same, and the holder's belief ended while something was in force: between `start` and the next `stop`.
     LeaseExpiryDuring { start: String, stop: String },
-    /// A lease was granted after the last of these faults began, and before the nemesis noted `before`, where it did.
+    /// A lease was granted after the last of these faults began, and before the nemesis op `before`, if there is one.
     GrantAfterFaults { faults: BTreeSet<String>, before: String },
     /// An operation of this name succeeded.
     Success(String),
@@ -35,7 +35,7 @@ impl MustHappen {
     }
 }
 
-/// What was counted, and in words what did not happen.
+/// Returns the count, and a message for each thing that did not happen.
 pub(crate) fn check(facts: &Facts<'_>, wanted: &[MustHappen]) -> (Tally, Vec<String>) {
     let mut tally = Tally::default();
     let mut missing = Vec::new();
@@ -88,7 +88,7 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
     count
 }
 
-/// What ends a fault of which only the end shows whether anything met it.
+/// The stop op, for faults whose effect is only known when they stop.
 fn tells_at_end(f: &str) -> Option<&'static str> {
     match f {
         "start-partition" => Some("stop-partition"),
@@ -97,7 +97,7 @@ fn tells_at_end(f: &str) -> Option<&'static str> {
     }
 }
 
-/// How many faults took hold, of those that an end of their own ended.
+/// Counts the faults whose stop op confirms an effect.
 fn ended(ops: &[Op], start: &str, end: &str) -> u64 {
     let (mut count, mut under_way) = (0, 0_u64);
     let mut steps = ops.iter().filter(|op| op.process == Process::Nemesis).peekable();

@@ -1,9 +1,8 @@
 //! G1, convergence: every live node's gossip view becomes the same.
 //!
-//! Judged node by node from each node's last final read of its view, never from the union of them: an element that is missing
-//! on one node for ever must not be excused by another node that has it. All last views must be equal, and must show every
-//! published fact at its version or a later one. A node that was asked for its view must have answered at least once: of a
-//! view that nobody saw nobody knows that it became the same.
+//! The check takes each node's last final view separately, because a union would hide a fact that one node lacks. All
+//! views must be equal, and must have every published fact at its version or a later one. A node that was asked for its
+//! view must answer at least once.
 //!
 //! Neither the views nor the facts of nodes that were not mended at the end are looked at ([`crate::facts::healing`]).
 
@@ -44,7 +43,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
     tally
 }
 
-/// What a view shows of all nodes but some.
+/// A view without the nodes in `but`.
 fn shown<'a>(view: &Call<'a>, but: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
     let nodes = view.output("view").and_then(Value::as_map).into_iter().flat_map(|v| v.iter());
     nodes.map(|(node, shown)| (name(node), shown)).filter(|(node, _)| !but.contains(node)).collect()

@@ -1,17 +1,15 @@
 //! G2, speed of the gossip: a published fact is seen within a bound by every node that it can reach, and never goes back.
 //!
-//! Two nodes reach each other while messages pass both ways between them, by way of others too, over links that no partition
-//! cuts and nodes that are up: facts go round. For each view that a node was asked for, each fact that it
-//! shows in an older version than one published before must have had less than the bound to arrive: counted from its publication,
-//! or from the moment since which the two nodes reach each other, whichever is later. What was parted or down has the bound once
-//! more when it comes back, for processes to start and connections to come about. A view that shows a fact older than the
-//! same node's view before did is a violation at once, unless a node was killed, started or replaced meanwhile: one that
-//! starts knows nothing. Nor is it one as long as news of such a node may still be on its way: it counts anew, and what its life
-//! before had told may come first.
+//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. A view may lack a
+//! published version only within the bound. The time counts from the publication, or from when the nodes began to reach
+//! each other, whichever is later. After a fault ends, nodes get the bound a second time, to start and reconnect.
 //!
-//! Where a nemesis operation stands in the history twice, when it begins and when it is done, what it takes away is counted as
-//! gone from the first of the two, and what it gives back from each of them anew. A step that failed may have been done in part: it
-//! takes away all that it was to, and gives nothing back; of a heal the nodes that were not mended stay gone ([`crate::facts::healing`]).
+//! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node counts
+//! from the beginning, and its old facts may still be in transit.
+//!
+//! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed
+//! fault counts in full, because it may have been applied in part. A failed repair does not count. After a heal,
+//! unmended nodes still count as down ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,7 +36,7 @@ pub(super) fn check(facts: &Facts<'_>, bound: i64) -> Tally {
             if is_new_life(op) {
                 lives = Some(at);
             }
-            // What happened while the view was read counts against nobody.
+            // A fault that began during the read excuses it too.
             if may_have_taken_hold(op) {
                 reach.take(op);
             }
@@ -111,7 +109,7 @@ fn backwards<'a>(
     view: &Call<'a>,
     (before, old): (usize, &Versions<'a>),
     shown: &Versions<'a>,
-    // Whether all of an owner's lives but the newest had been heard of by then.
+    // Whether the facts from before the owner's last restart had time to arrive.
     heard: &dyn Fn(&Name<'a>) -> bool,
     tally: &mut Tally,
 ) {
@@ -141,18 +139,18 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
     })
 }
 
-/// What takes something away may have done so in part, and a heal tells itself how far it came.
+/// A failed fault may have been applied in part. A failed heal lists what it did not mend.
 fn may_have_taken_hold(op: &Op) -> bool {
     matches!(&*op.f, "start-partition" | "kill" | "pause" | "shrink" | "heal") || !op.has_failed()
 }
 
-/// Whether a step that was to end faults did not. One that met nothing had ended them.
+/// Whether a repair failed. `no-effect` only means that the fault had affected no traffic.
 fn gave_nothing_back(op: &Op) -> bool {
     let ends = matches!(&*op.f, "stop-partition" | "heal" | "start" | "resume" | "grow");
     ends && has_failed(op) && op.reason().as_deref() != Some("no-effect")
 }
 
-/// A step that failed may have been one all the same.
+/// Whether the step may have restarted a node, even if it failed.
 fn is_new_life(op: &Op) -> bool {
     matches!(&*op.f, "kill" | "start" | "shrink" | "grow" | "heal")
 }
@@ -162,10 +160,10 @@ struct Reach<'a> {
     nodes: BTreeSet<Name<'a>>,
     cut: BTreeSet<(Name<'a>, Name<'a>)>,
     down: BTreeSet<Name<'a>>,
-    /// Those of them that only stand still.
+    /// The part of `down` that is only paused.
     paused: BTreeSet<Name<'a>>,
     since: BTreeMap<(Name<'a>, Name<'a>), i64>,
-    /// The time for coming back.
+    /// Extra time after a fault ends.
     grace: i64,
 }
 
@@ -192,7 +190,7 @@ impl<'a> Reach<'a> {
             "start-partition" => {
                 let links = op.value.get("cut").and_then(Value::items).unwrap_or_default();
                 let pair = |link: &'a Value| Some((name(link.items()?.first()?), name(link.items()?.get(1)?)));
-                // Filters are added to those that a stop in vain left there.
+                // A failed stop may have left earlier cuts in place.
                 self.cut.extend(links.iter().filter_map(pair));
             }
             "stop-partition" => self.cut.clear(),
@@ -206,7 +204,7 @@ impl<'a> Reach<'a> {
                     self.down.insert(node);
                 }
             }
-            // One that names nobody is for all that stand still.
+            // Without a list, it resumes all paused nodes.
             "resume" if op.value.is_nil() => {
                 let paused = std::mem::take(&mut self.paused);
                 self.down.retain(|node| !paused.contains(node));

@@ -1,5 +1,5 @@
-//! The catalogue of invariants, and the checks of what no order of the calls shows; the model of the [`service`](crate::service) judges
-//! the rest. Each check has a file with its statement at the head, and counts what it compared: nothing compared is *unknown*, never a pass.
+//! The list of invariants, and the checks that the model of the [`service`](crate::service) cannot make. Each check has
+//! its own file and counts its comparisons. With no comparison its result is *unknown*.
 
 pub(crate) mod coverage;
 mod g1;
@@ -40,8 +40,8 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    /// All that every history can be judged by. [`Invariant::G2`] needs a bound, [`Invariant::Faults`] to be told what to look
-    /// for; [`Invariant::Names`] is about the history.
+    /// The invariants that need no options. [`Invariant::G2`] needs a bound, and [`Invariant::Faults`] a list of
+    /// faults. [`Invariant::Names`] is about the recording itself.
     pub const CATALOGUE: [Self; 10] =
         [Self::S1, Self::S2, Self::S3, Self::S4, Self::S5, Self::S6, Self::S7, Self::S8, Self::S9, Self::G1];
 
@@ -86,7 +86,7 @@ impl Invariant {
         g2::check(facts, bound)
     }
 
-    /// What the model does not judge of it.
+    /// Checks the part that the model does not cover.
     pub(crate) fn check(self, facts: &Facts<'_>) -> Tally {
         match self {
             Self::S1 => s1::check(facts),

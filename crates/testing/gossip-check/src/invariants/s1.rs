@@ -1,10 +1,11 @@
 //! S1, lease exclusivity as believed: no two holders count on one shard at the same time.
 //!
-//! A holder believes from the answer on until `:believed-until`, in the recorder's real time, or until it sent
-//! what gives the lease up. Sections are what it did in that belief: no section may meet another holder's section or belief. One
-//! that tells until when its holder believed counts no longer than that, since what is done after it is the holder's own risk.
-//! Judged only while the rates of monotonic clocks were sane: beyond the drift margin beliefs may overlap, and the fence (S2)
-//! must do.
+//! A holder believes in its lease from the answer until `:believed-until`, or until it sends a call that gives the
+//! lease up. Times are the recorder's. A section is work done under that belief, and must not overlap another holder's
+//! section or belief. It counts only up to its own `:believed-until`: later work is at the holder's risk.
+//!
+//! The check is skipped if clock rates left the drift margin. Then beliefs may overlap, and only the fence (S2)
+//! protects the shard.
 
 use crate::facts::Facts;
 use crate::facts::leases::Lease;

@@ -1,14 +1,16 @@
 //! S6, progress: after the faults heal, every node serves and every shard can be driven to a terminal state within a bound.
 //!
-//! The liveness phase stops in time, so the bound is in the run and not here. Judged from the final reads: each node that was
-//! asked for shards or runs must have answered at least one of these reads (a view or a stale read needs no group; that there is
-//! no such run or shard is an answer, and S8's affair), every shard of a final read must be terminal, and every shard that was
-//! known before the last of them was asked, whatever that one was about, must be in one: of a shard
-//! that nobody looked at nobody knows that it came to its end. A shard is known by an answer that made it or was about it.
-//! Shards of a run that may have been deleted are not missed, nor are those of which a final read says that they, or their run,
-//! are not there.
+//! The run enforces the time bound. This check looks at the final reads:
 //!
-//! Who was not mended at the end owes nothing; where that may be a majority, nothing is owed ([`crate::facts::healing`]).
+//! - Each node that was asked for a shard or run must answer at least once. "Not found" counts; views and stale reads
+//!   do not.
+//! - Every shard in a final read must be terminal.
+//! - Every shard that an answer mentioned before the last final read must be in a final read.
+//!
+//! The last rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
+//! S8).
+//!
+//! Nodes that still have faults are excused ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -58,7 +60,7 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
 /// Shards that are known and in no final read.
 fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Tally) {
     let (mut last, mut absent_runs) = (None::<&Call<'_>>, HashSet::new());
-    // In order of invocation. A read that shows no shard bounds what is missed as well, or a service that forgot all is in order.
+    // A read without shards counts as the last read too. Otherwise a service that lost everything would pass.
     for call in facts.calls.iter().filter(|c| is_final(c) && shows_service(c)) {
         let absent = finds_nothing(call);
         if call.ok() || absent {

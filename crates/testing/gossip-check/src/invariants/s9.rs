@@ -1,11 +1,10 @@
 //! S9, scanned exactly once: the report of a shared scan names each file once, and each secret in it once, whichever workers died.
 //!
-//! `:plant` tells what was there to be found: each file with its versions, each version with the places of its secrets. A file that
-//! changes while it is scanned has several, and counts in one of them. The last answered `:read-report` of the scan tells what was
-//! scanned and what was found. Held against each other, five things are counted apart: files that nobody scanned, files that were
-//! scanned twice, secrets that were missed, reported twice, and invented.
+//! `:plant` lists each file's versions, and the secrets in each version. A file that changes during the scan may match
+//! any one version. The last successful `:read-report` lists what was scanned and found. The check counts files that
+//! were skipped or scanned twice, and secrets that were missed, reported twice or invented.
 //!
-//! A report that was asked for and never came whole is a violation too, unless nobody owed service ([`crate::facts::healing`]).
+//! A report that never arrives complete is a violation too, unless all nodes are excused ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -85,7 +84,7 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut
         let found = found.remove(&file).unwrap_or_default();
         tally.count += 1 + found.len() as u64;
         let versions = versions.items().unwrap_or_default().iter().map(|version| Difference::of(version, &found));
-        // That of the version which was read, as far as anybody can tell.
+        // Assume that the scanner read the version that fits best.
         let Some(Difference { missed, twice, invented }) = versions.min_by_key(Difference::len) else { continue };
         for (kind, places) in [("missed", missed), ("reported twice", twice), ("invented", invented)] {
             places.iter().for_each(|place| wrong.add(kind, 1, || format!("{file} {place}")));

@@ -66,7 +66,7 @@ fn s1_beliefs_must_not_overlap_in_real_time() {
     accepts!(S1: a(2_000_000), b(9_000_000));
     accepts!(S1: a(3_000_000), b(9_000_000));
     rejects!(S1: a(3_000_001), b(9_000_000));
-    // Who gives up stops believing when it says so.
+    // A holder stops believing when it sends the release.
     accepts!(S1: a(9_000_000), write("release", "a", 1), b(9_900_000));
     // Up to the drift margin rates are sane; beyond it beliefs may overlap.
     rejects!(S1: skew(FASTEST), a(9_000_000), b(9_900_000));
@@ -124,12 +124,12 @@ fn s6_shards_end_and_nodes_serve() {
     rejects!(S6: read("done").input("node", "n1"), read("done").input("node", "n2").failed("timeout"));
     accepts!(S6: read("done").input("node", "n1").failed("overloaded"), read("done").input("node", "n1"));
     rejects!(S6: read_run(vec![leaf("s", "parked", None, None)]).last());
-    // Of a shard in no final read nobody knows how it ended; one made later is not missed.
+    // A shard must be in a final read, unless it was created after them.
     let two = || register(&[("s", None, Some("40")), ("t", Some("40"), None)]);
     rejects!(S6: two(), read("done"));
     accepts!(S6: two().lost(), read("done").by(1));
     accepts!(S6: read("done"), two());
-    // Nor is it in order that the last reads show nothing at all, or only another run.
+    // Final reads that are empty or about another run do not help.
     let other = || read_run(vec![]).input("run", "q").last();
     rejects!(S6: two(), other().input("node", "n1"));
     rejects!(S6: two(), other().input("node", "n1").failed("run-not-found"));

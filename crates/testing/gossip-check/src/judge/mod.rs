@@ -19,7 +19,7 @@ pub use crate::findings::{Broken, Findings, Linearizability, Validity, Violation
 pub use crate::invariants::coverage::MustHappen;
 pub use troubles::Troubles;
 
-/// What came of one invariant.
+/// The result for one invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
     pub id: Invariant,
@@ -49,9 +49,9 @@ pub struct Options {
     pub gossip_bound_ns: Option<i64>,
     /// When the search for a linearization gives up.
     pub limits: Limits,
-    /// The recording ends before the run did, so that nobody owes what a run ends with.
+    /// The recording ends before the run did, so final reads are not required.
     pub broken_off: bool,
-    /// Whether a recording that tells the place of each answer in the log is replayed. A part of one cannot be.
+    /// Whether to replay a recording that has log indexes. Turn it off for an excerpt, which cannot be replayed.
     pub replay: bool,
 }
 
@@ -114,7 +114,7 @@ impl Verdict {
         invariants.chain(self.linearizability.iter().flat_map(|l| l.anomalies.iter().map(|v| ("L", v))))
     }
 
-    /// Takes what came of the search for a linearization into the verdict. Nothing to order is no reason for unknown.
+    /// Merges the linearizability result into the verdict. An empty result leaves the validity as it is.
     #[must_use]
     pub fn with_linearizability(mut self, found: Linearizability) -> Self {
         if found.count > 0 || found.validity == Validity::False || found.note.is_some() {
@@ -129,9 +129,9 @@ impl Verdict {
 /// Judges a history. Where each answer says its place in the log, the log is replayed ([`crate::replay`]); otherwise an order is
 /// searched for ([`crate::search`]).
 ///
-/// Of a history without places a part can be judged as well: order is that of the slice, not of the ops' indices. What is about a name that stands
-/// for several things is left out of it; the verdict is then unknown at best, and [`Invariant::Names`] says why. So it is with what needs
-/// nodes whose faults were not ended ([`Invariant::S6`] says which).
+/// The search can also judge an excerpt: it uses the order of the slice, not the ops' indices. It skips runs with
+/// ambiguous names, and lists them under [`Invariant::Names`]. [`Invariant::S6`] lists nodes that still have faults. In
+/// both cases the verdict is unknown at best.
 ///
 /// # Errors
 ///
@@ -237,7 +237,7 @@ fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> 
     Check { id, name: id.title(), validity, count: tally.count, required, violations: tally.violations, note }
 }
 
-/// Progress after a heal that failed: what is owed was judged, and is no pass.
+/// After a failed heal, progress is unknown at best.
 fn without_unmended(check: Check, facts: &Facts<'_>) -> Check {
     match healing::left_out(facts.ops, &facts.healing) {
         None => check,

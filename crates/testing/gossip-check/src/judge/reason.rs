@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::facts::is_judged;
 use crate::history::{Call, Op};
 
-/// Names that are listed of operations that are not known.
+/// How many unknown operations a message lists.
 const MOST_NAMES: usize = 10;
 
 /// `calls` are those that are judged.

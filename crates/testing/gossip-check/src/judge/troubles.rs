@@ -1,4 +1,4 @@
-//! What counts for a verdict beside the history.
+//! Problems outside the history that affect the verdict.
 
 use super::{Validity, Verdict};
 
@@ -7,9 +7,9 @@ use super::{Validity, Verdict};
 pub struct Troubles {
     /// The system's: a node that died by itself, a panic, an error in a log. The run has failed.
     pub system: Vec<String>,
-    /// The harness's own, or its machine's: what was recorded is no pass.
+    /// Problems of the harness or its machine. The run cannot pass.
     pub harness: Vec<String>,
-    /// Nothing wrong: what was measured on the way.
+    /// Measurements. They do not affect the verdict.
     pub notes: Vec<String>,
 }
 
@@ -26,7 +26,7 @@ impl Troubles {
 }
 
 impl Verdict {
-    /// A node that died is a failure of the system; a harness that could not do its part knows nothing.
+    /// Trouble of the system makes the verdict invalid. Trouble of the harness makes it unknown at best.
     #[must_use]
     pub fn with_troubles(self, troubles: Troubles) -> Self {
         let validity = match &troubles {

@@ -10,7 +10,7 @@ use crate::service::{
 };
 use crate::wgl::Entry;
 
-/// How much of it, and from which seed.
+/// The size and seed of a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     pub seed: u64,
@@ -42,7 +42,7 @@ impl Dice {
     }
 }
 
-/// What a client is at.
+/// The state of a client's current call.
 #[derive(Debug, Clone)]
 enum Phase<I, O> {
     Idle,
@@ -111,7 +111,7 @@ fn apply_to_register(state: &mut Option<i64>, input: RegisterInput) -> RegisterO
 #[derive(Debug, Default)]
 pub struct Faithful {
     pub service: Service,
-    /// Of the last entry of its log.
+    /// The index of its last log entry.
     index: u64,
 }
 
@@ -137,7 +137,7 @@ impl Faithful {
         }
     }
 
-    /// Of the shard that it names, or else of the run.
+    /// Reads the shard that the op names, or else the run.
     fn read(&self, mut op: Op) -> Op {
         op.ext.set("log", Value::map([("index", self.index as i64)]));
         let Some(run) = self.service.run("", "r") else {

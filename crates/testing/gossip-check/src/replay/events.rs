@@ -1,4 +1,4 @@
-//! What was decided where in the log, and whether that order fits real time and the lease clock.
+//! Orders calls by log index, and checks that order against real time and the lease clock.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -18,7 +18,7 @@ pub(super) struct Event<'a> {
     pub(super) to: i64,
     /// The lease clock there, where it is known.
     pub(super) clock: Option<u64>,
-    /// What the recorder read in the log of a call that nobody answered.
+    /// For an unanswered call, the log entry that the recorder found.
     pub(super) unheard: Option<&'a Value>,
 }
 
@@ -45,12 +45,12 @@ fn natural(value: Option<&Value>) -> Option<u64> {
     value?.as_i64().and_then(|number| u64::try_from(number).ok())
 }
 
-/// What a completion says of its place in the log.
+/// A field of a completion's `:log`.
 pub(super) fn place(op: &Op, key: &str) -> Option<u64> {
     natural(op.ext.get("log")?.get(key))
 }
 
-/// The entries in which a call took place that nobody answered, where the recorder can read the log. `None`: it cannot.
+/// The entries in which an unanswered call took effect. `None` if the recorder cannot read the log.
 pub(super) fn unheard<'a>(call: &Call<'a>) -> Option<&'a [Value]> {
     call.invoke.ext.get("unheard").and_then(Value::items)
 }
@@ -59,7 +59,7 @@ pub(super) fn is_read(f: &str) -> bool {
     matches!(f, "read-run" | "read-shard")
 }
 
-/// Whether every answer says where it was decided, and every run's making is there: only then the log can be replayed.
+/// A replay needs the log index of every answer and the creation of every run.
 pub(super) fn is_complete(calls: &[Call<'_>]) -> bool {
     let runs = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<Name<'_>> {
         calls
@@ -167,7 +167,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
     }
 }
 
-/// A clock that is right runs by less than the drift margin too fast.
+/// The highest clock rate within the drift margin.
 const FASTEST: f64 = 1.0 + crate::facts::DRIFT_MARGIN_PPM as f64 / 1e6;
 /// The lease clock counts whole milliseconds.
 const ROUNDING_MS: f64 = 5.0;

@@ -1,5 +1,5 @@
-//! Calls without an answer. Most have one all the same, since recorders send them again; of the others nobody knows whether and when they took
-//! place. The first answer that shows it comes right behind them, as far as their shard goes: so there they are tried.
+//! Places unanswered calls in the log. Recorders retry, so few calls stay unanswered. Each of these may or may not have
+//! taken effect. The replay tries them just before the first answer that the model cannot explain otherwise.
 
 use std::collections::{HashMap, HashSet};
 
@@ -13,13 +13,13 @@ const DEPTH: usize = 3;
 /// Trials for all of a history. Each copies the state.
 const TRIALS: usize = 2_000;
 
-/// Tries of one request share it.
+/// Identifies a request across its retries.
 fn key(call: &Call<'_>) -> Option<(String, String)> {
     let run = call.input("run").map(crate::history::name)?;
     Some((run.into_owned(), call.op_id()?.into_owned()))
 }
 
-/// Whether nobody knows what became of it.
+/// Whether this is a mutation with an unknown outcome.
 fn is_open(call: &Call<'_>) -> bool {
     call.open() && !super::events::is_read(call.f()) && super::events::unheard(call).is_none()
 }
@@ -27,10 +27,10 @@ fn is_open(call: &Call<'_>) -> bool {
 struct Open {
     request: Request,
     call: usize,
-    /// It took place behind this entry, at this lease clock or later.
+    /// It can only have taken effect after this entry, and at this lease clock or later.
     behind: u64,
     clock: u64,
-    /// The log has refused it since: then an earlier try may only come late.
+    /// A retry was refused, so the lost attempt can only have arrived after that.
     refused: bool,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Lost {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mended {
     Placed,
-    /// A call that nobody answered may be behind it.
+    /// An unanswered call may explain the answer.
     Unsure,
     No,
 }
@@ -56,7 +56,7 @@ impl Lost {
                 refused.insert(key, event.index);
             }
         }
-        // What had ended by a moment, with the highest index and lease clock among it.
+        // For each completion time, the highest index and lease clock seen until then.
         let mut ends: Vec<(i64, u64, u64)> =
             events.iter().map(|event| (event.to, event.index, event.clock.unwrap_or(0))).collect();
         ends.sort_unstable();
@@ -84,7 +84,8 @@ impl Lost {
         !self.open.is_empty()
     }
 
-    /// Looks for open calls that make the event at `at` come true, which broke the promise `id`. Otherwise the model stays as it was.
+    /// Looks for open calls that explain the event at `at`, which violated `id`. If there are none, the model stays
+    /// unchanged.
     pub(super) fn mend(
         &mut self,
         play: &mut Play<'_>,
@@ -94,7 +95,7 @@ impl Lost {
         id: &str,
     ) -> Result<Mended, HistoryError> {
         let event = &events[at];
-        // New shards begin at the highest fence of the deleted runs, and nobody can see any more what a lost call did there.
+        // New shards start at the highest fence of all deleted runs. A lost call may have raised that fence unobserved.
         let is_gone = |open: &Open| play.service.run("", &open.request.run).is_none();
         let misleads = id == "S2" && self.open.iter().any(is_gone);
         let no = if misleads { Mended::Unsure } else { Mended::No };
@@ -131,7 +132,8 @@ impl Lost {
             }
             let Open { request, clock, .. } = &self.open[open];
             let grants = matches!(request.ask, Ask::Acquire { .. } | Ask::Claim { .. });
-            // A write came while its lease was live, at the earliest when it was sent. A grant came when there was no other any more.
+            // Choose the most favourable time: the earliest for a write, which needs a live lease, and the latest for a
+            // grant.
             let earliest = Moment { now: (*clock).min(play.now), latest: play.next, wished: !grants };
             let at = if grants { Moment { now: play.next, ..earliest } } else { earliest };
             let mut logged = Logged { index: event.index, at, request, claimed: shown.as_deref(), by_turns: None };

@@ -26,7 +26,7 @@ impl Found<'_> {
     }
 }
 
-/// Replays a history. `None`: not every answer in it says where it was decided, or it does not tell of the making of every run.
+/// Replays a history. Returns `None` if an answer lacks its log index, or a run's creation is not recorded.
 ///
 /// # Errors
 /// Ops that are no history, or a call without a key that it must have.

@@ -1,4 +1,5 @@
-//! One pass through the model: what each answer must be, and which promise one breaks that is another.
+//! One pass through the model. It compares each answer with the expected one, and names the invariant that a difference
+//! violates.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,17 +17,17 @@ const LONG: u64 = 100_000_000;
 pub(super) struct Play<'a> {
     pub(super) calls: &'a [Call<'a>],
     pub(super) service: Service,
-    /// The lease clock of the last entry that told it.
+    /// The last known lease clock.
     pub(super) now: u64,
-    /// That of the next one that does.
+    /// The next known lease clock.
     pub(super) next: u64,
-    /// Runs of which something is wrong or not known: what comes after it in them says nothing more.
+    /// Runs with a wrong or undecided answer. Their later calls are skipped.
     left: HashSet<Id>,
     /// The call that changed each shard last, and each run as a whole.
     changed: HashMap<(Id, Option<Id>), usize>,
-    /// How many answers were held against each promise.
+    /// Answers checked for each invariant.
     pub(super) counts: BTreeMap<&'static str, u64>,
-    /// There are calls that may have taken place unseen: what seems wrong may have to be tried again.
+    /// There are open calls, so a wrong answer must be undone and tried again with them.
     mends: bool,
 }
 
@@ -112,7 +113,7 @@ impl<'a> Play<'a> {
         }
     }
 
-    /// The shard that an event is about; of a read of a run the first that is not as it must be.
+    /// The event's shard. For a read of a run, the first shard that differs from the model.
     pub(super) fn odd_shard(&mut self, event: &Event<'_>) -> Option<String> {
         let calls = self.calls;
         let call = &calls[event.call];
@@ -156,7 +157,7 @@ impl<'a> Play<'a> {
         Ok(self.service.check(&logged, heard, self.mends))
     }
 
-    /// A renewal may show when a lease ended of which that was not known.
+    /// A renewal's answer may reveal a deadline that a lost call left uncertain.
     fn learn_deadline(&mut self, call: &Call<'_>) {
         let (Some(run), Some(shard)) = (call.input("run"), call.shard()) else { return };
         let run = self.service.run_mut("", &crate::history::name(run));
@@ -226,7 +227,7 @@ fn present(call: &Call<'_>) -> Checked {
     wrong("S8", format!("a read is refused as {}, and what it asks for is there", call.reason().unwrap_or_default()))
 }
 
-/// Compares a record, which may show when a lease ends of which that was not known.
+/// Compares a record with the model. It may reveal a deadline that a lost call left uncertain.
 fn shown(run: &mut Run, seen: &Value) -> Checked {
     let name = seen.get("shard").map(crate::history::name).unwrap_or_default();
     let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never made")) };

@@ -1,4 +1,4 @@
-//! Which faults a history tells of, and which of them a moment stands under.
+//! Finds the faults of a history, and those active at a given op.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) struct Fault<'a> {
     pub(super) end: Option<&'a Op>,
 }
 
-/// The faults in order of their beginning, without those that were said to have failed.
+/// The faults in order of their start, without those that failed.
 pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>> {
     let mut faults: Vec<Fault<'a>> = Vec::new();
     let mut before: Option<&Op> = None;
@@ -54,7 +54,7 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
     if open.is_empty() { earlier().rfind(|op| op.process == Process::Nemesis).into_iter().collect() } else { open }
 }
 
-/// Jepsen writes each fault twice, as it begins and as it was done. What aimed at the leader then names the node.
+/// Jepsen records each fault twice. If the first record targets `:leader`, the second names the node.
 fn completes(before: &Op, op: &Op) -> bool {
     before.f == op.f && (before.value == op.value || before.value.to_string().contains(":leader"))
 }

@@ -1,4 +1,4 @@
-//! What a run leaves for people: the text report and the machine's results.
+//! Reports of a run: text, HTML and EDN.
 
 mod edn;
 mod faults;
@@ -16,7 +16,7 @@ pub use html::{NodeLog, html};
 pub use text::text;
 pub use trace::{Trace, failing_trace};
 
-/// What a report says of the run itself. The history knows nothing of it.
+/// The run's settings, which the history does not contain.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RunInfo {
     /// `JEPSEN REPORT`, or `MAELSTROM REPORT` at that tier.
@@ -34,6 +34,6 @@ pub struct RunInfo {
     pub schedule_digest: String,
     /// The command that repeats the run.
     pub repro: String,
-    /// The report stands beside a `results.edn`, which tells every violation.
+    /// A `results.edn` with all violations is stored next to the report.
     pub stored: bool,
 }

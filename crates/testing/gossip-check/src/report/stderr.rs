@@ -1,6 +1,6 @@
 //! Standard error of the tools that print verdicts.
 //!
-//! The terminal may be gone, or its disk full: what cannot be said there must not end the run, as an `eprintln!` would with its panic.
+//! `eprintln!` panics if the terminal is gone or the disk is full. That must not end a run.
 
 use std::fmt::Display;
 use std::io::{Write, stderr};

@@ -1,7 +1,7 @@
 //! Standard output of the tools that print verdicts.
 //!
-//! Whoever reads it may have read enough, as `head` and a pager that was left: the tool goes on and its exit code still tells the
-//! verdict. A `println!` would end it with a panic in the middle of a run.
+//! `println!` panics when a reader such as `head` closes the pipe. The tool must go on, so that its exit code still
+//! gives the verdict.
 
 use std::fmt::Display;
 use std::io::{ErrorKind, Write, stdout};

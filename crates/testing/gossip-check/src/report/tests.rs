@@ -172,7 +172,7 @@ fn results_are_edn() {
 fn of_calls_that_were_never_answered_a_trace_has_none_that_it_does_not_need() {
     let lost = |i: i64| Part::One(acquire("c", 2).input("op-id", format!("lost {i}")).lost().by(100 + i));
     let mut parts: Vec<Part> = vec![register(&[("s", None, None)]).into(), acquire("a", 1).into()];
-    // One of them made the fence that nobody was told of.
+    // One of them must have created fence 2.
     parts.extend((0..500).map(lost));
     parts.push(acquire("b", 3).into());
     // There was no cursor yet.

@@ -55,7 +55,7 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     let seed = format!("Seed: {}", run.seed);
     let rule = "═".repeat(title.chars().count());
     if run.nodes.is_empty() {
-        // A history alone says no more of its run.
+        // A bare history file has no run settings.
         return vec![title, rule, format!("{}{operations}", column(&duration, a)), result];
     }
     vec![
@@ -67,7 +67,7 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     ]
 }
 
-/// Text of a column, apart from the next one also where it is too long.
+/// Pads text to a column, and leaves a gap even if it is too long.
 fn column(text: &str, width: usize) -> String {
     format!("{:<width$}", format!("{text}  "))
 }
@@ -109,7 +109,7 @@ fn table(checks: &[Check]) -> Vec<String> {
     lines
 }
 
-/// What had nothing to check is no pass; it is a fault of the run only if the check was required.
+/// A check without comparisons is `UNKN` if it was required, and `-` otherwise.
 pub(super) fn status_word(check: &Check) -> &'static str {
     match check.validity {
         Validity::True => "PASS",
@@ -174,7 +174,7 @@ fn notes(verdict: &Verdict) -> Vec<String> {
     if notes.is_empty() { notes } else { std::iter::once("Notes:".to_owned()).chain(notes).collect() }
 }
 
-/// An op as one line of a trace: when, what, on what, by whom, and what tells right from wrong.
+/// Formats an op for a trace: time, operation, target, worker and main fields.
 pub(super) fn op_line(op: &Op) -> String {
     let mut line = format!("t={:.1}s ", op.time as f64 / 1e9);
     if op.process == Process::Nemesis {

@@ -8,7 +8,7 @@ use crate::history::{Call, Op, Process, calls};
 use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
-/// What stands under a trace that does not fail by itself.
+/// Printed under a trace that does not fail by itself.
 pub(super) const NOT_ALONE: &str = "(not the whole story: these calls fail only after what else is in the history)";
 
 /// A part of a history.
@@ -19,10 +19,10 @@ pub struct Trace<'a> {
     pub fails_alone: bool,
 }
 
-/// The calls that a violation names, with the faults around them. The grants of their leases and the making of their shards are added
-/// where it takes them to fail in the same way. `id` is that of an invariant, or `L`.
+/// The calls that a violation names, with the faults around them. Adds the grants of their leases and the creation of
+/// their shards if the violation needs them to reproduce. `id` is that of an invariant, or `L`.
 ///
-/// Nothing is left out by trial: without a write, any read of what it wrote fails, which would be another fault.
+/// The trace is not shrunk by removing calls: without a write, a read of its value would fail for a different reason.
 pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: &Violation) -> Trace<'a> {
     let all = calls(ops).unwrap_or_default();
     let chosen = |is_wanted: &dyn Fn(&Call<'_>) -> bool| -> Vec<Call<'a>> {

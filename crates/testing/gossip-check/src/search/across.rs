@@ -1,4 +1,4 @@
-//! What holds across shards, and so is seen by no search of a single one.
+//! Checks that span shards, which the search of a single shard cannot make.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -9,7 +9,7 @@ use crate::findings::{Broken, Findings};
 use crate::history::{Call, Name, Value};
 use crate::service::{Ask, Range, Status, read_range};
 
-/// A number of the whole service that never falls, with the answers that showed it higher than all before them.
+/// The record highs of a service-wide number that never decreases, each with its answer.
 pub(super) struct Rising<'a>(Vec<(u64, Call<'a>)>);
 
 impl<'a> Rising<'a> {
@@ -21,7 +21,7 @@ impl<'a> Rising<'a> {
         Rising(shown)
     }
 
-    /// The highest that was shown before a place.
+    /// The highest value returned before a position.
     pub(super) fn before(&self, place: usize) -> Option<(u64, Call<'a>)> {
         self.0[..self.0.partition_point(|(_, call)| call.completed_at < Some(place))].last().copied()
     }
@@ -66,7 +66,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
     let mut broken =
         |id, what, call: &Call<'_>| found.broken.push(Broken::new(id, format!("run {run}: {what}"), [call]));
     let mut roots: HashMap<&str, &Range> = HashMap::new();
-    // Of registrations without an answer. `None`: they differ.
+    // Ranges from unanswered registrations. `None` if they disagree.
     let mut lost: HashMap<&str, Option<&Range>> = HashMap::new();
     for operation in operations {
         let Ask::Register { shards, .. } = &operation.ask else { continue };

@@ -4,8 +4,9 @@
 //! A search through a whole tenant would not end. So the tries of each request are made one operation, and the operations of each shard
 //! and of each run's status are ordered by themselves. Where a search gives up, nothing is decided.
 //!
-//! This sees less than a replay, always to the service's favour. A refusal only shows whether the run or shard was there. The orders
-//! of two shards need not fit together. Names of children, quotas and the first fence after a deletion are taken as they come.
+//! The search finds less than a replay, and errs in the service's favour. A refusal only shows whether the run or shard
+//! existed. The orders of two shards need not agree. Child names, quotas and the first fence after a deletion are not
+//! checked.
 
 mod across;
 mod operations;
@@ -27,12 +28,12 @@ use part::Part;
 /// With fewer answers than these, threads cost more than they save.
 const WORTH_THREADS: u64 = 4_096;
 
-/// A history, taken apart into what is ordered by itself.
+/// A history, split into parts that are searched separately.
 #[derive(Debug)]
 pub struct Parts<'a> {
     runs: Vec<Part<'a, run::OneRun>>,
     shards: Vec<Part<'a, shard::OneShard>>,
-    /// What showed without a search.
+    /// Findings that needed no search.
     found: Findings,
 }
 

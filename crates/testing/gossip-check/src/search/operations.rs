@@ -1,6 +1,7 @@
 //! Makes one operation of all tries of a request, and judges S5 on the way: one op id has one effect and one answer.
 //!
-//! That holds while the service remembers the op id. A recording does not tell when it forgot one, so it is asked whether it may have.
+//! S5 holds only while the service remembers the op id. Evictions are not recorded, so the check asks whether one was
+//! possible.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
@@ -26,7 +27,7 @@ pub(super) struct Operation<'a> {
 /// What was recorded of one run.
 #[derive(Debug)]
 pub(super) struct Recorded<'a> {
-    /// Empty for the shards of which no call tells the run.
+    /// Empty for shards whose run is unknown.
     pub(super) run: Name<'a>,
     pub(super) calls: Vec<Call<'a>>,
     /// In the order of their first tries.
@@ -37,7 +38,7 @@ type Try<'a> = (Call<'a>, Ask);
 
 pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<Recorded<'a>>, HistoryError> {
     let mut calls: BTreeMap<Name<'a>, Vec<Call<'a>>> = BTreeMap::new();
-    // What names neither is of another workload, whose operations are called alike.
+    // A call without run and shard belongs to another workload with the same operation names.
     let is_ours = |call: &&Call<'a>| is_of_service(call.f()) && (call.input("run").is_some() || call.shard().is_some());
     for call in facts.calls.iter().filter(is_ours) {
         calls.entry(facts.run_of(call)).or_default().push(*call);
@@ -53,7 +54,7 @@ pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<
     Ok(all)
 }
 
-/// The tries under each op id. A call that tells none stands alone, unless it asks the same of the run as another.
+/// Groups tries by op id. A call without an op id is its own group, unless it repeats a request about the run.
 fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Try<'a>>>, HistoryError> {
     let mut all: Vec<Vec<Try<'a>>> = Vec::new();
     let (mut by_id, mut by_ask) = (HashMap::new(), HashMap::<Ask, (usize, bool)>::new());
@@ -87,7 +88,7 @@ struct OpLog<'l, 'a> {
 }
 
 impl<'a> OpLog<'_, 'a> {
-    /// What the tries under one op id come to.
+    /// Merges the tries of one op id into operations.
     fn operations(&self, tries: &[Try<'a>], found: &mut Findings) -> Vec<Operation<'a>> {
         let mut ended: Vec<&Try<'a>> = tries.iter().collect();
         ended.sort_by_key(|(call, _)| call.end());
@@ -118,7 +119,7 @@ impl<'a> OpLog<'_, 'a> {
         operations
     }
 
-    /// Holds a try against what its op id was answered before.
+    /// Compares a retry with the earlier answer to its op id.
     fn check_again(&self, first: &Operation<'a>, call: &Call<'a>, ask: &Ask, agrees: bool, found: &mut Findings) {
         let is_same = first.ask == *ask;
         let wrong = match refusal(call) {
@@ -137,7 +138,7 @@ impl<'a> OpLog<'_, 'a> {
         }
     }
 
-    /// Whether so many other op ids may have been answered between an operation and a try that its ring had no room for it any more.
+    /// Whether enough other op ids may have been answered before the retry to evict the operation from the op log.
     fn may_forget(&self, known: &Operation<'a>, call: &Call<'a>) -> bool {
         let Rings { spans, room } = self.rings.get_or_init(|| Rings::new(self.op_ids));
         let (from, to) = (known.from.min(call.at), call.end());
@@ -195,19 +196,19 @@ fn longest(ask: &Ask) -> Option<usize> {
     }
 }
 
-/// Whether the service said the same both times.
+/// Whether two answers are equal.
 fn agree(one: &Call<'_>, other: &Call<'_>) -> bool {
     one.shard() == other.shard() && made(one).eq(made(other)) && Shown::of_answer(one) == Shown::of_answer(other)
 }
 
-/// A recorder may send what is not known here. Whom it asks and how long it waits is no part of a request.
+/// Compares all recorded fields, including unknown ones. `:node` and `:wait-ms` are not part of a request.
 fn is_told_alike(one: &Call<'_>, other: &Call<'_>) -> bool {
     let pairs = [one, other].into_iter().filter_map(|call| call.invoke.value.as_map()).flat_map(Map::iter);
     let mut keys = pairs.filter_map(|(key, _)| key.name());
     keys.all(|key| matches!(key, "node" | "wait-ms") || one.input(key) == other.input(key))
 }
 
-/// An answer is one to what was asked.
+/// An answer must name the same shards and worker as its request.
 fn check_echo(call: &Call<'_>, found: &mut Findings) {
     let differs = |key: &&str| call.input(key).is_some_and(|sent| call.output(key) != Some(sent));
     if let Some(key) = ["shard", "worker", "shards"].into_iter().find(differs) {

@@ -1,4 +1,4 @@
-//! The calls of one shard or run, and what their search comes to.
+//! The calls of one shard or run, and their search.
 
 use crate::facts::is_fresh;
 use crate::findings::{Broken, Findings};

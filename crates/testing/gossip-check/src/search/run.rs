@@ -11,7 +11,7 @@ use crate::history::Call;
 use crate::service::{Ask, Status, Wrong, promises};
 use crate::wgl::Model;
 
-/// All that a run may be at one moment. `None`: it is not there.
+/// The statuses that a run may have at one moment. `None`: it does not exist.
 type Possible = Vec<Option<Status>>;
 
 fn possible(fits: impl Fn(Option<Status>) -> bool) -> Possible {
@@ -25,7 +25,7 @@ pub(super) enum Step {
     Change(Vec<Ask>),
     /// An answer shows that it is one of these.
     Is(Possible),
-    /// Somebody outside the recording makes it again, and does to it what they like.
+    /// An unrecorded client creates the run again, and may leave it in any status.
     Anew,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct OneRun {
     is_older: bool,
 }
 
-/// What a mutation leaves of a run, unless it is refused.
+/// The run's status after a mutation, unless that is refused.
 fn after(before: Option<Status>, ask: &Ask) -> Option<Option<Status>> {
     match before {
         None => matches!(ask, Ask::CreateRun { .. }).then_some(Some(Status::Open)),
@@ -76,7 +76,7 @@ impl Explains for OneRun {
     }
 }
 
-/// The answers that show one thing. A status never comes back, so that the first and the last of them stand for all.
+/// The answers that imply the same statuses. A status never returns, so the first and last answer are enough.
 struct Sightings<'c, 'a> {
     shown: Possible,
     ends: [(usize, &'c Call<'a>); 2],
@@ -93,10 +93,11 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             part.add(deletion.from, None, Step::Anew, None);
         }
     } else if makers().all(|maker| maker.call.f() == "register") {
-        // Older recorders create a run without a word.
+        // Older recorders do not record the creation.
         part.add(0, None, create(), None);
     }
-    // The op log goes with a deleted run, so that a late copy makes the run anew, or the creation before a refused registration.
+    // Deleting a run deletes its op log, so a late copy can create it again. So can the unrecorded creation before a
+    // refused registration.
     for late in calls.iter().filter(|call| !call.ok() && is_run_maker(call.f())) {
         part.add(late.at, Some(late), create(), None);
     }
@@ -126,7 +127,8 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             // The op ids of deletions outlive their runs.
             (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
             (None, _) if !call.ok() => {}
-            // Stored runs keep their verdicts, and their judge took no refusal for a sign of a run that no answer had shown yet.
+            // Release db78c04 ignored refusals before a run's first success, and its recordings must keep their
+            // verdicts.
             (Some(_), _) if known.is_none_or(|known| call.end() < known) => {}
             (None, "read-run") if call.output("status").is_some() => {
                 let shown = call.output("status").and_then(status);
@@ -149,7 +151,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
 fn change(operation: &Operation<'_>) -> Step {
     let register = |start| Ask::Register { shards: Vec::new(), start };
     Step::Change(match &operation.ask {
-        // Older recorders do not tell whether it starts the run.
+        // Older recorders omit whether it starts the run.
         Ask::Register { .. } if operation.call.input("start?").is_none() => vec![register(false), register(true)],
         ask => vec![ask.clone()],
     })

@@ -1,4 +1,4 @@
-//! One shard of the model, as the search steps through it. What nobody was told is unknown until the first answer that shows it.
+//! The model of one shard, for the search. A field stays unknown until an answer reveals it.
 
 use std::collections::BTreeSet;
 
@@ -12,11 +12,11 @@ pub(super) struct State {
     /// A holder without a name is not known yet.
     pub(super) shard: Shard,
     pub(super) unknown: Unknown,
-    /// The lease clock at its last grant or renewal that told it.
+    /// The lease clock of the last grant or renewal that recorded one.
     pub(super) clock: u64,
 }
 
-/// What the shard holds only a stand-in for, one that refuses nothing.
+/// The fields that hold a placeholder. A placeholder never causes a refusal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Unknown {
     pub(super) fence: bool,
@@ -39,9 +39,9 @@ pub(super) enum Step {
 
 #[derive(Debug, Default)]
 pub(super) struct OneShard {
-    /// Fences that answered calls made, and so no lost one.
+    /// Fences that answered calls created. No lost call can have created them.
     pub(super) told: BTreeSet<u64>,
-    /// Who may hold it without having been told. `None`: anybody.
+    /// Workers that may hold it through a lost grant. `None`: any worker.
     pub(super) askers: Option<BTreeSet<Id>>,
 }
 
@@ -109,7 +109,8 @@ impl OneShard {
 }
 
 impl State {
-    /// Asks the model. A step that does not tell its moment gets the one that suits it best. Gives the ranges that it splits off.
+    /// Applies a step to the model, and returns the ranges that it splits off. A step without a recorded time gets the
+    /// most favourable one.
     fn carry_out(&mut self, step: &Step, shown: &Shown) -> Result<Vec<Range>, Misfit> {
         let State { shard, unknown, clock } = self;
         let earliest = shown.clock.max(*clock);

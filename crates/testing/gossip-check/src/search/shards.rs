@@ -1,5 +1,5 @@
-//! Hands the operations of a run to its shards. A split stands in the part of each child too; the end of the run, a read of it and a
-//! lost claim in that of every shard.
+//! Distributes a run's operations to its shards. A split also goes to each child. The run's end, its reads and lost
+//! claims go to every shard.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -37,7 +37,7 @@ pub(super) fn parts<'a>(
             found.checked(promises("read-shard"));
         }
     }
-    // The last first, so that what children show is there when their split is added.
+    // In reverse, so that the children's answers are known when their split is added.
     for operation in recorded.operations.iter().rev() {
         add_own(&mut parts, operation, clock, found);
         add_made(&mut parts, operation, facts);
@@ -55,7 +55,7 @@ pub(super) fn parts<'a>(
     parts.into_values().collect()
 }
 
-/// Where no write tells a token, nothing is known of those that answers show.
+/// If the recorder omitted tokens from writes, tokens in answers cannot be checked.
 fn drop_untold_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
     let mut written = recorded.operations.iter().filter_map(|operation| match &operation.ask {
         Ask::Write(_, write) => write.cursor(),
@@ -91,7 +91,7 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising
     part.add(*from, Some(call), step, answer);
 }
 
-/// The cursor that a shard was made with, where an answer shows it before anybody moves it.
+/// A shard's initial cursor, if an answer returns it before any write moves it.
 fn first_cursor(part: &ShardPart<'_>) -> Option<Option<Cursor>> {
     let moves = |entry: &&Entry<Step, Shown>| matches!(&entry.input, Step::Write(_, write) if write.cursor().is_some());
     let moved = part.entries.iter().filter(moves).map(|entry| entry.invoked).min().unwrap_or(u64::MAX);
@@ -116,7 +116,7 @@ fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. 
     }
 }
 
-/// A shard that no call tells the making of is older than the recording, or the child of a lost split. Otherwise it stays unmade.
+/// Adds a creation for shards that lack one, if they can be older than the recording or children of a lost split.
 fn add_unmade<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts<'a>) {
     let operations = || recorded.operations.iter();
     let is_registered = operations().any(|operation| operation.call.f() == "register");
@@ -145,8 +145,8 @@ fn add_unmade<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts
     }
 }
 
-/// Lost grants are all alike to the search, since their holders are left unknown, and a shard is offered no more of them than its
-/// fences have room for. Otherwise every choice of them would be tried.
+/// Adds lost grants without a holder, so that the search treats them as equal. A shard gets only as many as the gaps in
+/// its fences allow. Otherwise the search would try every subset.
 fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &mut Findings) {
     let mut lost: HashMap<Option<&str>, Vec<(&Operation<'a>, &Id)>> = HashMap::new();
     for operation in recorded.operations.iter().filter(|operation| !operation.is_answered) {
@@ -181,7 +181,8 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
     }
 }
 
-/// How many fences a shard went through that no answered call made: `surely` by a grant or an unpark, or else at most.
+/// Counts a shard's fences that no answered call created. With `surely`, only those that need a grant or unpark;
+/// otherwise an upper bound.
 fn untold_fences(part: &ShardPart<'_>, surely: bool) -> usize {
     let fence = |entry: &Entry<Step, Shown>| match (&entry.input, &entry.output) {
         (_, None) if surely => None,

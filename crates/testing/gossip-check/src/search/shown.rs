@@ -1,13 +1,14 @@
-//! Requests and answers as far as a recording tells them. Older recorders leave out much: what is not told fits anything.
+//! Reads requests and answers from a recording. Older recorders omit many fields, and an omitted field matches any
+//! value.
 
 use crate::facts::{is_grant, made};
 use crate::history::{Call, HistoryError, Value, name};
 use crate::service::{Ask, Bytes, Cursor, Id, Missing, Range, Status, Write, read_bytes, read_cursor, read_range};
 
-/// What an answer shows of a shard. The outer `None` is always: it does not tell.
+/// The shard's fields in an answer. An outer `None` means that the field was not recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Shown {
-    /// The lease clock had got so far, on whatever shard, before the call was sent.
+    /// The highest lease clock seen on any shard before the call was sent.
     pub(super) clock: u64,
     pub(super) status: Option<Option<Status>>,
     pub(super) fence: Option<u64>,
@@ -22,7 +23,7 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    /// Of a record, or of a grant.
+    /// Reads a shard record or a grant.
     pub(super) fn of_record(record: &Value) -> Self {
         let bound = |key| record.get(key).map(|bound| read_bytes(Some(bound)));
         let cursor = || record.some("cursor").map(|cursor| with_ids(read_cursor(cursor), record));
@@ -38,7 +39,7 @@ impl Shown {
         }
     }
 
-    /// Of a mutation that was answered.
+    /// Reads the answer to a mutation.
     pub(super) fn of_answer(call: &Call<'_>) -> Self {
         let answer = call.completion.map_or(&Value::Nil, |op| &op.value);
         let number = |key| natural(answer.get(key));
@@ -60,7 +61,7 @@ pub(super) fn status(value: &Value) -> Option<Status> {
     Status::ALL.into_iter().find(|status| name(value).eq_ignore_ascii_case(status.name()))
 }
 
-/// The Jepsen tier tells a token as the `:ids` that it keeps in it, four bytes each.
+/// The Jepsen tier records a token as the `:ids` in it, four bytes each.
 fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
     let Some(ids) = beside.get("ids").and_then(Value::items).filter(|_| cursor.token.is_empty()) else { return cursor };
     Cursor { token: ids.iter().filter_map(Value::as_i64).flat_map(|id| (id as u32).to_be_bytes()).collect(), ..cursor }
@@ -70,7 +71,7 @@ fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
 pub(super) fn ask(call: &Call<'_>) -> Result<Option<Ask>, HistoryError> {
     let sent = &call.invoke.value;
     let read = Ask::read(call.f(), sent).or_else(|Missing(_)| {
-        // The length of a lease shows in its answer. A worker without a name is anybody.
+        // The answer gives the lease's length. An empty name matches any worker.
         let worker = call.output("worker").cloned().unwrap_or_else(|| "".into());
         Ask::read(call.f(), &sent.clone().with("lease-ms", 0).with("worker", worker))
     });

@@ -1,4 +1,4 @@
-//! Holds what the service said against what it must say, and names the promise that a wrong answer breaks.
+//! Compares an answer with the model's, and names the invariant that a wrong answer violates.
 
 use super::{Due, Logged, Service};
 use crate::history::Value;
@@ -13,17 +13,17 @@ pub struct Wrong {
 
 pub type Checked = Result<(), Wrong>;
 
-/// What was heard of a mutation.
+/// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Heard<'a> {
     /// The answer, and the entry in which it took place: 0 if the service does not know any more.
     Answer(&'a Value, u64),
     Refusal(&'a str),
-    /// Nothing, and it took place.
+    /// It took effect, but no answer arrived.
     Nothing,
 }
 
-/// What differs, and what that breaks. The first that differs is told.
+/// The compared fields, each with the invariant that a difference violates. The first difference is reported.
 const KEYS: [(&str, &str); 14] = [
     ("status", "S3"),
     ("counts", "S3"),
@@ -45,7 +45,7 @@ pub fn wrong(id: &'static str, what: impl Into<String>) -> Checked {
     Err(Wrong { id, what: what.into() })
 }
 
-/// Compares what is there with what must be.
+/// Compares an actual value with the expected one.
 ///
 /// # Errors
 /// The first difference.
@@ -61,7 +61,8 @@ pub fn same(expected: &Value, seen: &Value) -> Checked {
 }
 
 impl Service {
-    /// Checks what was heard of the next entry, and carries out what took place. `undo`: after a wrong answer the model is as it was before.
+    /// Checks the outcome of the next entry, and applies the entry if it took effect. With `undo`, a wrong answer
+    /// leaves the model unchanged.
     ///
     /// # Errors
     /// What is wrong.
@@ -89,7 +90,7 @@ impl Service {
     }
 }
 
-/// The promises that an answer to such a call is held against. Of a read of a run this is about its status.
+/// The invariants that an answer to `f` counts for. For `read-run` this covers only the run's status.
 pub(crate) fn promises(f: &str) -> &'static [&'static str] {
     match f {
         "read-run" => &["S3", "S8"],
@@ -104,7 +105,7 @@ pub(crate) fn promises(f: &str) -> &'static [&'static str] {
     }
 }
 
-/// What breaks a success that must be refused for this reason.
+/// The invariant that is violated if a call succeeds instead of getting this refusal.
 pub(crate) fn broken_by(refusal: &str) -> &'static str {
     match refusal {
         "lease-held" | "lease-expired" | "no-shard-free" | "not-owner" => "S1",
@@ -130,7 +131,7 @@ fn refused(reason: &str, due: &Due) -> Checked {
     }
 }
 
-/// An answer that is given again. Where the service does not know any more when it took place, it names no entry.
+/// Checks a replayed answer. `effect` is 0 if the service no longer knows the original entry.
 fn repeated(effect: u64, due: &Due, answer: &Value) -> Checked {
     match due {
         Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.told(Value::Nil), answer),

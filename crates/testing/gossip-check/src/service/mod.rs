@@ -1,6 +1,7 @@
 //! The service as one state machine, worked out from `docs/protocol.md` alone: what it must answer to each entry of the log.
 //!
-//! It predicts refusals as well. Which free shard a claim gets depends on the cluster's level, which histories do not tell: there any will do.
+//! It predicts refusals too. Histories do not record the cluster level, which decides the shard that a claim gets.
+//! Without the level, any free shard is accepted.
 
 mod check;
 pub mod request;
@@ -65,11 +66,11 @@ pub struct Logged<'a> {
     pub request: &'a Request,
     /// The shard that a claim was given, where an answer says so.
     pub claimed: Option<&'a str>,
-    /// Whether claims go by turns, where the cluster's level is known: then it is known as well which shard a claim gets.
+    /// Whether claims rotate through the shards. If set, the model predicts which shard a claim gets.
     pub by_turns: Option<bool>,
 }
 
-/// What stood before an entry that may have to be taken back.
+/// The state needed to undo an entry.
 #[derive(Clone, Debug)]
 pub enum Before {
     /// The shard that it names or is given, with the number of the next child.
@@ -79,7 +80,7 @@ pub enum Before {
 }
 
 impl Service {
-    /// One whose tenants may have so much.
+    /// An empty service with these quotas.
     pub fn new(quotas: Quotas) -> Self {
         Service { quotas, ..Service::default() }
     }
@@ -105,7 +106,7 @@ impl Service {
         }
     }
 
-    /// Takes the last entry back. A deletion cannot be.
+    /// Undoes the last entry, unless it was a deletion.
     pub fn take_back(&mut self, logged: &Logged<'_>, before: Before) {
         let Some(tenant) = self.tenants.get_mut(&logged.request.tenant) else { return };
         let run = tenant.runs.remove(&logged.request.run);
@@ -125,7 +126,7 @@ impl Service {
         }
     }
 
-    /// What the mutation must come to.
+    /// The outcome that the mutation must have.
     pub fn due(&self, logged: &Logged<'_>) -> Due {
         let request = logged.request;
         let malformed = request.ask.malformed();
@@ -145,7 +146,7 @@ impl Service {
         }
     }
 
-    /// Carries out what is due.
+    /// Applies a mutation whose outcome is [`Due::New`].
     pub fn carry_out(&mut self, logged: &Logged<'_>) -> Answer {
         let request = logged.request;
         let tenant = self.tenants.entry(request.tenant.clone()).or_default();

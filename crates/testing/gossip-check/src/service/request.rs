@@ -102,7 +102,7 @@ pub enum Answer {
         granted: u64,
         deadline: u64,
     },
-    /// There is nothing to say.
+    /// A success without data.
     Done,
     Unparked {
         fence: u64,
@@ -111,7 +111,7 @@ pub enum Answer {
     Split(Part),
 }
 
-/// A run with how many of its shards stand where: active, parked, done, split, cancelled.
+/// A run's status, and its number of active, parked, done, split and cancelled shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunView {
     pub status: Status,

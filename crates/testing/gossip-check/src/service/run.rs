@@ -8,18 +8,18 @@ use super::request::{
 use super::shape::ROOTS;
 use super::shard::{Moment, Shard};
 
-/// Answers that are remembered of each shard, and the bytes of ranges and cursors that they may hold.
+/// Limits of a shard's op log: the number of answers, and their bytes of ranges and cursors.
 pub(crate) const ANSWERS: usize = 64;
 pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 
-/// What an entry of the log brings along beside its request.
+/// The context in which a request is decided.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     pub(super) index: u64,
     pub(super) at: Moment,
     /// The shard that a claim was given. Any that is free will do: which one comes first depends on the cluster's level.
     pub(super) claimed: Option<&'a str>,
-    /// Whether the shard comes first that was granted longest ago, or always the first by range. `None`: that is not known.
+    /// Whether a claim takes the least recently granted shard instead of the first by range. `None`: unknown.
     pub(super) by_turns: Option<bool>,
     /// The fence with which new shards begin.
     pub(super) floor: u64,
@@ -55,7 +55,7 @@ pub struct Run {
     turns: HashMap<Id, u64>,
 }
 
-/// What a mutation must come to.
+/// The outcome that a mutation must have.
 #[derive(Clone, Debug)]
 pub enum Due {
     /// It is refused for one of these reasons: which of several comes first is not promised.
@@ -78,7 +78,7 @@ impl From<Vec<Refusal>> for Due {
     }
 }
 
-/// Those that are due, of these.
+/// The reasons whose condition holds.
 fn due<const N: usize>(reasons: [(bool, Refusal); N]) -> Vec<Refusal> {
     reasons.into_iter().filter(|(due, _)| *due).map(|(_, reason)| reason).collect()
 }
@@ -99,7 +99,7 @@ impl Run {
         run
     }
 
-    /// The answer to a request that created a run, or that came later.
+    /// The run as answers report it.
     pub(super) fn view(&self) -> RunView {
         let count = |status| self.shards.values().filter(|shard| shard.status == status).count() as u64;
         RunView { status: self.status, roots: self.roots, counts: Status::OF_SHARDS.map(count) }
@@ -160,7 +160,7 @@ impl Run {
         }
     }
 
-    /// Carries out what is due.
+    /// Applies a mutation whose outcome is [`Due::New`].
     pub(super) fn carry_out(&mut self, entry: &Entry<'_>, request: &Request) -> Answer {
         let answer = match &request.ask {
             Ask::Acquire { shard, worker, lease_ms } => self.grant(entry, shard, worker, *lease_ms),
@@ -197,7 +197,7 @@ impl Run {
         }
     }
 
-    /// What is wrong with the shard that it was given says most.
+    /// Checks the shard that the claim was given, if known, because that gives the more precise reason.
     fn refuses_claim(&self, entry: &Entry<'_>) -> Option<Refusal> {
         match entry.claimed.and_then(|name| self.shards.get(name)) {
             Some(shard) => shard.refuses_grant(entry.at),
@@ -325,7 +325,7 @@ impl Status {
 }
 
 impl Ask {
-    /// Whether its answer stands in the ring of a shard. What ends a shard or makes others is never forgotten.
+    /// Whether the op log can evict its answer. Completions and splits are never evicted.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         match self {
             Ask::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
@@ -335,7 +335,7 @@ impl Ask {
     }
 }
 
-/// What stands in the way of a write that the lease allows.
+/// The reasons to refuse a write whose lease is valid.
 fn refuses_own(entry: &Entry<'_>, shard: &Shard, write: &Write) -> Vec<Refusal> {
     let more = write.cuts().len() as u64 + u64::from(matches!(write, Write::SplitReplace { .. }));
     let mut refused = shard.refuses_content(write);

@@ -1,4 +1,4 @@
-//! What is wrong with a request whatever the records say. The limits are those of `docs/protocol.md`.
+//! Checks of a request that need no state. The limits are those of `docs/protocol.md`.
 
 use super::request::{Ask, Cursor, Refusal, Root, Write};
 
@@ -17,7 +17,7 @@ const BAD: Refusal = "invalid-argument";
 const MUCH: Refusal = "limit-exceeded";
 
 impl Ask {
-    /// Everything that is wrong with its shape. Which of several faults is told first is not promised. Names are the recorder's affair.
+    /// All reasons why it is malformed. The service may report any of them. The syntax of names is not checked.
     pub fn malformed(&self) -> Vec<Refusal> {
         let mut faults = Faults::default();
         match self {

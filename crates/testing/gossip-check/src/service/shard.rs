@@ -18,7 +18,7 @@ pub struct Lease {
     pub worker: Id,
     pub granted: u64,
     pub deadline: u64,
-    /// The latest moment that the deadline may be, where nobody knows when it was granted or renewed. Otherwise the deadline.
+    /// An upper bound for the deadline, if a grant or renewal was lost. Otherwise equal to `deadline`.
     pub latest: u64,
 }
 
@@ -28,7 +28,7 @@ pub struct Moment {
     pub now: u64,
     /// The latest that it may have been, where only bounds are known. Otherwise `now`.
     pub latest: u64,
-    /// Whether a lease counts as live of which nobody knows: as the answer has it.
+    /// Whether a lease with an uncertain deadline counts as live. Callers choose what fits the answer.
     pub wished: bool,
 }
 
@@ -143,7 +143,7 @@ impl Shard {
         self.fence
     }
 
-    /// It gets this status, and nobody holds it any more.
+    /// Sets the status and ends the lease.
     fn leave(&mut self, status: Status) {
         (self.status, self.lease) = (status, None);
     }
@@ -158,7 +158,7 @@ impl Shard {
 }
 
 impl Lease {
-    /// An answer shows the deadline, of which only bounds may have been known.
+    /// Narrows an uncertain deadline to the one in an answer.
     pub(crate) fn learn_deadline(&mut self, seen: u64) {
         self.deadline = seen.clamp(self.deadline, self.latest);
         self.latest = self.deadline;

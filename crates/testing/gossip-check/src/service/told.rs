@@ -1,4 +1,4 @@
-//! Requests and answers in the words of histories: the one way there for every recorder, and the way back for the judge.
+//! Converts requests and answers to and from history values. All Rust recorders and the judge use it.
 
 use super::request::{Answer, Ask, Bytes, Cursor, Held, Id, Part, Range, Request, Root, RunView, Status, Write};
 use super::shard::Shard;
@@ -9,7 +9,7 @@ use crate::history::{Call, HistoryError, Value};
 pub struct Missing(pub &'static str);
 
 impl Missing {
-    /// As an error of the history in which the call stands.
+    /// The error for the call that lacks the key.
     pub(crate) fn of(self, call: &Call<'_>) -> HistoryError {
         HistoryError {
             line: call.invoke.index + 1,
@@ -33,7 +33,7 @@ fn number(number: u64) -> Value {
     Value::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-/// The key alone where no token stands beside it.
+/// A cursor without a token is written as its key.
 fn cursor(cursor: Option<&Cursor>) -> Value {
     match cursor {
         Some(Cursor { key, token }) if !token.is_empty() => {
@@ -67,7 +67,7 @@ pub fn record(name: &str, shard: &Shard) -> Value {
 }
 
 impl Request {
-    /// What the invocation says.
+    /// The `:value` of its invocation.
     pub fn told(&self) -> Value {
         let value = Value::map([("run", &self.run[..]), ("op-id", &self.op_id[..])]);
         let leased = |value: Value, worker: &Id, lease_ms: u64| {
@@ -103,7 +103,7 @@ impl Request {
         }
     }
 
-    /// The request that an invocation tells of. `None`: it is no mutation of the service.
+    /// Parses an invocation. Returns `None` if it is not a mutation.
     ///
     /// # Errors
     /// The key that is missing.
@@ -159,7 +159,7 @@ impl Ask {
 }
 
 impl Answer {
-    /// The invocation with what came back.
+    /// The `:value` of its completion: `sent` plus the answer's fields.
     pub fn told(&self, sent: Value) -> Value {
         match self {
             Answer::Run(RunView { status, roots, counts }) => {
@@ -199,7 +199,7 @@ fn int(value: &Value, key: &'static str) -> Read<u64> {
     value.get(key).and_then(Value::as_i64).and_then(|number| u64::try_from(number).ok()).ok_or(Missing(key))
 }
 
-/// What is no hexadecimal number stands for itself.
+/// Decodes hex. Any other text is taken as raw bytes.
 pub(crate) fn read_bytes(value: Option<&Value>) -> Bytes {
     let text = |value: &Value| value.name().unwrap_or_default().as_bytes().to_vec();
     value.map(|value| value.as_hex_key().unwrap_or_else(|| text(value))).unwrap_or_default().into()

@@ -14,7 +14,7 @@ pub(super) type StateId = u32;
 pub(super) struct Placed {
     answered: Vec<u64>,
     open: Vec<bool>,
-    /// Of the open ones those that are not spent: the others make no difference to what is still to come.
+    /// The placed open operations that are not spent, ascending. Spent ones cannot affect later steps.
     live: Vec<usize>,
     /// The first word of `answered` that is not full.
     base: usize,
@@ -69,7 +69,7 @@ impl Placed {
         &self.live
     }
 
-    /// Writes the shortest words that tell this set from any other, but for the open operations that are spent.
+    /// Writes a compact key for this set. Spent open operations are left out.
     fn words(&self, out: &mut Vec<u64>) {
         out.push((self.base as u64) << 32 | u64::from(self.count));
         let mut left = self.count - 64 * self.base as u32;

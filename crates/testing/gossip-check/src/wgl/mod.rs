@@ -32,14 +32,13 @@ pub trait Model {
     /// answered; it may have had any.
     fn step(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Self::State>;
 
-    /// Whether the operation never changes a state, but for what becomes known of it. Saying so makes the search faster.
+    /// Whether the operation only reads the state. This makes the search faster.
     fn is_read(&self, _input: &Self::Input) -> bool {
         false
     }
 
-    /// Whether an operation that was never answered can change nothing any more: not in this state, and not in any that
-    /// operations lead to from it. Two configurations that differ in such operations alone are one to the search, which
-    /// otherwise grows with every subset of them.
+    /// Whether an unanswered operation can change neither this state nor any later one. The search ignores such
+    /// operations; otherwise it would try every subset of them.
     fn is_spent(&self, _state: &Self::State, _input: &Self::Input, _output: Option<&Self::Output>) -> bool {
         false
     }

@@ -52,7 +52,7 @@ pub(super) struct Search<'a, M: Model> {
     memo: Memo<M::State>,
     state: StateId,
     path: Vec<Step>,
-    /// Open operations that were not placed and are spent: nobody need pass by them any more.
+    /// Spent open operations that were never placed. They are taken off the list, so that scans skip them.
     aside: Vec<usize>,
     budget: Budget,
     furthest: Furthest,
@@ -125,7 +125,7 @@ impl<'a, M: Model> Search<'a, M> {
             return Ok(false);
         }
         let Some(after) = self.model.step(before, &entry.input, entry.output.as_ref()) else { return Ok(false) };
-        // What need not happen and changes nothing did not happen.
+        // Placing an open operation that changes nothing gains nothing.
         if is_open && after == *before {
             return Ok(false);
         }
@@ -172,7 +172,7 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    /// Takes back the last operation that something else could have been placed instead of.
+    /// Backtracks to the last step that has an alternative.
     fn take_back(&mut self) -> Option<Place> {
         loop {
             let step = self.path.pop()?;
@@ -186,7 +186,7 @@ impl<'a, M: Model> Search<'a, M> {
             self.events.put_back(step.operation);
             self.unplace(&step);
             self.state = step.before;
-            // A read that fits is in nobody's way: what failed with it fails without it.
+            // A read that fits blocks nothing, so placing it later cannot help.
             if !(was_idle && self.model.is_read(&self.entries[step.operation].input)) {
                 return Some(self.events.next(step.operation));
             }

@@ -79,7 +79,7 @@ fn every_form_in_which_a_history_is_kept_is_judged_alike() {
     }
 }
 
-/// However a recorder ends, what it wrote before is judged; and what is missing is no pass.
+/// A truncated recording can fail, but cannot pass.
 #[test]
 fn a_recording_that_breaks_off_is_judged_as_far_as_it_goes() {
     let torn = |lines: Vec<String>| {

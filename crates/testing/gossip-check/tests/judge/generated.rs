@@ -1,5 +1,4 @@
-//! Histories that are linearizable by construction are never accused; with one lie in them they are, and the lie is in the
-//! part that is shown.
+//! Generated histories are linearizable and must pass. With one false answer they must fail at that answer.
 
 use std::time::Duration;
 
@@ -54,8 +53,7 @@ fn invoked(ops: &[Op], answered: usize) -> usize {
     ops[..answered].iter().rposition(|op| op.process == ops[answered].process).unwrap()
 }
 
-/// One answer of each seed is made a lie, not the shard's first. The shard is convicted, at the lie, or at an answer given
-/// while the liar was under way, which the truth would have explained.
+/// Falsifies one answer for each seed. The violation must point at it, or at an answer that overlaps its call.
 fn every_lie_is_found(f: &str, lie: impl Fn(&mut Op)) {
     for seed in 0..100 {
         let mut ops = generate::shards(&Shape { seed, shards: 1, lost: 0, ..SHAPE });

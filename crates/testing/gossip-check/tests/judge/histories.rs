@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use gossip_check::history::Value;
 use gossip_check::judge::{Options, Validity, Verdict, check_file};
 
-/// That of the tiers that judge the gossip's speed.
+/// The bound that the tiers use.
 const GOSSIP_BOUND_NS: i64 = 4_000_000_000;
 
 fn folder() -> PathBuf {

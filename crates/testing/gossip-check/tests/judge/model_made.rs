@@ -140,7 +140,7 @@ fn the_search_accuses_nobody_whichever_answers_are_lost() {
     }
 }
 
-/// Spoils one answer in each history that has such a one. Both judges must name that answer and this promise.
+/// Corrupts the answer that `pick` chooses in each history. Both the replay and the search must report it under `id`.
 fn breaks(id: &str, what: &str, pick: impl Fn(&[Op]) -> Option<usize>, spoil: impl Fn(&mut Op)) {
     let mut tried = 0;
     for seed in 0..60 {
@@ -185,7 +185,7 @@ fn each_wrong_answer_breaks_its_promise() {
         ("read-run", "status", "S3"),
         ("acquire", "cursor", "S7"),
     ] {
-        // A child's wrong cursor is laid at its split's door by the search.
+        // The search blames a child's wrong cursor on the split.
         let is_of_child = |op: &Op| key == "cursor" && op.value.get("shard").unwrap().to_string().contains('~');
         let is_one = |op: &Op| {
             op.typ == OpType::Ok && op.f == f && op.value.some(key).is_some() && !is_repeated(op) && !is_of_child(op)

@@ -1,4 +1,4 @@
-//! What release db78c04 recorded, without places in the log, keeps the verdict that its own judge gave.
+//! Recordings of release db78c04 have no log indexes. They must keep the verdict that its judge gave.
 
 use std::path::Path;
 

@@ -7,7 +7,7 @@ use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
 use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 
-/// How rough the weather is.
+/// How many faults a run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Sunny Day: no faults.
@@ -77,7 +77,7 @@ pub enum Length {
 /// How a worker makes the op log forget. All of it takes more time than a throwaway run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
-    /// By many writes, in a run that stands in the history.
+    /// By many writes, in a recorded run.
     Told,
     /// By many writes, in a side run.
     Number,
@@ -90,7 +90,7 @@ pub enum EvictionBy {
 pub enum Builds {
     /// This one, all the time.
     New,
-    /// The release before, all the time: nothing of a later level may show.
+    /// The previous release throughout. No feature of a later level may appear.
     Old,
     /// The release before, and each node gets this one while the load runs.
     Upgraded,
@@ -181,7 +181,7 @@ pub struct DiskOptions {
     pub sync: (Nanos, Nanos),
 }
 
-/// What of [`gossip_core::consensus::Config`] is drawn.
+/// The randomized part of [`gossip_core::consensus::Config`].
 #[derive(Clone, Copy, Debug)]
 pub struct GroupOptions {
     /// One tick.
@@ -273,7 +273,7 @@ pub fn wild_rate(rng: &mut Rng) -> u64 {
     }
 }
 
-/// What a clock at this rate shows, if it shows anything.
+/// The fault that this clock rate counts as, if any.
 pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
     match rate.abs_diff(TRUE_RATE) {
         0 => None,
@@ -282,7 +282,7 @@ pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
     }
 }
 
-/// Of a stream of its own, so that the other settings are what they were.
+/// Uses its own random stream, so that it does not change the seed's other settings.
 fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     let mut rng = Rng::stream(seed, Subject::EvictionBy);
     let kinds = [EvictionBy::Told, EvictionBy::Number, EvictionBy::Bytes];
@@ -292,7 +292,7 @@ fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     Some(kinds[rng.weighted(&[40, 40, 20])])
 }
 
-/// An upgrade kills nodes, which a sunny day has none of.
+/// An upgrade kills nodes, so level 1 has none.
 fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
     let quiet = level == Level::Sunny || length == Length::Short;
     let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance(300_000);
@@ -315,7 +315,7 @@ fn draw_faults(rng: &mut Rng, level: Level) -> FaultSet {
     }
     // Each seed has its own share, so that some have one fault only and some have nearly all.
     let share = rng.within(1, 9) as u32 * 100_000;
-    // That one has a draw of its own, so that the others are what they were.
+    // Drawn separately, so that it does not change the seed's other faults.
     let others = all.without(Fault::SetBackDisk);
     others.iter().filter(|_| rng.chance(share)).fold(FaultSet::of(&[Fault::SetBackDisk]), FaultSet::with)
 }

@@ -27,7 +27,7 @@ pub enum Action {
     Cut(Vec<(usize, usize)>),
     /// These directed links take so many times as long.
     Slow(Vec<(usize, usize)>, u64),
-    /// This worker reaches nobody.
+    /// This worker cannot reach any node.
     CutWorker(usize),
     /// Syncs take so many times as long.
     SlowSync(Target, u64),
@@ -105,7 +105,7 @@ pub fn draw(options: &Options) -> Vec<Planned> {
     schedule
 }
 
-/// Of a stream of its own. The release before does not tell others of its starts, so nobody would notice.
+/// Uses its own random stream. The previous release does not announce its starts, so it cannot detect a set-back disk.
 fn draw_set_backs(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::SetBack);
     if !options.faults.has(Fault::SetBackDisk) || options.builds != Builds::New || !rng.chance(300_000) {

@@ -32,7 +32,7 @@ struct Record {
     answer: Outcome,
 }
 
-/// A mutation that took place, whoever heard of it.
+/// A mutation that took effect, whether or not its caller got the answer.
 #[derive(Debug)]
 pub struct Effect {
     /// Its run.
@@ -70,7 +70,7 @@ pub struct Ledger {
 const DIGEST_EVERY: u64 = 16;
 
 impl Ledger {
-    /// One of a cluster whose tenants may have so much. A `blind` one checks nothing.
+    /// A ledger for a cluster with these quotas. A `blind` one checks nothing.
     pub fn new(quotas: Quotas, blind: bool) -> Self {
         Ledger {
             records: Vec::new(),
@@ -90,7 +90,7 @@ impl Ledger {
         self.violation.take()
     }
 
-    /// Of each shard the lease with the highest fence that was ever granted.
+    /// Each shard's grant with the highest fence.
     pub fn highest_grants(&self) -> Vec<(TenantId, RunId, LeaseRef)> {
         let mut highest: BTreeMap<_, (Fence, WorkerId)> = BTreeMap::new();
         for Record { command, answer, .. } in self.records.iter().flatten() {
@@ -117,7 +117,7 @@ impl Ledger {
         &self.effects
     }
 
-    /// What must be there.
+    /// The model, with the expected records.
     pub fn model(&self) -> &Model {
         &self.model
     }

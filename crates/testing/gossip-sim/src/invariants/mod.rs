@@ -63,7 +63,7 @@ pub enum Rule {
     State,
     /// A node whose disk is damaged never serves.
     Disk,
-    /// Whoever got a vote holds something.
+    /// A new voter has data.
     Voters,
     /// The core stopped for no reason that a fault gave it.
     Stopped,
@@ -109,7 +109,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// This rule was broken so.
+    /// A violation of `rule`.
     pub fn new(rule: Rule, what: impl Into<String>) -> Self {
         Violation { rule, what: what.into() }
     }

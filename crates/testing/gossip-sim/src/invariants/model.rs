@@ -1,5 +1,5 @@
-//! The log, entry by entry, through the judge's model of the service: whatever the state machine accepts or refuses must be right by it, and
-//! so must its records. The model shares nothing with the core. It does not look at the particulars of a refusal, but for its reason.
+//! Runs each log entry through the judge's model, and compares the core's answer and records with it. For a refusal,
+//! only the reason is compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,14 +50,14 @@ fn broken(Wrong { id, what }: Wrong, about: impl std::fmt::Debug) -> Violation {
     Violation::new(rule(id), format!("{about:?}: {what}"))
 }
 
-/// The answers of a shard that can be forgotten count this one.
+/// Whether the op log can evict its answer.
 fn is_forgettable(op: &Op) -> bool {
     let stays = matches!(op, Op::Complete { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
     !stays && (op.shard().is_some() || matches!(op, Op::Claim { .. }))
 }
 
 impl Model {
-    /// Nothing is there, and tenants may have so much.
+    /// An empty model with these quotas.
     pub fn new(quotas: Quotas) -> Self {
         Model {
             service: Service::new(quotas),
@@ -80,7 +80,7 @@ impl Model {
         !self.taken_over.is_empty()
     }
 
-    /// Op ids that came again after their answers were forgotten: for the number of newer ones, and for their bytes.
+    /// How many op ids were retried after eviction: by the count limit, and by the byte limit.
     pub fn asked_again(&self) -> (u64, u64) {
         self.asked_again
     }
@@ -128,7 +128,7 @@ impl Model {
         checked.map_err(|why| broken(why, (stamp, command, answer)))
     }
 
-    /// Takes note of what is rare.
+    /// Counts rare events for coverage.
     fn note(&mut self, index: u64, command: &Command, answer: &Outcome, effect: u64) {
         if let Some((run, shard, number)) = self.answered.get(&command.op_id) {
             let known = matches!(answer, Err(Rejection::OpIdConflict)) || (answer.is_ok() && effect != index);
@@ -223,7 +223,7 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
     Err(Violation::new(Rule::State, format!("{name} should be {expected:?}, is {seen:?}")))
 }
 
-/// Checks what the edge says to a request before it enters the log: it looks at the shape alone.
+/// Checks the validation of a request before it enters the log.
 ///
 /// # Errors
 /// It lets a malformed request in, or refuses a good one, or for a fault that is not there.

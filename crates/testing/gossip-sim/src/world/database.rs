@@ -1,8 +1,8 @@
 //! What stands in for the service's database: ordered keys and values, and a log of atomic batches in front of them.
 //!
-//! A batch that is not synced may be lost in a crash of the machine, torn at any byte, or stand behind a hole. The log is read back
-//! as such a database reads its own, up to the first batch that is not whole. What a whole batch holds it does not check: the
-//! records' own checksums ([`gossip_core::record`]) are the node's.
+//! A crash may lose an unsynced batch, tear it at any byte, or leave a hole before it. Recovery reads the log up to the
+//! first incomplete batch. It does not verify the values: the node does that with the checksums of
+//! [`gossip_core::record`].
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,7 +39,7 @@ impl Database {
         }
     }
 
-    /// The machine loses its power: of what was not synced that comes back which the log still holds whole.
+    /// Simulates a power loss. Unsynced batches survive up to the first damaged one.
     pub(super) fn crash(&mut self, rng: &mut Rng, faults: FaultSet, reach: &mut Reach) {
         const HOW: [Fault; 3] = [Fault::LostTail, Fault::TornTail, Fault::ReorderedTail];
         let possible: Vec<Fault> = HOW.into_iter().filter(|&fault| faults.has(fault)).collect();
@@ -88,7 +88,7 @@ impl Values for Database {
     }
 }
 
-/// Bytes of the log of which a crash left only a part.
+/// The log's bytes after a crash has damaged them.
 fn damage(mut bytes: Vec<u8>, fault: Fault, log: &VecDeque<Changes>, rng: &mut Rng) -> Vec<u8> {
     match fault {
         Fault::TornTail => bytes.truncate(rng.index(bytes.len())),

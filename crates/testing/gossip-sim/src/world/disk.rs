@@ -22,7 +22,7 @@ use crate::rng::{Rng, Subject};
 pub enum DiskError {
     /// No space is left; nothing was written.
     Full,
-    /// The sync failed; nobody knows what of the unsynced writes is there.
+    /// The sync failed. Any of the unsynced writes may be lost.
     SyncFailed,
     /// A record is not what was written.
     Damaged(String),
@@ -54,7 +54,7 @@ pub struct Disk {
     queue: Vec<Persist>,
     /// The newest ticket that the sync under way covers.
     syncing: Option<u64>,
-    /// The newest ticket of which it was said that nothing depends on it.
+    /// The newest ticket that was reported as needing no sync.
     free: u64,
     /// Index and term of each entry, as they will be once all is written.
     terms: VecDeque<(u64, u64)>,
@@ -157,7 +157,7 @@ impl Disk {
         Ok(self.syncing.take().unwrap_or(0))
     }
 
-    /// The process dies, and with it what it had not written; of what was not synced a part may be lost.
+    /// The process dies. Pending writes are lost, and unsynced ones may be.
     pub fn crash(&mut self, reach: &mut Reach) {
         // The storage thread of the service may be faster than what its core does next.
         if self.syncing.take().is_none()
@@ -190,12 +190,12 @@ impl Disk {
         self.database.sync();
     }
 
-    /// As a process finds it that starts now.
+    /// A copy of the disk as a starting process would find it.
     pub(super) fn copy(&self) -> Database {
         self.database.clone()
     }
 
-    /// Nobody but the others can tell.
+    /// Restores an older copy. Only other nodes can detect that.
     pub(super) fn set_back(&mut self, copy: Database) {
         self.database = copy;
     }
@@ -241,7 +241,7 @@ impl Disk {
         self.slowness = slowness;
     }
 
-    /// From now on it is a good disk, damage apart.
+    /// Ends all disk faults. Damaged records stay damaged.
     pub fn heal(&mut self) {
         (self.full, self.fail_next, self.slowness) = (false, false, 1);
     }

@@ -46,8 +46,8 @@ enum Stage {
     Drive,
     /// Waits until every node has what every other has.
     Settle,
-    /// Reads the run at this number at the node in this place: its status first, since the judge expects that where a run has
-    /// ended its shards have.
+    /// Reads one run at one node. The status comes first, because the judge expects the shards of an ended run to have
+    /// ended.
     ReadRun { run: usize, place: usize },
     ReadShards {
         run: usize,
@@ -55,7 +55,7 @@ enum Stage {
         /// With the entry at which it was read.
         status: (RunStatus, u64),
     },
-    /// Waits until every node sees the same of all.
+    /// Waits until all gossip views are equal.
     Converge,
 }
 
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// What of the end has not come to pass.
+    /// Describes what the final phase is still waiting for.
     pub(super) fn describe_stall(&self) -> String {
         let stage = self.finish.as_ref().map(|finish| format!("{:?}, open {:?}", finish.stage, finish.open));
         let nodes: Vec<String> = self
@@ -154,7 +154,7 @@ impl World {
         };
         let Some(finish) = &mut self.finish else { return };
         finish.told = runs.iter().map(|run| run.run.clone()).filter(stands_in_history).collect();
-        // What the service has forgotten it does not list.
+        // The service would not list a run that it has lost.
         finish.told.extend(self.history.standing_runs());
         finish.told.sort();
         finish.told.dedup();
@@ -165,7 +165,7 @@ impl World {
         self.next_run();
     }
 
-    /// Nobody could found anything while the faults lasted: that the nodes serve now must show all the same.
+    /// The faults prevented every run's creation. Creates one now, to show that the nodes serve.
     fn found_a_run(&mut self) {
         let run = self.directory.first_run();
         let command = self.workers[self.options.workers].command(&run, Op::CreateRun { metadata: Vec::new() });
@@ -188,7 +188,7 @@ impl World {
     /// Does something about the first shard that has not ended, or about the run.
     fn list_shards(&mut self, heard: Heard) {
         let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), .. })) = heard else {
-            // A deletion that was under way may have come late: what is left of the runs has to be seen anew.
+            // A late deletion may have arrived, so list the runs again.
             if let Some(finish) = &mut self.finish {
                 finish.stage = Stage::ListRuns;
             }
@@ -293,7 +293,7 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// A read is asked again until it is answered. That the run is not there is an answer, for the judge to weigh.
+    /// Retries a read until it is answered. "Not found" is an answer, which the judge checks.
     fn not_read(&mut self, run: usize, place: usize, name: RunId, heard: Heard) {
         let Some(Err(Failure { reason: reason @ "RUN_NOT_FOUND", place: at, .. })) = heard else {
             return self.ask_run(run, place, name);
@@ -305,8 +305,7 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// Waits until every node sees the same. Who is gone is known to be so when suspicion has taken its time; beyond that the
-    /// judge has the word.
+    /// Waits until all gossip views are equal, long enough for suspicions to time out. After that the judge decides.
     fn converge(&mut self) {
         let now = self.queue.now();
         let Some(finish) = &mut self.finish else { return };

@@ -1,7 +1,7 @@
 //! The gossip of each process: membership and facts, beside the group and on the same network, disks apart.
 //!
-//! It is driven as the service drives it: whom consensus has as members is told to it, and now and then what the process has to say
-//! about itself is published. Its incarnation is the wall clock at the start, which may have jumped.
+//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own facts.
+//! The incarnation is the wall clock at the start, which may have jumped.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ use crate::faults::Fault;
 use crate::reach::Event as Rare;
 use crate::rng::{Rng, Subject};
 
-/// How often a process looks whether it has something new to say.
+/// How often a process checks for new facts to publish.
 const PUBLISH: Duration = Duration::from_millis(500);
 /// Packets that wait at a stopped process before more are lost.
 const BACKLOG: usize = 256;
 /// What each node counts up to show that news travels.
 const BEAT: &str = "beat";
-/// Once in so many times that it looks.
+/// The counter rises once in this many checks.
 const BEAT_EVERY: u64 = 4;
-/// The first number of the processes under which nodes stand in the history.
+/// The first process number that nodes use in the history.
 const VOICES: i64 = 1 << 32;
 
 /// The gossip of one process.
@@ -35,7 +35,7 @@ pub(super) struct Talk {
     /// On its own clock.
     next_publish: Time,
     published: u64,
-    /// Members that it was told of.
+    /// The members last passed to the gossip node.
     told: Vec<NodeId>,
     /// What came while the process was stopped.
     inbox: Vec<(NodeId, Box<Message>)>,
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Counts up, for all to hear.
+    /// Increments the counter and publishes it.
     fn beat(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
@@ -234,8 +234,7 @@ impl World {
         self.gossip(place, Input::Tick);
     }
 
-    /// When all else is done two nodes no longer hear each other's gossip, and every node has something new to say: what the
-    /// others have of it must do.
+    /// At the end, cuts gossip between two nodes and lets every node publish. The other nodes must relay the facts.
     pub(super) fn mute(&mut self) {
         let mut rng = Rng::stream(self.options.seed, Subject::Mute);
         let n = self.machines.len();
@@ -267,8 +266,8 @@ impl World {
         }
     }
 
-    /// What the node in this place sees of each node that is there: how it stands and what it says. Those that are gone are
-    /// left out: a node that came later is not told of them (`docs/gossip.md`).
+    /// This node's view of each current member: its standing and its facts. Removed nodes are left out, because nodes
+    /// that join later never learn of them (`docs/gossip.md`).
     fn view(&self, place: usize) -> Option<Value> {
         let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;
         let mut seen = Map::new();
@@ -277,7 +276,7 @@ impl World {
                 continue;
             }
             let machine = &self.machines[*self.places.get(id as usize)?];
-            // A number that the machine has no more is not forgotten yet where this stands.
+            // The view may still hold a Raft id that the machine no longer has.
             let name = if machine.id == id { machine.name.clone() } else { format!("{}#{id}", machine.name) };
             let mut said = Map::new();
             for (key, value) in member.facts {

@@ -93,7 +93,7 @@ enum Event {
         place: usize,
         life: u32,
     },
-    /// Somebody starts the process, if it is down.
+    /// Starts the process, if it is down.
     Start {
         place: usize,
     },
@@ -119,12 +119,12 @@ enum Event {
     Patience {
         caller: Caller,
     },
-    /// Somebody installs another build.
+    /// Installs another build.
     Install {
         place: usize,
         build: Known,
     },
-    /// Somebody takes a backup there.
+    /// Takes a backup from this node.
     Backup {
         place: usize,
     },
@@ -150,7 +150,7 @@ pub struct Beginning {
     pub planted: Planted,
     /// Whether the trace is to be read.
     pub readable: bool,
-    /// Whether the checks on the nodes' own state are off, so that only the history tells.
+    /// Whether to check only the history, and not the nodes' internal state.
     pub blind: bool,
 }
 
@@ -212,7 +212,7 @@ pub struct World {
     /// Nodes whose disks were set back.
     forgetful: BTreeSet<NodeId>,
     backup: Option<SnapshotRecord>,
-    /// Every node that has applied this has the last replacement behind it for good.
+    /// A node that has applied this index cannot forget the last replacement.
     settled_at: u64,
     finish: Option<Finish>,
     /// Workers that have steps left.
@@ -326,13 +326,13 @@ impl World {
         self.violation.take()
     }
 
-    /// Nobody has anything left to do, and the end has not come: nothing can bring it any more.
+    /// The event queue is empty, but the run has not finished.
     fn run_dry(&mut self) {
         let what = format!("nothing is left to happen; {}", self.describe_stall());
         self.fail(Violation::new(Rule::S6, what));
     }
 
-    /// What only the whole log of commands tells.
+    /// Adds what only the complete log reveals.
     fn mark_log(&mut self) {
         let ledger = self.ledger.borrow();
         let (many, large) = ledger.model().asked_again();
@@ -420,7 +420,7 @@ impl World {
         }
     }
 
-    /// Whoever leads in the highest term, as far as anybody can tell from outside.
+    /// The leader with the highest term.
     fn leader(&self) -> Option<usize> {
         let leading = |place: usize| Some((self.machines[place].leads()?, place));
         (0..self.machines.len()).filter_map(leading).max().map(|(_, place)| place)

@@ -1,4 +1,4 @@
-//! What the faults do, as histories tell it: in the words of every tier, each at the moment at which it takes hold.
+//! Records faults in the history when they take effect, under the names that all tiers use.
 
 use gossip_check::history::Value;
 
@@ -15,7 +15,7 @@ impl World {
         self.history.nemesis(self.queue.now(), f, value);
     }
 
-    /// Clocks that are off from the beginning: whether what holders believe counts, a judge can only know from here.
+    /// Records the clocks that start skewed. The judge needs them to decide whether beliefs count.
     pub(super) fn tell_clocks(&mut self) {
         let nodes = self.machines.iter().map(|machine| (machine.name.as_str(), &machine.clock));
         let workers = self.workers.iter().map(|worker| (worker.name.as_str(), &worker.clock));
@@ -31,7 +31,7 @@ impl World {
         self.history.nemesis(self.queue.now(), "skew", named([(name, value)]));
     }
 
-    /// A fault of the schedule strikes. Kills, pauses and replacements tell of themselves.
+    /// Records the start of a scheduled fault. Kills, pauses and replacements are recorded where they happen.
     pub(super) fn tell_strike(&mut self, planned: &Planned, place: Option<usize>) {
         let now = self.queue.now();
         match &planned.action {
@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    /// It ends.
+    /// Records the end of a scheduled fault.
     pub(super) fn tell_mend(&mut self, planned: &Planned) {
         let now = self.queue.now();
         match &planned.action {

@@ -25,10 +25,10 @@ use crate::faults::options::Options;
 use crate::invariants::{Ledger, Watched};
 use crate::rng::{Rng, Subject};
 
-/// What the cluster is told that a tenant may have: few runs, so that the quota is met.
+/// The tenants' quotas. Few runs are allowed, so that workers hit the limit.
 pub(super) const ALLOWED: service::Quotas = service::Quotas { runs: 12, shards: 1_000_000 };
 
-/// An empty state machine under the ledger's eyes.
+/// An empty state machine that reports to the ledger.
 pub(super) fn empty_state(planted: Planted, ledger: &Rc<RefCell<Ledger>>) -> Watched {
     let quotas = Quotas { runs_per_tenant: ALLOWED.runs as u64, shards_per_tenant: ALLOWED.shards };
     Watched::new(State::new(quotas, planted), Rc::clone(ledger))
@@ -59,7 +59,7 @@ pub(super) struct Process {
     /// The deadline for which it is planned.
     pub(super) planned: Time,
     pub(super) talk: Option<Talk>,
-    /// What it was last told of the others' builds.
+    /// The build that each peer last announced.
     pub(super) told: BTreeMap<NodeId, Known>,
 }
 
@@ -76,9 +76,9 @@ pub(super) struct Machine {
     pub(super) life: u32,
     /// The build that is installed: what it knows.
     pub(super) build: Known,
-    /// Nobody starts it before it has joined anew.
+    /// It must rejoin before it is started again.
     pub(super) retired: bool,
-    /// What its disk holds of starts.
+    /// The process starts recorded on its disk.
     pub(super) starts: Starts,
     pub(super) copies: Copies,
     /// Its disk is an older copy of itself, and its node has not heard of it yet.

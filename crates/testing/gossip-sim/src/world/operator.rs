@@ -13,7 +13,7 @@ use crate::invariants::{Rule, Violation, Watched};
 
 /// How often the operator looks.
 const LOOK: Nanos = 60 * MILLI;
-/// Entries after which a node that has applied them has surely written down that those before them are committed.
+/// After applying this many more entries, a node has surely stored that the earlier ones are committed.
 const FIRM: u64 = 8;
 
 /// A replacement under way.
@@ -40,7 +40,7 @@ enum Stage {
 }
 
 impl World {
-    /// Replaces a node if every other one is well: not to be confused with an operator who shoots at a crippled cluster.
+    /// Replaces a node, but only if all others are healthy.
     pub(super) fn replace_if_safe(&mut self, place: usize) -> bool {
         let others_well = (0..self.machines.len()).filter(|&other| other != place).all(|other| {
             let machine = &self.machines[other];
@@ -92,7 +92,7 @@ impl World {
         }
     }
 
-    /// The newest voter counts for the majority that a write needs: one that holds nothing leaves the others no node to lose.
+    /// A new voter counts for the majority. If it has no data, the cluster cannot afford to lose another node.
     pub(super) fn look_at_newcomer(&mut self, leader: usize) {
         let Some(Replacement { place, stage: Stage::CatchesUp, .. }) = self.replacement else { return };
         let group = |place: usize| self.machines[place].process.as_ref().map(|process| &process.group);

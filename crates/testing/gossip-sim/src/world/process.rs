@@ -98,7 +98,7 @@ impl World {
         self.queue.after(SUPERVISOR, Event::Start { place });
     }
 
-    /// The core says that it cannot go on. No fault of this world excuses that, unless the disk lied.
+    /// The core reports a fatal error. That is a violation, unless the disk returned wrong data.
     pub(super) fn fatal(&mut self, place: usize, line: &str) {
         if self.machines[place].set_back {
             // A leader that lived on knew what it had acknowledged.

@@ -67,7 +67,7 @@ impl World {
                 Output::Read { token, applied, view } => self.respond(place, token, Reply::Read { applied, view }),
                 Output::Changed { token, .. } => self.respond(place, token, Reply::Changed),
                 Output::Refused { token, refusal } => self.respond(place, token, Reply::Refused(refusal)),
-                // The network of this world loses, delays and doubles; it makes up nothing. So the core refuses its own words.
+                // The simulated network never alters a message, so the core has refused one of its own.
                 Output::BadMessage { from, problem } => self.fatal(place, &format!("a message of {from}: {problem}")),
                 Output::Fatal(line) => self.fatal(place, &line),
             }
@@ -277,7 +277,7 @@ impl World {
         self.input(place, input);
     }
 
-    /// What the edge of a node refuses before it enters the log. No ledger sees that, so the model is asked here.
+    /// Validates a request before it enters the log. The ledger never sees such a refusal, so the model checks it here.
     fn edge(&mut self, command: &Command) -> Option<Rejection> {
         let refused = command.check_with(self.planted).err();
         if !self.blind

@@ -48,13 +48,13 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// What the caller thinks when its patience ends.
+    /// The caller's deadline has passed.
     pub(super) const DEADLINE: Failure =
         Failure { reason: "DEADLINE", definite: false, elsewhere: true, leader: None, place: None };
 }
 
 impl Reply {
-    /// Why it is no success.
+    /// The failure, unless the request succeeded.
     pub(super) fn failure(&self) -> Option<Failure> {
         let failure =
             |reason, definite, elsewhere, leader| Failure { reason, definite, elsewhere, leader, place: None };

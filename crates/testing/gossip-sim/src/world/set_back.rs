@@ -22,7 +22,7 @@ pub(super) struct Copies {
 }
 
 impl World {
-    /// A process starts: that stands on its disk before it speaks.
+    /// Records a process start on disk, before the process sends anything.
     pub(super) fn note_start(&mut self, place: usize) {
         let machine = &mut self.machines[place];
         let mark = Rng::stream(machine.seed, Subject::Step(place as u32, machine.life)).bits();
@@ -32,8 +32,8 @@ impl World {
         }
     }
 
-    /// Power fails everywhere, and one machine comes back with an older disk. That waits for a moment at which the others could notice, and at
-    /// which it counts: another one lacks what this one has helped to commit.
+    /// Power fails everywhere, and one machine comes back with an older disk. The fault waits until the others can
+    /// detect it, and until another node lacks an entry that this one helped to commit.
     pub(super) fn set_back(&mut self, number: usize, place: usize) -> bool {
         let took_hold = self.set_back_now(place);
         if !took_hold && self.queue.now() < self.options.storm {
@@ -62,7 +62,7 @@ impl World {
         true
     }
 
-    /// Whether the node in this place takes messages of that one: it looks at each new start of it.
+    /// Whether the receiver accepts messages from the sender. It checks each new start of the sender.
     pub(super) fn takes(&mut self, to: usize, from: usize, node: NodeId) -> bool {
         if self.machines[from].id != node {
             // It has left, and this was on its way.

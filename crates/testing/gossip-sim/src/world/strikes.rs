@@ -122,11 +122,11 @@ impl World {
         runs
     }
 
-    /// Whether this node's data may go without costing the majority its own.
+    /// Whether a majority keeps its data if this node loses its own.
     pub(super) fn may_lose(&self, place: usize) -> bool {
         let hurt = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
-        // Who has not applied the newest member's vote counts votes without it, and who has not written much since may forget it
-        // again in a crash: to such a node the damaged one may be half of all votes.
+        // A node may not have applied the newest voter yet, or may forget it in a crash. For that node, the damaged one
+        // may be half of all votes.
         let firm = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let firm = firm.filter(|process| process.group.status().applied >= self.settled_at).count();
         !hurt && self.replacement.is_none() && firm == self.machines.len() && self.machines[place].process.is_some()

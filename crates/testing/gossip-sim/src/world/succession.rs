@@ -1,5 +1,5 @@
-//! The cluster is lost, and another one goes on from a backup that was taken while the load ran. Whatever this one gave out since, before or
-//! after the backup, must count for nothing there.
+//! Restores a new cluster from a backup taken under load. No lease of the lost cluster may be valid there, whether it
+//! was granted before or after the backup.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use super::{World, address};
 use crate::invariants::{Checked, Ledger, Rule, Violation, Watched, ensure};
 use crate::reach::Event as Rare;
 
-/// As the service has it.
+/// The same value as in the service.
 const RISE: u64 = 1 << 32;
 
 /// The state of the new cluster, for which each command is the next entry of its log.
@@ -32,7 +32,7 @@ impl World {
         }
     }
 
-    /// The last thing of all.
+    /// Checks the restore, at the end of the run.
     pub(super) fn lose_and_restore(&mut self) -> Checked {
         let Some(backup) = self.backup.take() else { return Ok(()) };
         let broken = |problem: String| Violation::new(Rule::Stopped, format!("a backup cannot be restored: {problem}"));
@@ -69,7 +69,7 @@ impl Successor {
         let acquire = || Op::Acquire { shard: old.shard.clone(), worker: old.worker.clone(), lease_ms: 1_000 };
         let mut answer = self.apply(tenant, run, acquire());
         if answer == Err(Rejection::RunNotFound) && !old.shard.as_str().contains('~') {
-            // It was made after the backup, and somebody makes it again.
+            // The shard is newer than the backup, so create it again.
             let spec =
                 ShardSpec { shard: old.shard.clone(), range: Range::new(&b""[..], &b""[..]), metadata: Vec::new() };
             // The quota may be used up.

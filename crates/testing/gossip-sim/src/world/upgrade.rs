@@ -67,13 +67,13 @@ impl World {
         }
     }
 
-    /// Whoever has the old build still, gets the new one.
+    /// Upgrades the nodes that still run the old build.
     pub(super) fn finish_upgrade(&mut self) {
         let last = self.options.builds.last();
         (0..self.machines.len()).for_each(|place| self.change_build(place, last));
     }
 
-    /// The first thing that a new connection says. A process that is stopped hears it when it goes on.
+    /// A new connection first announces its build. A paused process gets that when it resumes.
     pub(super) fn introduce(&mut self, from: usize, to: usize) {
         let (node, build) = (self.machines[from].id, self.machines[from].build);
         let Some(process) = self.machines[to].process.as_mut().filter(|process| process.stopped.is_none()) else {

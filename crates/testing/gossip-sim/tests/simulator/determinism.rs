@@ -72,7 +72,7 @@ fn bad_arguments_end_with_254() {
     assert_eq!(end(&["replay", "--omit", "sunshine"]), Some(254));
     assert_eq!(end(&["run", "--mutant", "no-such-bug"]), Some(254));
     assert_eq!(end(&["run", "--seed", "11", "--level", "1", "--length", "short"]), Some(0));
-    // What would check nothing, or what no cluster is.
+    // Arguments that would check nothing, or describe an impossible cluster.
     let none = [
         ["sweep", "--seeds", "0"],
         ["sweep", "--seconds", "0"],

@@ -1,4 +1,4 @@
-//! What is written of a run is judged as the run was: a history stands for itself.
+//! A history that is written and read back gets the same verdict as its run.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,11 @@
-//! Seeds that lead to the place of a bug that was found and mended. Each of them was shown, at the draws of 4baf917, to fail with that
-//! bug put back, and every build with planted bugs shows it anew: a seed that the draws lead elsewhere is no test. If one does,
-//! `gossip-sim sweep --unjudged --length normal --levels LEVEL --mutant NAME` finds others within a few minutes (without
-//! `--unjudged` for `lives-share-incarnations`, which the judge alone sees). The one seed of the latter is one of
-//! 500,000, at the draws of 91e474c: if it strays, the row goes, and the core's own test stays.
+//! Regression seeds for fixed bugs. A build with planted bugs checks that each seed still fails with its bug put back,
+//! because a change to the random draws can make a seed miss it.
+//!
+//! To find new seeds, run this for a few minutes:
+//! `gossip-sim sweep --unjudged --length normal --levels LEVEL --mutant NAME`.
+//!
+//! Only the judge sees `lives-share-incarnations`, so omit `--unjudged` for it. At commit 91e474c one seed in 500,000
+//! hit it. If that seed stops working, delete its row: the core has its own test.
 
 use gossip_core::mutants::{Mutant as M, Planted};
 use gossip_sim::faults::options::Level::{self, Radioactive, Stormy};

@@ -1,5 +1,4 @@
-//! The model takes every true answer of a state machine and no untrue refusal: whatever reason stands in the place of the right answer
-//! is noticed, for each kind of operation, whether it was carried out or refused.
+//! The model accepts each answer of the real state machine, and rejects every wrong refusal in its place.
 
 use gossip_check::service::Quotas as Allowed;
 use gossip_core::consensus::StateMachine;
@@ -59,7 +58,7 @@ fn reason() -> String {
     "enough".to_owned()
 }
 
-/// What is asked in turn: the run, the op id, the operation, and what it is answered with: a reason, or nothing for a success.
+/// The calls in order: run, op id, operation and expected reason, which is empty for a success.
 fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
     let create = || Op::CreateRun { metadata: vec![3] };
     let claim = || Op::Claim { worker: worker("w2"), lease_ms: LEASE };
@@ -172,7 +171,7 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         let reason = answer.as_ref().err().map_or("", Rejection::reason);
         assert_eq!(reason, expected, "{command:?}: {answer:?}");
         told.insert(reason);
-        // No shard more fits where a cut is bad: there both are due.
+        // The quota is full when the bad cuts are sent, so both reasons are right.
         let due = if reason == "SPLIT_POINT_INVALID" { "LIMIT_EXCEEDED" } else { reason };
         for untrue in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
             let noticed = model.clone().applied(index, stamp, &command, &Err(untrue.clone()), 0);

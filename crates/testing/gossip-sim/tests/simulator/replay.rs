@@ -1,4 +1,4 @@
-//! Recordings whose answers tell their place in the log are judged by playing that log through a model of the service.
+//! Recordings with log indexes are judged by replaying the log through the model.
 
 use gossip_check::history::Map;
 use gossip_check::judge::{Options, Validity, judge};
@@ -14,7 +14,7 @@ fn honest_runs_are_replayed_as_a_whole_and_found_right() {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let outcome = run(&plan);
-            // Of rates beyond the drift margin the judge learns from the history.
+            // The judge learns from the history whether clock rates left the drift margin.
             let found = replay(&outcome.history, false).expect("it is a history");
             let found = found.unwrap_or_else(|| panic!("{plan}: an answer does not tell its place"));
             wrong.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {} {}", why.id, why.message)));

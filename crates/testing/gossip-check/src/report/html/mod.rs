@@ -120,7 +120,7 @@ fn checks(verdict: &Verdict, violations: &Found<'_>) -> String {
     out
 }
 
-/// What counted beside the checks.
+/// The verdict's reason, troubles and measurements.
 fn beside(verdict: &Verdict) -> String {
     let mut out = verdict.reason.iter().fold(String::new(), |out, reason| out + "<p>" + &escape(reason) + "</p>\n");
     for (title, lines) in verdict.troubles.sections() {
@@ -176,7 +176,7 @@ fn article(n: usize, id: &str, violation: &Violation, verdict: &Verdict, ops: &[
     out
 }
 
-/// What each node logged in a stretch of time. Of long stretches the last lines are kept, which are nearest to the culprit.
+/// Each node's log lines in a time span. Only the last are kept, because they are nearest to the culprit.
 fn logged(logs: &[NodeLog], from: i64, to: i64) -> String {
     let mut out = String::new();
     for log in logs {

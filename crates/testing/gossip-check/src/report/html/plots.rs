@@ -9,7 +9,7 @@ use super::faults::Fault;
 use crate::history::Call;
 
 const SIZE: (u32, u32) = (1000, 280);
-/// Points beyond which only every so many is drawn.
+/// Above this many points, only a sample is drawn.
 const MOST_POINTS: usize = 4000;
 const WINDOWS: usize = 60;
 
@@ -112,7 +112,7 @@ fn draw_latency<'a>(
     legend(&mut chart)
 }
 
-/// Of each window of time, the latency below which a share of the calls stayed.
+/// The latency quantile `share` for each time window.
 fn quantiles(points: &[Point], span: (f64, f64), share: f64) -> Vec<(f64, f64)> {
     let mut windows: BTreeMap<usize, Vec<f64>> = BTreeMap::new();
     for p in points {

@@ -20,7 +20,7 @@ const MOST_SHARDS: usize = 100;
 const MOST_OPEN: usize = 10;
 /// The width of a violation's label.
 const MARK: f64 = 20.0;
-/// Bars of one shard beyond which later ones are left out.
+/// Bars drawn for one shard at most.
 const MOST_BARS: usize = 2000;
 
 /// What the page has for drawing.
@@ -235,9 +235,8 @@ impl Scale {
     }
 }
 
-/// Lays the lease clock on real time: what was granted at a moment of the lease clock was answered at a moment of real time.
-/// Between such moments it runs evenly, beyond the last one a millisecond in a millisecond. Order is kept, so that leases
-/// that overlap on the lease clock overlap on the page.
+/// Maps the lease clock to real time. Each grant's answer gives one point, and times between points are interpolated.
+/// The mapping keeps order, so leases that overlap on the lease clock overlap on the page.
 struct LeaseClock {
     /// Milliseconds of the lease clock and seconds of real time, both ascending.
     known: Vec<(i64, f64)>,

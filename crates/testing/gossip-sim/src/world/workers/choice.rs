@@ -43,7 +43,7 @@ impl World {
         let at = worker.rng.index(worker.held.len());
         let lease = worker.held[at].clone();
         if worker.rng.chance(40_000) {
-            // It lingers past its deadline, and will then write as if nothing had been.
+            // It sleeps past its deadline, and then writes anyway.
             let late = worker.clock.when(lease.believed_until, now).unwrap_or(now) - now + 30 * MILLI;
             if late < self.options.storm {
                 worker.rest = Some(late);
@@ -110,7 +110,7 @@ impl World {
                 let shard = target.map_or_else(script::no_shard, |(_, shard)| shard);
                 let op = worker.malformed(shard);
                 let command = worker.command(&run, op);
-                // Judges know nothing of shapes, and some of these cannot be said in a history.
+                // Malformed commands are not recorded, because a history cannot express all of them.
                 let untold = command.check().is_err();
                 Some(Draft { untold, ..self.odd_draft(place, command, 0) })
             }
@@ -129,7 +129,7 @@ impl World {
         }
     }
 
-    /// Ends a run over its workers' heads: rarely, or there would be nothing left to do.
+    /// Ends a run that workers are using. This is rare, or they would run out of work.
     fn end_run(&mut self, place: usize, run: &RunId) -> Option<Draft> {
         let worker = &mut self.workers[place];
         if !worker.rng.chance(200_000) {
@@ -225,7 +225,7 @@ impl Worker {
         Cursor { key: key(at), token: vec![at as u8] }
     }
 
-    /// A key that has been passed, or one that belongs to somebody else.
+    /// A key behind the cursor or outside the range.
     fn astray(&mut self, held: &Lease) -> Cursor {
         let (start, end) = span(&held.range);
         let (done, _) = self.rest(held);
@@ -256,7 +256,7 @@ impl Worker {
         sent.get(at).map(|sent| (*sent).clone())
     }
 
-    /// Sends a command of late once more: its answer must be the first one.
+    /// Resends a recent command, which must get its first answer again.
     fn replay(&mut self, after: u64) -> Option<Draft> {
         let Sent { command, first, .. } = self.fresh(after, false)?;
         let mut draft = Draft::submit(command, 0);
@@ -282,7 +282,7 @@ impl Worker {
         Some(Draft::submit(command, 0))
     }
 
-    /// What no client should send, and now and then the largest that one may. The lease is made up: the shape comes first.
+    /// A malformed request, or sometimes the largest valid one. The lease is made up, because validation comes first.
     fn malformed(&mut self, shard: ShardId) -> Op {
         let worker = self.name.clone();
         let lease = LeaseRef { shard: shard.clone(), worker: worker.clone(), fence: Fence(0) };

@@ -1,7 +1,7 @@
 //! A worker that writes to one shard until the op log must have forgotten, and then sends its oldest commands once more.
 //!
-//! In the runs that stand in the history only writes come again that cannot take effect a second time. In side runs everything comes again, at
-//! the very edge of both bounds.
+//! In recorded runs it resends only writes that cannot take effect twice. In side runs it resends everything, right at
+//! both limits of the op log.
 
 use std::collections::VecDeque;
 
@@ -24,10 +24,10 @@ const PATIENCE: u32 = 12;
 const LEASE_MS: u64 = 10_000;
 /// Leases that it takes one after the other where large cursors are to fill the op log: four fit.
 const LARGE: usize = 8;
-/// Writes that other workers may have made unheard between two of its own: so far a judge may be off.
+/// Slack for unanswered writes of other workers, which a judge cannot count exactly.
 const SLACK: usize = 16;
 
-/// What it is at.
+/// The progress of an evicting worker.
 #[derive(Debug)]
 pub(super) struct Eviction {
     kind: EvictionBy,
@@ -104,7 +104,7 @@ impl World {
 
     fn go_on_evicting(&mut self, place: usize, eviction: &mut Eviction) -> Option<Draft> {
         let worker = &mut self.workers[place];
-        // Nobody is slower than it must be to get all this done.
+        // It hurries, so that it finishes in time.
         worker.rest = Some(worker.rng.within(0, 3 * MILLI));
         if !std::mem::replace(&mut eviction.founded, true) {
             let (founding, target) = script::lone_shard(&mut worker.rng, &worker.name);

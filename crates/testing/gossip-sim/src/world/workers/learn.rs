@@ -20,7 +20,7 @@ const SENT: usize = 8;
 /// Shards that all know of.
 const KNOWN: usize = 64;
 
-/// What all workers know: runs and shards. Lists like these pass from mouth to mouth in any fleet.
+/// The runs and shards that all workers know.
 #[derive(Debug)]
 pub(in crate::world) struct Directory {
     pub(super) runs: Vec<RunId>,
@@ -80,8 +80,8 @@ impl Worker {
         }
     }
 
-    /// A run that could not be founded is founded again, or nobody would have anything to do. It costs no step: while nobody leads, a
-    /// Throwaway run's steps are soon used up.
+    /// Retries a failed creation of a run, or the workers would have nothing to do. The retry costs no step, because a
+    /// cluster without a leader would soon use them all up.
     pub(super) fn found_again(&mut self, command: &Command, failure: Failure) {
         let founding = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
         let there = ["RUN_EXISTS", "RUN_NOT_OPEN", "RUN_ENDED", "OP_ID_CONFLICT"].contains(&failure.reason);
@@ -121,7 +121,7 @@ fn ends_lease(op: &Op) -> bool {
 }
 
 impl World {
-    /// Takes over a success. Says until when, in real time, the worker believes in the lease that it was given.
+    /// Handles a success. Returns the real time until which the worker believes in the granted lease.
     pub(super) fn learn(&mut self, place: usize, command: &Command, answer: &Answer, first: Time) -> Nanos {
         if self.workers[place].scanner.is_some() && !stands_in_history(&command.run) {
             // A scan's shards are for scanners alone.
@@ -136,7 +136,7 @@ impl World {
             self.reach.event(Rare::Replay);
         }
         match &mut worker.eviction {
-            // Not among what is replayed early: it knows itself how old its commands are.
+            // An evicting worker tracks its own commands, so they are not replayed early.
             Some(eviction) => eviction.heard(command, answer, first),
             None => worker.remember(command, first, operations, true),
         }

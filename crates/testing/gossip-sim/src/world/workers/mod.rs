@@ -68,7 +68,7 @@ pub(super) struct Worker {
     held: Vec<Lease>,
     /// Leases that it has given up, lost, or does not believe in any more.
     past: VecDeque<Lease>,
-    /// Commands of late, with the time of their first sending and the count of operations then.
+    /// Recent commands, each with the time and the operation count when it was first sent.
     sent: VecDeque<Sent>,
     /// What it will do first.
     intents: VecDeque<Command>,
@@ -114,9 +114,9 @@ pub(super) struct Draft {
     ask: Ask,
     /// The node to ask, if it matters which.
     at: Option<usize>,
-    /// Of a replay: when its op id was first sent.
+    /// For a replay, when its op id was first sent.
     first: Option<Time>,
-    /// Not in the history: it has no shape that the log would take, or whoever begins it tells of it.
+    /// Not recorded here: it is malformed, or its caller records it.
     untold: bool,
 }
 
@@ -140,7 +140,7 @@ impl Draft {
 struct Call {
     f: &'static str,
     ask: Ask,
-    /// What the history says of it, if it stands there.
+    /// Its value in the history, if it is recorded.
     value: Option<Value>,
     /// Before the first attempt, on the worker's own clock.
     first: Time,
@@ -149,7 +149,7 @@ struct Call {
     attempt: u64,
     tries: u32,
     indefinite: bool,
-    /// Of a read of a run that is at its shards: the status that it showed, and at which entry.
+    /// In the second half of a run's read, the status from the first half and its log index.
     status: Option<(RunStatus, u64)>,
 }
 
@@ -228,14 +228,14 @@ impl Worker {
     }
 }
 
-/// The owner of a run. Side runs have one of their own: where runs are deleted, the fences of later shards begin higher, and
-/// histories tell nothing of side runs.
+/// The tenant of a run. Side runs have their own, because they are not recorded and deleting them raises the fences of
+/// later shards.
 fn tenant_of(run: &RunId) -> TenantId {
     let name = if stands_in_history(run) { "main" } else { "side" };
     TenantId::parse("tenant", name).expect("a good name")
 }
 
-/// A read in the name of the tenant of the runs that stand in the history.
+/// A read as the tenant of the recorded runs.
 pub(super) fn ask_of(query: Query) -> TenantQuery {
     TenantQuery { tenant: TenantId::parse("tenant", "main").expect("a good name"), query }
 }
@@ -329,7 +329,7 @@ impl World {
         let (asked, ask) = (call.asked, call.ask.clone());
         let doubled = matches!(ask, Ask::Submit { .. }) && worker.rng.chance(20_000);
         if doubled {
-            // Nobody waits for the copy, which may arrive much later and then take effect if the first one did not.
+            // No caller waits for the copy. It may arrive much later, and take effect if the original did not.
             call.indefinite = true;
             let late = worker.rng.within(0, 400) * MILLI;
             let nobody = Caller { party: place, attempt: 0 };
@@ -407,7 +407,7 @@ impl World {
             if failure.reason == "RUN_NOT_ENDED" && call.value.is_some() {
                 self.reach.event(Rare::DeletionRefused);
             }
-            // What the history was not told is never sent again: nobody could judge the answer.
+            // An unrecorded command is never resent, because the judge could not check the answer.
             let hidden = call.value.is_none() && is_recorded(&call.ask);
             if !hidden {
                 worker.found_again(command, failure);

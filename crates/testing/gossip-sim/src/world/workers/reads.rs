@@ -1,4 +1,4 @@
-//! What reads show, and what the history is told of it.
+//! Handles and records the results of reads.
 //!
 //! A read of a run asks for its status first and for its shards then, and is one operation of the history: where it shows an ended
 //! run, its shards have ended too.
@@ -14,7 +14,7 @@ use crate::world::World;
 use crate::world::request::Ask;
 
 impl World {
-    /// Takes over what a read showed.
+    /// Handles the result of a read.
     pub(super) fn seen(&mut self, place: usize, call: Call, applied: u64, view: &View) {
         let Ask::Query { query, stale } = &call.ask else { return };
         let stale = *stale;
@@ -62,7 +62,7 @@ impl World {
                 self.history.ok(now, process, call.f, answer);
                 self.history.at(Some(history::log(Decided { index: applied, ..Decided::default() })));
             }
-            // Several pages show several moments, and the leaves of each of these tile, not those of all.
+            // Pages are read at different moments, so their shards together need not tile the range.
             (View::Shards { more: true, .. }, Some(_)) => {
                 self.history.failed(now, process, call.f, sent, "LIMIT_EXCEEDED", true);
             }

@@ -1,4 +1,4 @@
-//! What of the workers' doings stands in the history.
+//! Decides which calls are recorded in the history.
 
 use gossip_check::history::Value;
 use gossip_core::coordination::{Query, RunId, TenantQuery};
@@ -6,12 +6,12 @@ use gossip_core::coordination::{Query, RunId, TenantQuery};
 use crate::history;
 use crate::world::request::Ask;
 
-/// Whether the history tells of this run: side runs come and go unseen.
+/// Whether calls about this run are recorded. Those about side runs are not.
 pub(in crate::world) fn stands_in_history(run: &RunId) -> bool {
     run.as_str().starts_with(['r', super::throwaway::INITIAL])
 }
 
-/// The word for it in histories, and what it says there.
+/// The call's `:f` and `:value`.
 pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
     match ask {
         Ask::Submit { command, .. } => (command.op.name(), Some(history::invocation(command))),
@@ -29,7 +29,7 @@ pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
     }
 }
 
-/// Whether the history tells of what is asked.
+/// Whether the call is recorded.
 pub(super) fn is_recorded(ask: &Ask) -> bool {
     match ask {
         Ask::Submit { command, .. } => stands_in_history(&command.run),

@@ -1,8 +1,8 @@
 //! Workers that scan: pages as `gossip-scan` makes them, on a file server that forgets what was not synced, committed by checkpoints.
 //!
-//! The pages are the real ones, with the types that hold the order of their way. A scanner may die between any two steps, and another
-//! one takes its place; files change; the file server restarts. In the end the pages that the shards' cursors reach must have each
-//! file once (S9).
+//! The page types are the real ones, which enforce the order of the steps. A scanner may die between any two steps and
+//! be replaced. Files change, and the file server restarts. In the end, the pages that the shards' cursors reach must
+//! have each file once (S9).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,7 @@ impl Folder {
     }
 }
 
-/// What a scanner is at.
+/// A scanner's state.
 #[derive(Debug, Default)]
 pub(super) struct Scanner {
     at: At,
@@ -79,7 +79,7 @@ enum At {
     Ready(Part),
     /// A page is written and not synced.
     Written(Part, Page<Sealed>),
-    /// A command whose outcome it must know, and the page that counts by it.
+    /// A command whose outcome it must learn, and the page that it commits.
     Commands(Part, Command, Option<Page<Stored>>),
 }
 
@@ -225,7 +225,7 @@ impl World {
     fn commit(&mut self, place: usize, scanner: &mut Scanner, part: Part, page: Page<Sealed>) -> Option<Command> {
         let early = self.planted.is(Mutant::ScanCheckpointBeforeStore);
         let Ok(page) = page.store(|name, _| if early { Ok(Durable) } else { self.folder.sync(name) }) else {
-            // Nobody has it: the files are scanned again.
+            // The page is lost, so its files are scanned again.
             scanner.at = At::Ready(part);
             return None;
         };

@@ -110,12 +110,12 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
     commands
 }
 
-/// A shard that nobody made.
+/// A shard that does not exist.
 pub(super) fn no_shard() -> ShardId {
     ShardId::parse("shard", "none").expect("a good name")
 }
 
-/// Roots of which one cannot be registered by its shape, or none at all.
+/// An invalid list of roots: empty, or with a malformed one.
 pub(super) fn odd_roots(rng: &mut Rng) -> Vec<ShardSpec> {
     let good = spec("odd-0", Range::new(key(1), key(2)));
     let odd = match rng.below(5) {

@@ -1,8 +1,8 @@
-//! Throwaway runs: a worker founds one under load, ends it and deletes it, and all of that stands in the history. Others meet its shards
-//! meanwhile, and their calls come late.
+//! Throwaway runs: a worker creates one under load, ends it and deletes it, all in the history. Other workers use its
+//! shards meanwhile, and their calls arrive late.
 //!
-//! Each has a name that no other run has, and its life goes on only if every sending of its founding was answered. A copy that arrives
-//! after the deletion would make another run of the same name, and nobody could tell the calls about the two apart.
+//! Each run has a unique name, and continues only if every attempt to create it was answered. A copy that arrived after
+//! the deletion would create a second run of that name, and make the history ambiguous.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use super::Worker;
 use super::script::{command, registration, roots};
 use crate::rng::Rng;
 
-/// With what the names of throwaway runs begin.
+/// The prefix of their names.
 pub(super) const INITIAL: char = 'd';
 /// Throwaway runs at a time: with all others they stay below the quota of their tenant.
 pub(super) const MOST: usize = 6;
@@ -65,7 +65,7 @@ fn is_founding(command: &Command) -> bool {
 }
 
 impl Worker {
-    /// Leaves a throwaway run to itself if its founding failed or may be under way once more.
+    /// Abandons a throwaway run if its creation failed or a copy may still arrive.
     pub(super) fn leave_unsure(&mut self, command: &Command, unsure: bool) {
         if unsure && is_founding(command) {
             self.intents.retain(|next| next.run != command.run);
