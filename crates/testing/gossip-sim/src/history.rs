@@ -7,9 +7,9 @@ use gossip_check::service;
 use gossip_core::consensus::Decided;
 use gossip_core::coordination::{Answer, Command, RunId, RunStatus, ShardView};
 
+use crate::convert::{answer, in_history, request, shard};
 use crate::invariants::Effect;
 use crate::time::Nanos;
-use crate::words::{answer, in_history, request, shard};
 
 /// Takes in operations and faults.
 #[derive(Debug, Default)]
@@ -61,9 +61,10 @@ impl Recorder {
 
     /// Adds to each unanswered mutation the log entries in which it took effect. The simulator can read the log, so it
     /// need not retry.
-    pub fn tell_unheard(&mut self, effects: &BTreeMap<u64, Effect>) {
-        let told = |line: &Line| line.ext.get("log")?.get("effect")?.as_i64()?.try_into().ok();
-        let heard: BTreeSet<u64> = self.lines.iter().filter(|line| line.typ == OpType::Ok).filter_map(told).collect();
+    pub fn record_unanswered(&mut self, effects: &BTreeMap<u64, Effect>) {
+        let effect_of = |line: &Line| line.ext.get("log")?.get("effect")?.as_i64()?.try_into().ok();
+        let heard: BTreeSet<u64> =
+            self.lines.iter().filter(|line| line.typ == OpType::Ok).filter_map(effect_of).collect();
         let mut unheard: BTreeMap<(String, String), Vec<Value>> = BTreeMap::new();
         for (index, Effect { run, op_id, stamp, granted }) in effects.iter().filter(|(index, _)| !heard.contains(index))
         {
@@ -133,9 +134,9 @@ pub fn invocation(command: &Command) -> Value {
 }
 
 /// The invocation with what came back. `believed`: until when, in real time, its holder believes in the lease.
-pub fn completion(sent: Value, told: &Answer, believed: Nanos) -> Value {
-    let value = answer(told).told(sent);
-    let leased = matches!(told, Answer::Granted(_) | Answer::Renewed { .. });
+pub fn completion(sent: Value, success: &Answer, believed: Nanos) -> Value {
+    let value = answer(success).told(sent);
+    let leased = matches!(success, Answer::Granted(_) | Answer::Renewed { .. });
     if leased { value.with("believed-until", number(believed)) } else { value }
 }
 

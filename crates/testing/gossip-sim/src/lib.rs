@@ -3,6 +3,7 @@
 //! [`run::run`] plays one seed and says what was violated, what was reached and what it cost. The binary `gossip-sim` sweeps
 //! over seeds, replays one with a readable trace, and shrinks a failing one.
 
+pub mod convert;
 pub mod faults;
 pub mod history;
 pub mod invariants;
@@ -13,5 +14,4 @@ pub mod shrink;
 pub mod sweep;
 pub mod time;
 pub mod trace;
-pub mod words;
 pub mod world;

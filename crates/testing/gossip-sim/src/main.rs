@@ -51,7 +51,7 @@ fn main() -> ExitCode {
 }
 
 /// Prints the violated rule, the run's inputs and the command that reproduces it.
-fn tell(plan: &Plan, violation: &Violation) {
+fn print_violation(plan: &Plan, violation: &Violation) {
     stdout::line(format_args!("VIOLATION {violation}"));
     stdout::line(format_args!("  seed {}  level {}  commit {}", plan.seed, plan.level, commit()));
     stdout::line(format_args!("  {plan}"));
@@ -94,7 +94,7 @@ fn play(plan: &Plan, one: &One) -> anyhow::Result<u8> {
 fn verdict(plan: &Plan, outcome: &Outcome) -> u8 {
     match &outcome.violation {
         Some(violation) => {
-            tell(plan, violation);
+            print_violation(plan, violation);
             VIOLATION
         }
         None if outcome.is_empty(plan) => {
@@ -130,7 +130,7 @@ fn sweep_all(many: &Many) -> anyhow::Result<u8> {
             plan
         });
         stdout::line(line(&done, many.seed));
-        done.failures.iter().for_each(|(plan, violation)| tell(plan, violation));
+        done.failures.iter().for_each(|(plan, violation)| print_violation(plan, violation));
         done.unknown.iter().for_each(|(plan, why)| stdout::line(format_args!("UNKNOWN {why}\n  {plan}")));
         swept.push(done);
     }
@@ -155,8 +155,8 @@ fn line(swept: &Swept, first: u64) -> String {
 
 fn judge_sweep(swept: &[Swept], many: &Many) -> u8 {
     let demands = Demands { coverage: !many.any_coverage, judged: !many.unjudged };
-    let (verdict, said) = verdict_on(swept, demands);
-    said.iter().for_each(stdout::line);
+    let (verdict, messages) = verdict_on(swept, demands);
+    messages.iter().for_each(stdout::line);
     match verdict {
         Verdict::Pass => 0,
         Verdict::Unknown => UNKNOWN,
@@ -167,7 +167,7 @@ fn judge_sweep(swept: &[Swept], many: &Many) -> u8 {
 fn shrink_one(plan: &Plan) -> u8 {
     match shrink(plan) {
         Some((smaller, violation)) => {
-            tell(&smaller, &violation);
+            print_violation(&smaller, &violation);
             VIOLATION
         }
         None => {

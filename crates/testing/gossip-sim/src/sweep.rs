@@ -80,11 +80,11 @@ pub struct Demands {
 
 /// The verdict for all levels, with messages. A fault that its level excludes is a violation regardless of `demands`.
 pub fn verdict(swept: &[Swept], demands: Demands) -> (Verdict, Vec<String>) {
-    let (mut verdict, mut said) = (Verdict::Pass, Vec::new());
+    let (mut verdict, mut messages) = (Verdict::Pass, Vec::new());
     for level in swept {
         let mut find = |found: Verdict, text: &str, what: &[&str]| {
             verdict = verdict.max(found);
-            said.push(format!("level {}: {text}{}", level.level, what.join(", ")));
+            messages.push(format!("level {}: {text}{}", level.level, what.join(", ")));
         };
         if level.failed > 0 {
             find(Verdict::Violation, "seeds failed", &[]);
@@ -105,7 +105,7 @@ pub fn verdict(swept: &[Swept], demands: Demands) -> (Verdict, Vec<String>) {
             find(Verdict::Unknown, "UNKNOWN, the judge could not decide on some seeds", &[]);
         }
     }
-    (verdict, said)
+    (verdict, messages)
 }
 
 /// Failures, and seeds without a verdict, that are kept with their plans.

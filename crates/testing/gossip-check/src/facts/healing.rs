@@ -83,8 +83,8 @@ mod tests {
     fn healing(heal: &str) -> Option<Vec<String>> {
         let ops = history::read_str(&format!("{{:process :nemesis :type :info :f :heal :time 1 {heal}}}")).unwrap();
         let nodes = ["n1", "n2", "n3"].into_iter().map(Name::from).collect();
-        let told = Healing::of(&ops[0], &nodes);
-        told.unmended().map(|unmended| unmended.iter().map(ToString::to_string).collect())
+        let healing = Healing::of(&ops[0], &nodes);
+        healing.unmended().map(|unmended| unmended.iter().map(ToString::to_string).collect())
     }
 
     fn but(nodes: &[&str]) -> Option<Vec<String>> {
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_minority_that_is_named_is_excused_and_who_names_nobody_excuses_all() {
+    fn a_named_minority_is_excused_and_a_failure_without_names_excuses_all() {
         let failed = ":error [:heal-failed \"ssh\"]";
         assert_eq!(healing(":value nil"), but(&[]));
         assert_eq!(healing(&format!(":value nil {failed}")), None);

@@ -28,7 +28,7 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
             // Its shards are unknown, so any shard without a run may belong to it.
             calls.extend(&strays);
         }
-        if may_have_two_lives(&calls) {
+        if may_be_recreated(&calls) {
             unclear.insert(run.clone(), format!("run {run} may have been deleted and made again"));
         }
     }
@@ -42,12 +42,12 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
 }
 
 /// Whether one of a run's calls may be from before a deletion, and an answer from after the run was made once more.
-fn may_have_two_lives(calls: &[&Call<'_>]) -> bool {
+fn may_be_recreated(calls: &[&Call<'_>]) -> bool {
     let others = || calls.iter().filter(|call| call.f() != "delete-run");
     let answers = || others().filter(|call| call.ok() && is_fresh(call));
     let makers = || others().filter(|call| is_run_maker(call.f()));
     calls.iter().filter(|call| call.f() == "delete-run").any(|deletion| {
-        let is_shown_again = match makers().find(|maker| maker.end() > deletion.at) {
+        let reappears = match makers().find(|maker| maker.end() > deletion.at) {
             Some(maker) => answers().any(|call| call.end() > deletion.at.max(maker.at)),
             // Its creation was not recorded, so a second one might not be either.
             None => {
@@ -55,6 +55,6 @@ fn may_have_two_lives(calls: &[&Call<'_>]) -> bool {
                 makers().next().is_none() && answers().any(|call| call.at > gone)
             }
         };
-        is_shown_again && others().any(|call| call.at < deletion.end())
+        reappears && others().any(|call| call.at < deletion.end())
     })
 }

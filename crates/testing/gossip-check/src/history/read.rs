@@ -240,7 +240,7 @@ impl<R: BufRead> Reader<R> {
 }
 
 /// The value of a client's op, and the shard records in it.
-fn told(draft: &Draft) -> impl Iterator<Item = &Value> {
+fn checked_maps(draft: &Draft) -> impl Iterator<Item = &Value> {
     let records = draft.value.get("shards").and_then(Value::items).unwrap_or_default();
     let all = [&draft.value].into_iter().chain(records);
     all.filter(|_| matches!(draft.process, Some(Process::Client(_))))
@@ -248,14 +248,14 @@ fn told(draft: &Draft) -> impl Iterator<Item = &Value> {
 
 /// A malformed status, which would otherwise count as omitted.
 fn unreadable_status(draft: &Draft) -> Option<&Value> {
-    told(draft).filter_map(|told| told.some("status")).find(|status| status.name().is_none())
+    checked_maps(draft).filter_map(|fields| fields.some("status")).find(|status| status.name().is_none())
 }
 
 /// A malformed number in a client's op, with its field.
 fn unreadable_number(draft: &Draft) -> Option<(&'static str, &Value)> {
-    told(draft).find_map(|told| {
+    checked_maps(draft).find_map(|fields| {
         let number =
-            |name: &'static str| told.some(name).filter(|value| value.as_i64().is_none()).map(|value| (name, value));
+            |name: &'static str| fields.some(name).filter(|value| value.as_i64().is_none()).map(|value| (name, value));
         NUMBERS.into_iter().find_map(number)
     })
 }

@@ -76,7 +76,7 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
     let last_call = facts.calls.last().map_or(0, |c| c.at);
     let mut count: u64 = 0;
     for f in fs {
-        if let Some(end) = tells_at_end(f) {
+        if let Some(end) = confirming_stop(f) {
             count += ended(&facts.ops[..last_call], f, end);
             continue;
         }
@@ -89,7 +89,7 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
 }
 
 /// The stop op, for faults whose effect is only known when they stop.
-fn tells_at_end(f: &str) -> Option<&'static str> {
+fn confirming_stop(f: &str) -> Option<&'static str> {
     match f {
         "start-partition" => Some("stop-partition"),
         "start-client-fault" => Some("stop-client-fault"),

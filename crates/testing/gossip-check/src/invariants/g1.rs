@@ -26,13 +26,13 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
             *last = call;
         }
     }
-    never_shown(facts, &views, &mut tally);
+    silent_nodes(facts, &views, &mut tally);
     views.retain(|node, _| !unmended.contains(node));
     for ((node_a, a), (node_b, b)) in views.iter().zip(views.iter().skip(1)) {
         let different = if unmended.is_empty() {
             a.output("view") != b.output("view")
         } else {
-            shown(a, unmended) != shown(b, unmended)
+            entries(a, unmended) != entries(b, unmended)
         };
         let message = || format!("nodes {node_a} and {node_b} end with different views");
         tally.add(different.then(|| facts.violation(message(), [a.end(), b.end()])));
@@ -44,13 +44,13 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
 }
 
 /// A view without the nodes in `but`.
-fn shown<'a>(view: &Call<'a>, but: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
+fn entries<'a>(view: &Call<'a>, but: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
     let nodes = view.output("view").and_then(Value::as_map).into_iter().flat_map(|v| v.iter());
-    nodes.map(|(node, shown)| (name(node), shown)).filter(|(node, _)| !but.contains(node)).collect()
+    nodes.map(|(node, entries)| (name(node), entries)).filter(|(node, _)| !but.contains(node)).collect()
 }
 
 /// Nodes that were asked for their view and never answered.
-fn never_shown(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally: &mut Tally) {
+fn silent_nodes(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally: &mut Tally) {
     let mut silent: BTreeMap<Name<'_>, Vec<usize>> = BTreeMap::new();
     for call in facts.calls.iter().filter(|c| c.f() == "read-view" && is_final(c)) {
         let node = call.input("node").map(name).unwrap_or_default();

@@ -30,11 +30,11 @@ pub(super) fn check(facts: &Facts<'_>, bound: i64) -> Tally {
     let mut reach = Reach::new(facts, &published, bound);
     let mut nemesis = nemesis_ops(facts).peekable();
     let mut last: BTreeMap<Name<'_>, (&Call<'_>, Versions<'_>)> = BTreeMap::new();
-    let mut lives = None;
+    let mut last_restart = None;
     for view in facts.calls.iter().filter(|c| c.f() == "read-view" && c.ok()) {
         while let Some((at, op)) = nemesis.next_if(|(at, _)| *at < view.end()) {
-            if is_new_life(op) {
-                lives = Some(at);
+            if may_restart(op) {
+                last_restart = Some(at);
             }
             // A fault that began during the read excuses it too.
             if may_have_taken_hold(op) {
@@ -42,16 +42,17 @@ pub(super) fn check(facts: &Facts<'_>, bound: i64) -> Tally {
             }
         }
         let Some(reader) = view.input("node").map(name) else { continue };
-        let shown = versions(view);
-        late(facts, view, &reader, (&shown, bound), &published, &reach, &mut tally);
+        let current = versions(view);
+        late(facts, view, &reader, (&current, bound), &published, &reach, &mut tally);
         if let Some((before, old)) = last.get(&reader)
-            && lives.is_none_or(|at| at < before.at)
+            && last_restart.is_none_or(|at| at < before.at)
         {
-            let heard =
-                |owner: &Name<'_>| lives.is_none() || reach.since(owner, &reader).is_some_and(|at| at <= before.time());
-            backwards(facts, view, (before.at, old), &shown, &heard, &mut tally);
+            let is_settled = |owner: &Name<'_>| {
+                last_restart.is_none() || reach.since(owner, &reader).is_some_and(|at| at <= before.time())
+            };
+            backwards(facts, view, (before.at, old), &current, &is_settled, &mut tally);
         }
-        last.insert(reader, (view, shown));
+        last.insert(reader, (view, current));
     }
     tally
 }
@@ -78,7 +79,7 @@ fn late<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
     reader: &Name<'a>,
-    (shown, bound): (&Versions<'a>, i64),
+    (current, bound): (&Versions<'a>, i64),
     published: &Published<'a>,
     reach: &Reach<'a>,
     tally: &mut Tally,
@@ -86,7 +87,7 @@ fn late<'a>(
     let asked = view.time();
     for ((owner, key), times) in published {
         let Some(since) = reach.since(owner, reader) else { continue };
-        let seen = shown.get(&(owner.clone(), key.clone())).copied().flatten().unwrap_or(i64::MIN);
+        let seen = current.get(&(owner.clone(), key.clone())).copied().flatten().unwrap_or(i64::MIN);
         let Some(&(version, time, place)) = times.get(times.partition_point(|(version, ..)| *version <= seen)) else {
             tally.add(None);
             continue;
@@ -108,16 +109,16 @@ fn backwards<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
     (before, old): (usize, &Versions<'a>),
-    shown: &Versions<'a>,
+    current: &Versions<'a>,
     // Whether the facts from before the owner's last restart had time to arrive.
-    heard: &dyn Fn(&Name<'a>) -> bool,
+    is_settled: &dyn Fn(&Name<'a>) -> bool,
     tally: &mut Tally,
 ) {
     for ((owner, key), was) in old {
-        let (Some(was), Some(is)) = (*was, shown.get(&(owner.clone(), key.clone())).copied().flatten()) else {
+        let (Some(was), Some(is)) = (*was, current.get(&(owner.clone(), key.clone())).copied().flatten()) else {
             continue;
         };
-        tally.add((is < was && heard(owner)).then(|| {
+        tally.add((is < was && is_settled(owner)).then(|| {
             let reader = view.input("node").map(name).unwrap_or_default();
             let message = format!("node {reader} saw {key} of {owner} at version {was}, then at {is}");
             facts.violation(message, [before, view.end()])
@@ -131,8 +132,8 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
     std::iter::from_fn(move || {
         loop {
             let (at, op) = ops.next()?;
-            let planned_in_vain = ops.peek().is_some_and(|(_, next)| next.f == op.f && gave_nothing_back(next));
-            if !planned_in_vain {
+            let repair_failed = ops.peek().is_some_and(|(_, next)| next.f == op.f && is_failed_repair(next));
+            if !repair_failed {
                 return Some((at, op));
             }
         }
@@ -145,13 +146,13 @@ fn may_have_taken_hold(op: &Op) -> bool {
 }
 
 /// Whether a repair failed. `no-effect` only means that the fault had affected no traffic.
-fn gave_nothing_back(op: &Op) -> bool {
+fn is_failed_repair(op: &Op) -> bool {
     let ends = matches!(&*op.f, "stop-partition" | "heal" | "start" | "resume" | "grow");
     ends && has_failed(op) && op.reason().as_deref() != Some("no-effect")
 }
 
 /// Whether the step may have restarted a node, even if it failed.
-fn is_new_life(op: &Op) -> bool {
+fn may_restart(op: &Op) -> bool {
     matches!(&*op.f, "kill" | "start" | "shrink" | "grow" | "heal")
 }
 
@@ -280,9 +281,9 @@ mod tests {
     }
 
     fn view(reader: &str, version: u32, at_s: f64) -> String {
-        let shown = format!("{{:node \"{reader}\" :view {{\"n1\" {{\"applied\" {{:version {version}}}}}}}}}");
+        let current = format!("{{:node \"{reader}\" :view {{\"n1\" {{\"applied\" {{:version {version}}}}}}}}}");
         line("1", "invoke", "read-view", &format!("{{:node \"{reader}\"}}"), at_s)
-            + &{ line("1", "ok", "read-view", &shown, at_s + 0.01) }
+            + &{ line("1", "ok", "read-view", &current, at_s + 0.01) }
     }
 
     fn cut(links: &str, at_s: f64) -> String {
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_published_or_nobody_in_reach_is_nothing_checked() {
+    fn only_published_facts_of_reachable_nodes_are_checked() {
         let count = |text: &str| {
             let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
             check(&Facts::new(&ops, None).unwrap(), BOUND).count

@@ -77,9 +77,9 @@ fn sections<'a>(facts: &Facts<'a>, shard: &str) -> Vec<Interval<'a>> {
     let calls = facts.by_shard.get(shard).map(Vec::as_slice).unwrap_or_default();
     let mut sections = Vec::new();
     for call in facts.shard_calls(calls).filter(|c| c.f() == "section" && c.ok()) {
-        let told = (call.output_int("entered"), call.output_int("left"));
+        let span = (call.output_int("entered"), call.output_int("left"));
         let until = call.output_int("believed-until").unwrap_or(i64::MAX);
-        if let (Some(from), Some(to)) = (told.0, told.1.map(|left| left.min(until)))
+        if let (Some(from), Some(to)) = (span.0, span.1.map(|left| left.min(until)))
             && from < to
         {
             let worker = call.output("worker").map(name).unwrap_or_default();

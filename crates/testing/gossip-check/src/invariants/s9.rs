@@ -13,7 +13,7 @@ use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 
 /// Examples of each kind in a message.
-const SHOWN: usize = 3;
+const MAX_EXAMPLES: usize = 3;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
@@ -52,10 +52,10 @@ struct Wrong(BTreeMap<&'static str, (usize, Vec<String>)>);
 impl Wrong {
     fn add(&mut self, kind: &'static str, times: usize, place: impl FnOnce() -> String) {
         if times > 0 {
-            let (count, shown) = self.0.entry(kind).or_default();
+            let (count, examples) = self.0.entry(kind).or_default();
             *count += times;
-            if shown.len() < SHOWN {
-                shown.push(place());
+            if examples.len() < MAX_EXAMPLES {
+                examples.push(place());
             }
         }
     }
@@ -96,9 +96,9 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut
     for (file, places) in found {
         places.iter().for_each(|(place, times)| wrong.add("invented", *times, || format!("{file} {place}")));
     }
-    for (kind, (count, mut shown)) in wrong.0 {
-        shown.sort_unstable();
-        let message = format!("{}: {count} {kind}, such as {}", scan(planted), shown.join(", "));
+    for (kind, (count, mut examples)) in wrong.0 {
+        examples.sort_unstable();
+        let message = format!("{}: {count} {kind}, such as {}", scan(planted), examples.join(", "));
         tally.violations.push(facts.violation(message, [planted.end(), report.end()]));
     }
 }

@@ -72,8 +72,8 @@ fn s1_beliefs_must_not_overlap_in_real_time() {
     rejects!(S1: skew(FASTEST), a(9_000_000), b(9_900_000));
     accepts!(S1: skew(FASTEST + 1), a(9_000_000), b(9_900_000));
     let ops = history(&parts![a(9_000_000), b(9_900_000)]);
-    let told = Options { rates_are_sane: Some(false), ..Options::only(S1) };
-    let verdict = judge(&ops, &told).unwrap();
+    let skewed = Options { rates_are_sane: Some(false), ..Options::only(S1) };
+    let verdict = judge(&ops, &skewed).unwrap();
     assert_eq!(verdict.validity, Validity::True);
     assert!(verdict.checks[0].note.as_ref().unwrap().contains("not judged"));
 }

@@ -102,7 +102,7 @@ impl Verdict {
     }
 
     /// Whether a check or the search says why the verdict is unknown.
-    fn tells_why(&self) -> bool {
+    fn explains_unknown(&self) -> bool {
         let search = self.linearizability.as_ref();
         self.checks.iter().any(|c| c.required && c.validity == Validity::Unknown)
             || search.is_some_and(|l| l.validity == Validity::Unknown && l.note.is_some())
@@ -178,7 +178,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let troubles = Troubles::default();
     let mut verdict = Verdict { validity, checks, rates_are_sane, linearizability: None, reason: None, troubles };
     verdict = verdict.with_linearizability(found.linearizability(checker, doubt));
-    if verdict.validity == Validity::Unknown && !verdict.tells_why() {
+    if verdict.validity == Validity::Unknown && !verdict.explains_unknown() {
         verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
     }
     Ok(verdict)

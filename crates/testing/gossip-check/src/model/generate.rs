@@ -109,20 +109,20 @@ fn apply_to_register(state: &mut Option<i64>, input: RegisterInput) -> RegisterO
 
 /// A service that does what the model says, for the one run `r`.
 #[derive(Debug, Default)]
-pub struct Faithful {
+pub struct ModelService {
     pub service: Service,
     /// The index of its last log entry.
     index: u64,
 }
 
-impl Faithful {
+impl ModelService {
     /// Decides an invocation at its own time. Gives its completion, with its place in the log, and the answer to a mutation.
     pub fn complete(&mut self, mut op: Op) -> (Op, Option<Answer>) {
         op.typ = OpType::Ok;
         let Ok(Some(request)) = Request::read(&op.f, &op.value) else { return (self.read(op), None) };
         self.index += 1;
         let (index, now) = (self.index, op.time.unsigned_abs() / 1_000_000);
-        let at = Moment { now, latest: now, wished: false };
+        let at = Moment { now, latest: now, assume_live: false };
         let logged = Logged { index, at, request: &request, claimed: None, by_turns: None };
         let (answer, effect) = match self.service.due(&logged) {
             Due::Refused(why) => (Err(why[0]), 0),
@@ -156,13 +156,13 @@ const LEASE_MS: u64 = 100;
 
 /// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not sent again.
 pub fn shards(shape: &Shape) -> Vec<Op> {
-    let (mut dice, mut service) = (Dice(shape.seed), Faithful::default());
+    let (mut dice, mut service) = (Dice(shape.seed), ModelService::default());
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);
     let root =
         |i| Root { shard: shard_name(i), range: Range { start: key(i, 0), end: key(i + 1, 0) }, metadata: [].into() };
     let register = Ask::Register { shards: (0..shape.shards).map(root).collect(), start: true };
     for ask in [Ask::CreateRun { metadata: [].into() }, register] {
-        let op = Op::new(Process::Client(0), OpType::Invoke, ask.name(), told(ask, ops.len()), 0);
+        let op = Op::new(Process::Client(0), OpType::Invoke, ask.name(), invocation(ask, ops.len()), 0);
         ops.extend([op.clone(), service.complete(op).0]);
     }
     let all = shape.shards * shape.clients;
@@ -227,11 +227,11 @@ impl Client {
                 Ask::Write(held, Write::Checkpoint(Cursor { key: key(self.shard, at), token: [].into() }))
             }
         };
-        (ask.name(), told(ask, at))
+        (ask.name(), invocation(ask, at))
     }
 }
 
-fn told(ask: Ask, at: usize) -> Value {
+fn invocation(ask: Ask, at: usize) -> Value {
     Request { tenant: "".into(), run: "r".into(), op_id: format!("{at:x}").into(), ask }.told()
 }
 

@@ -125,7 +125,7 @@ impl Lost {
         depth: usize,
         placed: &mut Vec<usize>,
     ) -> Result<bool, HistoryError> {
-        let shown = play.odd_shard(event);
+        let suspect = play.odd_shard(event);
         for &open in candidates {
             if self.trials == 0 || placed.contains(&open) {
                 continue;
@@ -134,9 +134,9 @@ impl Lost {
             let grants = matches!(request.ask, Ask::Acquire { .. } | Ask::Claim { .. });
             // Choose the most favourable time: the earliest for a write, which needs a live lease, and the latest for a
             // grant.
-            let earliest = Moment { now: (*clock).min(play.now), latest: play.next, wished: !grants };
+            let earliest = Moment { now: (*clock).min(play.now), latest: play.next, assume_live: !grants };
             let at = if grants { Moment { now: play.next, ..earliest } } else { earliest };
-            let mut logged = Logged { index: event.index, at, request, claimed: shown.as_deref(), by_turns: None };
+            let mut logged = Logged { index: event.index, at, request, claimed: suspect.as_deref(), by_turns: None };
             if !matches!(play.service.due(&logged), Due::New) {
                 continue;
             }

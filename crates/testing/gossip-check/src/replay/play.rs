@@ -8,7 +8,7 @@ use super::events::{Event, Kind};
 use super::lost::{Lost, Mended};
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
-    Checked, Heard, Id, Logged, Missing, Moment, Request, Run, Service, Wrong, promises, record, same, wrong,
+    Checked, Id, Logged, Missing, Moment, Request, Response, Run, Service, Wrong, promises, record, same, wrong,
 };
 
 /// More than any lease here, in milliseconds.
@@ -122,7 +122,7 @@ impl<'a> Play<'a> {
         }
         let run = self.service.run_mut("", &crate::history::name(call.input("run")?))?;
         let records = answer(call).get("shards").and_then(Value::items)?;
-        let odd = records.iter().find(|record| shown(run, record).is_err())?;
+        let odd = records.iter().find(|record| check_record(run, record).is_err())?;
         odd.get("shard").map(|name| crate::history::name(name).into_owned())
     }
 
@@ -136,25 +136,25 @@ impl<'a> Play<'a> {
         let request = request(call)?;
         let reason = call.reason().unwrap_or_default();
         let grants = matches!(call.f(), "acquire" | "claim");
-        let wished = match event.kind {
+        let assume_live = match event.kind {
             Kind::Refused if grants => matches!(&reason[..], "lease-held" | "no-shard-free"),
             Kind::Refused => reason != "lease-expired",
             _ => !grants,
         };
         let now = event.clock.unwrap_or(self.now);
         let claimed = claimed(event, call);
-        let at = Moment { now, latest: now, wished };
+        let at = Moment { now, latest: now, assume_live };
         let logged = Logged { index: event.index, at, request: &request, claimed: claimed.as_deref(), by_turns: None };
-        let heard = match event.kind {
-            Kind::Refused => Heard::Refusal(&reason),
-            _ if event.unheard.is_some() => Heard::Nothing,
-            Kind::Answered(effect) => Heard::Answer(answer(call), effect),
-            _ => Heard::Answer(answer(call), event.index),
+        let response = match event.kind {
+            Kind::Refused => Response::Refusal(&reason),
+            _ if event.unheard.is_some() => Response::Nothing,
+            Kind::Answered(effect) => Response::Answer(answer(call), effect),
+            _ => Response::Answer(answer(call), event.index),
         };
         if call.f() == "renew" && call.ok() {
             self.learn_deadline(call);
         }
-        Ok(self.service.check(&logged, heard, self.mends))
+        Ok(self.service.check(&logged, response, self.mends))
     }
 
     /// A renewal's answer may reveal a deadline that a lost call left uncertain.
@@ -178,7 +178,7 @@ impl<'a> Play<'a> {
                     return absent(call, "shard-not-found");
                 }
                 present(call)?;
-                shown(run, answer(call))
+                check_record(run, answer(call))
             }
             Kind::Status => {
                 present(call)?;
@@ -192,7 +192,7 @@ impl<'a> Play<'a> {
                         format!("it shows {} shards, and must show {}", records.len(), run.shards.len()),
                     );
                 }
-                records.iter().try_for_each(|record| shown(run, record))
+                records.iter().try_for_each(|record| check_record(run, record))
             }
         }
     }
@@ -228,7 +228,7 @@ fn present(call: &Call<'_>) -> Checked {
 }
 
 /// Compares a record with the model. It may reveal a deadline that a lost call left uncertain.
-fn shown(run: &mut Run, seen: &Value) -> Checked {
+fn check_record(run: &mut Run, seen: &Value) -> Checked {
     let name = seen.get("shard").map(crate::history::name).unwrap_or_default();
     let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never made")) };
     if let Some(lease) = shard.lease.as_mut().filter(|lease| lease.deadline < lease.latest) {

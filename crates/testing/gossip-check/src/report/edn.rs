@@ -18,13 +18,13 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
         (":reproduction", Value::from(run.repro.as_str()).to_string()),
     ];
     let troubles = &verdict.troubles;
-    let told = [
+    let messages = [
         (":trouble-of-nodes", &troubles.system),
         (":trouble-of-harness", &troubles.harness),
         (":measured", &troubles.notes),
     ];
     lines.extend(verdict.reason.iter().map(|reason| (":reason", Value::from(reason.as_str()).to_string())));
-    lines.extend(told.into_iter().map(|(key, told)| (key, Value::from(told.clone()).to_string())));
+    lines.extend(messages.into_iter().map(|(key, messages)| (key, Value::from(messages.clone()).to_string())));
     let checks: Vec<String> = verdict.checks.iter().map(|c| format!(":{} {}", c.id, check(c))).collect();
     lines.push((":checks", format!("{{{}}}", checks.join("\n          "))));
     if let Some(found) = &verdict.linearizability {

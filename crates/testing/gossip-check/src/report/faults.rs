@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::history::read_str;
 
-    fn shown(steps: &[(&str, &str)]) -> Vec<String> {
+    fn active(steps: &[(&str, &str)]) -> Vec<String> {
         let line = |(at, (f, value)): (usize, &(&str, &str))| {
             format!("{{:process :nemesis :type :info :f :{f} :value {value} :time {at} :index {at}}}\n")
         };
@@ -90,23 +90,23 @@ mod tests {
     #[test]
     fn all_that_is_under_way_is_shown_and_nothing_that_has_ended() {
         let cut = ("start-partition", "{:cut [[\"n1\" \"n2\"]]}");
-        assert_eq!(shown(&[]), Vec::<String>::new());
-        assert_eq!(shown(&[cut, ("pause", "[\"n1\"]")]), ["start-partition 0", "pause 1"]);
-        assert_eq!(shown(&[cut, ("pause", "[\"n1\"]"), ("stop-partition", "nil")]), ["pause 1"]);
+        assert_eq!(active(&[]), Vec::<String>::new());
+        assert_eq!(active(&[cut, ("pause", "[\"n1\"]")]), ["start-partition 0", "pause 1"]);
+        assert_eq!(active(&[cut, ("pause", "[\"n1\"]"), ("stop-partition", "nil")]), ["pause 1"]);
         assert_eq!(
-            shown(&[("kill", "[\"n1\"]"), ("kill", "[\"n2\"]"), ("start", "[\"n1\"]")]),
+            active(&[("kill", "[\"n1\"]"), ("kill", "[\"n2\"]"), ("start", "[\"n1\"]")]),
             ["kill 1"],
             "n2 is still down"
         );
         assert_eq!(
-            shown(&[("pause", "{:workers [1 2]}"), ("skew", "{\"n1\" {}}"), ("resume", "{:workers :all}")]),
+            active(&[("pause", "{:workers [1 2]}"), ("skew", "{\"n1\" {}}"), ("resume", "{:workers :all}")]),
             ["skew 1"]
         );
     }
 
     #[test]
     fn where_all_has_ended_the_last_step_is_shown() {
-        assert_eq!(shown(&[("kill", "[\"n1\"]"), ("start", "[\"n1\"]")]), ["start 1"]);
-        assert_eq!(shown(&[("kill", "[\"n1\"]"), ("skew", "nil"), ("heal", "nil")]), ["heal 2"]);
+        assert_eq!(active(&[("kill", "[\"n1\"]"), ("start", "[\"n1\"]")]), ["start 1"]);
+        assert_eq!(active(&[("kill", "[\"n1\"]"), ("skew", "nil"), ("heal", "nil")]), ["heal 2"]);
     }
 }

@@ -137,7 +137,7 @@ fn a_run_without_fault_has_no_trace() {
 }
 
 #[test]
-fn every_violation_is_named_where_no_other_file_tells_them() {
+fn every_violation_is_listed_unless_results_are_stored() {
     let again = |i: i64| Part::from(acquire("a", 1).input("op-id", i).input("shard", i / 2));
     let ops = history(&(0..60).map(again).collect::<Vec<_>>());
     let verdict = judge(&ops, &Options::default()).unwrap();

@@ -26,9 +26,9 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     lines.extend(notes(verdict));
     lines.push("Reproduction:".to_owned());
     lines.push(format!("  {}", run.repro));
-    for (title, told) in verdict.troubles.sections() {
+    for (title, messages) in verdict.troubles.sections() {
         lines.extend([String::new(), format!("{title}:")]);
-        lines.extend(told.iter().map(|line| format!("  {line}")));
+        lines.extend(messages.iter().map(|line| format!("  {line}")));
     }
     lines.iter().fold(String::new(), |mut text, line| {
         text.push_str(line.trim_end());

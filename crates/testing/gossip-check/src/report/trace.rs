@@ -63,13 +63,13 @@ fn sorted<'a>(calls: &[Call<'a>]) -> Vec<&'a Op> {
 
 /// The calls' ops, the faults between them, and those under way when they began.
 fn with_faults<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Vec<&'a Op> {
-    let mut shown = sorted(calls);
-    let (Some(first), Some(last)) = (shown.first().map(|op| op.index), shown.last().map(|op| op.index)) else {
-        return shown;
+    let mut excerpt = sorted(calls);
+    let (Some(first), Some(last)) = (excerpt.first().map(|op| op.index), excerpt.last().map(|op| op.index)) else {
+        return excerpt;
     };
-    shown.extend(faults::before(ops, first));
+    excerpt.extend(faults::before(ops, first));
     let between = |op: &&Op| op.process == Process::Nemesis && first < op.index && op.index < last;
-    shown.extend(ops.iter().filter(between));
-    shown.sort_by_key(|op| op.index);
-    shown
+    excerpt.extend(ops.iter().filter(between));
+    excerpt.sort_by_key(|op| op.index);
+    excerpt
 }

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use super::observed::{natural, status};
 use super::operations::Recorded;
-use super::shown::{natural, status};
 use crate::facts::{Facts, finds_nothing, is_fresh, is_of_service, records};
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, Name, Value};
@@ -15,10 +15,10 @@ pub(super) struct Rising<'a>(Vec<(u64, Call<'a>)>);
 impl<'a> Rising<'a> {
     pub(super) fn new(facts: &Facts<'a>, key: &str) -> Self {
         let answers = facts.calls.iter().filter(|call| call.ok() && is_of_service(call.f()));
-        let mut shown: Vec<_> = answers.filter_map(|call| Some((natural(call.output(key))?, *call))).collect();
-        shown.sort_by_cached_key(|(_, call)| call.end());
-        shown.dedup_by(|(later, _), (highest, _)| later <= highest);
-        Rising(shown)
+        let mut observed: Vec<_> = answers.filter_map(|call| Some((natural(call.output(key))?, *call))).collect();
+        observed.sort_by_cached_key(|(_, call)| call.end());
+        observed.dedup_by(|(later, _), (highest, _)| later <= highest);
+        Rising(observed)
     }
 
     /// The highest value returned before a position.
@@ -32,11 +32,11 @@ pub(super) fn check_applied(facts: &Facts<'_>, found: &mut Findings) {
     let applied = Rising::new(facts, "applied");
     for call in facts.calls.iter().filter(|call| call.ok() && is_of_service(call.f())) {
         if let Some((highest, before)) = applied.before(call.at)
-            && let Some(shown) = natural(call.output("applied"))
-            && shown < highest
+            && let Some(observed) = natural(call.output("applied"))
+            && observed < highest
             && is_fresh(call)
         {
-            let message = format!("a fresh read shows entry {shown}, after entry {highest} was shown");
+            let message = format!("a fresh read shows entry {observed}, after entry {highest} was shown");
             found.broken.push(Broken::new("S8", message, [&before, call]));
         }
     }
@@ -83,15 +83,15 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
     }
     let status_of = |record: &Value| record.some("status").and_then(status);
     for call in calls.iter().filter(|call| call.f() == "read-run" && call.ok() && is_fresh(call)) {
-        let shown = || records(call).map(|(_, record)| record);
+        let observed = || records(call).map(|(_, record)| record);
         let has_ended = call.output("status").and_then(status).is_some_and(Status::is_over);
-        if has_ended && shown().filter_map(status_of).any(|status| !status.is_over()) {
+        if has_ended && observed().filter_map(status_of).any(|status| !status.is_over()) {
             broken("S3", "it has ended, and one of its shards has not", call);
         }
-        if shown().any(|record| record.get("start").is_none() || status_of(record).is_none()) {
+        if observed().any(|record| record.get("start").is_none() || status_of(record).is_none()) {
             continue;
         }
-        let leaves = joined(shown().filter(|record| status_of(record) != Some(Status::Split)).map(read_range));
+        let leaves = joined(observed().filter(|record| status_of(record) != Some(Status::Split)).map(read_range));
         let root = |shard: &str| roots.get(shard).copied().map(Some).or_else(|| lost.get(shard).copied());
         let owned: Option<Vec<&Range>> = records(call).filter_map(|(shard, _)| root(&shard)).collect();
         let owned = owned.filter(|roots| !roots.is_empty());

@@ -9,12 +9,12 @@
 //! checked.
 
 mod across;
+mod observed;
 mod operations;
 mod part;
 mod run;
 mod shard;
 mod shards;
-mod shown;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;

@@ -6,7 +6,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 
-use super::shown::{Shown, ask};
+use super::observed::{Observed, ask};
 use crate::facts::{Facts, is_of_service, made, refusal};
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Map, Name, name};
@@ -127,7 +127,7 @@ impl<'a> OpLog<'_, 'a> {
             None if agrees => None,
             None if is_same => Some("got another answer".to_owned()),
             None => Some("was answered for another request".to_owned()),
-            Some(reason) if reason == "op-id-conflict" && !is_told_alike(&first.call, call) => None,
+            Some(reason) if reason == "op-id-conflict" && !has_same_fields(&first.call, call) => None,
             Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was refused as {reason}")),
         };
         found.checked(&["S5"]);
@@ -198,11 +198,11 @@ fn longest(ask: &Ask) -> Option<usize> {
 
 /// Whether two answers are equal.
 fn agree(one: &Call<'_>, other: &Call<'_>) -> bool {
-    one.shard() == other.shard() && made(one).eq(made(other)) && Shown::of_answer(one) == Shown::of_answer(other)
+    one.shard() == other.shard() && made(one).eq(made(other)) && Observed::of_answer(one) == Observed::of_answer(other)
 }
 
 /// Compares all recorded fields, including unknown ones. `:node` and `:wait-ms` are not part of a request.
-fn is_told_alike(one: &Call<'_>, other: &Call<'_>) -> bool {
+fn has_same_fields(one: &Call<'_>, other: &Call<'_>) -> bool {
     let pairs = [one, other].into_iter().filter_map(|call| call.invoke.value.as_map()).flat_map(Map::iter);
     let mut keys = pairs.filter_map(|(key, _)| key.name());
     keys.all(|key| matches!(key, "node" | "wait-ms") || one.input(key) == other.input(key))

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::observed::status;
 use super::operations::{Operation, Recorded};
 use super::part::{Explains, Part};
-use super::shown::status;
 use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
 use crate::history::Call;
@@ -55,7 +55,7 @@ impl Model for OneRun {
     fn step(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Possible> {
         let next = possible(|next| match step {
             Step::Anew => state.contains(&None),
-            Step::Is(shown) => state.contains(&next) && shown.contains(&next),
+            Step::Is(observed) => state.contains(&next) && observed.contains(&next),
             Step::Change(asks) => state.iter().any(|&before| asks.iter().any(|ask| after(before, ask) == Some(next))),
         });
         (!next.is_empty()).then_some(next)
@@ -78,7 +78,7 @@ impl Explains for OneRun {
 
 /// The answers that imply the same statuses. A status never returns, so the first and last answer are enough.
 struct Sightings<'c, 'a> {
-    shown: Possible,
+    observed: Possible,
     ends: [(usize, &'c Call<'a>); 2],
 }
 
@@ -103,7 +103,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
     }
     let mut seen: BTreeMap<&str, Sightings<'_, 'a>> = BTreeMap::new();
     let mut see = |what, from: usize, call, fits: &dyn Fn(Option<Status>) -> bool| {
-        let known = seen.entry(what).or_insert_with(|| Sightings { shown: possible(fits), ends: [(from, call); 2] });
+        let known = seen.entry(what).or_insert_with(|| Sightings { observed: possible(fits), ends: [(from, call); 2] });
         let [first, last] = &mut known.ends;
         *first = std::cmp::min_by_key(*first, (from, call), |(_, call)| call.end());
         *last = std::cmp::max_by_key(*last, (from, call), |(from, _)| *from);
@@ -131,8 +131,8 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             // verdicts.
             (Some(_), _) if known.is_none_or(|known| call.end() < known) => {}
             (None, "read-run") if call.output("status").is_some() => {
-                let shown = call.output("status").and_then(status);
-                see(shown.map_or("", Status::name), from, call, &|status| status.is_some() && status == shown);
+                let observed = call.output("status").and_then(status);
+                see(observed.map_or("", Status::name), from, call, &|status| status.is_some() && status == observed);
                 if !operations.is_empty() {
                     found.checked(promises(call.f()));
                 }
@@ -140,9 +140,9 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             _ => see("there", from, call, &|status| status.is_some()),
         }
     }
-    for Sightings { shown, ends } in seen.into_values() {
+    for Sightings { observed, ends } in seen.into_values() {
         for (from, call) in ends {
-            part.add(from, Some(call), Step::Is(shown.clone()), Some(()));
+            part.add(from, Some(call), Step::Is(observed.clone()), Some(()));
         }
     }
     part

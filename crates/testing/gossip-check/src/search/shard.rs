@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::observed::Observed;
 use super::part::Explains;
-use super::shown::Shown;
 use crate::service::{Held, Id, Moment, Range, Refusal, Shard, Write, Wrong, broken_by, record};
 use crate::wgl::Model;
 
@@ -40,7 +40,7 @@ pub(super) enum Step {
 #[derive(Debug, Default)]
 pub(super) struct OneShard {
     /// Fences that answered calls created. No lost call can have created them.
-    pub(super) told: BTreeSet<u64>,
+    pub(super) answered_fences: BTreeSet<u64>,
     /// Workers that may hold it through a lost grant. `None`: any worker.
     pub(super) askers: Option<BTreeSet<Id>>,
 }
@@ -60,45 +60,49 @@ fn must(holds: bool, id: &'static str, otherwise: &'static str) -> Result<(), Mi
     if holds { Ok(()) } else { Err(Misfit::Breaks(id, otherwise)) }
 }
 
-fn learn<T: Clone>(is_unknown: &mut bool, value: &mut T, shown: Option<&T>) {
-    if let Some(shown) = shown.filter(|_| *is_unknown) {
-        (*is_unknown, *value) = (false, shown.clone());
+fn learn<T: Clone>(is_unknown: &mut bool, value: &mut T, observed: Option<&T>) {
+    if let Some(observed) = observed.filter(|_| *is_unknown) {
+        (*is_unknown, *value) = (false, observed.clone());
     }
 }
 
 impl OneShard {
-    fn apply(&self, before: Option<&State>, step: &Step, answer: Option<&Shown>) -> Result<State, Misfit> {
+    fn apply(&self, before: Option<&State>, step: &Step, answer: Option<&Observed>) -> Result<State, Misfit> {
         let Some(before) = before else {
             let Step::Make(made) = step else { return Err(Misfit::Refused("shard-not-found")) };
             return Ok((**made).clone());
         };
-        let nothing = Shown::default();
-        let shown = answer.unwrap_or(&nothing);
+        let nothing = Observed::default();
+        let observed = answer.unwrap_or(&nothing);
         let mut state = before.clone();
-        self.learn(&mut state, step, shown);
-        let parts = state.carry_out(step, shown)?;
+        self.learn(&mut state, step, observed);
+        let parts = state.carry_out(step, observed)?;
         if state.unknown.fence {
             state.shard.fence = 0;
         }
         let takes_fence = answer.is_none() && !before.unknown.fence && state.shard.fence != before.shard.fence;
-        must(!takes_fence || !self.told.contains(&state.shard.fence), "S2", "another call made that fence")?;
-        must(shown.parts.is_empty() || shown.parts == parts, "S4", "its parts are not what was cut off")?;
-        compare(&state.shard, shown)?;
+        must(!takes_fence || !self.answered_fences.contains(&state.shard.fence), "S2", "another call made that fence")?;
+        must(observed.parts.is_empty() || observed.parts == parts, "S4", "its parts are not what was cut off")?;
+        compare(&state.shard, observed)?;
         Ok(state)
     }
 
     /// Settles what was unknown before a step, as the step needs it.
-    fn learn(&self, State { shard, unknown, .. }: &mut State, step: &Step, shown: &Shown) {
+    fn learn(&self, State { shard, unknown, .. }: &mut State, step: &Step, observed: &Observed) {
         let (fence, worker) = match step {
             Step::Write(held, _) => (Some(held.fence), Some(&held.worker)),
-            Step::Read => (shown.fence, shown.worker.as_ref().and_then(Option::as_ref)),
-            _ => (shown.fence.map(|raised| raised.saturating_sub(1)), None),
+            Step::Read => (observed.fence, observed.worker.as_ref().and_then(Option::as_ref)),
+            _ => (observed.fence.map(|raised| raised.saturating_sub(1)), None),
         };
-        let first = shown.parts.first().filter(|_| matches!(step, Step::Write(_, Write::SplitReplace { .. })));
+        let first = observed.parts.first().filter(|_| matches!(step, Step::Write(_, Write::SplitReplace { .. })));
         learn(&mut unknown.fence, &mut shard.fence, fence.as_ref());
-        learn(&mut unknown.cursor, &mut shard.cursor, shown.cursor.as_ref());
-        learn(&mut unknown.start, &mut shard.range.start, shown.start.as_ref().or(first.map(|part| &part.start)));
-        learn(&mut unknown.end, &mut shard.range.end, shown.end.as_ref().or(shown.parts.last().map(|part| &part.end)));
+        learn(&mut unknown.cursor, &mut shard.cursor, observed.cursor.as_ref());
+        learn(&mut unknown.start, &mut shard.range.start, observed.start.as_ref().or(first.map(|part| &part.start)));
+        learn(
+            &mut unknown.end,
+            &mut shard.range.end,
+            observed.end.as_ref().or(observed.parts.last().map(|part| &part.end)),
+        );
         if let Some((lease, worker)) = shard.lease.as_mut().zip(worker)
             && lease.worker.is_empty()
             && self.askers.as_ref().is_none_or(|askers| askers.contains(worker) || askers.contains(""))
@@ -111,17 +115,21 @@ impl OneShard {
 impl State {
     /// Applies a step to the model, and returns the ranges that it splits off. A step without a recorded time gets the
     /// most favourable one.
-    fn carry_out(&mut self, step: &Step, shown: &Shown) -> Result<Vec<Range>, Misfit> {
+    fn carry_out(&mut self, step: &Step, observed: &Observed) -> Result<Vec<Range>, Misfit> {
         let State { shard, unknown, clock } = self;
-        let earliest = shown.clock.max(*clock);
-        let now = shown.granted.unwrap_or(earliest);
+        let earliest = observed.clock.max(*clock);
+        let now = observed.granted.unwrap_or(earliest);
         // A lease is at least a millisecond long. How long it is shows in the deadline alone.
-        let (at, lease_ms) = (Moment { now, latest: u64::MAX, wished: true }, 1);
+        let (at, lease_ms) = (Moment { now, latest: u64::MAX, assume_live: true }, 1);
         let mut parts = Vec::new();
         match step {
             Step::Make(_) => unless(Some("shard-exists"))?,
             Step::Grant(worker) => {
-                unless(shard.refuses_grant(Moment { now: shown.granted.unwrap_or(u64::MAX), wished: false, ..at }))?;
+                unless(shard.refuses_grant(Moment {
+                    now: observed.granted.unwrap_or(u64::MAX),
+                    assume_live: false,
+                    ..at
+                }))?;
                 shard.grant(at, worker, lease_ms);
             }
             Step::Unpark => {
@@ -140,40 +148,41 @@ impl State {
             Step::Read => {}
         }
         must(earliest <= now, "S1", "the lease clock falls")?;
-        *clock = shown.granted.unwrap_or(*clock);
-        if let Some((lease, deadline)) = shard.lease.as_mut().zip(shown.deadline) {
+        *clock = observed.granted.unwrap_or(*clock);
+        if let Some((lease, deadline)) = shard.lease.as_mut().zip(observed.deadline) {
             lease.learn_deadline(deadline);
         }
         Ok(parts)
     }
 }
 
-fn compare(shard: &Shard, shown: &Shown) -> Result<(), Misfit> {
-    fn fits<T: PartialEq>(shown: Option<T>, is: T) -> bool {
-        shown.is_none_or(|shown| shown == is)
+fn compare(shard: &Shard, observed: &Observed) -> Result<(), Misfit> {
+    fn fits<T: PartialEq>(observed: Option<T>, is: T) -> bool {
+        observed.is_none_or(|observed| observed == is)
     }
     let (lease, Range { start, end }) = (shard.lease.as_ref(), &shard.range);
-    must(fits(shown.status, Some(shard.status)), "S3", "it shows a wrong status")?;
-    must(fits(shown.fence, shard.fence), "S2", "it shows a wrong fence")?;
-    let cursor = if shown.parts.is_empty() { "it shows a wrong cursor" } else { "its first child has a wrong cursor" };
-    must(fits(shown.cursor.as_ref(), &shard.cursor), "S7", cursor)?;
-    must(fits(shown.start.as_ref(), start) && fits(shown.end.as_ref(), end), "S4", "it shows a wrong range")?;
-    let worker = shown.worker.as_ref().map(Option::as_ref);
+    must(fits(observed.status, Some(shard.status)), "S3", "it shows a wrong status")?;
+    must(fits(observed.fence, shard.fence), "S2", "it shows a wrong fence")?;
+    let cursor =
+        if observed.parts.is_empty() { "it shows a wrong cursor" } else { "its first child has a wrong cursor" };
+    must(fits(observed.cursor.as_ref(), &shard.cursor), "S7", cursor)?;
+    must(fits(observed.start.as_ref(), start) && fits(observed.end.as_ref(), end), "S4", "it shows a wrong range")?;
+    let worker = observed.worker.as_ref().map(Option::as_ref);
     must(fits(worker, lease.map(|lease| &lease.worker)), "S1", "it shows a wrong holder")?;
-    must(fits(shown.deadline.map(Some), lease.map(|lease| lease.deadline)), "S1", "it shows a wrong deadline")
+    must(fits(observed.deadline.map(Some), lease.map(|lease| lease.deadline)), "S1", "it shows a wrong deadline")
 }
 
 impl Model for OneShard {
     /// `None`: it is not made yet.
     type State = Option<State>;
     type Input = Step;
-    type Output = Shown;
+    type Output = Observed;
 
     fn init(&self) -> Option<State> {
         None
     }
 
-    fn step(&self, state: &Option<State>, step: &Step, answer: Option<&Shown>) -> Option<Option<State>> {
+    fn step(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Option<State>> {
         self.apply(state.as_ref(), step, answer).ok().map(Some)
     }
 
@@ -182,7 +191,7 @@ impl Model for OneShard {
     }
 
     /// Fences and cursors only rise, a range only shrinks, and an end is for ever.
-    fn is_spent(&self, state: &Option<State>, step: &Step, _: Option<&Shown>) -> bool {
+    fn is_spent(&self, state: &Option<State>, step: &Step, _: Option<&Observed>) -> bool {
         let Some(State { shard, .. }) = state else { return false };
         match step {
             Step::Make(_) => true,
@@ -194,7 +203,7 @@ impl Model for OneShard {
 }
 
 impl Explains for OneShard {
-    fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Shown>) -> Option<Wrong> {
+    fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Wrong> {
         let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
             Misfit::Refused(why) => (broken_by(why), format!("it must be refused as {why}")),
             Misfit::Breaks(id, what) => (id, what.to_owned()),

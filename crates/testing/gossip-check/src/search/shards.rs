@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::across::Rising;
+use super::observed::Observed;
 use super::operations::{Operation, Recorded};
 use super::part::Part;
 use super::shard::{OneShard, State, Step, Unknown};
-use super::shown::Shown;
 use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
 use crate::history::{Name, OPEN_END, Value};
@@ -33,7 +33,7 @@ pub(super) fn parts<'a>(
         for (shard, record) in records(call) {
             // A stale read shows any moment before its answer.
             let from = if is_fresh(call) { call.at } else { 0 };
-            part_of(&mut parts, shard).add(from, Some(call), Step::Read, Some(Shown::of_record(record)));
+            part_of(&mut parts, shard).add(from, Some(call), Step::Read, Some(Observed::of_record(record)));
             found.checked(promises("read-shard"));
         }
     }
@@ -48,22 +48,24 @@ pub(super) fn parts<'a>(
     for end in recorded.operations.iter().filter(|operation| is_run_end(operation.call.f())) {
         let step = if end.ask == Ask::CompleteRun { Step::CompleteRun } else { Step::Cancel };
         for part in parts.values_mut() {
-            part.add(end.from, Some(&end.call), step.clone(), end.is_answered.then(Shown::default));
+            part.add(end.from, Some(&end.call), step.clone(), end.is_answered.then(Observed::default));
         }
     }
-    drop_untold_tokens(&mut parts, recorded);
+    drop_unrecorded_tokens(&mut parts, recorded);
     parts.into_values().collect()
 }
 
 /// If the recorder omitted tokens from writes, tokens in answers cannot be checked.
-fn drop_untold_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
+fn drop_unrecorded_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
     let mut written = recorded.operations.iter().filter_map(|operation| match &operation.ask {
         Ask::Write(_, write) => write.cursor(),
         _ => None,
     });
     if written.all(|cursor| cursor.token.is_empty()) {
         let answers = parts.values_mut().flat_map(|part| &mut part.entries).filter_map(|entry| entry.output.as_mut());
-        answers.filter_map(|shown| shown.cursor.as_mut()?.as_mut()).for_each(|cursor| cursor.token = Bytes::default());
+        answers
+            .filter_map(|observed| observed.cursor.as_mut()?.as_mut())
+            .for_each(|cursor| cursor.token = Bytes::default());
     }
 }
 
@@ -79,21 +81,22 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising
     let Some(shard) = call.shard() else { return };
     let answer = is_answered.then(|| {
         found.checked(promises(call.f()));
-        let mut shown = Shown::of_answer(call);
-        shown.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
+        let mut observed = Observed::of_answer(call);
+        observed.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
         if call.f() == "split-replace" {
-            shown.cursor = made(call).next().and_then(|(heir, _)| first_cursor(parts.get(&heir)?));
+            observed.cursor = made(call).next().and_then(|(heir, _)| first_cursor(parts.get(&heir)?));
         }
-        shown
+        observed
     });
     let part = part_of(parts, shard);
-    part.model.told.extend(answer.as_ref().and_then(|shown| shown.fence));
+    part.model.answered_fences.extend(answer.as_ref().and_then(|observed| observed.fence));
     part.add(*from, Some(call), step, answer);
 }
 
 /// A shard's initial cursor, if an answer returns it before any write moves it.
 fn first_cursor(part: &ShardPart<'_>) -> Option<Option<Cursor>> {
-    let moves = |entry: &&Entry<Step, Shown>| matches!(&entry.input, Step::Write(_, write) if write.cursor().is_some());
+    let moves =
+        |entry: &&Entry<Step, Observed>| matches!(&entry.input, Step::Write(_, write) if write.cursor().is_some());
     let moved = part.entries.iter().filter(moves).map(|entry| entry.invoked).min().unwrap_or(u64::MAX);
     let before = part.entries.iter().filter(|entry| entry.answered.is_some_and(|at| at < moved));
     before
@@ -108,11 +111,11 @@ fn new_shard(range: Range, unknown: Unknown) -> Box<State> {
 
 /// Adds an operation to the shards that it makes.
 fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. }: &Operation<'a>, facts: &Facts<'a>) {
-    for (place, (shard, told)) in made(call).enumerate() {
+    for (place, (shard, fields)) in made(call).enumerate() {
         // After a deletion new shards begin at a higher fence. The first child goes on at its parent's cursor.
         let (fence, cursor) = (facts.may_be_deleted("", call.end()), place == 0 && call.f() == "split-replace");
-        let state = new_shard(read_range(told), Unknown { fence, cursor, ..Unknown::default() });
-        part_of(parts, shard).add(*from, Some(call), Step::Make(state), is_answered.then(Shown::default));
+        let state = new_shard(read_range(fields), Unknown { fence, cursor, ..Unknown::default() });
+        part_of(parts, shard).add(*from, Some(call), Step::Make(state), is_answered.then(Observed::default));
     }
 }
 
@@ -131,7 +134,7 @@ fn add_unmade<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts
         if !is_registered {
             part.model.askers = None;
             let mut held = unseen(true);
-            held.shard.grant(Moment { now: 0, latest: u64::MAX, wished: true }, &Id::default(), 0);
+            held.shard.grant(Moment { now: 0, latest: u64::MAX, assume_live: true }, &Id::default(), 0);
             held.shard.fence = 0;
             part.add(0, None, Step::Make(held), None);
             for status in Status::OF_SHARDS {
@@ -159,14 +162,14 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
     for (shard, part) in parts {
         let mut grants = lost.get(&Some(&shard[..])).cloned().unwrap_or_default();
         let unparks = part.entries.iter().filter(|entry| entry.input == Step::Unpark).count();
-        claims_needed += untold_fences(part, true).saturating_sub(grants.len() + unparks).min(claims.len());
+        claims_needed += unexplained_fences(part, true).saturating_sub(grants.len() + unparks).min(claims.len());
         grants.extend(&claims);
         grants.sort_by_key(|(grant, _)| grant.from);
         if let Some(askers) = &mut part.model.askers {
             askers.extend(grants.iter().map(|&(_, worker)| worker.clone()));
         }
         // One more may have made the lowest fence that shows, and one a fence that never does.
-        for (grant, _) in grants.into_iter().take(untold_fences(part, false).saturating_add(2)) {
+        for (grant, _) in grants.into_iter().take(unexplained_fences(part, false).saturating_add(2)) {
             part.add(grant.from, Some(&grant.call), Step::Grant(Id::default()), None);
         }
     }
@@ -183,15 +186,17 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
 
 /// Counts a shard's fences that no answered call created. With `surely`, only those that need a grant or unpark;
 /// otherwise an upper bound.
-fn untold_fences(part: &ShardPart<'_>, surely: bool) -> usize {
-    let fence = |entry: &Entry<Step, Shown>| match (&entry.input, &entry.output) {
+fn unexplained_fences(part: &ShardPart<'_>, surely: bool) -> usize {
+    let fence = |entry: &Entry<Step, Observed>| match (&entry.input, &entry.output) {
         (_, None) if surely => None,
         (Step::Make(made), _) => (!made.unknown.fence).then_some(0),
         (Step::Write(held, _), _) => Some(held.fence),
-        (Step::Read, Some(shown)) if surely && shown.status != Some(Some(Status::Active)) => None,
-        (_, shown) => shown.as_ref()?.fence,
+        (Step::Read, Some(observed)) if surely && observed.status != Some(Some(Status::Active)) => None,
+        (_, observed) => observed.as_ref()?.fence,
     };
     let fences = || part.entries.iter().filter_map(fence);
     let Some((lowest, highest)) = fences().min().zip(fences().max()) else { return 0 };
-    usize::try_from(highest - lowest).unwrap_or(usize::MAX).saturating_sub(part.model.told.range(lowest + 1..).count())
+    usize::try_from(highest - lowest)
+        .unwrap_or(usize::MAX)
+        .saturating_sub(part.model.answered_fences.range(lowest + 1..).count())
 }

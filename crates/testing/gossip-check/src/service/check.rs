@@ -15,7 +15,7 @@ pub type Checked = Result<(), Wrong>;
 
 /// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
-pub enum Heard<'a> {
+pub enum Response<'a> {
     /// The answer, and the entry in which it took place: 0 if the service does not know any more.
     Answer(&'a Value, u64),
     Refusal(&'a str),
@@ -66,13 +66,13 @@ impl Service {
     ///
     /// # Errors
     /// What is wrong.
-    pub fn check(&mut self, logged: &Logged<'_>, heard: Heard<'_>, undo: bool) -> Checked {
+    pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>, undo: bool) -> Checked {
         let due = self.due(logged);
-        let answer = match heard {
-            Heard::Refusal(reason) => return refused(reason, &due),
-            Heard::Answer(value, effect) if effect != logged.index => return repeated(effect, &due, value),
-            Heard::Answer(value, _) => Some(value),
-            Heard::Nothing => None,
+        let answer = match response {
+            Response::Refusal(reason) => return refused(reason, &due),
+            Response::Answer(value, effect) if effect != logged.index => return repeated(effect, &due, value),
+            Response::Answer(value, _) => Some(value),
+            Response::Nothing => None,
         };
         match due {
             Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, and must be refused as {}", why[0])),

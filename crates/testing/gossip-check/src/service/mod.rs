@@ -4,25 +4,25 @@
 //! Without the level, any free shard is accepted.
 
 mod check;
+mod encoding;
 pub mod request;
 mod run;
 mod shape;
 mod shard;
-mod told;
 
 use std::collections::{HashMap, VecDeque};
 
-pub use check::{Checked, Heard, Wrong, same, wrong};
+pub use check::{Checked, Response, Wrong, same, wrong};
+pub use encoding::{Missing, record};
 pub use request::{
     Answer, Ask, Bytes, Cursor, Grant, Held, Id, Part, Range, Refusal, Request, Root, RunView, Status, Write,
 };
 pub use run::{Due, Run};
 pub use shard::{Lease, Moment, Shard};
-pub use told::{Missing, record};
 
 pub(crate) use check::{broken_by, promises};
+pub(crate) use encoding::{read_bytes, read_cursor, read_range};
 pub(crate) use run::{ANSWER_BYTES, ANSWERS};
-pub(crate) use told::{read_bytes, read_cursor, read_range};
 
 use run::Entry;
 

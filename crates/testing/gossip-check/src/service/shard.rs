@@ -29,7 +29,7 @@ pub struct Moment {
     /// The latest that it may have been, where only bounds are known. Otherwise `now`.
     pub latest: u64,
     /// Whether a lease with an uncertain deadline counts as live. Callers choose what fits the answer.
-    pub wished: bool,
+    pub assume_live: bool,
 }
 
 impl Shard {
@@ -39,7 +39,7 @@ impl Shard {
 
     /// The lease that is live. One that was given up is on record no more.
     pub fn live(&self, at: Moment) -> Option<&Lease> {
-        self.lease.as_ref().filter(|lease| at.now < lease.deadline || (at.now < lease.latest && at.wished))
+        self.lease.as_ref().filter(|lease| at.now < lease.deadline || (at.now < lease.latest && at.assume_live))
     }
 
     fn set_aside(&self) -> Option<Refusal> {

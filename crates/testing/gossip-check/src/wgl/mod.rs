@@ -91,11 +91,11 @@ pub struct Failure<S> {
     pub prefix: Vec<usize>,
     /// The last operation of `prefix` that made `stuck` impossible. `None` if it never was possible.
     pub blocker: Option<usize>,
-    /// States in which everything before that answer could have left the object, at most [`STATES_SHOWN`].
+    /// States in which everything before that answer could have left the object, at most [`MAX_STATES`].
     pub states: Vec<S>,
 }
 
-pub const STATES_SHOWN: usize = 8;
+pub const MAX_STATES: usize = 8;
 
 /// Searches for a linearization of `entries`, which may be in any order.
 ///

@@ -8,7 +8,7 @@ use hashbrown::HashMap;
 use super::budget::Budget;
 use super::events::{Events, Place};
 use super::memo::{Memo, Placed, StateId};
-use super::{Entry, Exhausted, Failure, Model, Outcome, STATES_SHOWN};
+use super::{Entry, Exhausted, Failure, MAX_STATES, Model, Outcome};
 
 /// The latest answer that the search has reached.
 #[derive(Debug, Default)]
@@ -202,7 +202,7 @@ impl<'a, M: Model> Search<'a, M> {
             furthest.states.clear();
             (furthest.rank, furthest.operation, furthest.shared) = (rank, operation, self.path.len());
         }
-        if rank == furthest.rank && furthest.states.len() < STATES_SHOWN && !furthest.states.contains(&self.state) {
+        if rank == furthest.rank && furthest.states.len() < MAX_STATES && !furthest.states.contains(&self.state) {
             furthest.states.push(self.state);
         }
     }

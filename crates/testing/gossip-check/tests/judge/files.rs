@@ -100,9 +100,9 @@ fn a_recording_that_breaks_off_is_judged_as_far_as_it_goes() {
     for (lines, expected) in [(good(), Validity::Unknown), (bad(), Validity::False)] {
         for bytes in torn(lines) {
             let (ops, verdict) = checked(&bytes).unwrap();
-            let shown = String::from_utf8_lossy(&bytes).into_owned();
-            assert_eq!((ops.len(), verdict.validity), (4, expected), "{shown}");
-            assert!(verdict.troubles.harness[0].contains("breaks off"), "{shown}");
+            let content = String::from_utf8_lossy(&bytes).into_owned();
+            assert_eq!((ops.len(), verdict.validity), (4, expected), "{content}");
+            assert!(verdict.troubles.harness[0].contains("breaks off"), "{content}");
         }
     }
     let many = grants(1).into_iter().chain((30..9000).map(|i| {
@@ -135,7 +135,7 @@ fn what_is_no_history_is_refused_by_its_cause() {
 }
 
 #[test]
-fn where_nothing_was_judged_the_reason_is_told() {
+fn an_empty_verdict_has_a_reason() {
     let op = |typ: &str, f: &str, value: &str, time: i64| {
         format!("{{:process 0, :type :{typ}, :f :{f}, :value {value}, :time {time}}}\n")
     };

@@ -2,7 +2,7 @@
 
 use gossip_check::history::{Op, OpType, Process, Value, number};
 use gossip_check::judge::{Options, Validity, Verdict, judge};
-use gossip_check::model::generate::Faithful;
+use gossip_check::model::generate::ModelService;
 use gossip_check::service::{Answer, Ask, Cursor, Grant, Held, Id, Range, Request, Root, Write};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -14,7 +14,7 @@ const LEASE_MS: u64 = 500;
 /// One client after the other calls a service that does what the model says.
 struct Load {
     random: ChaCha8Rng,
-    model: Faithful,
+    model: ModelService,
     ops: Vec<Op>,
     /// Of the lease clock, and of the recorder.
     now_ms: i64,
@@ -25,7 +25,7 @@ struct Load {
 fn history(seed: u64) -> Vec<Op> {
     let mut load = Load {
         random: ChaCha8Rng::seed_from_u64(seed),
-        model: Faithful::default(),
+        model: ModelService::default(),
         ops: Vec::new(),
         now_ms: 1_000,
         sent: Vec::new(),
@@ -127,7 +127,7 @@ fn what_the_model_did_is_right() {
 }
 
 #[test]
-fn the_search_accuses_nobody_whichever_answers_are_lost() {
+fn the_search_passes_whichever_answers_are_lost() {
     for seed in 0..300 {
         let (mut ops, mut random) = (history(seed), ChaCha8Rng::seed_from_u64(seed));
         // Without the deletion, after which a lost call might make the run again.

@@ -78,7 +78,7 @@ pub enum Length {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
     /// By many writes, in a recorded run.
-    Told,
+    Recorded,
     /// By many writes, in a side run.
     Number,
     /// By large cursors, in a side run.
@@ -285,7 +285,7 @@ pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
 /// Uses its own random stream, so that it does not change the seed's other settings.
 fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     let mut rng = Rng::stream(seed, Subject::EvictionBy);
-    let kinds = [EvictionBy::Told, EvictionBy::Number, EvictionBy::Bytes];
+    let kinds = [EvictionBy::Recorded, EvictionBy::Number, EvictionBy::Bytes];
     if length == Length::Short || !rng.chance(300_000) {
         return None;
     }

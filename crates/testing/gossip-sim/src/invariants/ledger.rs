@@ -124,10 +124,10 @@ impl Ledger {
 
     fn applied(&mut self, previous: u64, index: u64, stamp: Stamp, command: &Command, answer: &Outcome, state: &State) {
         self.applies += 1;
-        if let Ok(told) = answer
+        if let Ok(success) = answer
             && state.effect(index) == index
         {
-            let granted = if let Answer::Granted(grant) = told { Some(grant.shard.clone()) } else { None };
+            let granted = if let Answer::Granted(grant) = success { Some(grant.shard.clone()) } else { None };
             let Command { run, op_id, .. } = command;
             self.effects.entry(index).or_insert_with(|| Effect { run: run.clone(), op_id: *op_id, stamp, granted });
         }
@@ -178,7 +178,7 @@ impl Ledger {
         self.newest = index;
         self.model.set_level(state.level().0);
         self.model.applied(index, stamp, command, answer, state.effect(index))?;
-        answer.as_ref().map_or(Ok(()), |told| self.model.compare_touched(command, told, state))
+        answer.as_ref().map_or(Ok(()), |success| self.model.compare_touched(command, success, state))
     }
 
     fn note(&mut self, checked: Checked) {

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::Value;
-use gossip_check::service::{self, Heard, Id, Logged, Moment, Quotas, Service, Wrong};
+use gossip_check::service::{self, Id, Logged, Moment, Quotas, Response, Service, Wrong};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::ShardView;
 use gossip_core::coordination::limits::{MAX_PAGE, OP_LOG_PER_SHARD};
@@ -13,7 +13,7 @@ use gossip_core::coordination::{
 };
 
 use super::{Checked, Rule, Violation, ensure};
-use crate::words;
+use crate::convert;
 
 type Outcome = Result<Answer, Rejection>;
 
@@ -102,7 +102,7 @@ impl Model {
     }
 
     fn moment(&self) -> Moment {
-        Moment { now: self.now.0, latest: self.now.0, wished: false }
+        Moment { now: self.now.0, latest: self.now.0, assume_live: false }
     }
 
     /// Takes in the next entry of the log with its answer, and the entry in which it took place.
@@ -115,15 +115,15 @@ impl Model {
         })?;
         self.now = stamp;
         self.note(index, command, answer, effect);
-        let request = words::request(command);
+        let request = convert::request(command);
         let (at, by_turns) = (self.moment(), Some(self.by_turns));
         let logged = Logged { index, at, request: &request, claimed: None, by_turns };
         let checked = match answer {
-            Ok(told) => {
-                let told = words::answer(told).told(Value::Nil);
-                self.service.check(&logged, Heard::Answer(&told, effect), false)
+            Ok(success) => {
+                let success = convert::answer(success).told(Value::Nil);
+                self.service.check(&logged, Response::Answer(&success, effect), false)
             }
-            Err(why) => self.service.check(&logged, Heard::Refusal(&words::in_history(why.reason())), false),
+            Err(why) => self.service.check(&logged, Response::Refusal(&convert::in_history(why.reason())), false),
         };
         checked.map_err(|why| broken(why, (stamp, command, answer)))
     }
@@ -138,8 +138,8 @@ impl Model {
                 *count += 1;
             }
         }
-        let Some(told) = answer.as_ref().ok().filter(|_| effect == index) else { return };
-        let granted = if let Answer::Granted(grant) = told { Some(&grant.shard) } else { None };
+        let Some(success) = answer.as_ref().ok().filter(|_| effect == index) else { return };
+        let granted = if let Answer::Granted(grant) = success { Some(&grant.shard) } else { None };
         let Some(shard) = granted.or(command.op.shard()) else { return };
         let names = [command.tenant.as_str(), command.run.as_str(), shard.as_str()].map(Id::from);
         let run = self.service.run(&names[0], &names[1]);
@@ -214,7 +214,7 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
 }
 
 fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
-    let seen = words::shard(view);
+    let seen = convert::shard(view);
     if *expected == seen {
         return Ok(());
     }
@@ -228,8 +228,8 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
 /// # Errors
 /// It lets a malformed request in, or refuses a good one, or for a fault that is not there.
 pub fn at_the_edge(command: &Command, refused: Option<&Rejection>) -> Checked {
-    let due = words::request(command).ask.malformed();
-    let right = refused.map_or(due.is_empty(), |why| due.contains(&&*words::in_history(why.reason())));
+    let due = convert::request(command).ask.malformed();
+    let right = refused.map_or(due.is_empty(), |why| due.contains(&&*convert::in_history(why.reason())));
     ensure(right, Rule::State, || {
         format!("the edge says {refused:?} to {command:?}, and what is wrong with it is {due:?}")
     })

@@ -134,8 +134,8 @@ impl Disk {
             self.queue.clear();
         }
         if !sync {
-            let said = std::mem::replace(&mut self.free, newest) == newest;
-            return Ok(if said { Begun::Nothing } else { Begun::Free(newest) });
+            let already_reported = std::mem::replace(&mut self.free, newest) == newest;
+            return Ok(if already_reported { Begun::Nothing } else { Begun::Free(newest) });
         }
         self.syncing = Some(newest);
         if self.slowness > 1 {

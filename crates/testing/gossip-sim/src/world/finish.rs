@@ -9,7 +9,7 @@ use gossip_core::coordination::answer::RunSummary;
 
 use super::queue::{MILLI, Nanos, SECOND};
 use super::request::{Ask, Failure, Reply};
-use super::workers::{Draft, ask_of, stands_in_history};
+use super::workers::{Draft, ask_of, is_recorded_run};
 use super::{Event, World};
 use crate::faults::options::Builds;
 use crate::history;
@@ -33,7 +33,7 @@ pub(super) struct Finish {
     /// Runs that are not known to have ended.
     open: VecDeque<RunSummary>,
     /// All runs that stand in the history.
-    told: Vec<RunId>,
+    recorded_runs: Vec<RunId>,
 }
 
 #[derive(Clone, Debug)]
@@ -67,7 +67,7 @@ impl World {
         self.trace.line(now, || "HEAL".to_owned());
         self.history.nemesis(now, "heal", Value::Nil);
         let stage = Stage::ListRuns;
-        self.finish = Some(Finish { began: now, stage, heard: None, open: VecDeque::new(), told: Vec::new() });
+        self.finish = Some(Finish { began: now, stage, heard: None, open: VecDeque::new(), recorded_runs: Vec::new() });
         self.net.heal();
         for place in 0..self.machines.len() {
             self.machines[place].disk.heal();
@@ -153,13 +153,13 @@ impl World {
             return self.ask(Query::Runs { after: None, limit: 1000 }, None, Stage::ListRuns);
         };
         let Some(finish) = &mut self.finish else { return };
-        finish.told = runs.iter().map(|run| run.run.clone()).filter(stands_in_history).collect();
+        finish.recorded_runs = runs.iter().map(|run| run.run.clone()).filter(is_recorded_run).collect();
         // The service would not list a run that it has lost.
-        finish.told.extend(self.history.standing_runs());
-        finish.told.sort();
-        finish.told.dedup();
+        finish.recorded_runs.extend(self.history.standing_runs());
+        finish.recorded_runs.sort();
+        finish.recorded_runs.dedup();
         finish.open = runs.into_iter().filter(|run| !run.status.is_terminal()).collect();
-        if finish.told.is_empty() {
+        if finish.recorded_runs.is_empty() {
             return self.found_a_run();
         }
         self.next_run();
@@ -255,7 +255,7 @@ impl World {
     fn read_next(&mut self, run: usize, place: usize) {
         let Some(finish) = &self.finish else { return };
         let (run, place) = if place == self.machines.len() { (run + 1, 0) } else { (run, place) };
-        let Some(name) = finish.told.get(run).cloned() else { return self.converge() };
+        let Some(name) = finish.recorded_runs.get(run).cloned() else { return self.converge() };
         let value = history::run_read(&name, &self.machines[place].name);
         let process = self.workers[self.options.workers].process();
         self.history.invoke(self.queue.now(), process, "read-run", value);
@@ -266,13 +266,13 @@ impl World {
         self.ask(Query::Run { run: name }, Some(place), Stage::ReadRun { run, place });
     }
 
-    fn told_run(&self, run: usize) -> RunId {
-        let told = self.finish.as_ref().and_then(|finish| finish.told.get(run));
-        told.cloned().unwrap_or_else(|| self.directory.first_run())
+    fn recorded_run(&self, run: usize) -> RunId {
+        let recorded_runs = self.finish.as_ref().and_then(|finish| finish.recorded_runs.get(run));
+        recorded_runs.cloned().unwrap_or_else(|| self.directory.first_run())
     }
 
     fn read_run(&mut self, run: usize, place: usize, heard: Heard) {
-        let name = self.told_run(run);
+        let name = self.recorded_run(run);
         let Some(Ok(Reply::Read { view: Ok(View::Run(summary)), applied })) = heard else {
             return self.not_read(run, place, name, heard);
         };
@@ -281,7 +281,7 @@ impl World {
     }
 
     fn read_shards(&mut self, run: usize, place: usize, status: (RunStatus, u64), heard: Heard) {
-        let name = self.told_run(run);
+        let name = self.recorded_run(run);
         let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), applied })) = heard else {
             return self.not_read(run, place, name, heard);
         };

@@ -36,7 +36,7 @@ pub(super) struct Talk {
     next_publish: Time,
     published: u64,
     /// The members last passed to the gossip node.
-    told: Vec<NodeId>,
+    known_members: Vec<NodeId>,
     /// What came while the process was stopped.
     inbox: Vec<(NodeId, Box<Message>)>,
     wake: Nanos,
@@ -77,8 +77,14 @@ impl World {
         let mut config = Config::new(machine.id, address(&machine.name), incarnation, seed);
         config.membership = settings();
         let node = Node::with_bug(config, time, self.planted).expect("the address of a node is a good one");
-        let talk =
-            Talk { node, next_publish: time, published: 0, told: Vec::new(), inbox: Vec::new(), wake: Nanos::MAX };
+        let talk = Talk {
+            node,
+            next_publish: time,
+            published: 0,
+            known_members: Vec::new(),
+            inbox: Vec::new(),
+            wake: Nanos::MAX,
+        };
         if let Some(process) = &mut machine.process {
             process.talk = Some(talk);
         }
@@ -105,8 +111,8 @@ impl World {
         let nodes = &process.group.members().nodes;
         let members: Vec<NodeId> = nodes.iter().map(|member| member.id).collect();
         let peers = nodes.iter().map(|member| Peer { id: member.id, address: member.address.clone() });
-        let join = (members != talk.told).then(|| Input::Join { peers: peers.collect() });
-        talk.told = members;
+        let join = (members != talk.known_members).then(|| Input::Join { peers: peers.collect() });
+        talk.known_members = members;
         self.gossip(place, Input::Publish { key: keys::ROLE.into(), value: role.into() });
         if let Some(value) = leader {
             self.gossip(place, Input::Publish { key: keys::LEADER.into(), value });
@@ -278,14 +284,14 @@ impl World {
             let machine = &self.machines[*self.places.get(id as usize)?];
             // The view may still hold a Raft id that the machine no longer has.
             let name = if machine.id == id { machine.name.clone() } else { format!("{}#{id}", machine.name) };
-            let mut said = Map::new();
+            let mut entries = Map::new();
             for (key, value) in member.facts {
                 let number = value.parse().ok().filter(|_| key == BEAT).map(Value::Int);
-                said.insert(Value::Str(key), number.unwrap_or(Value::Str(value)));
+                entries.insert(Value::Str(key), number.unwrap_or(Value::Str(value)));
             }
             let standing = format!("{:?}", member.standing.status).to_ascii_lowercase();
-            said.insert("standing".into(), Value::keyword(standing));
-            seen.insert(name.into(), said.into());
+            entries.insert("standing".into(), Value::keyword(standing));
+            seen.insert(name.into(), entries.into());
         }
         Some(seen.into())
     }

@@ -300,7 +300,7 @@ impl World {
     /// Runs to the end, or to the first violation.
     pub fn run(&mut self) -> Option<Violation> {
         let mut rng = Rng::stream(self.options.seed, Subject::Operator);
-        self.tell_clocks();
+        self.record_clocks();
         for place in 0..self.machines.len() {
             self.queue.after(rng.within(0, 5 * MILLI), Event::Start { place });
         }
@@ -342,7 +342,7 @@ impl World {
             (Rare::ForgottenByBytes, large > 0),
         ];
         seen.into_iter().filter(|(_, seen)| *seen).for_each(|(rare, _)| self.reach.event(rare));
-        self.history.tell_unheard(ledger.effects());
+        self.history.record_unanswered(ledger.effects());
     }
 
     /// The figures so far.

@@ -16,7 +16,7 @@ impl World {
     }
 
     /// Records the clocks that start skewed. The judge needs them to decide whether beliefs count.
-    pub(super) fn tell_clocks(&mut self) {
+    pub(super) fn record_clocks(&mut self) {
         let nodes = self.machines.iter().map(|machine| (machine.name.as_str(), &machine.clock));
         let workers = self.workers.iter().map(|worker| (worker.name.as_str(), &worker.clock));
         let off = nodes.chain(workers).filter(|(_, clock)| clock.rate() != TRUE_RATE);
@@ -27,12 +27,12 @@ impl World {
         }
     }
 
-    fn tell_clock(&mut self, name: &str, value: Value) {
+    fn record_clock(&mut self, name: &str, value: Value) {
         self.history.nemesis(self.queue.now(), "skew", named([(name, value)]));
     }
 
     /// Records the start of a scheduled fault. Kills, pauses and replacements are recorded where they happen.
-    pub(super) fn tell_strike(&mut self, planned: &Planned, place: Option<usize>) {
+    pub(super) fn record_fault(&mut self, planned: &Planned, place: Option<usize>) {
         let now = self.queue.now();
         match &planned.action {
             Action::Cut(links) => self.history.nemesis(now, "start-partition", self.grudge(links)),
@@ -44,12 +44,12 @@ impl World {
             Action::WorkerRate(worker, _) => {
                 let worker = &self.workers[*worker];
                 let (name, value) = (worker.name.as_str().to_owned(), skew(&worker.clock));
-                self.tell_clock(&name, value);
+                self.record_clock(&name, value);
             }
             Action::JumpWall(..) | Action::Rate(..) => {
                 let Some(machine) = place.map(|place| &self.machines[place]) else { return };
                 let (name, value) = (machine.name.clone(), skew(&machine.clock));
-                self.tell_clock(&name, value);
+                self.record_clock(&name, value);
             }
             Action::CutWorker(worker) | Action::PauseWorker(worker) => {
                 let value = Value::Vec(vec![self.workers[*worker].name.as_str().into()]);
@@ -64,7 +64,7 @@ impl World {
     }
 
     /// Records the end of a scheduled fault.
-    pub(super) fn tell_mend(&mut self, planned: &Planned) {
+    pub(super) fn record_fault_end(&mut self, planned: &Planned) {
         let now = self.queue.now();
         match &planned.action {
             Action::Cut(links) => self.history.nemesis(now, "stop-partition", self.grudge(links)),

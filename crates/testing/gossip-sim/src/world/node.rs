@@ -60,7 +60,7 @@ pub(super) struct Process {
     pub(super) planned: Time,
     pub(super) talk: Option<Talk>,
     /// The build that each peer last announced.
-    pub(super) told: BTreeMap<NodeId, Known>,
+    pub(super) peer_builds: BTreeMap<NodeId, Known>,
 }
 
 /// One machine.

@@ -58,7 +58,7 @@ impl World {
             wake: Nanos::MAX,
             planned: Time::ZERO,
             talk: None,
-            told: Default::default(),
+            peer_builds: Default::default(),
         });
         self.trace.mark(now, 0x100 | place as u64);
         self.trace.line(now, || format!("n{} starts, life {life}, raft id {id}", place + 1));

@@ -53,13 +53,13 @@ impl World {
         if !took_hold {
             // A machine keeps its new rate for its next process, so the judge must know it.
             if matches!(planned.action, Action::Rate(..)) {
-                self.tell_strike(&planned, place);
+                self.record_fault(&planned, place);
             }
             return;
         }
         self.mark_fault(planned.fault);
         self.trace.line(now, || format!("FAULT #{number} {planned}{}", whom(place)));
-        self.tell_strike(&planned, place);
+        self.record_fault(&planned, place);
         self.queue.after(planned.lasts, Event::Mend(number));
     }
 
@@ -172,7 +172,7 @@ impl World {
             _ => return,
         }
         self.trace.line(now, || format!("END   #{number} {}{}", planned.fault.name(), whom(place)));
-        self.tell_mend(&planned);
+        self.record_fault_end(&planned);
     }
 
     /// Asks the leader to hand over to the node in this place.

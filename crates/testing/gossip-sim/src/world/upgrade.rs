@@ -79,7 +79,7 @@ impl World {
         let Some(process) = self.machines[to].process.as_mut().filter(|process| process.stopped.is_none()) else {
             return;
         };
-        if process.told.insert(node, build).unwrap_or_default() != build {
+        if process.peer_builds.insert(node, build).unwrap_or_default() != build {
             self.input(to, Input::Level(node, build));
         }
     }

@@ -33,10 +33,10 @@ fn other_seeds_go_other_ways() {
 
 #[test]
 fn a_readable_trace_changes_nothing() {
-    let told = run(&plan(5, Level::Stormy, Length::Short));
-    let untold = run(&Plan::new(5, Level::Stormy, Length::Short));
-    assert_eq!((told.digest, told.stats), (untold.digest, untold.stats));
-    assert!(untold.trace.is_empty());
+    let traced = run(&plan(5, Level::Stormy, Length::Short));
+    let untraced = run(&Plan::new(5, Level::Stormy, Length::Short));
+    assert_eq!((traced.digest, traced.stats), (untraced.digest, untraced.stats));
+    assert!(untraced.trace.is_empty());
 }
 
 #[test]

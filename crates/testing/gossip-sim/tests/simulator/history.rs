@@ -32,16 +32,16 @@ fn a_history_that_is_read_back_gets_the_same_verdict() {
 }
 
 #[test]
-fn faults_are_told_in_the_words_of_every_tier() {
-    let mut told: Vec<String> = Vec::new();
+fn faults_are_recorded_under_the_names_of_every_tier() {
+    let mut recorded: Vec<String> = Vec::new();
     for seed in (4..200).step_by(4) {
         let outcome = run(&Plan::new(seed, Level::Radioactive, mixed(seed)));
-        told.extend(outcome.history.iter().filter(|op| op.process == Process::Nemesis).map(|op| op.f.to_string()));
+        recorded.extend(outcome.history.iter().filter(|op| op.process == Process::Nemesis).map(|op| op.f.to_string()));
     }
     let words =
         ["kill", "start", "pause", "resume", "start-partition", "stop-partition", "skew", "grow", "shrink", "heal"];
     for word in words {
-        assert!(told.iter().any(|f| f == word), "no :{word} in fifty histories");
+        assert!(recorded.iter().any(|f| f == word), "no :{word} in fifty histories");
     }
 }
 
@@ -52,13 +52,13 @@ fn answered(op: &Op) -> Option<(&str, &str)> {
 }
 
 #[test]
-fn reads_of_runs_under_load_and_every_step_of_a_founding_are_told() {
-    let mut told: BTreeMap<String, u32> = BTreeMap::new();
+fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
+    let mut recorded: BTreeMap<String, u32> = BTreeMap::new();
     for seed in (4..400).step_by(4) {
         let outcome = run(&Plan::new(seed, Level::Stormy, mixed(seed)));
         let heal = outcome.history.iter().position(|op| op.f == "heal").expect("it healed");
         let (mut foundings, mut registered) = (BTreeSet::new(), BTreeMap::new());
-        let mut note = |what: &str| *told.entry(what.to_owned()).or_default() += 1;
+        let mut note = |what: &str| *recorded.entry(what.to_owned()).or_default() += 1;
         for op in &outcome.history[..heal] {
             if op.typ == OpType::Ok && op.value.get("stale").is_some() {
                 note(if op.f == "read-run" { "stale read-run" } else { "stale read-shard" });
@@ -89,5 +89,5 @@ fn reads_of_runs_under_load_and_every_step_of_a_founding_are_told() {
         "register, second step",
         "founding of a throwaway run, again",
     ];
-    assert!(words.iter().all(|word| told.get(*word).is_some_and(|&count| count >= 3)), "{told:?}");
+    assert!(words.iter().all(|word| recorded.get(*word).is_some_and(|&count| count >= 3)), "{recorded:?}");
 }

@@ -57,9 +57,9 @@ mod mutants {
         let mut strayed = Vec::new();
         for (bug, level, seeds, words) in KEPT {
             for &seed in seeds {
-                let said = play(seed, level, Planted::from(bug)).violation.map(|violation| violation.to_string());
-                if !said.as_ref().is_some_and(|said| said.starts_with(words)) {
-                    strayed.push(format!("{}, level {level} seed {seed}: {said:?}", bug.name()));
+                let message = play(seed, level, Planted::from(bug)).violation.map(|violation| violation.to_string());
+                if !message.as_ref().is_some_and(|message| message.starts_with(words)) {
+                    strayed.push(format!("{}, level {level} seed {seed}: {message:?}", bug.name()));
                 }
             }
         }

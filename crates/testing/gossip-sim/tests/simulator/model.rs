@@ -162,7 +162,7 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
     let quotas = Quotas { runs_per_tenant: ALLOWED.runs as u64, shards_per_tenant: ALLOWED.shards };
     let mut state = State::new(quotas, Planted::NONE);
     let mut model = Model::new(ALLOWED);
-    let mut told = std::collections::BTreeSet::new();
+    let mut reached = std::collections::BTreeSet::new();
     for (index, (run, op_id, op, expected)) in (1..).zip(story()) {
         let tenant = TenantId::parse("tenant", "t").unwrap();
         let command = Command { tenant, run: RunId::parse("run", run).unwrap(), op_id: OpId(op_id), op };
@@ -170,7 +170,7 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         let answer = state.apply(index, stamp, &command);
         let reason = answer.as_ref().err().map_or("", Rejection::reason);
         assert_eq!(reason, expected, "{command:?}: {answer:?}");
-        told.insert(reason);
+        reached.insert(reason);
         // The quota is full when the bad cuts are sent, so both reasons are right.
         let due = if reason == "SPLIT_POINT_INVALID" { "LIMIT_EXCEEDED" } else { reason };
         for untrue in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
@@ -185,7 +185,8 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         let checked = model.applied(index, stamp, &command, &answer, state.effect(index));
         checked.unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
     }
-    let missing: Vec<&str> = refusals().iter().map(Rejection::reason).filter(|reason| !told.contains(reason)).collect();
+    let missing: Vec<&str> =
+        refusals().iter().map(Rejection::reason).filter(|reason| !reached.contains(reason)).collect();
     assert_eq!(missing, Vec::<&str>::new(), "reasons that no answer of the story gave");
 }
 

@@ -26,7 +26,7 @@ fn honest_runs_are_replayed_as_a_whole_and_found_right() {
 
 /// As in a run during which nodes of the last release answer.
 #[test]
-fn honest_runs_that_tell_no_places_are_searched_and_found_right() {
+fn honest_runs_without_log_indexes_pass_the_search() {
     let mut wrong = Vec::new();
     for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
         for seed in 1..=60 {

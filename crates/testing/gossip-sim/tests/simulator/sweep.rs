@@ -52,14 +52,17 @@ fn a_sweep_fails_for_a_fault_that_its_level_lacks_and_for_one_that_it_never_reac
     for level in [Level::Sunny, Level::Stormy] {
         let plain = || sweep(level, 1, Until::Seeds(1), |seed| Plan::new(seed, level, mixed(seed)));
         assert_eq!(verdict(&[plain()], none).0, Verdict::Pass);
-        let (found, said) = verdict(&[plain()], Demands { coverage: true, ..none });
-        assert!(found == Verdict::Violation && said[0].contains("never reached"), "{said:?}");
+        let (found, messages) = verdict(&[plain()], Demands { coverage: true, ..none });
+        assert!(found == Verdict::Violation && messages[0].contains("never reached"), "{messages:?}");
         for fault in lacks(level) {
             let (mut swept, mut reach) = (plain(), Reach::default());
             reach.fault(fault);
             swept.coverage.add(&reach);
-            let (found, said) = verdict(&[plain(), swept], none);
-            assert!(found == Verdict::Violation && said.concat().contains(fault.name()), "level {level}: {said:?}");
+            let (found, messages) = verdict(&[plain(), swept], none);
+            assert!(
+                found == Verdict::Violation && messages.concat().contains(fault.name()),
+                "level {level}: {messages:?}"
+            );
         }
     }
 }

@@ -66,7 +66,7 @@ fn a_page_fits_a_phone_and_shows_the_leases_of_a_run_that_passed() {
 }
 
 #[test]
-fn what_counted_beside_the_checks_is_told() {
+fn a_page_lists_troubles() {
     let ops = history(&[acquire("a", 1).into()]);
     let troubles = Troubles { system: vec!["n3 <ended>".to_owned()], ..Troubles::default() };
     let verdict = judge(&ops, &Options::default()).unwrap().with_troubles(troubles);

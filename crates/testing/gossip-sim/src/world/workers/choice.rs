@@ -111,8 +111,8 @@ impl World {
                 let op = worker.malformed(shard);
                 let command = worker.command(&run, op);
                 // Malformed commands are not recorded, because a history cannot express all of them.
-                let untold = command.check().is_err();
-                Some(Draft { untold, ..self.odd_draft(place, command, 0) })
+                let unrecorded = command.check().is_err();
+                Some(Draft { unrecorded, ..self.odd_draft(place, command, 0) })
             }
             10 => {
                 let command = worker.command(&run, Op::CompleteRun);

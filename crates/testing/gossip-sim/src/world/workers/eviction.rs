@@ -43,7 +43,7 @@ pub(super) struct Eviction {
 
 impl Eviction {
     pub(super) fn new(kind: EvictionBy) -> Self {
-        Eviction { kind, target: None, founded: kind == EvictionBy::Told, tried: 0, wrote: Vec::new(), late: None }
+        Eviction { kind, target: None, founded: kind == EvictionBy::Recorded, tried: 0, wrote: Vec::new(), late: None }
     }
 
     /// Takes note of an answer.
@@ -68,7 +68,7 @@ impl Eviction {
         let count = self.wrote.len();
         let edge = count - OP_LOG_PER_SHARD.min(count);
         match self.kind {
-            EvictionBy::Told => {
+            EvictionBy::Recorded => {
                 let harmless = |at: &usize| matches!(self.wrote[*at].0.op, Op::Checkpoint { .. });
                 let (old, new) = (0..edge, count.saturating_sub(OP_LOG_PER_SHARD - SLACK)..count);
                 let some = |places: std::ops::Range<usize>, rng: &mut Rng| {

@@ -7,7 +7,7 @@ use gossip_core::coordination::{Answer, Command, Key, LeaseRef, Op, Range, RunId
 use gossip_core::mutants::Mutant;
 use gossip_core::time::Time;
 
-use super::{Failure, Lease, Sent, Worker, lease_of, stands_in_history};
+use super::{Failure, Lease, Sent, Worker, is_recorded_run, lease_of};
 use crate::faults::options::Options;
 use crate::reach::Event as Rare;
 use crate::world::World;
@@ -123,7 +123,7 @@ fn ends_lease(op: &Op) -> bool {
 impl World {
     /// Handles a success. Returns the real time until which the worker believes in the granted lease.
     pub(super) fn learn(&mut self, place: usize, command: &Command, answer: &Answer, first: Time) -> Nanos {
-        if self.workers[place].scanner.is_some() && !stands_in_history(&command.run) {
+        if self.workers[place].scanner.is_some() && !is_recorded_run(&command.run) {
             // A scan's shards are for scanners alone.
             return 0;
         }
@@ -199,7 +199,7 @@ impl World {
         let Directory { shards, parked, .. } = &mut self.directory;
         [shards, parked].into_iter().for_each(|known| known.retain(|(of, _)| of != run));
         self.throwaway_runs.remove(run);
-        if stands_in_history(run) {
+        if is_recorded_run(run) {
             self.reach.event(Rare::RunDeleted);
         }
     }

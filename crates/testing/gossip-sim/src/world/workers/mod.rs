@@ -35,7 +35,7 @@ use crate::rng::{Rng, Subject};
 
 use eviction::Eviction;
 pub(super) use learn::Directory;
-pub(super) use recorded::stands_in_history;
+pub(super) use recorded::is_recorded_run;
 use recorded::{is_recorded, recorded};
 use scan::Scanner;
 pub(super) use scan::{Folder, scanners};
@@ -117,21 +117,21 @@ pub(super) struct Draft {
     /// For a replay, when its op id was first sent.
     first: Option<Time>,
     /// Not recorded here: it is malformed, or its caller records it.
-    untold: bool,
+    unrecorded: bool,
 }
 
 impl Draft {
     /// One of the operator's questions.
     pub(super) fn new(ask: Ask, at: Option<usize>) -> Self {
-        Draft { ask, at, first: None, untold: true }
+        Draft { ask, at, first: None, unrecorded: true }
     }
 
     pub(super) fn submit(command: Command, wait: Nanos) -> Self {
-        Draft { ask: Ask::Submit { command, wait, unchecked: false }, at: None, first: None, untold: false }
+        Draft { ask: Ask::Submit { command, wait, unchecked: false }, at: None, first: None, unrecorded: false }
     }
 
     fn query(query: TenantQuery, stale: bool, at: usize) -> Self {
-        Draft { ask: Ask::Query { query, stale }, at: Some(at), first: None, untold: false }
+        Draft { ask: Ask::Query { query, stale }, at: Some(at), first: None, unrecorded: false }
     }
 }
 
@@ -231,7 +231,7 @@ impl Worker {
 /// The tenant of a run. Side runs have their own, because they are not recorded and deleting them raises the fences of
 /// later shards.
 fn tenant_of(run: &RunId) -> TenantId {
-    let name = if stands_in_history(run) { "main" } else { "side" };
+    let name = if is_recorded_run(run) { "main" } else { "side" };
     TenantId::parse("tenant", name).expect("a good name")
 }
 
@@ -302,7 +302,7 @@ impl World {
         self.operations += 1;
         let worker = &mut self.workers[place];
         let (f, value) = recorded(&draft.ask);
-        let value = value.filter(|_| is_recorded(&draft.ask) && !draft.untold);
+        let value = value.filter(|_| is_recorded(&draft.ask) && !draft.unrecorded);
         if let Some(value) = &value {
             self.history.invoke(now, worker.process, f, value.clone());
         }
@@ -332,8 +332,8 @@ impl World {
             // No caller waits for the copy. It may arrive much later, and take effect if the original did not.
             call.indefinite = true;
             let late = worker.rng.within(0, 400) * MILLI;
-            let nobody = Caller { party: place, attempt: 0 };
-            self.send(asked, nobody, ask.clone(), patience, delay + late);
+            let no_caller = Caller { party: place, attempt: 0 };
+            self.send(asked, no_caller, ask.clone(), patience, delay + late);
         }
         self.send(asked, caller, ask, patience, delay);
         self.queue.after(delay + patience, Event::Patience { caller });

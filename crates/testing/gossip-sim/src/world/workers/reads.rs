@@ -27,7 +27,7 @@ impl World {
             let run = run.clone();
             return self.read_on(place, call, run, stale, (summary.status, applied));
         }
-        self.tell_read(place, call, applied, view);
+        self.record_read(place, call, applied, view);
         self.go_on(place);
     }
 
@@ -53,7 +53,7 @@ impl World {
         self.attempt(place, 0);
     }
 
-    fn tell_read(&mut self, place: usize, call: Call, applied: u64, view: &View) {
+    fn record_read(&mut self, place: usize, call: Call, applied: u64, view: &View) {
         let (now, process) = (self.queue.now(), self.workers[place].process);
         let Some(sent) = call.value else { return };
         match (view, call.status) {

@@ -7,7 +7,7 @@ use crate::history;
 use crate::world::request::Ask;
 
 /// Whether calls about this run are recorded. Those about side runs are not.
-pub(in crate::world) fn stands_in_history(run: &RunId) -> bool {
+pub(in crate::world) fn is_recorded_run(run: &RunId) -> bool {
     run.as_str().starts_with(['r', super::throwaway::INITIAL])
 }
 
@@ -16,12 +16,12 @@ pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
     match ask {
         Ask::Submit { command, .. } => (command.op.name(), Some(history::invocation(command))),
         Ask::Query { query, stale } => {
-            let told = |value: Value| Some(if *stale { value.with("stale", true) } else { value });
+            let with_staleness = |value: Value| Some(if *stale { value.with("stale", true) } else { value });
             match &query.query {
                 Query::Shard { run, shard } => {
-                    ("read-shard", told(Value::map([("run", run.as_str()), ("shard", shard.as_str())])))
+                    ("read-shard", with_staleness(Value::map([("run", run.as_str()), ("shard", shard.as_str())])))
                 }
-                Query::Run { run } => ("read-run", told(Value::map([("run", run.as_str())]))),
+                Query::Run { run } => ("read-run", with_staleness(Value::map([("run", run.as_str())]))),
                 _ => ("read", None),
             }
         }
@@ -32,9 +32,9 @@ pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
 /// Whether the call is recorded.
 pub(super) fn is_recorded(ask: &Ask) -> bool {
     match ask {
-        Ask::Submit { command, .. } => stands_in_history(&command.run),
+        Ask::Submit { command, .. } => is_recorded_run(&command.run),
         Ask::Query { query: TenantQuery { query: Query::Shard { run, .. } | Query::Run { run }, .. }, .. } => {
-            stands_in_history(run)
+            is_recorded_run(run)
         }
         _ => false,
     }

@@ -7,7 +7,7 @@ use crate::service::{Ask, Bytes, Cursor, Id, Missing, Range, Status, Write, read
 
 /// The shard's fields in an answer. An outer `None` means that the field was not recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Shown {
+pub(super) struct Observed {
     /// The highest lease clock seen on any shard before the call was sent.
     pub(super) clock: u64,
     pub(super) status: Option<Option<Status>>,
@@ -22,12 +22,12 @@ pub(super) struct Shown {
     pub(super) parts: Vec<Range>,
 }
 
-impl Shown {
+impl Observed {
     /// Reads a shard record or a grant.
     pub(super) fn of_record(record: &Value) -> Self {
         let bound = |key| record.get(key).map(|bound| read_bytes(Some(bound)));
         let cursor = || record.some("cursor").map(|cursor| with_ids(read_cursor(cursor), record));
-        Shown {
+        Observed {
             status: record.some("status").map(status),
             fence: natural(record.get("fence")),
             worker: record.get("worker").map(|worker| (!worker.is_nil()).then(|| name(worker).into())),
@@ -35,7 +35,7 @@ impl Shown {
             cursor: record.get("cursor").map(|_| cursor()),
             start: bound("start"),
             end: bound("end"),
-            ..Shown::default()
+            ..Observed::default()
         }
     }
 
@@ -44,10 +44,10 @@ impl Shown {
         let answer = call.completion.map_or(&Value::Nil, |op| &op.value);
         let number = |key| natural(answer.get(key));
         match call.f() {
-            f if is_grant(f) => Shown { granted: number("granted"), ..Shown::of_record(answer) },
-            "renew" => Shown { granted: number("granted"), deadline: number("deadline"), ..Shown::default() },
-            "unpark" => Shown { fence: number("fence"), ..Shown::default() },
-            _ => Shown { parts: made(call).map(|(_, part)| read_range(part)).collect(), ..Shown::default() },
+            f if is_grant(f) => Observed { granted: number("granted"), ..Observed::of_record(answer) },
+            "renew" => Observed { granted: number("granted"), deadline: number("deadline"), ..Observed::default() },
+            "unpark" => Observed { fence: number("fence"), ..Observed::default() },
+            _ => Observed { parts: made(call).map(|(_, part)| read_range(part)).collect(), ..Observed::default() },
         }
     }
 }
