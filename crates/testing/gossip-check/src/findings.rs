@@ -102,7 +102,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// Nothing checked is no pass.
+    /// A recording with no checked answer is unknown.
     pub fn validity(&self) -> Validity {
         match (self.broken.is_empty(), self.unsure.is_empty() && self.count > 0) {
             (false, _) => Validity::False,

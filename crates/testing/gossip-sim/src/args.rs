@@ -158,7 +158,7 @@ fn parse_fault(text: &str) -> Result<Fault, String> {
 
 fn parse_step(text: &str) -> Result<Step, String> {
     let parts = text.split_once('.').and_then(|(worker, step)| Some((worker.parse().ok()?, step.parse().ok()?)));
-    parts.ok_or_else(|| format!("{text:?} is no worker and step, as in 2.17"))
+    parts.ok_or_else(|| format!("{text:?} is not a worker and step, such as 2.17"))
 }
 
 #[cfg(feature = "mutants")]
@@ -168,7 +168,8 @@ fn plant(name: &str) -> anyhow::Result<Planted> {
 
 #[cfg(not(feature = "mutants"))]
 fn plant(name: &str) -> anyhow::Result<Planted> {
-    Err(anyhow::anyhow!("this build holds no planted bugs, {name:?} neither")).context("build with --features mutants")
+    Err(anyhow::anyhow!("cannot plant {name:?}: this build has no planted bugs"))
+        .context("build with --features mutants")
 }
 
 fn planted(name: Option<&str>) -> anyhow::Result<Planted> {
@@ -212,7 +213,7 @@ impl Cli {
             && matches.get_flag("swarm")
             && ["level", "levels"].into_iter().any(|id| is_typed(matches, id))
         {
-            let what = "--swarm stands in the place of a level: give one of the two\n";
+            let what = "--swarm replaces the level: give only one of them\n";
             return Err(Cli::command().error(clap::error::ErrorKind::ArgumentConflict, what));
         }
         Cli::from_arg_matches(&matches)

@@ -184,7 +184,7 @@ fn meta(plan: &Plan, times: u32) -> u8 {
         let again = run(plan);
         if (again.digest, &again.trace) != (first.digest, &first.trace) {
             let differs = first.trace.lines().zip(again.trace.lines()).find(|(a, b)| a != b);
-            stdout::line(format_args!("VIOLATION the same seed went another way: {differs:?}"));
+            stdout::line(format_args!("VIOLATION the same seed gave a different run: {differs:?}"));
             return VIOLATION;
         }
     }

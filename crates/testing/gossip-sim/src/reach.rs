@@ -53,9 +53,9 @@ events! {
     Split = "split",
     /// A run was ended while workers were using it.
     RunEnded = "run-ended",
-    /// A run that stands in the history was deleted.
+    /// A recorded run was deleted.
     RunDeleted = "run-deleted",
-    /// A run that stands in the history and had not ended was to be deleted, and that was refused.
+    /// The deletion of a recorded run was refused because it had not ended.
     DeletionRefused = "deletion-refused",
     /// A node was taken for dead by another one's gossip.
     MemberDead = "member-dead",

@@ -194,7 +194,7 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Whether anything was checked. A run without checks does not pass.
+    /// Whether nothing was checked. Such a run does not pass.
     pub fn is_empty(&self, plan: &Plan) -> bool {
         self.stats.applies == 0
             || (plan.judged && self.violation.is_none() && self.judged.iter().all(|&count| count == 0))
@@ -263,7 +263,7 @@ pub fn quiet_panics() {
 
 fn describe_panic(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
-    let text = text.unwrap_or("a panic without words");
+    let text = text.unwrap_or("a panic without a message");
     match PANICKED_AT.take() {
         Some(place) => format!("{text} ({})", short_place(&place)),
         None => text.to_owned(),

@@ -65,11 +65,11 @@ pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
 /// Describes what a failed heal leaves unjudged. Such a run cannot pass.
 pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
-        Healing::Open => Some("the faults were not ended: no node owed service".to_owned()),
-        Healing::BrokenOff => Some("the recording breaks off before the end: no node owed service".to_owned()),
+        Healing::Open => Some("the faults were not ended, so progress was not checked".to_owned()),
+        Healing::BrokenOff => Some("the recording breaks off early, so progress was not checked".to_owned()),
         Healing::Over { unmended } if !unmended.is_empty() => {
             let nodes: Vec<&str> = unmended.iter().map(AsRef::as_ref).collect();
-            Some(format!("the faults of {} were not ended: it owed no service", nodes.join(", ")))
+            Some(format!("the faults of {} were not ended, so progress was not checked there", nodes.join(", ")))
         }
         Healing::Over { .. } => last_heal(ops).filter(|heal| has_failed(heal)).map(|_| "the heal failed".to_owned()),
     }
@@ -101,6 +101,6 @@ mod tests {
         assert_eq!(healing(&format!(":value {{:unmended [\"n2\" \"n3\"]}} {failed}")), None, "no majority is left");
         assert_eq!(healing(":value {:unmended [\"n3\"]} :error [:not-serving \"n2\"]"), but(&["n3"]));
         assert_eq!(healing(":value {:unmended [\"n1\" \"n2\" \"n3\"]}"), None, "a heal that was only begun");
-        assert_eq!(healing(":value {:unmended \"n3\"}"), None, "what cannot be read may have named anybody");
+        assert_eq!(healing(":value {:unmended \"n3\"}"), None, "an unreadable list could name any node");
     }
 }

@@ -81,7 +81,7 @@ impl<'a> Parser<'a> {
     /// The next form.
     pub(super) fn value(&mut self) -> Result<Value> {
         let Some(byte) = self.skip_blank()? else {
-            return Err(self.incomplete("ends where a value must stand"));
+            return Err(self.incomplete("ends where a value is expected"));
         };
         match byte {
             b':' => Ok(Value::Keyword(self.keyword()?.to_owned())),
@@ -119,9 +119,9 @@ impl<'a> Parser<'a> {
                     entry(self, name)?;
                 }
                 Some(b'"') => {
-                    return Err(self.bad(format!("has a key that is no keyword, as in JSON: {AN_OP}")).into());
+                    return Err(self.bad(format!("has a key that is not a keyword, as in JSON: {AN_OP}")).into());
                 }
-                Some(_) => return Err(self.bad("has a key that is no keyword".to_owned()).into()),
+                Some(_) => return Err(self.bad("has a key that is not a keyword".to_owned()).into()),
             }
         }
     }

@@ -22,7 +22,7 @@ impl Recording {
     /// The warning for a truncated recording.
     pub fn trouble(&self) -> Option<String> {
         let how = self.broken_off.as_ref()?;
-        Some(format!("the recording breaks off, and what stands before was judged: {how}"))
+        Some(format!("the recording breaks off, and was judged up to that point: {how}"))
     }
 }
 
@@ -63,7 +63,7 @@ pub fn open(path: &Path) -> Result<Reader<Box<dyn BufRead>>, FileError> {
     let cannot = |source| FileError::Open { path: path.to_owned(), source };
     let file = File::open(path).map_err(cannot)?;
     if path.is_dir() {
-        return Err(cannot(io::Error::other("it is a folder, and a history a file in it, such as history.edn")));
+        return Err(cannot(io::Error::other("it is a folder: name the history file in it, such as history.edn")));
     }
     text(BufReader::new(file)).map(read).map_err(cannot)
 }

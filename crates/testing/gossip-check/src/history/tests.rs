@@ -134,10 +134,10 @@ fn an_error_names_line_and_field() {
         ("{:process 0 :type :ok :f :x :time 0\n :node 1 :node 2}", 2, Some("node"), "is given twice"),
         ("{:process 0 :type :ok :f :x :time 0 :value #\"a}", 1, Some("value"), "ends within a string"),
         ("{:process 0 :type :ok :f :x :time 0 :value {:a 1 :a 2}}", 1, Some("value"), "the key :a twice"),
-        ("\n\n{:process 0\n :type", 3, Some("type"), "ends where a value must stand"),
+        ("\n\n{:process 0\n :type", 3, Some("type"), "ends where a value is expected"),
         ("{:process 0 :type :ok", 1, None, "ends within a map"),
         ("[1 2]", 1, None, "is not a map"),
-        ("{\"process\" 0}", 1, None, "key that is no keyword"),
+        ("{\"process\" 0}", 1, None, "key that is not a keyword"),
     ] {
         let found = error(text);
         assert_eq!((found.line, found.field.as_deref()), (line, field), "{text}: {found}");

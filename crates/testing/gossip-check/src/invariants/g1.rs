@@ -59,7 +59,7 @@ fn silent_nodes(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally:
         }
     }
     for (node, places) in silent {
-        tally.add(Some(facts.violation(format!("node {node} never showed its view"), places)));
+        tally.add(Some(facts.violation(format!("node {node} never returned its view"), places)));
     }
 }
 

@@ -320,7 +320,7 @@ mod tests {
     fn no_fact_passes_a_cut_but_by_way_of_a_third_node() {
         let third = view("n3", 7, 1.5);
         let apart = cut("[\"n1\" \"n2\"] [\"n1\" \"n3\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
-        assert_eq!(violations(&apart), Vec::<String>::new(), "nobody hears n1");
+        assert_eq!(violations(&apart), Vec::<String>::new(), "no node hears n1");
         let bridge = cut("[\"n1\" \"n2\"] [\"n2\" \"n1\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
         assert_eq!(violations(&bridge).len(), 1, "n3 hears both");
         let healed = apart + &line(":nemesis", "info", "stop-partition", "nil", 20.5);
@@ -354,7 +354,7 @@ mod tests {
             violations(&(failed + &publish(7, 1.0) + &view("n2", 3, 20.0))).len()
         };
         assert_eq!(count("start-partition", "{:cut [[\"n1\" \"n2\"]]}"), 0, "laid on one node of two");
-        assert_eq!(count("start-partition", "{:cut [:node :leader]}"), 1, "nobody was found to be cut off");
+        assert_eq!(count("start-partition", "{:cut [:node :leader]}"), 1, "no node was cut off");
         assert_eq!(count("pause", "[\"n2\"]"), 0);
         assert_eq!(count("skew", "[\"n2\"]"), 1);
     }

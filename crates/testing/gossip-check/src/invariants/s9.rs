@@ -91,7 +91,7 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut
         }
     }
     for (file, times) in scanned {
-        wrong.add("scanned and never there", times, || file.to_string());
+        wrong.add("scanned but never planted", times, || file.to_string());
     }
     for (file, places) in found {
         places.iter().for_each(|(place, times)| wrong.add("invented", *times, || format!("{file} {place}")));

@@ -75,7 +75,7 @@ fn s1_beliefs_must_not_overlap_in_real_time() {
     let skewed = Options { rates_are_sane: Some(false), ..Options::only(S1) };
     let verdict = judge(&ops, &skewed).unwrap();
     assert_eq!(verdict.validity, Validity::True);
-    assert!(verdict.checks[0].note.as_ref().unwrap().contains("not judged"));
+    assert!(verdict.checks[0].note.as_ref().unwrap().contains("not checked"));
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_schedule_that_did_nothing_is_unknown() {
     assert_eq!(
         faults(&parts![a.clone(), b.clone(), pause()], wanted()),
         (Unknown, 0, Unknown),
-        "nobody called after it"
+        "no call came after it"
     );
     let either = || vec![MustHappen::Fault(["kill".to_owned(), "pause".to_owned()].into())];
     assert_eq!(faults(&parts![a.clone(), pause(), b.clone()], either()).0, True);

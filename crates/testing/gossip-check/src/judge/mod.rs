@@ -144,7 +144,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
     let is_searched = replayed.is_none();
     let (found, checker, doubt) = match replayed {
-        Some(found) => (found, "replay", "not followed because of calls without an answer"),
+        Some(found) => (found, "replay", "undecided because of unanswered calls"),
         None => (Parts::of(&facts)?.search(options.limits), "wgl", "gave up"),
     };
     let mut checks: Vec<Check> = Vec::new();
@@ -184,7 +184,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     Ok(verdict)
 }
 
-/// Reads a history of any tier and judges it. One that breaks off is judged as far as it goes, and is no pass.
+/// Reads a history of any tier and judges it. One that breaks off is judged as far as it goes, and cannot pass.
 ///
 /// # Errors
 ///
@@ -210,7 +210,7 @@ fn violation_before(path: &Path, options: &Options, damage: FileError) -> Result
     let ops: Vec<Op> = ops.map_while(Result::ok).collect();
     match judge(&ops, &Options { broken_off: true, ..options.clone() }) {
         Ok(verdict) if verdict.validity == Validity::False => {
-            let harness = vec![format!("only what stands before the damage was judged: {damage}")];
+            let harness = vec![format!("only the ops before the damage were judged: {damage}")];
             Ok((ops, verdict.with_troubles(Troubles { harness, ..Troubles::default() })))
         }
         _ => Err(damage),
@@ -252,5 +252,5 @@ fn without_unmended(check: Check, facts: &Facts<'_>) -> Check {
 
 fn note(id: Invariant, facts: &Facts<'_>) -> Option<String> {
     (id == Invariant::S1 && !facts.rates_are_sane)
-        .then(|| "clock rates went beyond the drift margin: what holders believed was not judged".to_owned())
+        .then(|| "clock rates went beyond the drift margin: overlap of the holders' beliefs was not checked".to_owned())
 }

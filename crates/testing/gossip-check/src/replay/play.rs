@@ -189,7 +189,7 @@ impl<'a> Play<'a> {
                 if records.len() != run.shards.len() {
                     return wrong(
                         "S4",
-                        format!("it shows {} shards, and must show {}", records.len(), run.shards.len()),
+                        format!("it shows {} shards, but must show {}", records.len(), run.shards.len()),
                     );
                 }
                 records.iter().try_for_each(|record| check_record(run, record))
@@ -217,14 +217,14 @@ fn absent(call: &Call<'_>, expected: &str) -> Checked {
     if call.reason().as_deref() == Some(expected) {
         return Ok(());
     }
-    wrong("S8", format!("a read shows what is not there: it must be refused as {expected}"))
+    wrong("S8", format!("its target does not exist, so the read must be refused as {expected}"))
 }
 
 fn present(call: &Call<'_>) -> Checked {
     if call.ok() {
         return Ok(());
     }
-    wrong("S8", format!("a read is refused as {}, and what it asks for is there", call.reason().unwrap_or_default()))
+    wrong("S8", format!("a read is refused as {}, but its target exists", call.reason().unwrap_or_default()))
 }
 
 /// Compares a record with the model. It may reveal a deadline that a lost call left uncertain.

@@ -125,7 +125,7 @@ fn a_trace_that_does_not_fail_alone_says_so() {
     let calls = [acquire("a", 1), acquire("b", 5).input("shard", "t"), checkpoint("a", 1, "20")];
     let ops = history(&calls.map(Part::from));
     let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
-    assert!(report.contains("VIOLATION S1") && report.contains("(not the whole story:"), "{report}");
+    assert!(report.contains("VIOLATION S1") && report.contains("(excerpt:"), "{report}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
 /// Printed under a trace that does not fail by itself.
-pub(super) const NOT_ALONE: &str = "(not the whole story: these calls fail only after what else is in the history)";
+pub(super) const NOT_ALONE: &str = "(excerpt: these calls fail only together with the rest of the history)";
 
 /// A part of a history.
 #[derive(Debug, Clone)]

@@ -46,7 +46,7 @@ impl<'a, M: Explains> Part<'a, M> {
         let (entry, culprit) = (&self.entries[failure.stuck], self.calls[failure.stuck]);
         let why =
             failure.states.iter().find_map(|state| self.model.why_not(state, &entry.input, entry.output.as_ref()));
-        let Wrong { id, what } = why.unwrap_or(Wrong { id: "L", what: "the answers beside it rule it out".to_owned() });
+        let Wrong { id, what } = why.unwrap_or(Wrong { id: "L", what: "concurrent answers rule it out".to_owned() });
         let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { "S8" };
         let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
         let is_change =

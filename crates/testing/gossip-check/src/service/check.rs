@@ -54,7 +54,7 @@ pub fn same(expected: &Value, seen: &Value) -> Checked {
         let Some(must) = expected.get(key) else { continue };
         let is = seen.get(key).unwrap_or(&Value::Nil);
         if must != is {
-            return wrong(id, format!(":{key} is {is}, and must be {must}"));
+            return wrong(id, format!(":{key} is {is}, but must be {must}"));
         }
     }
     Ok(())
@@ -75,7 +75,7 @@ impl Service {
             Response::Nothing => None,
         };
         match due {
-            Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, and must be refused as {}", why[0])),
+            Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, but must be refused as {}", why[0])),
             Due::Repeated(_, first) => wrong("S5", format!("it took place again, after entry {first}")),
             Due::New => {
                 let before = undo.then(|| self.before(logged));
@@ -121,12 +121,14 @@ pub(crate) fn broken_by(refusal: &str) -> &'static str {
 fn refused(reason: &str, due: &Due) -> Checked {
     match due {
         Due::Refused(why) if why.contains(&reason) => Ok(()),
-        Due::Refused(why) => wrong(broken_by(why[0]), format!("it is refused as {reason}, and must be as {}", why[0])),
-        Due::Repeated(_, first) => wrong("S5", format!("it is refused as {reason}, and was answered at entry {first}")),
+        Due::Refused(why) => {
+            wrong(broken_by(why[0]), format!("it is refused as {reason}, but the reason must be {}", why[0]))
+        }
+        Due::Repeated(_, first) => wrong("S5", format!("it is refused as {reason}, but it succeeded at entry {first}")),
         Due::New => {
             let absent = matches!(reason, "run-not-found" | "shard-not-found");
             let id = if absent { "S8" } else { "L" };
-            wrong(id, format!("it is refused as {reason}, and nothing is in its way"))
+            wrong(id, format!("it is refused as {reason}, but must succeed"))
         }
     }
 }
@@ -135,9 +137,11 @@ fn refused(reason: &str, due: &Due) -> Checked {
 fn repeated(effect: u64, due: &Due, answer: &Value) -> Checked {
     match due {
         Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.told(Value::Nil), answer),
-        Due::Repeated(_, index) => wrong("S5", format!("it took place at entry {index}, and says {effect}")),
+        Due::Repeated(_, index) => {
+            wrong("S5", format!("it took place at entry {index}, but the answer names entry {effect}"))
+        }
         // A deletion whose answer was lost is known by its run's absence.
         Due::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),
-        _ => wrong("S5", format!("it gets the answer of entry {effect}, and that is not remembered")),
+        _ => wrong("S5", format!("it replays entry {effect}, but the op log has no such answer")),
     }
 }

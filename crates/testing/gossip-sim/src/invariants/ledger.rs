@@ -144,7 +144,7 @@ impl Ledger {
         }
     }
 
-    /// Compares the whole state at this index, of which `bytes` is the snapshot, with that of every other node there.
+    /// Compares the whole state at this index, given as the snapshot `bytes`, with that of every other node there.
     fn check_digest(&mut self, index: u64, bytes: &[u8], state: &State) {
         if self.blind {
             return;

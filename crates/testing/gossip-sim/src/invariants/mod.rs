@@ -17,7 +17,7 @@
 //! | state | the records are what the answers said, on every node; what is refused had to be, for this reason | `ledger`, `model` |
 //! | disk | a node whose disk is damaged never serves | `world/process` |
 //! | voters | a node that was added holds something before it votes | `world/operator` |
-//! | stopped | a node starts from a disk that is well, and its core never gives up | `world/process` |
+//! | stopped | a node starts from a healthy disk, and its core never gives up | `world/process` |
 //! | panic | no assertion of the core fails | `run` |
 //! | history | the judge of `gossip-check` on what the workers saw (S1-S8, L) | `run` |
 

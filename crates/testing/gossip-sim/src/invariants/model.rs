@@ -230,7 +230,5 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
 pub fn at_the_edge(command: &Command, refused: Option<&Rejection>) -> Checked {
     let due = convert::request(command).ask.malformed();
     let right = refused.map_or(due.is_empty(), |why| due.contains(&&*convert::in_history(why.reason())));
-    ensure(right, Rule::State, || {
-        format!("the edge says {refused:?} to {command:?}, and what is wrong with it is {due:?}")
-    })
+    ensure(right, Rule::State, || format!("validation of {command:?} gave {refused:?}, but the model expects {due:?}"))
 }

@@ -32,7 +32,7 @@ pub(super) struct Finish {
     heard: Heard,
     /// Runs that are not known to have ended.
     open: VecDeque<RunSummary>,
-    /// All runs that stand in the history.
+    /// All recorded runs.
     recorded_runs: Vec<RunId>,
 }
 
@@ -100,7 +100,7 @@ impl World {
                 None => format!("{}: down", m.name),
             })
             .collect();
-        format!("the end does not come: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
+        format!("the run does not finish: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
     }
 
     /// The operator's next operation.

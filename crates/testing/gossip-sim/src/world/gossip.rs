@@ -143,7 +143,7 @@ impl World {
         let from = machine.id;
         let time = machine.clock.read(now);
         let Some(talk) = machine.process.as_mut().and_then(|process| process.talk.as_mut()) else { return };
-        talk.node.handle(time, input).expect("nodes say nothing that nodes refuse");
+        talk.node.handle(time, input).expect("nodes send only valid gossip");
         let mut packets = Vec::new();
         while let Some(output) = talk.node.poll() {
             match output {

@@ -99,7 +99,7 @@ impl World {
         let id = self.machines[place].id;
         let votes = |group: &Group<Watched>| group.members().nodes.iter().any(|member| member.id == id && member.voter);
         if group(leader).is_some_and(votes) && group(place).is_some_and(|group| group.status().last_index == 0) {
-            self.fail(Violation::new(Rule::Voters, format!("n{} votes and holds nothing", place + 1)));
+            self.fail(Violation::new(Rule::Voters, format!("n{} is a voter but has no data", place + 1)));
         }
     }
 

@@ -84,7 +84,7 @@ impl World {
             self.reach.fault(Fault::SetBackDisk);
             self.notice_set_back(from);
         } else {
-            let what = format!("n{} does not take n{}, whose disk is well", to + 1, from + 1);
+            let what = format!("n{} rejects n{}, whose disk is healthy", to + 1, from + 1);
             self.fail(Violation::new(Rule::Stopped, what));
         }
         false

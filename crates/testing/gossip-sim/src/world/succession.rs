@@ -78,7 +78,9 @@ impl Successor {
             answer = self.apply(tenant, run, acquire());
         }
         let Ok(Answer::Granted(grant)) = answer else { return Ok(()) };
-        ensure(grant.fence > old.fence, Rule::S2, || format!("after a restore {grant:?} does not outdo {old:?}"))?;
+        ensure(grant.fence > old.fence, Rule::S2, || {
+            format!("after a restore {grant:?} has no higher fence than {old:?}")
+        })?;
         let late = self.apply(tenant, run, Op::Renew { lease: old.clone(), lease_ms: 1_000 });
         ensure(late.is_err(), Rule::S2, || format!("after a restore {old:?} of the lost cluster still counts"))
     }

@@ -28,7 +28,7 @@ fn a_history_that_is_read_back_gets_the_same_verdict() {
         skewed += usize::from(read.iter().any(|op| op.process == Process::Nemesis && op.f == "skew"));
         wild += usize::from(!after.rates_are_sane);
     }
-    assert!(skewed >= 6 && (1..8).contains(&wild), "{skewed} histories tell of clocks, {wild} of wild ones");
+    assert!(skewed >= 6 && (1..8).contains(&wild), "{skewed} histories have skewed clocks, {wild} have wild ones");
 }
 
 #[test]

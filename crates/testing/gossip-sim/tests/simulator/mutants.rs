@@ -71,7 +71,7 @@ const ALL: &[Row] = &[
 /// By the judge alone. Not here: `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked`, which end in a
 /// core that stops or in replicas that differ long before a worker sees anything of it; `empty-learner-votes`, which a worker sees if a
 /// second node is lost at that very moment; `set-back-unnoticed`, likewise; `restore-keeps-fences`, since the workers of this world never
-/// see the restored cluster; `lease-length-unchecked`, since histories do not tell of malformed requests.
+/// see the restored cluster; `lease-length-unchecked`, since histories do not record malformed requests.
 /// The model that replays the log names the first answer that differs, which may be an effect of the bug.
 const BLIND: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, Sunny, &["S2"]),
@@ -190,7 +190,7 @@ fn what_the_model_works_out_for_itself_is_seen_without_the_judge() {
 fn a_node_that_refuses_a_disk_that_is_well_is_no_victim() {
     let violation = caught_unjudged(M::RecoverySeesAHole, Stormy, 300).expect("it is caught");
     assert_eq!(violation.rule, Rule::Stopped);
-    assert!(violation.what.contains("does not start from a disk that is well"), "{violation}");
+    assert!(violation.what.contains("does not start from a healthy disk"), "{violation}");
 }
 
 #[test]

@@ -16,7 +16,7 @@ fn honest_runs_are_replayed_as_a_whole_and_found_right() {
             let outcome = run(&plan);
             // The judge learns from the history whether clock rates left the drift margin.
             let found = replay(&outcome.history, false).expect("it is a history");
-            let found = found.unwrap_or_else(|| panic!("{plan}: an answer does not tell its place"));
+            let found = found.unwrap_or_else(|| panic!("{plan}: an answer has no log index"));
             wrong.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {} {}", why.id, why.message)));
             wrong.extend(found.unsure.iter().take(1).map(|what| format!("{plan}: not followed: {what}")));
         }

@@ -47,7 +47,7 @@ impl Directory {
     }
 }
 
-/// The name of a run that stands in the history.
+/// The name of a recorded run.
 pub(super) fn run_name(number: usize) -> RunId {
     RunId::parse("run", &format!("r{number}")).expect("a good name")
 }

@@ -216,7 +216,7 @@ impl World {
             page.push(item)?;
         }
         for file in files {
-            // It may have changed since somebody else scanned it.
+            // It may have changed since another worker scanned it.
             page.push(Item { bytes: rng.below(1_000), ..Item::new(Key(key(file).to_vec())) })?;
         }
         page.seal("scan", part.cursor.as_ref())
