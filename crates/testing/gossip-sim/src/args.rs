@@ -23,15 +23,15 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Play one seed and say what came of it
+    /// Run one seed and print the result
     Run(One),
-    /// Play one seed and write everything that happens
+    /// Run one seed and print every event
     Replay(One),
     /// Play many seeds at one or more levels and print what they reached
     Sweep(Many),
-    /// Find what of a failing seed can be left out
+    /// Shrink a failing seed to the faults and operations that it needs
     Shrink(One),
-    /// Play a seed several times: every time must be the same
+    /// Run a seed several times and check that the runs are identical
     Meta(Again),
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct One {
     /// Workers at most
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(crate) workers: Option<u16>,
-    /// Look at nothing but what the workers saw: no check of the nodes' own state
+    /// Check only the workers' history, not the nodes' internal state
     #[arg(long)]
     pub(crate) blind: bool,
     /// Write the history here, as EDN
@@ -134,7 +134,7 @@ pub(crate) enum Mix {
     All(Length),
 }
 
-/// The longest storm, a day: more virtual time than a clock of nanoseconds must hold at double rate.
+/// The longest storm in seconds: one day, which a nanosecond clock can hold even at double rate.
 const LONGEST: u64 = 24 * 3600;
 
 fn parse_length(text: &str) -> Result<Length, String> {
@@ -158,7 +158,7 @@ fn parse_fault(text: &str) -> Result<Fault, String> {
 
 fn parse_step(text: &str) -> Result<Step, String> {
     let parts = text.split_once('.').and_then(|(worker, step)| Some((worker.parse().ok()?, step.parse().ok()?)));
-    parts.ok_or_else(|| format!("{text:?} is no worker and step, as in 2.17"))
+    parts.ok_or_else(|| format!("{text:?} is not a worker and step, such as 2.17"))
 }
 
 #[cfg(feature = "mutants")]
@@ -168,7 +168,8 @@ fn plant(name: &str) -> anyhow::Result<Planted> {
 
 #[cfg(not(feature = "mutants"))]
 fn plant(name: &str) -> anyhow::Result<Planted> {
-    Err(anyhow::anyhow!("this build holds no planted bugs, {name:?} neither")).context("build with --features mutants")
+    Err(anyhow::anyhow!("cannot plant {name:?}: this build has no planted bugs"))
+        .context("build with --features mutants")
 }
 
 fn planted(name: Option<&str>) -> anyhow::Result<Planted> {
@@ -205,14 +206,14 @@ impl One {
 }
 
 impl Cli {
-    /// Reads the command line. A level in the environment gives way to `--swarm`; one beside it contradicts it.
+    /// Parses the command line. `--swarm` overrides a level from the environment, and conflicts with a level flag.
     pub(crate) fn read() -> Result<Cli, clap::Error> {
         let matches = gossip_flags::forget_empty(Cli::command()).try_get_matches()?;
         if let Some((_, matches)) = matches.subcommand()
             && matches.get_flag("swarm")
             && ["level", "levels"].into_iter().any(|id| is_typed(matches, id))
         {
-            let what = "--swarm stands in the place of a level: give one of the two\n";
+            let what = "--swarm replaces the level: give only one of them\n";
             return Err(Cli::command().error(clap::error::ErrorKind::ArgumentConflict, what));
         }
         Cli::from_arg_matches(&matches)

@@ -50,8 +50,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// What a failure prints: the rule, all that the run follows from, and the command that shows it again.
-fn tell(plan: &Plan, violation: &Violation) {
+/// Prints the violated rule, the run's inputs and the command that reproduces it.
+fn print_violation(plan: &Plan, violation: &Violation) {
     stdout::line(format_args!("VIOLATION {violation}"));
     stdout::line(format_args!("  seed {}  level {}  commit {}", plan.seed, plan.level, commit()));
     stdout::line(format_args!("  {plan}"));
@@ -94,7 +94,7 @@ fn play(plan: &Plan, one: &One) -> anyhow::Result<u8> {
 fn verdict(plan: &Plan, outcome: &Outcome) -> u8 {
     match &outcome.violation {
         Some(violation) => {
-            tell(plan, violation);
+            print_violation(plan, violation);
             VIOLATION
         }
         None if outcome.is_empty(plan) => {
@@ -130,7 +130,7 @@ fn sweep_all(many: &Many) -> anyhow::Result<u8> {
             plan
         });
         stdout::line(line(&done, many.seed));
-        done.failures.iter().for_each(|(plan, violation)| tell(plan, violation));
+        done.failures.iter().for_each(|(plan, violation)| print_violation(plan, violation));
         done.unknown.iter().for_each(|(plan, why)| stdout::line(format_args!("UNKNOWN {why}\n  {plan}")));
         swept.push(done);
     }
@@ -155,8 +155,8 @@ fn line(swept: &Swept, first: u64) -> String {
 
 fn judge_sweep(swept: &[Swept], many: &Many) -> u8 {
     let demands = Demands { coverage: !many.any_coverage, judged: !many.unjudged };
-    let (verdict, said) = verdict_on(swept, demands);
-    said.iter().for_each(stdout::line);
+    let (verdict, messages) = verdict_on(swept, demands);
+    messages.iter().for_each(stdout::line);
     match verdict {
         Verdict::Pass => 0,
         Verdict::Unknown => UNKNOWN,
@@ -167,7 +167,7 @@ fn judge_sweep(swept: &[Swept], many: &Many) -> u8 {
 fn shrink_one(plan: &Plan) -> u8 {
     match shrink(plan) {
         Some((smaller, violation)) => {
-            tell(&smaller, &violation);
+            print_violation(&smaller, &violation);
             VIOLATION
         }
         None => {
@@ -184,7 +184,7 @@ fn meta(plan: &Plan, times: u32) -> u8 {
         let again = run(plan);
         if (again.digest, &again.trace) != (first.digest, &first.trace) {
             let differs = first.trace.lines().zip(again.trace.lines()).find(|(a, b)| a != b);
-            stdout::line(format_args!("VIOLATION the same seed went another way: {differs:?}"));
+            stdout::line(format_args!("VIOLATION the same seed gave a different run: {differs:?}"));
             return VIOLATION;
         }
     }

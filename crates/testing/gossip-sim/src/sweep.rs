@@ -49,7 +49,7 @@ pub struct Swept {
 }
 
 impl Swept {
-    /// What the judge had nothing to compare for: that is not known to hold.
+    /// The invariants for which the judge made no comparison.
     pub fn unjudged(&self) -> Vec<&'static str> {
         // Short seeds do not gossip.
         let due = |id: &str| id != "G1" || self.packets > 0;
@@ -72,20 +72,19 @@ pub enum Verdict {
 /// What a sweep must have besides seeds that do not fail.
 #[derive(Clone, Copy, Debug)]
 pub struct Demands {
-    /// All that can be reached was.
+    /// Every fault, reason and event of the level must be reached.
     pub coverage: bool,
     /// The judge had something to compare.
     pub judged: bool,
 }
 
-/// The verdict on all levels together, and what is to be said of it. A fault that a level lacks may be reached whatever is demanded by
-/// none.
+/// The verdict for all levels, with messages. A fault that its level excludes is a violation regardless of `demands`.
 pub fn verdict(swept: &[Swept], demands: Demands) -> (Verdict, Vec<String>) {
-    let (mut verdict, mut said) = (Verdict::Pass, Vec::new());
+    let (mut verdict, mut messages) = (Verdict::Pass, Vec::new());
     for level in swept {
         let mut find = |found: Verdict, text: &str, what: &[&str]| {
             verdict = verdict.max(found);
-            said.push(format!("level {}: {text}{}", level.level, what.join(", ")));
+            messages.push(format!("level {}: {text}{}", level.level, what.join(", ")));
         };
         if level.failed > 0 {
             find(Verdict::Violation, "seeds failed", &[]);
@@ -106,7 +105,7 @@ pub fn verdict(swept: &[Swept], demands: Demands) -> (Verdict, Vec<String>) {
             find(Verdict::Unknown, "UNKNOWN, the judge could not decide on some seeds", &[]);
         }
     }
-    (verdict, said)
+    (verdict, messages)
 }
 
 /// Failures, and seeds without a verdict, that are kept with their plans.

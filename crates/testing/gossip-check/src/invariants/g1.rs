@@ -1,9 +1,8 @@
 //! G1, convergence: every live node's gossip view becomes the same.
 //!
-//! Judged node by node from each node's last final read of its view, never from the union of them: an element that is missing
-//! on one node for ever must not be excused by another node that has it. All last views must be equal, and must show every
-//! published fact at its version or a later one. A node that was asked for its view must have answered at least once: of a
-//! view that nobody saw nobody knows that it became the same.
+//! The check takes each node's last final view separately, because a union would hide a fact that one node lacks. All
+//! views must be equal, and must have every published fact at its version or a later one. A node that was asked for its
+//! view must answer at least once.
 //!
 //! Neither the views nor the facts of nodes that were not mended at the end are looked at ([`crate::facts::healing`]).
 
@@ -27,13 +26,13 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
             *last = call;
         }
     }
-    never_shown(facts, &views, &mut tally);
+    silent_nodes(facts, &views, &mut tally);
     views.retain(|node, _| !unmended.contains(node));
     for ((node_a, a), (node_b, b)) in views.iter().zip(views.iter().skip(1)) {
         let different = if unmended.is_empty() {
             a.output("view") != b.output("view")
         } else {
-            shown(a, unmended) != shown(b, unmended)
+            entries(a, unmended) != entries(b, unmended)
         };
         let message = || format!("nodes {node_a} and {node_b} end with different views");
         tally.add(different.then(|| facts.violation(message(), [a.end(), b.end()])));
@@ -44,14 +43,14 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
     tally
 }
 
-/// What a view shows of all nodes but some.
-fn shown<'a>(view: &Call<'a>, but: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
+/// A view without the nodes in `but`.
+fn entries<'a>(view: &Call<'a>, but: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
     let nodes = view.output("view").and_then(Value::as_map).into_iter().flat_map(|v| v.iter());
-    nodes.map(|(node, shown)| (name(node), shown)).filter(|(node, _)| !but.contains(node)).collect()
+    nodes.map(|(node, entries)| (name(node), entries)).filter(|(node, _)| !but.contains(node)).collect()
 }
 
 /// Nodes that were asked for their view and never answered.
-fn never_shown(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally: &mut Tally) {
+fn silent_nodes(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally: &mut Tally) {
     let mut silent: BTreeMap<Name<'_>, Vec<usize>> = BTreeMap::new();
     for call in facts.calls.iter().filter(|c| c.f() == "read-view" && is_final(c)) {
         let node = call.input("node").map(name).unwrap_or_default();
@@ -60,7 +59,7 @@ fn never_shown(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally: 
         }
     }
     for (node, places) in silent {
-        tally.add(Some(facts.violation(format!("node {node} never showed its view"), places)));
+        tally.add(Some(facts.violation(format!("node {node} never returned its view"), places)));
     }
 }
 

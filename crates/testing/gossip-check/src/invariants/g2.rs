@@ -1,17 +1,15 @@
 //! G2, speed of the gossip: a published fact is seen within a bound by every node that it can reach, and never goes back.
 //!
-//! Two nodes reach each other while messages pass both ways between them, by way of others too, over links that no partition
-//! cuts and nodes that are up: facts go round. For each view that a node was asked for, each fact that it
-//! shows in an older version than one published before must have had less than the bound to arrive: counted from its publication,
-//! or from the moment since which the two nodes reach each other, whichever is later. What was parted or down has the bound once
-//! more when it comes back, for processes to start and connections to come about. A view that shows a fact older than the
-//! same node's view before did is a violation at once, unless a node was killed, started or replaced meanwhile: one that
-//! starts knows nothing. Nor is it one as long as news of such a node may still be on its way: it counts anew, and what its life
-//! before had told may come first.
+//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. A view may lack a
+//! published version only within the bound. The time counts from the publication, or from when the nodes began to reach
+//! each other, whichever is later. After a fault ends, nodes get the bound a second time, to start and reconnect.
 //!
-//! Where a nemesis operation stands in the history twice, when it begins and when it is done, what it takes away is counted as
-//! gone from the first of the two, and what it gives back from each of them anew. A step that failed may have been done in part: it
-//! takes away all that it was to, and gives nothing back; of a heal the nodes that were not mended stay gone ([`crate::facts::healing`]).
+//! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node counts
+//! from the beginning, and its old facts may still be in transit.
+//!
+//! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed
+//! fault counts in full, because it may have been applied in part. A failed repair does not count. After a heal,
+//! unmended nodes still count as down ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,28 +30,29 @@ pub(super) fn check(facts: &Facts<'_>, bound: i64) -> Tally {
     let mut reach = Reach::new(facts, &published, bound);
     let mut nemesis = nemesis_ops(facts).peekable();
     let mut last: BTreeMap<Name<'_>, (&Call<'_>, Versions<'_>)> = BTreeMap::new();
-    let mut lives = None;
+    let mut last_restart = None;
     for view in facts.calls.iter().filter(|c| c.f() == "read-view" && c.ok()) {
         while let Some((at, op)) = nemesis.next_if(|(at, _)| *at < view.end()) {
-            if is_new_life(op) {
-                lives = Some(at);
+            if may_restart(op) {
+                last_restart = Some(at);
             }
-            // What happened while the view was read counts against nobody.
+            // A fault that began during the read excuses it too.
             if may_have_taken_hold(op) {
                 reach.take(op);
             }
         }
         let Some(reader) = view.input("node").map(name) else { continue };
-        let shown = versions(view);
-        late(facts, view, &reader, (&shown, bound), &published, &reach, &mut tally);
+        let current = versions(view);
+        late(facts, view, &reader, (&current, bound), &published, &reach, &mut tally);
         if let Some((before, old)) = last.get(&reader)
-            && lives.is_none_or(|at| at < before.at)
+            && last_restart.is_none_or(|at| at < before.at)
         {
-            let heard =
-                |owner: &Name<'_>| lives.is_none() || reach.since(owner, &reader).is_some_and(|at| at <= before.time());
-            backwards(facts, view, (before.at, old), &shown, &heard, &mut tally);
+            let is_settled = |owner: &Name<'_>| {
+                last_restart.is_none() || reach.since(owner, &reader).is_some_and(|at| at <= before.time())
+            };
+            backwards(facts, view, (before.at, old), &current, &is_settled, &mut tally);
         }
-        last.insert(reader, (view, shown));
+        last.insert(reader, (view, current));
     }
     tally
 }
@@ -80,7 +79,7 @@ fn late<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
     reader: &Name<'a>,
-    (shown, bound): (&Versions<'a>, i64),
+    (current, bound): (&Versions<'a>, i64),
     published: &Published<'a>,
     reach: &Reach<'a>,
     tally: &mut Tally,
@@ -88,7 +87,7 @@ fn late<'a>(
     let asked = view.time();
     for ((owner, key), times) in published {
         let Some(since) = reach.since(owner, reader) else { continue };
-        let seen = shown.get(&(owner.clone(), key.clone())).copied().flatten().unwrap_or(i64::MIN);
+        let seen = current.get(&(owner.clone(), key.clone())).copied().flatten().unwrap_or(i64::MIN);
         let Some(&(version, time, place)) = times.get(times.partition_point(|(version, ..)| *version <= seen)) else {
             tally.add(None);
             continue;
@@ -110,16 +109,16 @@ fn backwards<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
     (before, old): (usize, &Versions<'a>),
-    shown: &Versions<'a>,
-    // Whether all of an owner's lives but the newest had been heard of by then.
-    heard: &dyn Fn(&Name<'a>) -> bool,
+    current: &Versions<'a>,
+    // Whether the facts from before the owner's last restart had time to arrive.
+    is_settled: &dyn Fn(&Name<'a>) -> bool,
     tally: &mut Tally,
 ) {
     for ((owner, key), was) in old {
-        let (Some(was), Some(is)) = (*was, shown.get(&(owner.clone(), key.clone())).copied().flatten()) else {
+        let (Some(was), Some(is)) = (*was, current.get(&(owner.clone(), key.clone())).copied().flatten()) else {
             continue;
         };
-        tally.add((is < was && heard(owner)).then(|| {
+        tally.add((is < was && is_settled(owner)).then(|| {
             let reader = view.input("node").map(name).unwrap_or_default();
             let message = format!("node {reader} saw {key} of {owner} at version {was}, then at {is}");
             facts.violation(message, [before, view.end()])
@@ -133,27 +132,27 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
     std::iter::from_fn(move || {
         loop {
             let (at, op) = ops.next()?;
-            let planned_in_vain = ops.peek().is_some_and(|(_, next)| next.f == op.f && gave_nothing_back(next));
-            if !planned_in_vain {
+            let repair_failed = ops.peek().is_some_and(|(_, next)| next.f == op.f && is_failed_repair(next));
+            if !repair_failed {
                 return Some((at, op));
             }
         }
     })
 }
 
-/// What takes something away may have done so in part, and a heal tells itself how far it came.
+/// A failed fault may have been applied in part. A failed heal lists what it did not mend.
 fn may_have_taken_hold(op: &Op) -> bool {
     matches!(&*op.f, "start-partition" | "kill" | "pause" | "shrink" | "heal") || !op.has_failed()
 }
 
-/// Whether a step that was to end faults did not. One that met nothing had ended them.
-fn gave_nothing_back(op: &Op) -> bool {
+/// Whether a repair failed. `no-effect` only means that the fault had affected no traffic.
+fn is_failed_repair(op: &Op) -> bool {
     let ends = matches!(&*op.f, "stop-partition" | "heal" | "start" | "resume" | "grow");
     ends && has_failed(op) && op.reason().as_deref() != Some("no-effect")
 }
 
-/// A step that failed may have been one all the same.
-fn is_new_life(op: &Op) -> bool {
+/// Whether the step may have restarted a node, even if it failed.
+fn may_restart(op: &Op) -> bool {
     matches!(&*op.f, "kill" | "start" | "shrink" | "grow" | "heal")
 }
 
@@ -162,10 +161,10 @@ struct Reach<'a> {
     nodes: BTreeSet<Name<'a>>,
     cut: BTreeSet<(Name<'a>, Name<'a>)>,
     down: BTreeSet<Name<'a>>,
-    /// Those of them that only stand still.
+    /// The part of `down` that is only paused.
     paused: BTreeSet<Name<'a>>,
     since: BTreeMap<(Name<'a>, Name<'a>), i64>,
-    /// The time for coming back.
+    /// Extra time after a fault ends.
     grace: i64,
 }
 
@@ -192,7 +191,7 @@ impl<'a> Reach<'a> {
             "start-partition" => {
                 let links = op.value.get("cut").and_then(Value::items).unwrap_or_default();
                 let pair = |link: &'a Value| Some((name(link.items()?.first()?), name(link.items()?.get(1)?)));
-                // Filters are added to those that a stop in vain left there.
+                // A failed stop may have left earlier cuts in place.
                 self.cut.extend(links.iter().filter_map(pair));
             }
             "stop-partition" => self.cut.clear(),
@@ -206,7 +205,7 @@ impl<'a> Reach<'a> {
                     self.down.insert(node);
                 }
             }
-            // One that names nobody is for all that stand still.
+            // Without a list, it resumes all paused nodes.
             "resume" if op.value.is_nil() => {
                 let paused = std::mem::take(&mut self.paused);
                 self.down.retain(|node| !paused.contains(node));
@@ -282,9 +281,9 @@ mod tests {
     }
 
     fn view(reader: &str, version: u32, at_s: f64) -> String {
-        let shown = format!("{{:node \"{reader}\" :view {{\"n1\" {{\"applied\" {{:version {version}}}}}}}}}");
+        let current = format!("{{:node \"{reader}\" :view {{\"n1\" {{\"applied\" {{:version {version}}}}}}}}}");
         line("1", "invoke", "read-view", &format!("{{:node \"{reader}\"}}"), at_s)
-            + &{ line("1", "ok", "read-view", &shown, at_s + 0.01) }
+            + &{ line("1", "ok", "read-view", &current, at_s + 0.01) }
     }
 
     fn cut(links: &str, at_s: f64) -> String {
@@ -298,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_published_or_nobody_in_reach_is_nothing_checked() {
+    fn only_published_facts_of_reachable_nodes_are_checked() {
         let count = |text: &str| {
             let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
             check(&Facts::new(&ops, None).unwrap(), BOUND).count
@@ -321,7 +320,7 @@ mod tests {
     fn no_fact_passes_a_cut_but_by_way_of_a_third_node() {
         let third = view("n3", 7, 1.5);
         let apart = cut("[\"n1\" \"n2\"] [\"n1\" \"n3\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
-        assert_eq!(violations(&apart), Vec::<String>::new(), "nobody hears n1");
+        assert_eq!(violations(&apart), Vec::<String>::new(), "no node hears n1");
         let bridge = cut("[\"n1\" \"n2\"] [\"n2\" \"n1\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
         assert_eq!(violations(&bridge).len(), 1, "n3 hears both");
         let healed = apart + &line(":nemesis", "info", "stop-partition", "nil", 20.5);
@@ -355,7 +354,7 @@ mod tests {
             violations(&(failed + &publish(7, 1.0) + &view("n2", 3, 20.0))).len()
         };
         assert_eq!(count("start-partition", "{:cut [[\"n1\" \"n2\"]]}"), 0, "laid on one node of two");
-        assert_eq!(count("start-partition", "{:cut [:node :leader]}"), 1, "nobody was found to be cut off");
+        assert_eq!(count("start-partition", "{:cut [:node :leader]}"), 1, "no node was cut off");
         assert_eq!(count("pause", "[\"n2\"]"), 0);
         assert_eq!(count("skew", "[\"n2\"]"), 1);
     }

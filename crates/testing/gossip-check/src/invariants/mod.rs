@@ -1,5 +1,5 @@
-//! The catalogue of invariants, and the checks of what no order of the calls shows; the model of the [`service`](crate::service) judges
-//! the rest. Each check has a file with its statement at the head, and counts what it compared: nothing compared is *unknown*, never a pass.
+//! The list of invariants, and the checks that the model of the [`service`](crate::service) cannot make. Each check has
+//! its own file and counts its comparisons. With no comparison its result is *unknown*.
 
 pub(crate) mod coverage;
 mod g1;
@@ -14,7 +14,6 @@ pub(crate) mod build;
 mod tests;
 
 use std::fmt;
-use std::str::FromStr;
 
 use crate::facts::Facts;
 use crate::findings::Tally;
@@ -41,8 +40,8 @@ pub enum Invariant {
 }
 
 impl Invariant {
-    /// All that every history can be judged by. [`Invariant::G2`] needs a bound, [`Invariant::Faults`] to be told what to look
-    /// for; [`Invariant::Names`] is about the history.
+    /// The invariants that need no options. [`Invariant::G2`] needs a bound, and [`Invariant::Faults`] a list of
+    /// faults. [`Invariant::Names`] is about the recording itself.
     pub const CATALOGUE: [Self; 10] =
         [Self::S1, Self::S2, Self::S3, Self::S4, Self::S5, Self::S6, Self::S7, Self::S8, Self::S9, Self::G1];
 
@@ -87,7 +86,7 @@ impl Invariant {
         g2::check(facts, bound)
     }
 
-    /// What the model does not judge of it.
+    /// Checks the part that the model does not cover.
     pub(crate) fn check(self, facts: &Facts<'_>) -> Tally {
         match self {
             Self::S1 => s1::check(facts),
@@ -102,20 +101,5 @@ impl Invariant {
 impl fmt::Display for Invariant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.id())
-    }
-}
-
-/// There is no invariant of this id.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("no invariant has the id {0:?}")]
-pub struct UnknownInvariant(String);
-
-impl FromStr for Invariant {
-    type Err = UnknownInvariant;
-
-    /// From an id, in either case.
-    fn from_str(id: &str) -> Result<Self, Self::Err> {
-        let all = Self::CATALOGUE.into_iter().chain([Self::G2, Self::Faults, Self::Names]);
-        all.into_iter().find(|i| i.id().eq_ignore_ascii_case(id)).ok_or_else(|| UnknownInvariant(id.to_owned()))
     }
 }

@@ -1,11 +1,10 @@
 //! S9, scanned exactly once: the report of a shared scan names each file once, and each secret in it once, whichever workers died.
 //!
-//! `:plant` tells what was there to be found: each file with its versions, each version with the places of its secrets. A file that
-//! changes while it is scanned has several, and counts in one of them. The last answered `:read-report` of the scan tells what was
-//! scanned and what was found. Held against each other, five things are counted apart: files that nobody scanned, files that were
-//! scanned twice, secrets that were missed, reported twice, and invented.
+//! `:plant` lists each file's versions, and the secrets in each version. A file that changes during the scan may match
+//! any one version. The last successful `:read-report` lists what was scanned and found. The check counts files that
+//! were skipped or scanned twice, and secrets that were missed, reported twice or invented.
 //!
-//! A report that was asked for and never came whole is a violation too, unless nobody owed service ([`crate::facts::healing`]).
+//! A report that never arrives complete is a violation too, unless all nodes are excused ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +13,7 @@ use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 
 /// Examples of each kind in a message.
-const SHOWN: usize = 3;
+const MAX_EXAMPLES: usize = 3;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
@@ -53,10 +52,10 @@ struct Wrong(BTreeMap<&'static str, (usize, Vec<String>)>);
 impl Wrong {
     fn add(&mut self, kind: &'static str, times: usize, place: impl FnOnce() -> String) {
         if times > 0 {
-            let (count, shown) = self.0.entry(kind).or_default();
+            let (count, examples) = self.0.entry(kind).or_default();
             *count += times;
-            if shown.len() < SHOWN {
-                shown.push(place());
+            if examples.len() < MAX_EXAMPLES {
+                examples.push(place());
             }
         }
     }
@@ -85,21 +84,21 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut
         let found = found.remove(&file).unwrap_or_default();
         tally.count += 1 + found.len() as u64;
         let versions = versions.items().unwrap_or_default().iter().map(|version| Difference::of(version, &found));
-        // That of the version which was read, as far as anybody can tell.
+        // Assume that the scanner read the version that fits best.
         let Some(Difference { missed, twice, invented }) = versions.min_by_key(Difference::len) else { continue };
         for (kind, places) in [("missed", missed), ("reported twice", twice), ("invented", invented)] {
             places.iter().for_each(|place| wrong.add(kind, 1, || format!("{file} {place}")));
         }
     }
     for (file, times) in scanned {
-        wrong.add("scanned and never there", times, || file.to_string());
+        wrong.add("scanned but never planted", times, || file.to_string());
     }
     for (file, places) in found {
         places.iter().for_each(|(place, times)| wrong.add("invented", *times, || format!("{file} {place}")));
     }
-    for (kind, (count, mut shown)) in wrong.0 {
-        shown.sort_unstable();
-        let message = format!("{}: {count} {kind}, such as {}", scan(planted), shown.join(", "));
+    for (kind, (count, mut examples)) in wrong.0 {
+        examples.sort_unstable();
+        let message = format!("{}: {count} {kind}, such as {}", scan(planted), examples.join(", "));
         tally.violations.push(facts.violation(message, [planted.end(), report.end()]));
     }
 }

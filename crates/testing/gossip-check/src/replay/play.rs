@@ -1,4 +1,5 @@
-//! One pass through the model: what each answer must be, and which promise one breaks that is another.
+//! One pass through the model. It compares each answer with the expected one, and names the invariant that a difference
+//! violates.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -7,7 +8,7 @@ use super::events::{Event, Kind};
 use super::lost::{Lost, Mended};
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
-    Checked, Heard, Id, Logged, Missing, Moment, Request, Run, Service, Wrong, promises, record, same, wrong,
+    Checked, Id, Logged, Missing, Moment, Request, Response, Run, Service, Wrong, promises, record, same, wrong,
 };
 
 /// More than any lease here, in milliseconds.
@@ -16,17 +17,17 @@ const LONG: u64 = 100_000_000;
 pub(super) struct Play<'a> {
     pub(super) calls: &'a [Call<'a>],
     pub(super) service: Service,
-    /// The lease clock of the last entry that told it.
+    /// The last known lease clock.
     pub(super) now: u64,
-    /// That of the next one that does.
+    /// The next known lease clock.
     pub(super) next: u64,
-    /// Runs of which something is wrong or not known: what comes after it in them says nothing more.
+    /// Runs with a wrong or undecided answer. Their later calls are skipped.
     left: HashSet<Id>,
     /// The call that changed each shard last, and each run as a whole.
     changed: HashMap<(Id, Option<Id>), usize>,
-    /// How many answers were held against each promise.
+    /// Answers checked for each invariant.
     pub(super) counts: BTreeMap<&'static str, u64>,
-    /// There are calls that may have taken place unseen: what seems wrong may have to be tried again.
+    /// There are open calls, so a wrong answer must be undone and tried again with them.
     mends: bool,
 }
 
@@ -112,7 +113,7 @@ impl<'a> Play<'a> {
         }
     }
 
-    /// The shard that an event is about; of a read of a run the first that is not as it must be.
+    /// The event's shard. For a read of a run, the first shard that differs from the model.
     pub(super) fn odd_shard(&mut self, event: &Event<'_>) -> Option<String> {
         let calls = self.calls;
         let call = &calls[event.call];
@@ -121,7 +122,7 @@ impl<'a> Play<'a> {
         }
         let run = self.service.run_mut("", &crate::history::name(call.input("run")?))?;
         let records = answer(call).get("shards").and_then(Value::items)?;
-        let odd = records.iter().find(|record| shown(run, record).is_err())?;
+        let odd = records.iter().find(|record| check_record(run, record).is_err())?;
         odd.get("shard").map(|name| crate::history::name(name).into_owned())
     }
 
@@ -135,28 +136,28 @@ impl<'a> Play<'a> {
         let request = request(call)?;
         let reason = call.reason().unwrap_or_default();
         let grants = matches!(call.f(), "acquire" | "claim");
-        let wished = match event.kind {
+        let assume_live = match event.kind {
             Kind::Refused if grants => matches!(&reason[..], "lease-held" | "no-shard-free"),
             Kind::Refused => reason != "lease-expired",
             _ => !grants,
         };
         let now = event.clock.unwrap_or(self.now);
         let claimed = claimed(event, call);
-        let at = Moment { now, latest: now, wished };
+        let at = Moment { now, latest: now, assume_live };
         let logged = Logged { index: event.index, at, request: &request, claimed: claimed.as_deref(), by_turns: None };
-        let heard = match event.kind {
-            Kind::Refused => Heard::Refusal(&reason),
-            _ if event.unheard.is_some() => Heard::Nothing,
-            Kind::Answered(effect) => Heard::Answer(answer(call), effect),
-            _ => Heard::Answer(answer(call), event.index),
+        let response = match event.kind {
+            Kind::Refused => Response::Refusal(&reason),
+            _ if event.unheard.is_some() => Response::Nothing,
+            Kind::Answered(effect) => Response::Answer(answer(call), effect),
+            _ => Response::Answer(answer(call), event.index),
         };
         if call.f() == "renew" && call.ok() {
             self.learn_deadline(call);
         }
-        Ok(self.service.check(&logged, heard, self.mends))
+        Ok(self.service.check(&logged, response, self.mends))
     }
 
-    /// A renewal may show when a lease ended of which that was not known.
+    /// A renewal's answer may reveal a deadline that a lost call left uncertain.
     fn learn_deadline(&mut self, call: &Call<'_>) {
         let (Some(run), Some(shard)) = (call.input("run"), call.shard()) else { return };
         let run = self.service.run_mut("", &crate::history::name(run));
@@ -177,7 +178,7 @@ impl<'a> Play<'a> {
                     return absent(call, "shard-not-found");
                 }
                 present(call)?;
-                shown(run, answer(call))
+                check_record(run, answer(call))
             }
             Kind::Status => {
                 present(call)?;
@@ -188,10 +189,10 @@ impl<'a> Play<'a> {
                 if records.len() != run.shards.len() {
                     return wrong(
                         "S4",
-                        format!("it shows {} shards, and must show {}", records.len(), run.shards.len()),
+                        format!("it shows {} shards, but must show {}", records.len(), run.shards.len()),
                     );
                 }
-                records.iter().try_for_each(|record| shown(run, record))
+                records.iter().try_for_each(|record| check_record(run, record))
             }
         }
     }
@@ -216,18 +217,18 @@ fn absent(call: &Call<'_>, expected: &str) -> Checked {
     if call.reason().as_deref() == Some(expected) {
         return Ok(());
     }
-    wrong("S8", format!("a read shows what is not there: it must be refused as {expected}"))
+    wrong("S8", format!("its target does not exist, so the read must be refused as {expected}"))
 }
 
 fn present(call: &Call<'_>) -> Checked {
     if call.ok() {
         return Ok(());
     }
-    wrong("S8", format!("a read is refused as {}, and what it asks for is there", call.reason().unwrap_or_default()))
+    wrong("S8", format!("a read is refused as {}, but its target exists", call.reason().unwrap_or_default()))
 }
 
-/// Compares a record, which may show when a lease ends of which that was not known.
-fn shown(run: &mut Run, seen: &Value) -> Checked {
+/// Compares a record with the model. It may reveal a deadline that a lost call left uncertain.
+fn check_record(run: &mut Run, seen: &Value) -> Checked {
     let name = seen.get("shard").map(crate::history::name).unwrap_or_default();
     let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never made")) };
     if let Some(lease) = shard.lease.as_mut().filter(|lease| lease.deadline < lease.latest) {

@@ -1,4 +1,4 @@
-//! Which faults a history tells of, and which of them a moment stands under.
+//! Finds the faults of a history, and those active at a given op.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(super) struct Fault<'a> {
     pub(super) end: Option<&'a Op>,
 }
 
-/// The faults in order of their beginning, without those that were said to have failed.
+/// The faults in order of their start, without those that failed.
 pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>> {
     let mut faults: Vec<Fault<'a>> = Vec::new();
     let mut before: Option<&Op> = None;
@@ -54,7 +54,7 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
     if open.is_empty() { earlier().rfind(|op| op.process == Process::Nemesis).into_iter().collect() } else { open }
 }
 
-/// Jepsen writes each fault twice, as it begins and as it was done. What aimed at the leader then names the node.
+/// Jepsen records each fault twice. If the first record targets `:leader`, the second names the node.
 fn completes(before: &Op, op: &Op) -> bool {
     before.f == op.f && (before.value == op.value || before.value.to_string().contains(":leader"))
 }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::history::read_str;
 
-    fn shown(steps: &[(&str, &str)]) -> Vec<String> {
+    fn active(steps: &[(&str, &str)]) -> Vec<String> {
         let line = |(at, (f, value)): (usize, &(&str, &str))| {
             format!("{{:process :nemesis :type :info :f :{f} :value {value} :time {at} :index {at}}}\n")
         };
@@ -90,23 +90,23 @@ mod tests {
     #[test]
     fn all_that_is_under_way_is_shown_and_nothing_that_has_ended() {
         let cut = ("start-partition", "{:cut [[\"n1\" \"n2\"]]}");
-        assert_eq!(shown(&[]), Vec::<String>::new());
-        assert_eq!(shown(&[cut, ("pause", "[\"n1\"]")]), ["start-partition 0", "pause 1"]);
-        assert_eq!(shown(&[cut, ("pause", "[\"n1\"]"), ("stop-partition", "nil")]), ["pause 1"]);
+        assert_eq!(active(&[]), Vec::<String>::new());
+        assert_eq!(active(&[cut, ("pause", "[\"n1\"]")]), ["start-partition 0", "pause 1"]);
+        assert_eq!(active(&[cut, ("pause", "[\"n1\"]"), ("stop-partition", "nil")]), ["pause 1"]);
         assert_eq!(
-            shown(&[("kill", "[\"n1\"]"), ("kill", "[\"n2\"]"), ("start", "[\"n1\"]")]),
+            active(&[("kill", "[\"n1\"]"), ("kill", "[\"n2\"]"), ("start", "[\"n1\"]")]),
             ["kill 1"],
             "n2 is still down"
         );
         assert_eq!(
-            shown(&[("pause", "{:workers [1 2]}"), ("skew", "{\"n1\" {}}"), ("resume", "{:workers :all}")]),
+            active(&[("pause", "{:workers [1 2]}"), ("skew", "{\"n1\" {}}"), ("resume", "{:workers :all}")]),
             ["skew 1"]
         );
     }
 
     #[test]
     fn where_all_has_ended_the_last_step_is_shown() {
-        assert_eq!(shown(&[("kill", "[\"n1\"]"), ("start", "[\"n1\"]")]), ["start 1"]);
-        assert_eq!(shown(&[("kill", "[\"n1\"]"), ("skew", "nil"), ("heal", "nil")]), ["heal 2"]);
+        assert_eq!(active(&[("kill", "[\"n1\"]"), ("start", "[\"n1\"]")]), ["start 1"]);
+        assert_eq!(active(&[("kill", "[\"n1\"]"), ("skew", "nil"), ("heal", "nil")]), ["heal 2"]);
     }
 }

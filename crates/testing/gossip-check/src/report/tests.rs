@@ -4,7 +4,7 @@ use crate::invariants::Invariant;
 use crate::invariants::build::*;
 use crate::judge::{Linearizability, MustHappen, Options, Validity, Verdict, judge};
 
-fn run() -> RunInfo {
+pub(super) fn run() -> RunInfo {
     RunInfo {
         title: "JEPSEN REPORT".to_owned(),
         workload: "lease-exclusivity".to_owned(),
@@ -125,7 +125,7 @@ fn a_trace_that_does_not_fail_alone_says_so() {
     let calls = [acquire("a", 1), acquire("b", 5).input("shard", "t"), checkpoint("a", 1, "20")];
     let ops = history(&calls.map(Part::from));
     let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
-    assert!(report.contains("VIOLATION S1") && report.contains("(not the whole story:"), "{report}");
+    assert!(report.contains("VIOLATION S1") && report.contains("(excerpt:"), "{report}");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_run_without_fault_has_no_trace() {
 }
 
 #[test]
-fn every_violation_is_named_where_no_other_file_tells_them() {
+fn every_violation_is_listed_unless_results_are_stored() {
     let again = |i: i64| Part::from(acquire("a", 1).input("op-id", i).input("shard", i / 2));
     let ops = history(&(0..60).map(again).collect::<Vec<_>>());
     let verdict = judge(&ops, &Options::default()).unwrap();
@@ -172,7 +172,7 @@ fn results_are_edn() {
 fn of_calls_that_were_never_answered_a_trace_has_none_that_it_does_not_need() {
     let lost = |i: i64| Part::One(acquire("c", 2).input("op-id", format!("lost {i}")).lost().by(100 + i));
     let mut parts: Vec<Part> = vec![register(&[("s", None, None)]).into(), acquire("a", 1).into()];
-    // One of them made the fence that nobody was told of.
+    // One of them must have created fence 2.
     parts.extend((0..500).map(lost));
     parts.push(acquire("b", 3).into());
     // There was no cursor yet.

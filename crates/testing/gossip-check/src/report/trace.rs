@@ -8,8 +8,8 @@ use crate::history::{Call, Op, Process, calls};
 use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
-/// What stands under a trace that does not fail by itself.
-pub(super) const NOT_ALONE: &str = "(not the whole story: these calls fail only after what else is in the history)";
+/// Printed under a trace that does not fail by itself.
+pub(super) const NOT_ALONE: &str = "(excerpt: these calls fail only together with the rest of the history)";
 
 /// A part of a history.
 #[derive(Debug, Clone)]
@@ -19,10 +19,10 @@ pub struct Trace<'a> {
     pub fails_alone: bool,
 }
 
-/// The calls that a violation names, with the faults around them. The grants of their leases and the making of their shards are added
-/// where it takes them to fail in the same way. `id` is that of an invariant, or `L`.
+/// The calls that a violation names, with the faults around them. Adds the grants of their leases and the creation of
+/// their shards if the violation needs them to reproduce. `id` is that of an invariant, or `L`.
 ///
-/// Nothing is left out by trial: without a write, any read of what it wrote fails, which would be another fault.
+/// The trace is not shrunk by removing calls: without a write, a read of its value would fail for a different reason.
 pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: &Violation) -> Trace<'a> {
     let all = calls(ops).unwrap_or_default();
     let chosen = |is_wanted: &dyn Fn(&Call<'_>) -> bool| -> Vec<Call<'a>> {
@@ -63,13 +63,13 @@ fn sorted<'a>(calls: &[Call<'a>]) -> Vec<&'a Op> {
 
 /// The calls' ops, the faults between them, and those under way when they began.
 fn with_faults<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Vec<&'a Op> {
-    let mut shown = sorted(calls);
-    let (Some(first), Some(last)) = (shown.first().map(|op| op.index), shown.last().map(|op| op.index)) else {
-        return shown;
+    let mut excerpt = sorted(calls);
+    let (Some(first), Some(last)) = (excerpt.first().map(|op| op.index), excerpt.last().map(|op| op.index)) else {
+        return excerpt;
     };
-    shown.extend(faults::before(ops, first));
+    excerpt.extend(faults::before(ops, first));
     let between = |op: &&Op| op.process == Process::Nemesis && first < op.index && op.index < last;
-    shown.extend(ops.iter().filter(between));
-    shown.sort_by_key(|op| op.index);
-    shown
+    excerpt.extend(ops.iter().filter(between));
+    excerpt.sort_by_key(|op| op.index);
+    excerpt
 }

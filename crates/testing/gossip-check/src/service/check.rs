@@ -1,4 +1,4 @@
-//! Holds what the service said against what it must say, and names the promise that a wrong answer breaks.
+//! Compares an answer with the model's, and names the invariant that a wrong answer violates.
 
 use super::{Due, Logged, Service};
 use crate::history::Value;
@@ -13,17 +13,17 @@ pub struct Wrong {
 
 pub type Checked = Result<(), Wrong>;
 
-/// What was heard of a mutation.
+/// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
-pub enum Heard<'a> {
+pub enum Response<'a> {
     /// The answer, and the entry in which it took place: 0 if the service does not know any more.
     Answer(&'a Value, u64),
     Refusal(&'a str),
-    /// Nothing, and it took place.
+    /// It took effect, but no answer arrived.
     Nothing,
 }
 
-/// What differs, and what that breaks. The first that differs is told.
+/// The compared fields, each with the invariant that a difference violates. The first difference is reported.
 const KEYS: [(&str, &str); 14] = [
     ("status", "S3"),
     ("counts", "S3"),
@@ -45,7 +45,7 @@ pub fn wrong(id: &'static str, what: impl Into<String>) -> Checked {
     Err(Wrong { id, what: what.into() })
 }
 
-/// Compares what is there with what must be.
+/// Compares an actual value with the expected one.
 ///
 /// # Errors
 /// The first difference.
@@ -54,27 +54,28 @@ pub fn same(expected: &Value, seen: &Value) -> Checked {
         let Some(must) = expected.get(key) else { continue };
         let is = seen.get(key).unwrap_or(&Value::Nil);
         if must != is {
-            return wrong(id, format!(":{key} is {is}, and must be {must}"));
+            return wrong(id, format!(":{key} is {is}, but must be {must}"));
         }
     }
     Ok(())
 }
 
 impl Service {
-    /// Checks what was heard of the next entry, and carries out what took place. `undo`: after a wrong answer the model is as it was before.
+    /// Checks the outcome of the next entry, and applies the entry if it took effect. With `undo`, a wrong answer
+    /// leaves the model unchanged.
     ///
     /// # Errors
     /// What is wrong.
-    pub fn check(&mut self, logged: &Logged<'_>, heard: Heard<'_>, undo: bool) -> Checked {
+    pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>, undo: bool) -> Checked {
         let due = self.due(logged);
-        let answer = match heard {
-            Heard::Refusal(reason) => return refused(reason, &due),
-            Heard::Answer(value, effect) if effect != logged.index => return repeated(effect, &due, value),
-            Heard::Answer(value, _) => Some(value),
-            Heard::Nothing => None,
+        let answer = match response {
+            Response::Refusal(reason) => return refused(reason, &due),
+            Response::Answer(value, effect) if effect != logged.index => return repeated(effect, &due, value),
+            Response::Answer(value, _) => Some(value),
+            Response::Nothing => None,
         };
         match due {
-            Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, and must be refused as {}", why[0])),
+            Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, but must be refused as {}", why[0])),
             Due::Repeated(_, first) => wrong("S5", format!("it took place again, after entry {first}")),
             Due::New => {
                 let before = undo.then(|| self.before(logged));
@@ -89,7 +90,7 @@ impl Service {
     }
 }
 
-/// The promises that an answer to such a call is held against. Of a read of a run this is about its status.
+/// The invariants that an answer to `f` counts for. For `read-run` this covers only the run's status.
 pub(crate) fn promises(f: &str) -> &'static [&'static str] {
     match f {
         "read-run" => &["S3", "S8"],
@@ -104,7 +105,7 @@ pub(crate) fn promises(f: &str) -> &'static [&'static str] {
     }
 }
 
-/// What breaks a success that must be refused for this reason.
+/// The invariant that is violated if a call succeeds instead of getting this refusal.
 pub(crate) fn broken_by(refusal: &str) -> &'static str {
     match refusal {
         "lease-held" | "lease-expired" | "no-shard-free" | "not-owner" => "S1",
@@ -120,23 +121,27 @@ pub(crate) fn broken_by(refusal: &str) -> &'static str {
 fn refused(reason: &str, due: &Due) -> Checked {
     match due {
         Due::Refused(why) if why.contains(&reason) => Ok(()),
-        Due::Refused(why) => wrong(broken_by(why[0]), format!("it is refused as {reason}, and must be as {}", why[0])),
-        Due::Repeated(_, first) => wrong("S5", format!("it is refused as {reason}, and was answered at entry {first}")),
+        Due::Refused(why) => {
+            wrong(broken_by(why[0]), format!("it is refused as {reason}, but the reason must be {}", why[0]))
+        }
+        Due::Repeated(_, first) => wrong("S5", format!("it is refused as {reason}, but it succeeded at entry {first}")),
         Due::New => {
             let absent = matches!(reason, "run-not-found" | "shard-not-found");
             let id = if absent { "S8" } else { "L" };
-            wrong(id, format!("it is refused as {reason}, and nothing is in its way"))
+            wrong(id, format!("it is refused as {reason}, but must succeed"))
         }
     }
 }
 
-/// An answer that is given again. Where the service does not know any more when it took place, it names no entry.
+/// Checks a replayed answer. `effect` is 0 if the service no longer knows the original entry.
 fn repeated(effect: u64, due: &Due, answer: &Value) -> Checked {
     match due {
         Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.told(Value::Nil), answer),
-        Due::Repeated(_, index) => wrong("S5", format!("it took place at entry {index}, and says {effect}")),
+        Due::Repeated(_, index) => {
+            wrong("S5", format!("it took place at entry {index}, but the answer names entry {effect}"))
+        }
         // A deletion whose answer was lost is known by its run's absence.
         Due::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),
-        _ => wrong("S5", format!("it gets the answer of entry {effect}, and that is not remembered")),
+        _ => wrong("S5", format!("it replays entry {effect}, but the op log has no such answer")),
     }
 }

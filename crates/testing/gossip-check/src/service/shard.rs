@@ -18,7 +18,7 @@ pub struct Lease {
     pub worker: Id,
     pub granted: u64,
     pub deadline: u64,
-    /// The latest moment that the deadline may be, where nobody knows when it was granted or renewed. Otherwise the deadline.
+    /// An upper bound for the deadline, if a grant or renewal was lost. Otherwise equal to `deadline`.
     pub latest: u64,
 }
 
@@ -28,8 +28,8 @@ pub struct Moment {
     pub now: u64,
     /// The latest that it may have been, where only bounds are known. Otherwise `now`.
     pub latest: u64,
-    /// Whether a lease counts as live of which nobody knows: as the answer has it.
-    pub wished: bool,
+    /// Whether a lease with an uncertain deadline counts as live. Callers choose what fits the answer.
+    pub assume_live: bool,
 }
 
 impl Shard {
@@ -39,7 +39,7 @@ impl Shard {
 
     /// The lease that is live. One that was given up is on record no more.
     pub fn live(&self, at: Moment) -> Option<&Lease> {
-        self.lease.as_ref().filter(|lease| at.now < lease.deadline || (at.now < lease.latest && at.wished))
+        self.lease.as_ref().filter(|lease| at.now < lease.deadline || (at.now < lease.latest && at.assume_live))
     }
 
     fn set_aside(&self) -> Option<Refusal> {
@@ -143,7 +143,7 @@ impl Shard {
         self.fence
     }
 
-    /// It gets this status, and nobody holds it any more.
+    /// Sets the status and ends the lease.
     fn leave(&mut self, status: Status) {
         (self.status, self.lease) = (status, None);
     }
@@ -158,7 +158,7 @@ impl Shard {
 }
 
 impl Lease {
-    /// An answer shows the deadline, of which only bounds may have been known.
+    /// Narrows an uncertain deadline to the one in an answer.
     pub(crate) fn learn_deadline(&mut self, seen: u64) {
         self.deadline = seen.clamp(self.deadline, self.latest);
         self.latest = self.deadline;

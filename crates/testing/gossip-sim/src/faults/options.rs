@@ -7,7 +7,7 @@ use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
 use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 
-/// How rough the weather is.
+/// How many faults a run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Sunny Day: no faults.
@@ -77,8 +77,8 @@ pub enum Length {
 /// How a worker makes the op log forget. All of it takes more time than a throwaway run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
-    /// By many writes, in a run that stands in the history.
-    Told,
+    /// By many writes, in a recorded run.
+    Recorded,
     /// By many writes, in a side run.
     Number,
     /// By large cursors, in a side run.
@@ -90,7 +90,7 @@ pub enum EvictionBy {
 pub enum Builds {
     /// This one, all the time.
     New,
-    /// The release before, all the time: nothing of a later level may show.
+    /// The previous release throughout. No feature of a later level may appear.
     Old,
     /// The release before, and each node gets this one while the load runs.
     Upgraded,
@@ -181,7 +181,7 @@ pub struct DiskOptions {
     pub sync: (Nanos, Nanos),
 }
 
-/// What of [`gossip_core::consensus::Config`] is drawn.
+/// The randomized part of [`gossip_core::consensus::Config`].
 #[derive(Clone, Copy, Debug)]
 pub struct GroupOptions {
     /// One tick.
@@ -260,12 +260,12 @@ impl Options {
 
 /// A rate within the drift margin.
 pub fn sane_rate(rng: &mut Rng) -> u64 {
-    rng.within(TRUE_RATE - MARGIN, TRUE_RATE + MARGIN)
+    rng.within(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
 }
 
-/// A rate beyond it: more than a tenth off, by which every judge knows it.
+/// A rate beyond the drift margin. Judges see it in the history and stop checking beliefs.
 pub fn wild_rate(rng: &mut Rng) -> u64 {
-    const BEYOND: u64 = TRUE_RATE / 10 + 1;
+    const BEYOND: u64 = DRIFT_MARGIN + 1;
     if rng.chance(500_000) {
         rng.within(TRUE_RATE / 2, TRUE_RATE - BEYOND)
     } else {
@@ -273,34 +273,37 @@ pub fn wild_rate(rng: &mut Rng) -> u64 {
     }
 }
 
-/// What a clock at this rate shows, if it shows anything.
+/// The fault that this clock rate counts as, if any.
 pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
     match rate.abs_diff(TRUE_RATE) {
         0 => None,
-        off if off <= MARGIN => Some(kind),
+        off if off <= MAX_SANE_SKEW => Some(kind),
         _ => Some(Fault::WildRate),
     }
 }
 
-/// Of a stream of its own, so that the other settings are what they were.
+/// Uses its own random stream, so that it does not change the seed's other settings.
 fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     let mut rng = Rng::stream(seed, Subject::EvictionBy);
-    let kinds = [EvictionBy::Told, EvictionBy::Number, EvictionBy::Bytes];
+    let kinds = [EvictionBy::Recorded, EvictionBy::Number, EvictionBy::Bytes];
     if length == Length::Short || !rng.chance(300_000) {
         return None;
     }
     Some(kinds[rng.weighted(&[40, 40, 20])])
 }
 
-/// An upgrade kills nodes, which a sunny day has none of.
+/// An upgrade kills nodes, so level 1 has none.
 fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
     let quiet = level == Level::Sunny || length == Length::Short;
     let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance(300_000);
     if upgraded { Builds::Upgraded } else { Builds::New }
 }
 
-/// A holder gives up a tenth of its lease early. Between 0.955 and 1.045 the ratio of two rates is below 1 / 0.9 - 1.
-const MARGIN: u64 = TRUE_RATE * 45 / 1000;
+/// The drift margin in the unit of [`TRUE_RATE`].
+const DRIFT_MARGIN: u64 = TRUE_RATE * gossip_check::DRIFT_MARGIN_PPM / 1_000_000;
+
+/// Less than half of the margin, because the leader's clock may run fast while the holder's runs slow.
+const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 
 fn draw_faults(rng: &mut Rng, level: Level) -> FaultSet {
     let all = level.faults();
@@ -312,7 +315,7 @@ fn draw_faults(rng: &mut Rng, level: Level) -> FaultSet {
     }
     // Each seed has its own share, so that some have one fault only and some have nearly all.
     let share = rng.within(1, 9) as u32 * 100_000;
-    // That one has a draw of its own, so that the others are what they were.
+    // Drawn separately, so that it does not change the seed's other faults.
     let others = all.without(Fault::SetBackDisk);
     others.iter().filter(|_| rng.chance(share)).fold(FaultSet::of(&[Fault::SetBackDisk]), FaultSet::with)
 }

@@ -32,7 +32,7 @@ struct Record {
     answer: Outcome,
 }
 
-/// A mutation that took place, whoever heard of it.
+/// A mutation that took effect, whether or not its caller got the answer.
 #[derive(Debug)]
 pub struct Effect {
     /// Its run.
@@ -70,7 +70,7 @@ pub struct Ledger {
 const DIGEST_EVERY: u64 = 16;
 
 impl Ledger {
-    /// One of a cluster whose tenants may have so much. A `blind` one checks nothing.
+    /// A ledger for a cluster with these quotas. A `blind` one checks nothing.
     pub fn new(quotas: Quotas, blind: bool) -> Self {
         Ledger {
             records: Vec::new(),
@@ -90,7 +90,7 @@ impl Ledger {
         self.violation.take()
     }
 
-    /// Of each shard the lease with the highest fence that was ever granted.
+    /// Each shard's grant with the highest fence.
     pub fn highest_grants(&self) -> Vec<(TenantId, RunId, LeaseRef)> {
         let mut highest: BTreeMap<_, (Fence, WorkerId)> = BTreeMap::new();
         for Record { command, answer, .. } in self.records.iter().flatten() {
@@ -117,17 +117,17 @@ impl Ledger {
         &self.effects
     }
 
-    /// What must be there.
+    /// The model, with the expected records.
     pub fn model(&self) -> &Model {
         &self.model
     }
 
     fn applied(&mut self, previous: u64, index: u64, stamp: Stamp, command: &Command, answer: &Outcome, state: &State) {
         self.applies += 1;
-        if let Ok(told) = answer
+        if let Ok(success) = answer
             && state.effect(index) == index
         {
-            let granted = if let Answer::Granted(grant) = told { Some(grant.shard.clone()) } else { None };
+            let granted = if let Answer::Granted(grant) = success { Some(grant.shard.clone()) } else { None };
             let Command { run, op_id, .. } = command;
             self.effects.entry(index).or_insert_with(|| Effect { run: run.clone(), op_id: *op_id, stamp, granted });
         }
@@ -144,7 +144,7 @@ impl Ledger {
         }
     }
 
-    /// Compares the whole state at this index, of which `bytes` is the snapshot, with that of every other node there.
+    /// Compares the whole state at this index, given as the snapshot `bytes`, with that of every other node there.
     fn check_digest(&mut self, index: u64, bytes: &[u8], state: &State) {
         if self.blind {
             return;
@@ -178,7 +178,7 @@ impl Ledger {
         self.newest = index;
         self.model.set_level(state.level().0);
         self.model.applied(index, stamp, command, answer, state.effect(index))?;
-        answer.as_ref().map_or(Ok(()), |told| self.model.compare_touched(command, told, state))
+        answer.as_ref().map_or(Ok(()), |success| self.model.compare_touched(command, success, state))
     }
 
     fn note(&mut self, checked: Checked) {

@@ -17,7 +17,7 @@
 //! | state | the records are what the answers said, on every node; what is refused had to be, for this reason | `ledger`, `model` |
 //! | disk | a node whose disk is damaged never serves | `world/process` |
 //! | voters | a node that was added holds something before it votes | `world/operator` |
-//! | stopped | a node starts from a disk that is well, and its core never gives up | `world/process` |
+//! | stopped | a node starts from a healthy disk, and its core never gives up | `world/process` |
 //! | panic | no assertion of the core fails | `run` |
 //! | history | the judge of `gossip-check` on what the workers saw (S1-S8, L) | `run` |
 
@@ -63,7 +63,7 @@ pub enum Rule {
     State,
     /// A node whose disk is damaged never serves.
     Disk,
-    /// Whoever got a vote holds something.
+    /// A new voter has data.
     Voters,
     /// The core stopped for no reason that a fault gave it.
     Stopped,
@@ -109,7 +109,7 @@ pub struct Violation {
 }
 
 impl Violation {
-    /// This rule was broken so.
+    /// A violation of `rule`.
     pub fn new(rule: Rule, what: impl Into<String>) -> Self {
         Violation { rule, what: what.into() }
     }

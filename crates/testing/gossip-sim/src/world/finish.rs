@@ -9,7 +9,7 @@ use gossip_core::coordination::answer::RunSummary;
 
 use super::queue::{MILLI, Nanos, SECOND};
 use super::request::{Ask, Failure, Reply};
-use super::workers::{Draft, ask_of, stands_in_history};
+use super::workers::{Draft, ask_of, is_recorded_run};
 use super::{Event, World};
 use crate::faults::options::Builds;
 use crate::history;
@@ -32,8 +32,8 @@ pub(super) struct Finish {
     heard: Heard,
     /// Runs that are not known to have ended.
     open: VecDeque<RunSummary>,
-    /// All runs that stand in the history.
-    told: Vec<RunId>,
+    /// All recorded runs.
+    recorded_runs: Vec<RunId>,
 }
 
 #[derive(Clone, Debug)]
@@ -46,8 +46,8 @@ enum Stage {
     Drive,
     /// Waits until every node has what every other has.
     Settle,
-    /// Reads the run at this number at the node in this place: its status first, since the judge expects that where a run has
-    /// ended its shards have.
+    /// Reads one run at one node. The status comes first, because the judge expects the shards of an ended run to have
+    /// ended.
     ReadRun { run: usize, place: usize },
     ReadShards {
         run: usize,
@@ -55,7 +55,7 @@ enum Stage {
         /// With the entry at which it was read.
         status: (RunStatus, u64),
     },
-    /// Waits until every node sees the same of all.
+    /// Waits until all gossip views are equal.
     Converge,
 }
 
@@ -67,7 +67,7 @@ impl World {
         self.trace.line(now, || "HEAL".to_owned());
         self.history.nemesis(now, "heal", Value::Nil);
         let stage = Stage::ListRuns;
-        self.finish = Some(Finish { began: now, stage, heard: None, open: VecDeque::new(), told: Vec::new() });
+        self.finish = Some(Finish { began: now, stage, heard: None, open: VecDeque::new(), recorded_runs: Vec::new() });
         self.net.heal();
         for place in 0..self.machines.len() {
             self.machines[place].disk.heal();
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// What of the end has not come to pass.
+    /// Describes what the final phase is still waiting for.
     pub(super) fn describe_stall(&self) -> String {
         let stage = self.finish.as_ref().map(|finish| format!("{:?}, open {:?}", finish.stage, finish.open));
         let nodes: Vec<String> = self
@@ -100,7 +100,7 @@ impl World {
                 None => format!("{}: down", m.name),
             })
             .collect();
-        format!("the end does not come: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
+        format!("the run does not finish: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
     }
 
     /// The operator's next operation.
@@ -153,19 +153,19 @@ impl World {
             return self.ask(Query::Runs { after: None, limit: 1000 }, None, Stage::ListRuns);
         };
         let Some(finish) = &mut self.finish else { return };
-        finish.told = runs.iter().map(|run| run.run.clone()).filter(stands_in_history).collect();
-        // What the service has forgotten it does not list.
-        finish.told.extend(self.history.standing_runs());
-        finish.told.sort();
-        finish.told.dedup();
+        finish.recorded_runs = runs.iter().map(|run| run.run.clone()).filter(is_recorded_run).collect();
+        // The service would not list a run that it has lost.
+        finish.recorded_runs.extend(self.history.standing_runs());
+        finish.recorded_runs.sort();
+        finish.recorded_runs.dedup();
         finish.open = runs.into_iter().filter(|run| !run.status.is_terminal()).collect();
-        if finish.told.is_empty() {
+        if finish.recorded_runs.is_empty() {
             return self.found_a_run();
         }
         self.next_run();
     }
 
-    /// Nobody could found anything while the faults lasted: that the nodes serve now must show all the same.
+    /// The faults prevented every run's creation. Creates one now, to show that the nodes serve.
     fn found_a_run(&mut self) {
         let run = self.directory.first_run();
         let command = self.workers[self.options.workers].command(&run, Op::CreateRun { metadata: Vec::new() });
@@ -188,7 +188,7 @@ impl World {
     /// Does something about the first shard that has not ended, or about the run.
     fn list_shards(&mut self, heard: Heard) {
         let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), .. })) = heard else {
-            // A deletion that was under way may have come late: what is left of the runs has to be seen anew.
+            // A late deletion may have arrived, so list the runs again.
             if let Some(finish) = &mut self.finish {
                 finish.stage = Stage::ListRuns;
             }
@@ -255,7 +255,7 @@ impl World {
     fn read_next(&mut self, run: usize, place: usize) {
         let Some(finish) = &self.finish else { return };
         let (run, place) = if place == self.machines.len() { (run + 1, 0) } else { (run, place) };
-        let Some(name) = finish.told.get(run).cloned() else { return self.converge() };
+        let Some(name) = finish.recorded_runs.get(run).cloned() else { return self.converge() };
         let value = history::run_read(&name, &self.machines[place].name);
         let process = self.workers[self.options.workers].process();
         self.history.invoke(self.queue.now(), process, "read-run", value);
@@ -266,13 +266,13 @@ impl World {
         self.ask(Query::Run { run: name }, Some(place), Stage::ReadRun { run, place });
     }
 
-    fn told_run(&self, run: usize) -> RunId {
-        let told = self.finish.as_ref().and_then(|finish| finish.told.get(run));
-        told.cloned().unwrap_or_else(|| self.directory.first_run())
+    fn recorded_run(&self, run: usize) -> RunId {
+        let recorded_runs = self.finish.as_ref().and_then(|finish| finish.recorded_runs.get(run));
+        recorded_runs.cloned().unwrap_or_else(|| self.directory.first_run())
     }
 
     fn read_run(&mut self, run: usize, place: usize, heard: Heard) {
-        let name = self.told_run(run);
+        let name = self.recorded_run(run);
         let Some(Ok(Reply::Read { view: Ok(View::Run(summary)), applied })) = heard else {
             return self.not_read(run, place, name, heard);
         };
@@ -281,7 +281,7 @@ impl World {
     }
 
     fn read_shards(&mut self, run: usize, place: usize, status: (RunStatus, u64), heard: Heard) {
-        let name = self.told_run(run);
+        let name = self.recorded_run(run);
         let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), applied })) = heard else {
             return self.not_read(run, place, name, heard);
         };
@@ -293,7 +293,7 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// A read is asked again until it is answered. That the run is not there is an answer, for the judge to weigh.
+    /// Retries a read until it is answered. "Not found" is an answer, which the judge checks.
     fn not_read(&mut self, run: usize, place: usize, name: RunId, heard: Heard) {
         let Some(Err(Failure { reason: reason @ "RUN_NOT_FOUND", place: at, .. })) = heard else {
             return self.ask_run(run, place, name);
@@ -305,8 +305,7 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// Waits until every node sees the same. Who is gone is known to be so when suspicion has taken its time; beyond that the
-    /// judge has the word.
+    /// Waits until all gossip views are equal, long enough for suspicions to time out. After that the judge decides.
     fn converge(&mut self) {
         let now = self.queue.now();
         let Some(finish) = &mut self.finish else { return };

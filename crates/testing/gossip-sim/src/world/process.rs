@@ -28,7 +28,7 @@ impl World {
         let recovered = match machine.disk.recover() {
             Ok(recovered) => recovered,
             Err(why) if !machine.disk.is_damaged() => {
-                let problem = format!("n{} does not start from a disk that is well: {why:?}", place + 1);
+                let problem = format!("n{} does not start from a healthy disk: {why:?}", place + 1);
                 return self.fail(Violation::new(Rule::Stopped, problem));
             }
             Err(why) => {
@@ -58,7 +58,7 @@ impl World {
             wake: Nanos::MAX,
             planned: Time::ZERO,
             talk: None,
-            told: Default::default(),
+            peer_builds: Default::default(),
         });
         self.trace.mark(now, 0x100 | place as u64);
         self.trace.line(now, || format!("n{} starts, life {life}, raft id {id}", place + 1));
@@ -90,7 +90,7 @@ impl World {
     /// The process ends because its disk fails it, and is started again while there is hope.
     pub(super) fn give_up(&mut self, place: usize, why: &DiskError) {
         if matches!(why, DiskError::Damaged(_)) && !self.machines[place].disk.is_damaged() {
-            let problem = format!("n{} finds damage on a disk that is well: {why:?}", place + 1);
+            let problem = format!("n{} finds damage on a healthy disk: {why:?}", place + 1);
             return self.fail(Violation::new(Rule::Stopped, problem));
         }
         self.trace.line(self.queue.now(), || format!("n{} stops: {why:?}", place + 1));
@@ -98,7 +98,7 @@ impl World {
         self.queue.after(SUPERVISOR, Event::Start { place });
     }
 
-    /// The core says that it cannot go on. No fault of this world excuses that, unless the disk lied.
+    /// The core reports a fatal error. That is a violation, unless the disk returned wrong data.
     pub(super) fn fatal(&mut self, place: usize, line: &str) {
         if self.machines[place].set_back {
             // A leader that lived on knew what it had acknowledged.

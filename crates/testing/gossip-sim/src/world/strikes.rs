@@ -53,13 +53,13 @@ impl World {
         if !took_hold {
             // A machine keeps its new rate for its next process, so the judge must know it.
             if matches!(planned.action, Action::Rate(..)) {
-                self.tell_strike(&planned, place);
+                self.record_fault(&planned, place);
             }
             return;
         }
         self.mark_fault(planned.fault);
         self.trace.line(now, || format!("FAULT #{number} {planned}{}", whom(place)));
-        self.tell_strike(&planned, place);
+        self.record_fault(&planned, place);
         self.queue.after(planned.lasts, Event::Mend(number));
     }
 
@@ -122,11 +122,11 @@ impl World {
         runs
     }
 
-    /// Whether this node's data may go without costing the majority its own.
+    /// Whether a majority keeps its data if this node loses its own.
     pub(super) fn may_lose(&self, place: usize) -> bool {
         let hurt = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
-        // Who has not applied the newest member's vote counts votes without it, and who has not written much since may forget it
-        // again in a crash: to such a node the damaged one may be half of all votes.
+        // A node may not have applied the newest voter yet, or may forget it in a crash. For that node, the damaged one
+        // may be half of all votes.
         let firm = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let firm = firm.filter(|process| process.group.status().applied >= self.settled_at).count();
         !hurt && self.replacement.is_none() && firm == self.machines.len() && self.machines[place].process.is_some()
@@ -172,7 +172,7 @@ impl World {
             _ => return,
         }
         self.trace.line(now, || format!("END   #{number} {}{}", planned.fault.name(), whom(place)));
-        self.tell_mend(&planned);
+        self.record_fault_end(&planned);
     }
 
     /// Asks the leader to hand over to the node in this place.

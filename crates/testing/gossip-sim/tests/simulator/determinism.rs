@@ -33,10 +33,10 @@ fn other_seeds_go_other_ways() {
 
 #[test]
 fn a_readable_trace_changes_nothing() {
-    let told = run(&plan(5, Level::Stormy, Length::Short));
-    let untold = run(&Plan::new(5, Level::Stormy, Length::Short));
-    assert_eq!((told.digest, told.stats), (untold.digest, untold.stats));
-    assert!(untold.trace.is_empty());
+    let traced = run(&plan(5, Level::Stormy, Length::Short));
+    let untraced = run(&Plan::new(5, Level::Stormy, Length::Short));
+    assert_eq!((traced.digest, traced.stats), (untraced.digest, untraced.stats));
+    assert!(untraced.trace.is_empty());
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn bad_arguments_end_with_254() {
     assert_eq!(end(&["replay", "--omit", "sunshine"]), Some(254));
     assert_eq!(end(&["run", "--mutant", "no-such-bug"]), Some(254));
     assert_eq!(end(&["run", "--seed", "11", "--level", "1", "--length", "short"]), Some(0));
-    // What would check nothing, or what no cluster is.
+    // Arguments that would check nothing, or describe an impossible cluster.
     let none = [
         ["sweep", "--seeds", "0"],
         ["sweep", "--seconds", "0"],

@@ -1,5 +1,4 @@
-//! The model takes every true answer of a state machine and no untrue refusal: whatever reason stands in the place of the right answer
-//! is noticed, for each kind of operation, whether it was carried out or refused.
+//! The model accepts each answer of the real state machine, and rejects every wrong refusal in its place.
 
 use gossip_check::service::Quotas as Allowed;
 use gossip_core::consensus::StateMachine;
@@ -11,16 +10,16 @@ use gossip_sim::invariants::model::{Model, at_the_edge};
 const ALLOWED: Allowed = Allowed { runs: 2, shards: 9 };
 const LEASE: u64 = 1_000;
 
-fn shard(name: &str) -> ShardId {
+pub(crate) fn shard(name: &str) -> ShardId {
     ShardId::parse("shard", name).expect("a good name")
 }
 
-fn worker(name: &str) -> WorkerId {
+pub(crate) fn worker(name: &str) -> WorkerId {
     WorkerId::parse("worker", name).expect("a good name")
 }
 
-fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
-    ShardSpec { shard: shard(name), range: Range::new(start.as_bytes(), end.as_bytes()), metadata: vec![1] }
+pub(crate) fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
+    ShardSpec { shard: shard(name), range: Range::new(start.as_bytes(), end.as_bytes()), metadata: name.into() }
 }
 
 fn lease(name: &str, holder: &str, fence: u64) -> LeaseRef {
@@ -51,7 +50,7 @@ fn residual(at: &str) -> Op {
     Op::SplitResidual { lease: lease("a", "w1", 1), at: at.as_bytes().into() }
 }
 
-fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
+pub(crate) fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
     Op::RegisterShards { shards, start }
 }
 
@@ -59,7 +58,7 @@ fn reason() -> String {
     "enough".to_owned()
 }
 
-/// What is asked in turn: the run, the op id, the operation, and what it is answered with: a reason, or nothing for a success.
+/// The calls in order: run, op id, operation and expected reason, which is empty for a success.
 fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
     let create = || Op::CreateRun { metadata: vec![3] };
     let claim = || Op::Claim { worker: worker("w2"), lease_ms: LEASE };
@@ -127,7 +126,7 @@ fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
 }
 
 /// One of every refusal.
-fn refusals() -> Vec<Rejection> {
+pub(crate) fn refusals() -> Vec<Rejection> {
     let named = |name: &str| name.to_owned();
     let (run, of_shard) = (RunStatus::Active, ShardStatus::Done);
     vec![
@@ -163,7 +162,7 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
     let quotas = Quotas { runs_per_tenant: ALLOWED.runs as u64, shards_per_tenant: ALLOWED.shards };
     let mut state = State::new(quotas, Planted::NONE);
     let mut model = Model::new(ALLOWED);
-    let mut told = std::collections::BTreeSet::new();
+    let mut reached = std::collections::BTreeSet::new();
     for (index, (run, op_id, op, expected)) in (1..).zip(story()) {
         let tenant = TenantId::parse("tenant", "t").unwrap();
         let command = Command { tenant, run: RunId::parse("run", run).unwrap(), op_id: OpId(op_id), op };
@@ -171,8 +170,8 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         let answer = state.apply(index, stamp, &command);
         let reason = answer.as_ref().err().map_or("", Rejection::reason);
         assert_eq!(reason, expected, "{command:?}: {answer:?}");
-        told.insert(reason);
-        // No shard more fits where a cut is bad: there both are due.
+        reached.insert(reason);
+        // The quota is full when the bad cuts are sent, so both reasons are right.
         let due = if reason == "SPLIT_POINT_INVALID" { "LIMIT_EXCEEDED" } else { reason };
         for untrue in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
             let noticed = model.clone().applied(index, stamp, &command, &Err(untrue.clone()), 0);
@@ -186,7 +185,8 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         let checked = model.applied(index, stamp, &command, &answer, state.effect(index));
         checked.unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
     }
-    let missing: Vec<&str> = refusals().iter().map(Rejection::reason).filter(|reason| !told.contains(reason)).collect();
+    let missing: Vec<&str> =
+        refusals().iter().map(Rejection::reason).filter(|reason| !reached.contains(reason)).collect();
     assert_eq!(missing, Vec::<&str>::new(), "reasons that no answer of the story gave");
 }
 

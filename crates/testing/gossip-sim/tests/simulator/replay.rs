@@ -1,4 +1,4 @@
-//! Recordings whose answers tell their place in the log are judged by playing that log through a model of the service.
+//! Recordings with log indexes are judged by replaying the log through the model.
 
 use gossip_check::history::Map;
 use gossip_check::judge::{Options, Validity, judge};
@@ -14,9 +14,9 @@ fn honest_runs_are_replayed_as_a_whole_and_found_right() {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let outcome = run(&plan);
-            // Of rates beyond the drift margin the judge learns from the history.
+            // The judge learns from the history whether clock rates left the drift margin.
             let found = replay(&outcome.history, false).expect("it is a history");
-            let found = found.unwrap_or_else(|| panic!("{plan}: an answer does not tell its place"));
+            let found = found.unwrap_or_else(|| panic!("{plan}: an answer has no log index"));
             wrong.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {} {}", why.id, why.message)));
             wrong.extend(found.unsure.iter().take(1).map(|what| format!("{plan}: not followed: {what}")));
         }
@@ -26,7 +26,7 @@ fn honest_runs_are_replayed_as_a_whole_and_found_right() {
 
 /// As in a run during which nodes of the last release answer.
 #[test]
-fn honest_runs_that_tell_no_places_are_searched_and_found_right() {
+fn honest_runs_without_log_indexes_pass_the_search() {
     let mut wrong = Vec::new();
     for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
         for seed in 1..=60 {

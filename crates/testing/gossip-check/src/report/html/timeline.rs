@@ -20,7 +20,7 @@ const MOST_SHARDS: usize = 100;
 const MOST_OPEN: usize = 10;
 /// The width of a violation's label.
 const MARK: f64 = 20.0;
-/// Bars of one shard beyond which later ones are left out.
+/// Bars drawn for one shard at most.
 const MOST_BARS: usize = 2000;
 
 /// What the page has for drawing.
@@ -83,7 +83,6 @@ fn timeline(stage: &Stage<'_, '_>, shard: &str, leases: &[Lease<'_>], scale: &Sc
     let left_out = bars.len().saturating_sub(MOST_BARS);
     bars.truncate(MOST_BARS);
     let lanes = if bars.iter().any(|b| b.lane == 2) { 3 } else { 2 };
-    #[expect(clippy::cast_precision_loss, reason = "two or three")]
     let height = LANE * (lanes as f64 + 1.0) + 6.0;
     let mut svg = format!("<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">");
     for fault in stage.faults {
@@ -110,9 +109,7 @@ fn timeline(stage: &Stage<'_, '_>, shard: &str, leases: &[Lease<'_>], scale: &Sc
 }
 
 fn lane_top(lane: usize) -> f64 {
-    #[expect(clippy::cast_precision_loss, reason = "a few lanes")]
-    let lane = lane as f64;
-    2.0 + LANE * lane
+    2.0 + LANE * lane as f64
 }
 
 fn lease_bars(lease: &Lease<'_>, clock: &LeaseClock) -> Vec<Bar> {
@@ -238,9 +235,8 @@ impl Scale {
     }
 }
 
-/// Lays the lease clock on real time: what was granted at a moment of the lease clock was answered at a moment of real time.
-/// Between such moments it runs evenly, beyond the last one a millisecond in a millisecond. Order is kept, so that leases
-/// that overlap on the lease clock overlap on the page.
+/// Maps the lease clock to real time. Each grant's answer gives one point, and times between points are interpolated.
+/// The mapping keeps order, so leases that overlap on the lease clock overlap on the page.
 struct LeaseClock {
     /// Milliseconds of the lease clock and seconds of real time, both ascending.
     known: Vec<(i64, f64)>,
@@ -275,7 +271,6 @@ impl LeaseClock {
 }
 
 /// Milliseconds as seconds.
-#[expect(clippy::cast_precision_loss, reason = "drawn, not judged")]
 fn millis(ms: i64) -> f64 {
     ms as f64 / 1e3
 }

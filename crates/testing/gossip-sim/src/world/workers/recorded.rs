@@ -1,4 +1,4 @@
-//! What of the workers' doings stands in the history.
+//! Decides which calls are recorded in the history.
 
 use gossip_check::history::Value;
 use gossip_core::coordination::{Query, RunId, TenantQuery};
@@ -6,22 +6,22 @@ use gossip_core::coordination::{Query, RunId, TenantQuery};
 use crate::history;
 use crate::world::request::Ask;
 
-/// Whether the history tells of this run: side runs come and go unseen.
-pub(in crate::world) fn stands_in_history(run: &RunId) -> bool {
+/// Whether calls about this run are recorded. Those about side runs are not.
+pub(in crate::world) fn is_recorded_run(run: &RunId) -> bool {
     run.as_str().starts_with(['r', super::throwaway::INITIAL])
 }
 
-/// The word for it in histories, and what it says there.
+/// The call's `:f` and `:value`.
 pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
     match ask {
         Ask::Submit { command, .. } => (command.op.name(), Some(history::invocation(command))),
         Ask::Query { query, stale } => {
-            let told = |value: Value| Some(if *stale { value.with("stale", true) } else { value });
+            let with_staleness = |value: Value| Some(if *stale { value.with("stale", true) } else { value });
             match &query.query {
                 Query::Shard { run, shard } => {
-                    ("read-shard", told(Value::map([("run", run.as_str()), ("shard", shard.as_str())])))
+                    ("read-shard", with_staleness(Value::map([("run", run.as_str()), ("shard", shard.as_str())])))
                 }
-                Query::Run { run } => ("read-run", told(Value::map([("run", run.as_str())]))),
+                Query::Run { run } => ("read-run", with_staleness(Value::map([("run", run.as_str())]))),
                 _ => ("read", None),
             }
         }
@@ -29,12 +29,12 @@ pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
     }
 }
 
-/// Whether the history tells of what is asked.
+/// Whether the call is recorded.
 pub(super) fn is_recorded(ask: &Ask) -> bool {
     match ask {
-        Ask::Submit { command, .. } => stands_in_history(&command.run),
+        Ask::Submit { command, .. } => is_recorded_run(&command.run),
         Ask::Query { query: TenantQuery { query: Query::Shard { run, .. } | Query::Run { run }, .. }, .. } => {
-            stands_in_history(run)
+            is_recorded_run(run)
         }
         _ => false,
     }
