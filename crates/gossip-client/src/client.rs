@@ -24,50 +24,50 @@ use crate::tls::Tls;
 use crate::token::Token;
 use crate::types::Consistency;
 
-/// A client of one cluster for one tenant. Cheap to clone; clones share connections and what is known of the leader.
+/// A client for one tenant of one cluster. Clones are cheap: they share connections and the leader's address.
 #[derive(Clone)]
 pub struct Client {
     pool: Arc<Pool>,
     options: Arc<Options>,
-    /// Who it is, if its certificate does not say so.
+    /// The token that identifies the caller instead of a certificate.
     token: Option<Token>,
     /// Ask this node only.
     pinned: Option<Arc<str>>,
-    /// A stale read shows this entry of the log.
+    /// Stale reads wait for this log entry.
     at_least: u64,
 }
 
-/// An answer may be this large. The largest are the 256 children of a split whose keys have 4 KiB each (2 MiB), a page of a list
-/// (1 MiB of rows as the service measures them), and the members with what each says of itself (69 KiB a node at most).
+/// The size limit for responses. The largest ones are a split into 256 children with 4 KiB keys (2 MiB), a list page (1 MiB of
+/// rows), and the member list (up to 69 KiB per node).
 pub(crate) const LARGEST_ANSWER: usize = 8 << 20;
 
-/// Asks a node that does not lead to pass the request on. Older nodes do not know it, and name the leader as ever.
+/// Asks a follower to forward the request to the leader. Older nodes ignore it and return `NOT_LEADER`.
 const FORWARD: &str = "gossip-forward";
 
 impl Client {
-    /// A client of the cluster that has these nodes, each `host:port` (an `http://` before it may stand). One that is up is
-    /// enough: the others are found by the leader's hints.
+    /// Connects to a cluster. Each endpoint is `host:port` or `http://host:port`. One reachable node is enough, because it
+    /// redirects the client to the leader.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for an address that is none. `UNREACHABLE` or `DEADLINE` if no node answers in time.
+    /// `INVALID_ARGUMENT` for a malformed address. `UNREACHABLE` or `DEADLINE` if no node responds in time.
     pub async fn connect(endpoints: Vec<String>, options: Options) -> Result<Client, Error> {
         let client = Client::lazy(endpoints, options)?;
         client.status().await?;
         Ok(client)
     }
 
-    /// Like [`Client::connect`], but the first call makes the first connection.
+    /// Like [`Client::connect`], but does not connect until the first call.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for an address that is none.
+    /// `INVALID_ARGUMENT` for a malformed address.
     pub fn lazy(endpoints: Vec<String>, options: Options) -> Result<Client, Error> {
         Client::lazy_tls(endpoints, options, None)
     }
 
-    /// Like [`Client::connect`], for a cluster that speaks TLS. Without a [`Tls`] it is the same.
+    /// Like [`Client::connect`], but uses TLS unless `tls` is `None`.
     ///
     /// # Errors
-    /// Likewise, and `UNAUTHENTICATED` if the nodes do not take this client's certificate.
+    /// As for [`Client::connect`], and `UNAUTHENTICATED` if the nodes reject the client's certificate.
     pub async fn connect_tls(
         endpoints: Vec<String>,
         options: Options,
@@ -78,19 +78,19 @@ impl Client {
         Ok(client)
     }
 
-    /// Like [`Client::connect_tls`], but the first call makes the first connection.
+    /// Like [`Client::connect_tls`], but does not connect until the first call.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` for an address that is none.
+    /// `INVALID_ARGUMENT` for a malformed address.
     pub fn lazy_tls(endpoints: Vec<String>, options: Options, tls: impl Into<Option<Tls>>) -> Result<Client, Error> {
-        // A call must not end before the connection that it waits for: it would not be known that nothing was sent.
+        // Connecting must time out before the attempt does. Only then do we know that nothing was sent.
         let (dialer, token) = tls.into().map(Tls::apart).unwrap_or_default();
         let pool = Pool::new(endpoints, options.connect.min(options.attempt.mul_f64(0.75)), dialer)?;
         Ok(Client { pool: Arc::new(pool), options: Arc::new(options), token, pinned: None, at_least: 0 })
     }
 
-    /// A client that asks only the node at this address and sends each call once: what comes back is that node's own answer,
-    /// `NOT_LEADER` included. For harnesses and for looking at one node.
+    /// Returns a client that sends each call once, to this node only. You get the node's own response, even `NOT_LEADER`. Use it
+    /// to inspect or test one node.
     #[must_use]
     pub fn pinned(&self, endpoint: &str) -> Client {
         let options = Options { retries: 0, ..(*self.options).clone() };
@@ -108,8 +108,8 @@ impl Client {
         Client { options: Arc::new(options), ..self.clone() }
     }
 
-    /// The same client with stale reads that are not as old as all that: the asked node answers as soon as it has applied this entry of the
-    /// log, [`LogPlace::index`](crate::LogPlace::index) of a call that it must show. It needs no word of the leader.
+    /// Returns a client whose stale reads wait until the node has applied this log entry. Pass a call's
+    /// [`LogPlace::index`](crate::LogPlace::index) to see that call's effect. The node does not contact the leader.
     #[must_use]
     pub fn at_least(&self, index: u64) -> Client {
         Client { at_least: index, ..self.clone() }
@@ -134,22 +134,22 @@ impl Client {
         Client { options: Arc::new(options), ..self.clone() }
     }
 
-    /// A fresh op id, at this client's clock.
+    /// Returns a new random op id, timestamped by this client's clock.
     pub fn op_id(&self) -> OpId {
         OpId::fresh(OpId::random().get(), self.now())
     }
 
-    /// How it behaves.
+    /// The client's options.
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// The addresses that it was given.
+    /// The endpoints that the client was created with.
     pub fn endpoints(&self) -> &[String] {
         self.pool.endpoints()
     }
 
-    /// Now, by this client's clock.
+    /// The current time on this client's clock.
     pub fn now(&self) -> Moment {
         self.options.clock.now()
     }
@@ -162,7 +162,7 @@ impl Client {
         self.options.tenant.clone()
     }
 
-    /// Calls until it succeeds or must not be tried again. `wait` is how long the service may keep the answer back.
+    /// Retries a call until it succeeds or must not be retried. The service may queue it for `wait`.
     pub(crate) async fn call<Q, R, F>(
         &self,
         kind: Kind,
@@ -178,7 +178,7 @@ impl Client {
         self.call_piped(kind, wait, request, None, send).await
     }
 
-    /// Likewise, over the connection's stream where that is possible.
+    /// Like `call`, but uses the connection's pipeline stream if it can.
     pub(crate) async fn call_piped<Q: Clone, R: Answer, F: Future<Output = Result<Response<R>, Status>>>(
         &self,
         kind: Kind,
@@ -187,7 +187,7 @@ impl Client {
         piped: Option<Piped<Q, R>>,
         send: impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<R, Error> {
-        // A place in line must end with its caller, and only a request of its own can be cancelled.
+        // A queued call must leave the queue when its caller gives up, and pipelined calls cannot be cancelled.
         let piped = piped.filter(|_| wait.is_zero());
         let policy = Policy {
             kind,
@@ -221,7 +221,7 @@ impl Client {
                 return unwrap(answer?).ok_or_else(|| Status::internal("the node answered another call"));
             }
             let mut request = Request::new(request.clone());
-            // The service learns how long anybody waits for the answer, and drops what is overdue.
+            // The service uses the timeout to drop overdue requests.
             request.set_timeout(time);
             if forward {
                 request.metadata_mut().insert(FORWARD, MetadataValue::from_static("1"));
@@ -247,7 +247,7 @@ impl Client {
             self.pool.is_silent(&address);
         }
         if error.kind() == Reason::Unauthenticated {
-            // A node looks at a certificate when it is called on: the next one is shown on a new connection.
+            // Nodes check certificates per connection, so a renewed certificate needs a new connection.
             self.pool.forget(&address);
             self.token.iter().for_each(Token::refused);
         }

@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use nix::time::{ClockId, clock_gettime};
 
-/// A moment on the clock by which a holder counts its leases: nanoseconds, monotonic.
+/// A time on the monotonic clock that a holder uses for its leases, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Moment(u64);
 
-// A lease runs on while a laptop sleeps, so the clock that stops with it would let a holder believe for too long.
+// A lease keeps running while a laptop sleeps, so the holder's clock must keep running too.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
 
 impl Moment {
-    /// Now, on the system's clock that goes on while the machine is suspended.
+    /// The current time on the system clock, which keeps running while the machine is suspended.
     pub fn now() -> Self {
         let now = clock_gettime(CLOCK).expect("every supported system has this clock");
         Moment(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64)
@@ -39,13 +39,13 @@ impl Moment {
         Moment(self.0.saturating_add(nanos(by)))
     }
 
-    /// `by` earlier, at least the clock's zero.
+    /// `by` earlier, but not before the clock's zero.
     #[must_use]
     pub fn before(self, by: Duration) -> Self {
         Moment(self.0.saturating_sub(nanos(by)))
     }
 
-    /// From `earlier` to this; zero if it is later.
+    /// The time elapsed since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Moment) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -55,9 +55,9 @@ fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Where a client takes its moments from. Another one than the system's serves tests and fault injection.
+/// A client's source of time. Implement it for tests and fault injection.
 pub trait Clock: Send + Sync + fmt::Debug {
-    /// Now. Never goes back.
+    /// The current time. It must never decrease.
     fn now(&self) -> Moment;
 }
 
@@ -74,8 +74,8 @@ impl Clock for SystemClock {
 /// A clock that several parts share.
 pub(crate) type SharedClock = Arc<dyn Clock>;
 
-/// Until when the sender of a request for a lease of this length may believe to hold it: counted from before it *sent*, less
-/// the part of the length by which clocks may drift against each other.
+/// Returns the time until which a holder may rely on a lease. The lease counts from when the request was `sent`, and is shortened
+/// by the fraction `drift_margin`.
 pub fn believed_until(sent: Moment, lease: Duration, drift_margin: f64) -> Moment {
     sent.after(lease.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0)))
 }

@@ -22,7 +22,7 @@ fn service(channel: Channel) -> ClusterServiceClient<Channel> {
     ClusterServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER)
 }
 
-/// A backup as it comes.
+/// A backup that is being downloaded.
 #[derive(Debug)]
 pub struct Backup(Streaming<v1::BackupResponse>);
 
@@ -30,7 +30,7 @@ impl Backup {
     /// The next bytes of the file; `None` after the last ones.
     ///
     /// # Errors
-    /// The connection broke: begin again.
+    /// The connection broke. Start a new backup.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let piece = self.0.message().await.map_err(|status| Error {
             // It changes nothing.
@@ -56,7 +56,7 @@ macro_rules! call {
 }
 
 impl Client {
-    /// How the answering node stands. To ask a certain one: `client.pinned("host:port").status()`.
+    /// Returns the status of the responding node. To choose the node, use `client.pinned("host:port").status()`.
     ///
     /// # Errors
     /// No node answers.
@@ -64,7 +64,7 @@ impl Client {
         call!(self, Read, Duration::ZERO, status, v1::StatusRequest {})
     }
 
-    /// The group's members as the answering node knows them.
+    /// Returns the cluster's members, as the responding node knows them.
     ///
     /// # Errors
     /// No node answers.
@@ -72,8 +72,8 @@ impl Client {
         Ok(self.view().await?.members)
     }
 
-    /// The cluster as the answering node sees it: the group's members with their health and facts, and nodes that are no members
-    /// (any more). To ask a certain one: `client.pinned("host:port").view()`.
+    /// Returns the responding node's view of the cluster: members and former members, with their health and facts. To choose the
+    /// node, use `client.pinned("host:port").view()`.
     ///
     /// # Errors
     /// No node answers.
@@ -81,8 +81,7 @@ impl Client {
         call!(self, Read, Duration::ZERO, members, v1::MembersRequest {})
     }
 
-    /// One page of the tenants that have runs, in order of their names: those after `after` (`None`: from the start), at most `size` (0: as
-    /// the service likes).
+    /// Returns up to `size` tenants that have runs, sorted by name and starting after `after`. A `size` of 0 selects the default.
     ///
     /// # Errors
     /// `READ_UNCONFIRMED` while no majority can be reached.
@@ -100,8 +99,8 @@ impl Client {
         convert::read(Page { items: answer.tenants, next }, answer.read)
     }
 
-    /// The client for a change: first a node is found that answers, so that one that hangs does not take all of the caller's time. One
-    /// attempt gets what is left of it: a change passes through the log twice.
+    /// Prepares a client for a membership change. It first finds a responsive node, so that a hung node cannot use up the
+    /// deadline. A single attempt then gets all remaining time, because a change passes through the log twice.
     async fn awake(&self) -> Result<Client, Error> {
         let begun = Instant::now();
         self.status().await?;
@@ -109,7 +108,7 @@ impl Client {
         Ok(self.with_times(left, left))
     }
 
-    /// Hands the leadership to this voter, or to the one that is furthest ahead; answers with the new leader's name.
+    /// Transfers leadership to the voter `to`, or else to the most up-to-date voter. Returns the new leader's name.
     ///
     /// # Errors
     /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`, `TIMEOUT`.
@@ -120,7 +119,7 @@ impl Client {
         Ok(answer.leader)
     }
 
-    /// Adds a node as learner, which becomes a voter by itself once it has caught up; answers with its number.
+    /// Adds a node as a learner and returns its Raft id. The node becomes a voter once it has caught up.
     ///
     /// # Errors
     /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`. After an indefinite failure, look at [`Client::members`].
@@ -128,17 +127,17 @@ impl Client {
         self.add_node_under(self.op_id(), node, address).await
     }
 
-    /// As [`Client::add_node`], under an op id of the caller's: after an indefinite failure the same call tells what became of it.
+    /// Like [`Client::add_node`], with your own op id. After an indefinite error, repeat the call to learn its outcome.
     ///
     /// # Errors
-    /// Likewise, and `OP_ID_CONFLICT`.
+    /// As for [`Client::add_node`], and `OP_ID_CONFLICT`.
     pub async fn add_node_under(&self, op: OpId, node: &str, address: &str) -> Result<u64, Error> {
         let request = v1::AddNodeRequest { node: node.into(), address: address.into(), op_id: op.to_string() };
         let answer: v1::AddNodeResponse = call!(self.awake().await?, Mutation, Duration::ZERO, add_node, request)?;
         Ok(answer.node_id)
     }
 
-    /// Removes a node; a leader hands over first.
+    /// Removes a node. If it is the leader, it transfers leadership first.
     ///
     /// # Errors
     /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`. After an indefinite failure, look at [`Client::members`].
@@ -146,39 +145,40 @@ impl Client {
         self.remove_node_under(self.op_id(), node).await
     }
 
-    /// As [`Client::remove_node`], under an op id of the caller's.
+    /// Like [`Client::remove_node`], with your own op id.
     ///
     /// # Errors
-    /// Likewise, and `OP_ID_CONFLICT`.
+    /// As for [`Client::remove_node`], and `OP_ID_CONFLICT`.
     pub async fn remove_node_under(&self, op: OpId, node: &str) -> Result<(), Error> {
         let request = v1::RemoveNodeRequest { node: node.into(), op_id: op.to_string() };
         let _: v1::RemoveNodeResponse = call!(self.awake().await?, Mutation, Duration::ZERO, remove_node, request)?;
         Ok(())
     }
 
-    /// The whole state of the cluster, for `gossip-worker restore`.
+    /// Downloads the cluster's whole state, for `gossip-worker restore`.
     ///
     /// # Errors
-    /// `OVERLOADED` while the node makes another backup. No node answers, or none has a leader, which does not matter to a stale one.
+    /// `OVERLOADED` while the node serves another backup. The call also fails if no node responds. Only a stale backup works
+    /// without a leader.
     pub async fn backup(&self, consistency: Consistency) -> Result<Backup, Error> {
         let (consistency, at_least) = self.fresh(consistency);
         let request = v1::BackupRequest { consistency, at_least };
         // It encodes its whole state before it answers.
         let awake = self.awake().await?;
         let open = |channel, mut request: Request<_>| async move {
-            // The time is for the stream to open, not for how long it may last.
+            // The timeout applies only to opening the stream.
             request.metadata_mut().remove("grpc-timeout");
             service(channel).backup(request).await
         };
         awake.call(Kind::Read, Duration::ZERO, request, open).await.map(Backup)
     }
 
-    /// Asks who the node of this name and address is that was added before: for the node itself.
+    /// Returns the Raft id and the peers of a node that was added to the cluster.
     ///
     /// # Errors
     /// `BAD_CHANGE` if it was not added.
     pub async fn join(&self, node: &str, address: &str) -> Result<JoinResponse, Error> {
-        // Who calls this only asks: which levels the node itself knows, the node says when it joins.
+        // This is only a query. A node reports its real level when it joins.
         let request = v1::JoinRequest { node: node.into(), address: address.into(), level: u32::MAX };
         call!(self, Read, Duration::ZERO, join, request)
     }

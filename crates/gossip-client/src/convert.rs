@@ -1,4 +1,4 @@
-//! The contract's messages as our types and back.
+//! Converts between protobuf messages and the client's types.
 
 use gossip_proto::v1;
 
@@ -8,12 +8,12 @@ use crate::types::{
     ShardStatus,
 };
 
-/// An answer that the contract does not allow. The call itself may well have taken place.
+/// The error for a malformed response. The call may still have taken effect.
 pub(crate) fn missing(what: &str) -> Error {
     Error::own(TRANSPORT, false, format!("the answer has no valid `{what}`"))
 }
 
-/// The field, which an answer of this service always has.
+/// Unwraps a field that every valid response has.
 pub(crate) fn need<T>(field: Option<T>, name: &str) -> Result<T, Error> {
     field.ok_or_else(|| missing(name))
 }

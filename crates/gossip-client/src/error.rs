@@ -10,29 +10,28 @@ use tonic::{Code, ConnectError, Status};
 
 use crate::reason::Reason;
 
-/// No connection came about: nothing was sent.
+/// The client could not connect, and sent nothing.
 pub const UNREACHABLE: &str = "UNREACHABLE";
-/// No answer in the caller's time.
+/// No response arrived before the deadline.
 pub const DEADLINE: &str = "DEADLINE";
-/// The connection broke, or what came was no answer of the service.
+/// The connection broke, or the response did not come from gossip-rs.
 pub const TRANSPORT: &str = "TRANSPORT";
 
-/// A call that did not succeed.
+/// A failed call.
 ///
-/// Match on [`Error::kind`], or on the name in [`Error::reason`]: the reasons are stable and listed in `docs/errors.md`. The client's
-/// own are [`UNREACHABLE`], [`DEADLINE`] and [`TRANSPORT`].
+/// Match on [`Error::kind`], or on the name in [`Error::reason`]. The names are stable, and [`Reason`] explains each one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
     /// The machine-readable reason, for example `LEASE_HELD`.
     pub reason: String,
-    /// Whether it is certain that nothing was and will be changed by any attempt of this call. If not, the operation may have
-    /// taken place or may still do so; the same call under the same op id tells.
+    /// If `true`, no attempt of this call has changed anything, and none will. If `false`, the call may have taken effect, or
+    /// still may. Repeat it with the same op id to find out.
     pub definite: bool,
-    /// How long to wait before another try, where the service said so.
+    /// How long to wait before retrying, if the service suggested a delay.
     pub retry_after: Option<Duration>,
-    /// What else the service said: for example `fence` (the current one) with `FENCE_MISMATCH`.
+    /// Details of the error. For example, `FENCE_MISMATCH` has the current `fence`.
     pub metadata: BTreeMap<String, String>,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
 }
 
@@ -42,7 +41,7 @@ impl Error {
         Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message: message.into() }
     }
 
-    /// From what a call to `address` ended with.
+    /// Converts the status of a failed call to `address`.
     pub(crate) fn from_status(status: &Status, address: &str) -> Self {
         let detail = ErrorDetail::from_status(status);
         if detail.reason != TRANSPORT {
@@ -64,7 +63,7 @@ impl Error {
                 format!("{address} does not know this call: an older build serves there"),
             );
         }
-        // tonic's own enforcement of the time that we gave says "cancelled".
+        // tonic reports an expired timeout as "cancelled".
         let reason = match detail.code {
             Code::DeadlineExceeded | Code::Cancelled => DEADLINE,
             _ => TRANSPORT,
@@ -72,7 +71,7 @@ impl Error {
         Error::own(reason, false, format!("{address}: {:?}: {}", detail.code, cause(status)))
     }
 
-    /// Where the leader is, if the service said so: `host:port`.
+    /// The leader's `host:port`, if the node knew it.
     pub fn leader_address(&self) -> Option<&str> {
         self.metadata.get("leader-address").map(String::as_str).filter(|address| !address.is_empty())
     }
@@ -82,13 +81,13 @@ impl Error {
         Reason::of(&self.reason)
     }
 
-    /// Whether the lease under which this was tried is gone for good.
+    /// Whether the lease used in this call is permanently lost.
     pub fn is_lease_lost(&self) -> bool {
         errors::reason(&self.reason).is_some_and(|row| row.lease_lost)
     }
 
-    /// Whether it says nothing about the request: there was no leader, no connection or no room. The same call with the same op id may
-    /// succeed later.
+    /// Whether the error is temporary, such as an election, a broken connection or overload. The same call with the same op id
+    /// may succeed later.
     pub fn is_passing(&self) -> bool {
         self.again() != Again::No
     }
@@ -104,7 +103,7 @@ impl Error {
     }
 }
 
-/// Whether the connection did not come about, so that nothing can have been sent.
+/// Whether connecting failed, so that nothing was sent.
 fn never_connected(status: &Status) -> bool {
     let mut source = status.source();
     while let Some(error) = source {

@@ -1,6 +1,6 @@
-//! A client for a gossip-rs cluster: workers take shards of a key space under leases, and know when to stop.
+//! The client library for gossip-rs. Workers use it to lease shards of a key space and to save their progress.
 //!
-//! A first worker. It takes shards of the run `demo` until the run has ended:
+//! This worker takes shards of the run `demo` until the run has ended:
 //!
 //! ```no_run
 #![doc = include_str!("../examples/first_worker.rs")]
@@ -14,16 +14,16 @@
 //! cargo run --example first_worker
 //! ```
 //!
-//! # Below that
+//! # Where to start
 //!
-//! * [`Client::work`] is the whole worker: it claims, renews, completes and parks.
-//! * [`LeaseGuard`] holds one lease and renews it in the background; [`LeaseGuard::next`] claims the next shard of a run.
-//! * [`with_place`] says where in the log a call was decided. A stale read can then ask any node for at least that: [`Client::at_least`].
-//! * [`Client`] has every call of the service. It finds the leader, keeps to a deadline and tries again where that is safe. Every
-//!   mutation takes an [`OpId`]: after an indefinite [`Error`] the same call with the same id tells what happened.
+//! * [`Client::work`] is a complete worker. It claims shards, renews their leases, and completes or parks them.
+//! * [`LeaseGuard`] holds one lease and renews it in the background. [`LeaseGuard::next`] claims the next shard of a run.
+//! * [`Client`] has a method for every call of the service. It finds the leader and retries until a deadline.
+//! * Every mutation takes an [`OpId`]. After an indefinite [`Error`], repeat the call with the same id to learn its outcome.
+//! * [`with_place`] returns a call's log index. Pass it to [`Client::at_least`] to read your own writes from any node.
 //!
-//! For harnesses: [`Client::pinned`] asks one node and sends each call once; `Options { retries: 0, .. }` sends once but still
-//! goes where the leader was last seen.
+//! Test harnesses can turn retries off. [`Client::pinned`] sends each call once, to one node. `Options { retries: 0, .. }` sends
+//! each call once, to the last known leader.
 
 mod client;
 pub mod clock;

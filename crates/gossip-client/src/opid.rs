@@ -4,10 +4,10 @@ use std::fmt;
 
 use crate::clock::Moment;
 
-/// A 128-bit number that names one mutation: tried again under the same id, it takes place once and gets one answer.
+/// A 128-bit idempotency key for one mutation. Retries with the same id take effect once and get the same response.
 ///
-/// It remembers since when it can have been sent. An answer may be the first one given again, so a lease that it brings
-/// counts from then and not from the last attempt.
+/// The id also records the earliest time it could have been sent. A retry may return the original grant, so the client counts the
+/// lease from that time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OpId {
     id: u128,
@@ -15,19 +15,18 @@ pub struct OpId {
 }
 
 impl OpId {
-    /// A fresh one from the system's randomness, at the system's clock. A client with a clock of its own draws them with
-    /// [`crate::Client::op_id`].
+    /// Creates a random id, timestamped by the system clock. If the client has a custom clock, use [`crate::Client::op_id`].
     pub fn random() -> Self {
         OpId::fresh(rand::random(), Moment::now())
     }
 
-    /// One of the caller's own making that was never sent before `now`.
+    /// Wraps your own id. It must not have been sent before `now`.
     pub fn fresh(id: u128, now: Moment) -> Self {
         OpId { id, since: now }
     }
 
-    /// One that may have been sent any time before, for example by this program's last life: a lease that it brings is not
-    /// believed before it has been renewed.
+    /// Wraps an id that may have been sent earlier, for example before a restart. Renew any lease it returns before you rely on
+    /// it.
     pub fn again(id: u128) -> Self {
         OpId { id, since: Moment::from_nanos(0) }
     }
@@ -37,7 +36,7 @@ impl OpId {
         self.id
     }
 
-    /// It was not sent before this.
+    /// The earliest time at which the id could have been sent.
     pub fn since(self) -> Moment {
         self.since
     }

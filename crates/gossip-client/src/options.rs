@@ -5,27 +5,26 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SharedClock, SystemClock};
 
-/// The part of a lease by which clocks may drift against each other unless a client is told otherwise: a holder believes in its lease
-/// for this much less than its length.
+/// The default drift margin. A holder stops relying on its lease this fraction early, because clocks run at different rates.
 pub const DRIFT_MARGIN: f64 = 0.1;
 
-/// How a client behaves. `Options::default()` suits a worker; a harness sets `retries` to 0.
+/// A client's settings. The defaults suit a worker.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Whose runs these are. Default: `default`.
+    /// The namespace for runs. Default: `default`.
     pub tenant: String,
-    /// How long a call may take with all its attempts; a wait in line comes on top. Default: 10 s.
+    /// The time limit for a call, including retries but not queueing. Default: 10 s.
     pub deadline: Duration,
-    /// How long one attempt may take before another node is asked; a wait in line comes on top. Changes of members and of the leader
-    /// have all of the deadline. Default: 1 s.
+    /// The time limit for one attempt, not including queueing. The client then tries another node. Membership changes and
+    /// leadership transfers use the whole deadline instead. Default: 1 s.
     pub attempt: Duration,
-    /// How long a connection may take to come about, but at most three quarters of `attempt`. Default: 1 s.
+    /// The time limit for connecting, capped at three quarters of `attempt`. Default: 1 s.
     pub connect: Duration,
-    /// How many attempts may follow the first one; 0: each call is sent once. Default: as many as the deadline allows.
+    /// The maximum number of retries. With 0, each call is sent once. Default: as many as the deadline allows.
     pub retries: u32,
-    /// The part of a lease by which clocks may drift against each other, 0 to 1. Default: [`DRIFT_MARGIN`].
+    /// The fraction of a lease that the holder gives up to allow for clock drift, from 0 to 1. Default: [`DRIFT_MARGIN`].
     pub drift_margin: f64,
-    /// The clock by which leases are counted. Default: the system's.
+    /// The clock that times leases. Default: the system clock.
     pub clock: SharedClock,
 }
 
@@ -44,12 +43,12 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The default with this tenant.
+    /// The default options with this tenant.
     pub fn tenant(tenant: impl Into<String>) -> Self {
         Options { tenant: tenant.into(), ..Options::default() }
     }
 
-    /// With another clock.
+    /// Replaces the clock.
     #[must_use]
     pub fn clock(self, clock: impl Clock + 'static) -> Self {
         Options { clock: Arc::new(clock), ..self }

@@ -8,25 +8,25 @@ use gossip_proto::v1;
 use crate::error::Error;
 
 tokio::task_local! {
-    /// Of the newest attempt of the calls in this scope.
+    /// The log position of the latest attempt in this scope.
     static SEEN: Cell<Option<LogPlace>>;
 }
 
-/// Where in the log the answer to a call was decided.
+/// The position of a call in the cluster's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogPlace {
-    /// The entry that decided the answer; of a read, the newest entry that it shows. A stale read with
-    /// [`Client::at_least`](crate::Client::at_least) this shows what the call did, on any node.
+    /// The entry that decided the response. For a read, this is the newest entry it reflects. Pass it to
+    /// [`Client::at_least`](crate::Client::at_least) to see the call's effect on any node.
     pub index: u64,
-    /// The entry in which the mutation took place: an earlier one if this is the first answer once more. 0: a read, a refusal, or the
-    /// service does not know any more.
+    /// The entry in which the mutation took effect. It is below `index` for a replayed response. It is 0 for reads and
+    /// rejections, and if the service has forgotten it.
     pub effect_index: u64,
     /// The lease clock at entry `index`, in milliseconds.
     pub lease_clock_ms: u64,
 }
 
-/// Carries `call` out, and says where in the log it was decided: that of the newest answer, if it makes several. `None`: no state machine
-/// decided it, or an older node did.
+/// Runs `call` and also returns the log position of its last response. The position is `None` if the request never reached the
+/// state machine, or if the node is too old to report it.
 ///
 /// ```no_run
 /// # async fn example(client: gossip_client::Client, lease: gossip_client::LeaseRef) -> Result<(), gossip_client::Error> {
@@ -48,14 +48,14 @@ pub async fn with_place<T>(call: impl Future<Output = T>) -> (T, Option<LogPlace
     .await
 }
 
-/// Takes in what an attempt came to.
+/// Records the position of an attempt.
 pub(crate) fn note(place: Option<LogPlace>) {
-    // Without a scope nobody asks.
+    // Outside `with_place`, the position is not needed.
     let _ = SEEN.try_with(|seen| seen.set(place));
 }
 
 impl LogPlace {
-    /// Of a refusal by the state machine.
+    /// The position of a rejection by the state machine.
     pub(crate) fn of_refusal(error: &Error) -> Option<LogPlace> {
         let number = |name: &str| error.metadata.get(name)?.parse().ok();
         let [index, lease_clock_ms] = [number("index")?, number("lease-clock-ms")?];

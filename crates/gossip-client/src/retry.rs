@@ -16,7 +16,7 @@ pub(crate) enum Kind {
     Read,
     /// It carries an op id: a second try gets the first one's answer.
     Mutation,
-    /// It carries none: tried again only while it is certain that nothing happened.
+    /// It has no op id, so it is retried only after definite errors.
     Once,
 }
 
@@ -39,19 +39,18 @@ pub(crate) struct Attempt {
     pub(crate) time: Duration,
 }
 
-/// The first pause between two attempts; it doubles up to [`LONGEST_PAUSE`]. A new leader is there a few hundred milliseconds
-/// after the old one fell, and should not wait for its clients.
+/// The first pause between attempts, which doubles up to [`LONGEST_PAUSE`]. It is short because an election takes only a few
+/// hundred milliseconds.
 const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(100);
-/// With less time than this no attempt is begun after another: it could end in nothing but silence, and make a call whose failure was
-/// definite an open one.
+/// No retry starts with less time than this. It would time out, and turn a definite error into an indefinite one.
 const LEAST_TIME: Duration = Duration::from_millis(5);
 
-/// Calls `attempt`, which keeps to its time, until it succeeds, fails for good, or time or tries are over. A failed attempt
-/// tells which address it asked.
+/// Calls `attempt` until it succeeds, fails permanently, or runs out of time or retries. `attempt` enforces its own timeout, and
+/// returns the address it used along with any error.
 ///
-/// The failure is definite only if every attempt's was: an earlier attempt without an answer may still take place, and then a
-/// later refusal (such as "the shard has ended") may be its very effect.
+/// The error is definite only if every attempt's error was. An unanswered attempt may take effect, and cause a later rejection
+/// such as `SHARD_TERMINAL`.
 pub(crate) async fn with_retries<T, F>(policy: Policy, mut attempt: impl FnMut(Attempt) -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, (Error, String)>>,
@@ -62,7 +61,7 @@ where
     let mut pause = FIRST_PAUSE;
     let mut hints = 0;
     let mut all_definite = true;
-    // The last word of a node. Why the whole call failed is rather that than who could not be reached in the end.
+    // A node's last rejection explains a failure better than a later connection error.
     let mut said: Option<Error> = None;
     loop {
         let time = slice.min(end.saturating_duration_since(Instant::now()));
@@ -82,7 +81,7 @@ where
         retries -= 1;
         let hint = error.leader_address().map(str::to_string);
         let wait = match (again, &hint) {
-            // A fresh hint is followed at once, but not for ever: two nodes may point at each other.
+            // Follow a redirect immediately, but only twice: two nodes may point at each other.
             (Again::AtLeader, Some(_)) if hints < 2 => Duration::ZERO,
             _ => spread(error.retry_after.unwrap_or(pause)),
         };
@@ -108,7 +107,7 @@ where
     }
 }
 
-/// Whether an attempt failed without a word of a node. A mutation without an answer is another matter: it may still take place.
+/// Whether an attempt got no response and had no effect. An unanswered mutation may still take effect.
 fn is_silence(error: &Error, kind: Kind) -> bool {
     error.reason == UNREACHABLE || kind == Kind::Read && error.reason == DEADLINE
 }

@@ -29,7 +29,7 @@ macro_rules! call {
 }
 
 impl Client {
-    /// Makes a run, open for shards.
+    /// Creates a run. You can register shards until you start it.
     ///
     /// # Errors
     /// `RUN_EXISTS`, `INVALID_ARGUMENT`, `LIMIT_EXCEEDED`.
@@ -40,7 +40,7 @@ impl Client {
         convert::run(answer.run)
     }
 
-    /// Adds root shards, all or none; with `start` the run is started in the same step.
+    /// Registers root shards atomically. With `start`, it also starts the run.
     ///
     /// # Errors
     /// `RUN_NOT_OPEN`, `SHARD_EXISTS`, `SHARD_OVERLAP`, `LIMIT_EXCEEDED`.
@@ -58,7 +58,7 @@ impl Client {
         convert::run(answer.run)
     }
 
-    /// Lets the run's shards be acquired; no more roots then.
+    /// Starts the run. Workers can now acquire its shards, and registration is closed.
     ///
     /// # Errors
     /// `RUN_NOT_OPEN`.
@@ -100,8 +100,7 @@ impl Client {
         convert::run(answer.run)
     }
 
-    /// Removes an ended run and all that is known of it, op ids included. A delete whose first answer was lost succeeds when the
-    /// run is found gone.
+    /// Deletes an ended run with its shards and op ids. If a response was lost and the retry finds no run, the call succeeds.
     ///
     /// # Errors
     /// `RUN_NOT_ENDED`, `RUN_NOT_FOUND`.
@@ -115,7 +114,7 @@ impl Client {
         }
     }
 
-    /// The run as it stands.
+    /// Reads a run.
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`; `READ_UNCONFIRMED` while no majority can be reached.
@@ -126,8 +125,7 @@ impl Client {
         convert::read(convert::run(answer.run)?, answer.read)
     }
 
-    /// One page of the tenant's runs in order of their names: those after `after` (`None`: from the start), at most `size` (0: as
-    /// the service likes).
+    /// Returns up to `size` of the tenant's runs, sorted by name and starting after `after`. A `size` of 0 selects the default.
     ///
     /// # Errors
     /// `READ_UNCONFIRMED` while no majority can be reached.

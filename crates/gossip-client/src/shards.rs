@@ -36,16 +36,16 @@ macro_rules! call {
     }};
 }
 
-/// Milliseconds, rounded up so that a short time does not become none.
+/// Milliseconds, rounded up so that a short time does not become zero.
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 impl Client {
-    /// Takes one shard's lease if none is live, waiting in line for at most `wait`.
+    /// Takes the lease on one shard. If the shard is leased, the call queues for up to `wait`.
     ///
     /// # Errors
-    /// `LEASE_HELD` with the time left; `SHARD_TERMINAL`, `SHARD_PARKED`, `RUN_NOT_STARTED`, `RUN_ENDED`; see `docs/errors.md`.
+    /// `LEASE_HELD` with the time left, `SHARD_TERMINAL`, `SHARD_PARKED`, `RUN_NOT_STARTED`, `RUN_ENDED`.
     pub async fn acquire(
         &self,
         op: OpId,
@@ -70,10 +70,10 @@ impl Client {
         self.grant(op, lease, answer.await?)
     }
 
-    /// Takes the lease of the free shard whose turn it is, waiting in line for at most `wait`.
+    /// Takes the lease on the next free shard. If none is free, the call queues for up to `wait`.
     ///
     /// # Errors
-    /// `NO_SHARD_FREE`, with a delay where a lease will end; `RUN_NOT_STARTED`, `RUN_ENDED`; see `docs/errors.md`.
+    /// `NO_SHARD_FREE`, with a retry delay if a lease will expire. Also `RUN_NOT_STARTED` and `RUN_ENDED`.
     pub async fn claim(
         &self,
         op: OpId,
@@ -96,13 +96,12 @@ impl Client {
         self.grant(op, lease, answer.await?)
     }
 
-    /// Gets in line again until `wait` is over: the service cuts long waits, and a line is lost with its leader.
+    /// Queues again until `wait` is over. The service limits each wait, and a leader change empties the queue.
     async fn waiting<T, F>(&self, wait: Duration, call: impl Fn(Duration) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        // The service holds the place in line; a refusal before the time is over is an exception, and asking costs it an entry
-        // of its log.
+        // Back off after an early rejection, because each request costs the service a log entry.
         const FIRST_PAUSE: Duration = Duration::from_millis(20);
         const LONGEST_PAUSE: Duration = Duration::from_secs(1);
         let end = Instant::now() + wait;
@@ -130,7 +129,7 @@ impl Client {
         })
     }
 
-    /// Moves the deadline to `length` from now; never back.
+    /// Extends the lease to `length` from now. It never shortens a lease.
     ///
     /// # Errors
     /// `FENCE_MISMATCH`, `LEASE_EXPIRED` and the like: the lease is lost ([`Error::is_lease_lost`]).
@@ -150,7 +149,7 @@ impl Client {
         })
     }
 
-    /// Moves the cursor forward and answers with the one that is now kept.
+    /// Moves the cursor forward and returns the stored cursor.
     ///
     /// # Errors
     /// `CURSOR_REGRESSION`, `CURSOR_OUT_OF_RANGE`, or the lease is lost.
@@ -166,7 +165,7 @@ impl Client {
         Ok(need(answer.cursor, "cursor")?.into())
     }
 
-    /// Gives the lease back; the cursor stays.
+    /// Releases the lease. The shard keeps its cursor.
     ///
     /// # Errors
     /// The lease is lost already.
@@ -181,7 +180,7 @@ impl Client {
         Ok(())
     }
 
-    /// Ends the shard as done, with a last move of the cursor unless it is empty.
+    /// Marks the shard as done, optionally with a final cursor.
     ///
     /// # Errors
     /// As for [`Client::checkpoint`].
@@ -213,7 +212,7 @@ impl Client {
         Ok(())
     }
 
-    /// Makes a parked shard active again; answers with the raised fence.
+    /// Makes a parked shard active again, and returns its new fence.
     ///
     /// # Errors
     /// `SHARD_NOT_PARKED`, `SHARD_TERMINAL`.
@@ -224,7 +223,7 @@ impl Client {
         Ok(answer.fence)
     }
 
-    /// Replaces the shard by children, cut at these keys; the first one inherits the cursor.
+    /// Cuts the shard at these keys and replaces it with the parts. The first part inherits the cursor.
     ///
     /// # Errors
     /// `SPLIT_POINT_INVALID`, `LIMIT_EXCEEDED`, or the lease is lost.
@@ -247,7 +246,7 @@ impl Client {
         answer.children.into_iter().map(convert::child).collect()
     }
 
-    /// Gives the part from `at` on to a new shard; the lease goes on over what is left.
+    /// Moves the keys from `at` onwards to a new shard. The lease continues on the keys before `at`.
     ///
     /// # Errors
     /// `SPLIT_POINT_INVALID`, or the lease is lost.
@@ -264,7 +263,7 @@ impl Client {
         convert::child(need(answer.residual, "residual")?)
     }
 
-    /// One shard as it stands.
+    /// Reads a shard.
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`, `SHARD_NOT_FOUND`; `READ_UNCONFIRMED` while no majority can be reached.
@@ -275,7 +274,7 @@ impl Client {
     /// As [`Client::get_shard`], with the time of the shard's last progress.
     ///
     /// # Errors
-    /// Likewise.
+    /// As for [`Client::get_shard`].
     pub async fn get_progress(
         &self,
         run: &str,
@@ -289,8 +288,8 @@ impl Client {
         convert::read(convert::progress(answer.shard)?, answer.read)
     }
 
-    /// One page of a run's shards in order of their names: those after `after` (`None`: from the start) with this status (`None`:
-    /// any), at most `size` (0: as the service likes).
+    /// Returns up to `size` of a run's shards, sorted by name and starting after `after`. A `size` of 0 selects the default.
+    /// `status` optionally filters them.
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`; `READ_UNCONFIRMED` while no majority can be reached.
@@ -309,7 +308,7 @@ impl Client {
     /// As [`Client::list_shards`], with the time of each shard's last progress.
     ///
     /// # Errors
-    /// Likewise.
+    /// As for [`Client::list_shards`].
     pub async fn list_progress(
         &self,
         run: &str,

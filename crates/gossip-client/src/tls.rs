@@ -8,7 +8,7 @@ use gossip_tls::{Credentials, Dialer, Files, Problem};
 use crate::error::Error;
 use crate::token::Token;
 
-/// Certificates of a client, from files that `gossipctl certs` makes. They are read again when they change.
+/// A client's TLS credentials, from files such as those of `gossipctl certs`. The client reloads the files when they change.
 ///
 /// ```no_run
 /// # async fn example(nodes: Vec<String>) -> Result<(), gossip_client::Error> {
@@ -25,7 +25,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Trusts the nodes of the CA in `ca`, and shows the certificate in the first file of `own`, whose key is in the second one.
+    /// Trusts nodes signed by the CA in the file `ca`. `own` names the client's certificate file and key file, in that order.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT`: a file cannot be used. The message names it.
@@ -35,26 +35,26 @@ impl Tls {
         Ok(Tls { credentials, token: None })
     }
 
-    /// Shows the token (JWT) in this file, which counts instead of a certificate. The file is read again when it changes.
+    /// Authenticates with the token (JWT) in this file instead of a certificate. The client reloads the file when it changes.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT`: it holds none.
+    /// `INVALID_ARGUMENT` if the file contains no token.
     pub fn with_token(self, file: impl Into<PathBuf>) -> Result<Tls, Error> {
         Ok(Tls { token: Some(Token::open(file.into())?), ..self })
     }
 
-    /// The files that `GOSSIP_TLS_CA`, `GOSSIP_TLS_CERT`, `GOSSIP_TLS_KEY` and `GOSSIP_TOKEN_FILE` name, as all programs of the project
-    /// read them. `None` without any.
+    /// Opens the files named by `GOSSIP_TLS_CA`, `GOSSIP_TLS_CERT`, `GOSSIP_TLS_KEY` and `GOSSIP_TOKEN_FILE`. Returns `None` if
+    /// none of them is set.
     ///
     /// # Errors
-    /// As [`Tls::open`] and [`Tls::with_token`], or one is missing that the others need.
+    /// As for [`Tls::open`] and [`Tls::with_token`]. It also fails for an incomplete set, such as a certificate without a key.
     pub fn from_env() -> Result<Option<Tls>, Error> {
         let [ca, cert, key, token] = ["GOSSIP_TLS_CA", "GOSSIP_TLS_CERT", "GOSSIP_TLS_KEY", "GOSSIP_TOKEN_FILE"]
             .map(|name| var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from));
         Tls::given(ca, cert, key, token)
     }
 
-    /// What was given of the four, if they make sense together. `None`: nothing was.
+    /// Like [`Tls::from_env`], but takes the four paths as arguments.
     ///
     /// # Errors
     /// As [`Tls::from_env`].

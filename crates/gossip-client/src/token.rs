@@ -1,4 +1,4 @@
-//! A token that says who this client is. Whoever made it writes a new one into its file before the old one expires.
+//! The token that identifies a client. Its issuer rewrites the file before the token expires.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::error::Error;
 
-/// Between two looks at the file.
+/// How often the file is reloaded.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// The token in a file. Clones share it.
@@ -18,7 +18,7 @@ pub(crate) struct Token(Arc<Inner>);
 
 struct Inner {
     file: PathBuf,
-    /// `None`: the file is due for a look.
+    /// The token and its load time. `None` forces a reload.
     state: Mutex<(MetadataValue<Ascii>, Option<Instant>)>,
 }
 
@@ -28,12 +28,12 @@ impl Token {
         Ok(Token(Arc::new(Inner { file, state })))
     }
 
-    /// What `authorization` says.
+    /// The value of the `authorization` header.
     pub(crate) fn fresh(&self) -> MetadataValue<Ascii> {
         let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (value, looked) = &mut *state;
         if looked.is_none_or(|at| at.elapsed() >= LOOK) {
-            // What is there now may be half of a change: the old one is good until it is refused.
+            // The file may be half written. In that case, keep the old token.
             if let Ok(new) = read(&self.0.file) {
                 *value = new;
             }
@@ -42,7 +42,7 @@ impl Token {
         value.clone()
     }
 
-    /// It was refused: the next call looks at the file.
+    /// Makes the next call reload the file.
     pub(crate) fn refused(&self) {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).1 = None;
     }

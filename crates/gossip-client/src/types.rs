@@ -41,7 +41,7 @@ impl Cursor {
 pub struct ShardSpec {
     /// Its name, unique in the run.
     pub shard: String,
-    /// What it owns. Roots must not overlap.
+    /// The shard's keys. Root shards must not overlap.
     pub range: Range,
     /// Opaque to the service; children inherit it.
     pub metadata: Vec<u8>,
@@ -54,7 +54,7 @@ impl ShardSpec {
     }
 }
 
-/// The token of a lease: what every write under it carries.
+/// Identifies a lease. Every write under the lease carries it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaseRef {
     /// The shard.
@@ -65,20 +65,20 @@ pub struct LeaseRef {
     pub fence: u64,
 }
 
-/// A lease as granted. `granted_ms` and `deadline_ms` are on the cluster's lease clock, which has no relation to any other;
-/// a holder goes by `believed_until`.
+/// A granted lease. Use `believed_until` to decide when to stop. `granted_ms` and `deadline_ms` are on the cluster's lease clock,
+/// so you cannot compare them with local time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// What every write carries.
+    /// Pass this to every write.
     pub lease: LeaseRef,
     /// The lease clock at the grant.
     pub granted_ms: u64,
     /// The lease ends when the lease clock reaches this.
     pub deadline_ms: u64,
-    /// Until when the holder may believe to hold it, on its own clock: counted from before the request was first sent, less the
-    /// drift margin. After a wait in line it may have passed already, although the lease is live: renew at once.
+    /// The time on the holder's clock until which it may rely on the lease. It counts from before the first attempt, minus the
+    /// drift margin. After queueing, it may already have passed although the lease is live. In that case, renew immediately.
     pub believed_until: Moment,
-    /// What the shard owns.
+    /// The shard's keys.
     pub range: Range,
     /// Where the last holder stopped.
     pub cursor: Option<Cursor>,
@@ -102,18 +102,18 @@ pub struct Renewal {
 pub struct Child {
     /// Its name.
     pub shard: String,
-    /// What it owns.
+    /// The shard's keys.
     pub range: Range,
 }
 
-/// Where a run is in its life.
+/// The status of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RunStatus {
     /// Shards may be registered.
     Open,
     /// Shards may be acquired.
     Active,
-    /// Every shard came to its end.
+    /// All shards are finished.
     Done,
     /// Ended by `fail`.
     Failed,
@@ -121,7 +121,7 @@ pub enum RunStatus {
     Cancelled,
 }
 
-/// Where a shard is in its life.
+/// The status of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ShardStatus {
     /// Unfinished; leased or free.
@@ -137,7 +137,7 @@ pub enum ShardStatus {
 }
 
 impl RunStatus {
-    /// As in histories and tables.
+    /// The name used in histories and in the output of `gossipctl`.
     pub fn name(self) -> &'static str {
         match self {
             RunStatus::Open => "open",
@@ -150,7 +150,7 @@ impl RunStatus {
 }
 
 impl ShardStatus {
-    /// As in histories and tables.
+    /// The name used in histories and in the output of `gossipctl`.
     pub fn name(self) -> &'static str {
         match self {
             ShardStatus::Active => "active",
@@ -161,7 +161,7 @@ impl ShardStatus {
         }
     }
 
-    /// Whether it ended for ever.
+    /// Whether this status is final.
     pub fn is_terminal(self) -> bool {
         matches!(self, ShardStatus::Done | ShardStatus::Split | ShardStatus::Cancelled)
     }
@@ -184,7 +184,7 @@ impl fmt::Display for ShardStatus {
 pub struct RunInfo {
     /// Its name.
     pub run: String,
-    /// Where it is.
+    /// The status of a run.
     pub status: RunStatus,
     /// As given at its creation.
     pub metadata: Vec<u8>,
@@ -192,7 +192,7 @@ pub struct RunInfo {
     pub reason: String,
     /// Root shards registered.
     pub roots: u64,
-    /// How its shards stand.
+    /// The number of shards in each status.
     pub counts: Counts,
     /// The log index of the last change to the run or one of its shards.
     pub changed_at: u64,
@@ -213,20 +213,20 @@ pub struct Counts {
     pub cancelled: u64,
 }
 
-/// A shard as it stands.
+/// The state of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardInfo {
     /// Its name.
     pub shard: String,
-    /// The shard from which a split made it.
+    /// The shard that this one was split from.
     pub parent: Option<String>,
-    /// What it owns now.
+    /// The shard's current keys.
     pub range: Range,
-    /// Where it is.
+    /// The status of a shard.
     pub status: ShardStatus,
     /// The current fence.
     pub fence: u64,
-    /// The lease on record. It stays when it has expired.
+    /// The recorded lease, which may have expired.
     pub lease: Option<LeaseRecord>,
     /// How far it is processed.
     pub cursor: Option<Cursor>,
@@ -241,7 +241,7 @@ pub struct ShardInfo {
 pub struct ShardProgress {
     /// The shard.
     pub shard: ShardInfo,
-    /// The lease clock when its cursor moved last, in milliseconds. `None`: it never did, or only before all nodes could say so.
+    /// The lease clock when the cursor last moved, in milliseconds. `None` if it has not moved since the cluster reached level 1.
     pub moved_ms: Option<u64>,
 }
 
@@ -268,7 +268,7 @@ pub enum Consistency {
     /// Reflects every mutation that was answered before the read was sent.
     #[default]
     Linearizable,
-    /// The answering node's state at once, however old; or as old as [`Client::at_least`](crate::Client::at_least) allows.
+    /// Returns the node's local state, which may be out of date. [`Client::at_least`](crate::Client::at_least) limits its age.
     Stale,
 }
 
@@ -277,7 +277,7 @@ pub enum Consistency {
 pub struct Page<T> {
     /// In order of their names.
     pub items: Vec<T>,
-    /// What to give as `after` for the next page; `None` at the end.
+    /// Pass this as `after` to get the next page. `None` on the last page.
     pub next: Option<String>,
 }
 
@@ -290,7 +290,7 @@ pub struct Read<T> {
     pub applied: u64,
     /// The lease clock at that index, in milliseconds.
     pub lease_clock_ms: u64,
-    /// Whether it may be older than mutations that were answered before.
+    /// Whether the result may lack acknowledged mutations.
     pub stale: bool,
 }
 

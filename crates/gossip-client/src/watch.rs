@@ -15,13 +15,13 @@ use crate::retry::Kind;
 use crate::runs::service;
 use crate::types::{Read, RunInfo, RunStatus};
 
-/// A run's changes as they come; see [`Client::watch_run`].
+/// A stream of a run's changes. See [`Client::watch_run`].
 #[derive(Debug)]
 pub struct RunWatch {
     client: Client,
     run: String,
     stream: Option<Streaming<v1::WatchRunResponse>>,
-    /// The last change told.
+    /// The last change returned.
     seen: Option<u64>,
     over: bool,
 }
@@ -30,8 +30,8 @@ pub struct RunWatch {
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Client {
-    /// The run as it stands, then again after each change, until it has ended. Changes may be gathered into one. A broken stream
-    /// is opened again at another node, without telling anything twice.
+    /// Yields the run's current state, then its state after each change, until it has ended. Several changes may arrive as one.
+    /// If the stream breaks, the watch continues at another node without duplicates.
     pub fn watch_run(&self, run: &str) -> RunWatch {
         RunWatch { client: self.clone(), run: run.into(), stream: None, seen: None, over: false }
     }
@@ -41,7 +41,7 @@ impl RunWatch {
     /// The next change; `None` after the one that ended the run, or after an error. Cancel-safe.
     ///
     /// # Errors
-    /// `RUN_NOT_FOUND`, also when the run is deleted meanwhile; `UNREACHABLE` and the like if no node answered for the client's
+    /// `RUN_NOT_FOUND` if the run does not exist or is deleted. A connection error if no node responds within the client's
     /// deadline.
     pub async fn next(&mut self) -> Option<Result<Read<RunInfo>, Error>> {
         let mut failing: Option<Instant> = None;
@@ -64,7 +64,7 @@ impl RunWatch {
         None
     }
 
-    /// One message; `None` if it tells nothing new.
+    /// Reads one message. Returns `None` if it has no new change.
     async fn step(&mut self) -> Result<Option<Read<RunInfo>>, Error> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
@@ -92,7 +92,7 @@ impl Client {
     async fn open_watch(&self, run: &str) -> Result<Streaming<v1::WatchRunResponse>, Error> {
         let request = v1::WatchRunRequest { tenant: self.tenant(), run: run.into() };
         self.call(Kind::Read, Duration::ZERO, request, |channel, mut request: Request<_>| async move {
-            // The time is for the stream to open, not for how long it may last.
+            // The timeout applies only to opening the stream.
             request.metadata_mut().remove("grpc-timeout");
             service(channel).watch_run(request).await
         })

@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::guard::{Finish, LeaseGuard, LeaseOptions, Lost};
 use crate::types::{Cursor, Range};
 
-/// Why a shard could not be worked on: any error. Made by `?`, or from a text by `.into()`.
+/// Any error from the closure of [`Client::work`]. Create it with `?`, or from a string with `.into()`.
 pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// A shard that this worker holds.
@@ -27,7 +27,7 @@ pub struct Shard {
     guard: Arc<LeaseGuard>,
 }
 
-/// What became of the shards that one call of [`Client::work`] held.
+/// Counts the shards that one call of [`Client::work`] held, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Worked {
@@ -35,26 +35,25 @@ pub struct Worked {
     pub completed: u64,
     /// Set aside because of an error.
     pub parked: u64,
-    /// Given back, or lost: another worker goes on from the last checkpoint.
+    /// Released or lost. Another worker resumes from the last checkpoint.
     pub left: u64,
 }
 
-/// After a shard was given back, so that another worker can take it before this one does again.
+/// The pause after a release, which gives other workers a chance to claim the shard.
 const AFTER_RELEASE: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Works on a run until it has ended: claims a shard, renews its lease, calls `each` with it, and goes on with the next one.
+    /// Calls `each` with one claimed shard after another, until the run has ended. It renews the lease while `each` runs.
     ///
     /// * `Ok(())` completes the shard.
-    /// * An error or a panic parks it, with the error's text as the reason, until somebody unparks it.
-    /// * An error of this client that says nothing about the shard, such as an outage, gives the shard back. So does
-    ///   [`Shard::release`].
-    /// * When the lease may be lost soon, the future of `each` is dropped, before another worker can hold the shard. Code that does
-    ///   not come to an `.await` is not stopped by that: run it on other threads (`tokio::task::spawn_blocking`) and let it ask
-    ///   [`LeaseGuard::check`].
+    /// * An error or a panic parks the shard, with the message as the reason.
+    /// * A temporary client error, such as an outage, releases the shard. So does [`Shard::release`].
+    /// * If the lease is about to be lost, the future of `each` is dropped before another worker can get the shard. This stops
+    ///   code only at an `.await`. Run blocking code in `tokio::task::spawn_blocking`, and have it call [`LeaseGuard::check`].
     ///
-    /// `worker` names the caller, for example `host-a/1`. To work on several shards at a time, call this several times. The run must
-    /// have been started; the worker that finds every shard done ends it. See [`LeaseGuard::next`] for what is waited for.
+    /// `worker` names the caller, for example `host-a/1`. To process shards in parallel, call this several times. The run must
+    /// have been started. The worker that finds all shards done completes the run. [`LeaseGuard::next`] describes how a worker
+    /// waits.
     ///
     /// # Errors
     /// As for [`LeaseGuard::next`].
@@ -66,7 +65,7 @@ impl Client {
         self.work_with(run, worker, LeaseOptions::default(), each).await
     }
 
-    /// [`Client::work`] with other leases than the default ones.
+    /// Like [`Client::work`], with custom lease options.
     ///
     /// # Errors
     /// As for [`LeaseGuard::next`].
@@ -118,7 +117,7 @@ impl Shard {
         self.guard.grant().cursor.as_ref()
     }
 
-    /// The keys that are still to be processed: those of the range after the cursor. Good for `BTreeMap::range`.
+    /// The part of the range after the cursor. You can pass it to `BTreeMap::range`.
     pub fn todo(&self) -> (Bound<&[u8]>, Bound<&[u8]>) {
         let Range { start, end } = self.range();
         let from = self.cursor().map_or(Bound::Included(&start[..]), |cursor| Bound::Excluded(&cursor.key[..]));
@@ -130,7 +129,7 @@ impl Shard {
         RangeBounds::<[u8]>::contains(&self.todo(), key.as_ref())
     }
 
-    /// Saves that all keys up to this one are fully processed. Whoever gets the shard next goes on after it.
+    /// Records that all keys up to and including `key` are processed. The next holder resumes after it.
     ///
     /// # Errors
     /// `CURSOR_REGRESSION`, `CURSOR_OUT_OF_RANGE`, or the lease is lost.
@@ -139,7 +138,7 @@ impl Shard {
         self.guard.checkpoint(client.op_id(), Cursor::at(key.as_ref())).await.map(|_| ())
     }
 
-    /// Gives the shard back for another worker, and leaves that one a second to take it.
+    /// Releases the shard, and gives other workers a second to claim it.
     ///
     /// # Errors
     /// As for [`Client::release`].
@@ -149,7 +148,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The lease, for all that is less usual: splits, cursors with a token, the time that is left.
+    /// The underlying guard. Use it for splits, cursor tokens and the remaining lease time.
     pub fn guard(&self) -> &LeaseGuard {
         &self.guard
     }
@@ -178,14 +177,14 @@ impl Shard {
     }
 }
 
-/// Comes when the shard is lost to others; not when its holder is done with it.
+/// Resolves when the lease is lost, unless the holder ended it itself.
 async fn taken(guard: &LeaseGuard) {
     if guard.lost().await == Lost::Finished {
         pending::<()>().await;
     }
 }
 
-/// What the work comes to; a panic is an error like others.
+/// Runs the work and turns a panic into an error.
 async fn caught(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let mut work = pin!(work);
     let step = |cx: &mut Context<'_>| {

@@ -1,8 +1,8 @@
-//! Every reason for which a call can fail: one table for servers, clients and harnesses.
+//! The table of error reasons, and the wire format of errors.
 //!
-//! An error travels as `google.rpc.Status` with an `ErrorInfo` (reason, domain [`DOMAIN`], metadata with `definite` and what the
-//! reason brings along), a `RetryInfo` where waiting helps, and a `BadRequest` where a field is at fault. *Definite* means that
-//! nothing was and will be changed. An error without these details, as from a broken connection, is indefinite.
+//! An error is a `google.rpc.Status`. Its `ErrorInfo` has the reason, the domain [`DOMAIN`] and metadata. It has a `RetryInfo` if
+//! waiting helps, and a `BadRequest` if a field is invalid. After a *definite* error, the request has changed nothing and never
+//! will. An error without details, such as a broken connection, is indefinite.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// The domain of our `ErrorInfo`s.
 pub const DOMAIN: &str = "gossip-rs";
 
-/// Bytes of a message at most. It travels in headers, up to three times and encoded, and many libraries take no more than 8 KiB of
-/// them: a refusal that repeats what the caller sent would arrive as a broken connection.
+/// The size limit for a message, in bytes. Headers carry up to three encoded copies of it, and many libraries accept only 8 KiB
+/// of headers. A longer message would look like a broken connection.
 const LONGEST: usize = 1_000;
 
 /// The message with its middle left out if it is too long.
@@ -34,9 +34,9 @@ pub struct Reason {
     pub name: &'static str,
     /// The gRPC status it travels under.
     pub code: Code,
-    /// Whether it is certain that nothing was and will be changed; `None`: the error says so itself.
+    /// Whether the error is definite. `None` if that varies from case to case.
     pub definite: Option<bool>,
-    /// Whether a write under a lease that is refused so has lost its lease for good.
+    /// Whether a writer that gets this error has permanently lost its lease.
     pub lease_lost: bool,
     /// Where the same request, with the same op id, may still succeed.
     pub again: Again,
@@ -149,20 +149,20 @@ pub fn reason(name: &str) -> Option<&'static Reason> {
     REASONS.iter().find(|r| r.name == name)
 }
 
-/// An error before it is sent, or after it came.
+/// A decoded error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorDetail {
     /// The reason's name. After a failure that brought no details, `TRANSPORT`.
     pub reason: String,
     /// The gRPC status.
     pub code: Code,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
     /// Whether it is certain that nothing was and will be changed.
     pub definite: bool,
     /// Wait this long before trying again.
     pub retry_after: Option<Duration>,
-    /// What the reason brings along: `field`, `leader`, `leader-address`, `fence`, ...
+    /// Details that depend on the reason: `field`, `leader`, `leader-address`, `fence`, ...
     pub metadata: HashMap<String, String>,
 }
 
@@ -204,7 +204,7 @@ impl ErrorDetail {
         self
     }
 
-    /// As it is sent.
+    /// Encodes the error.
     pub fn into_status(self) -> Status {
         let message = fitting(self.message);
         let mut metadata = self.metadata;
@@ -220,7 +220,7 @@ impl ErrorDetail {
         Status::with_error_details(self.code, message, details)
     }
 
-    /// As it came. A status without our details is indefinite, whatever its code: nobody knows how far the request got.
+    /// Decodes an error. A status without our details is always indefinite, because the request may have been applied.
     pub fn from_status(status: &Status) -> Self {
         let details = status.get_error_details();
         let base = ErrorDetail {
@@ -242,8 +242,8 @@ impl ErrorDetail {
     }
 }
 
-/// What no row tells: a bug of ours, or a system that failed us. `INTERNAL`, and nobody knows what became of the request. It carries
-/// details all the same, so that nobody on its way takes it for a request that could not be read.
+/// An indefinite `INTERNAL` error, for a bug or a system failure. It carries details so that the server does not mistake it for
+/// a request that failed to decode.
 pub fn broken(message: impl Into<String>) -> Status {
     let message = fitting(message.into());
     let details = ErrorDetails::with_debug_info(Vec::new(), message.clone());

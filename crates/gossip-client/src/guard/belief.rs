@@ -1,4 +1,4 @@
-//! What a holder believes of its lease.
+//! Tracks how long a holder may rely on its lease.
 
 use std::fmt;
 use std::sync::Mutex;
@@ -9,14 +9,14 @@ use tokio::sync::watch;
 use crate::clock::{Moment, SharedClock};
 use crate::error::Error;
 
-/// Why a guard's lease must not be relied on any more.
+/// Why you can no longer rely on a guard's lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Lost {
-    /// No renewal came through in time: the lease may end soon, or has ended.
+    /// No renewal succeeded in time. The lease has expired, or may soon.
     Unconfirmed,
-    /// The service said that it is gone: it ran out, another holder has the shard, or the shard or its run ended.
+    /// The service rejected the lease: it expired, another worker holds the shard, or the shard or its run has ended.
     Refused(Error),
-    /// This guard gave it back, or ended the shard.
+    /// This guard released the lease or ended the shard.
     Finished,
 }
 
@@ -32,7 +32,7 @@ impl fmt::Display for Lost {
 
 impl std::error::Error for Lost {}
 
-/// Shared by a guard and its keeper. Once lost, lost for ever.
+/// Shared by a guard and its keeper. A loss is permanent.
 #[derive(Debug)]
 pub(crate) struct Belief {
     clock: SharedClock,
@@ -40,7 +40,7 @@ pub(crate) struct Belief {
     lost: watch::Sender<Option<Lost>>,
     /// Calls under way that end the lease if they succeed.
     ending: AtomicUsize,
-    /// Orders an extension against a loss: none may come after it.
+    /// Prevents an extension after a loss.
     turn: Mutex<()>,
 }
 
@@ -64,7 +64,7 @@ impl Belief {
         Moment::from_nanos(self.until.load(Ordering::Acquire))
     }
 
-    /// Believes for longer; never for shorter, and not after it was lost.
+    /// Extends the belief, unless the lease is already lost. Never shortens it.
     pub(crate) fn extend(&self, until: Moment) {
         let _turn = self.turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if self.lost.borrow().is_none() {
@@ -72,7 +72,7 @@ impl Belief {
         }
     }
 
-    /// Tells everybody; the first reason stays.
+    /// Marks the lease as lost and wakes all waiters. The first reason wins.
     pub(crate) fn lose(&self, why: Lost) {
         let _turn = self.turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         self.lost.send_if_modified(|lost| {
@@ -82,7 +82,7 @@ impl Belief {
         });
     }
 
-    /// By the clock, not by whether a timer got its turn: after a suspension no timer may have fired yet.
+    /// Reads the clock instead of relying on timers, which fire late after a suspension.
     pub(crate) fn check(&self) -> Result<(), Lost> {
         if self.lost.borrow().is_none() && self.now() >= self.until() {
             self.lose(Lost::Unconfirmed);
@@ -90,7 +90,7 @@ impl Belief {
         self.lost.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// Until the answer is dropped, a renewal that finds the lease gone may have found this holder's own doing.
+    /// Marks a call that ends the lease. Until the result is dropped, that call may be why a renewal fails.
     pub(crate) fn end(&self) -> Ending<'_> {
         self.ending.fetch_add(1, Ordering::AcqRel);
         Ending(self)

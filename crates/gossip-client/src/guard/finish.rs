@@ -14,22 +14,22 @@ use crate::error::Error;
 pub enum Finish {
     /// All of it is processed.
     Complete,
-    /// It is set aside for this reason until somebody unparks it.
+    /// Set the shard aside, with this reason, until an operator unparks it.
     Park(String),
 }
 
-/// The service takes no longer reason.
+/// The service rejects longer reasons.
 const LONGEST_REASON: usize = 1_024;
 
 /// Between two tries.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl LeaseGuard {
-    /// Completes or parks the shard, and goes on trying while the lease lasts. `false`: the lease was lost before. A reason that is too
-    /// long for the service is cut.
+    /// Completes or parks the shard, and retries while the lease lasts. Returns `false` if the lease was lost first. A reason
+    /// over 1 KiB is truncated.
     ///
     /// # Errors
-    /// A refusal that no further try can change.
+    /// Any error that a retry cannot fix.
     pub async fn finish(&self, how: Finish) -> Result<bool, Error> {
         let op = self.client.op_id();
         let how = match how {

@@ -1,4 +1,4 @@
-//! Giving a lease back after its guard was dropped, also when the program ends with it.
+//! Releases the lease of a dropped guard, even while the program exits.
 
 use std::sync::mpsc;
 use std::thread;
@@ -11,7 +11,7 @@ use crate::opid::OpId;
 use crate::options::Options;
 use crate::types::LeaseRef;
 
-/// A lease that nobody works under any more.
+/// A lease whose guard was dropped.
 #[derive(Debug)]
 pub(super) struct GiveBack {
     client: Client,
@@ -26,7 +26,7 @@ impl GiveBack {
         GiveBack { client: client.clone(), op: client.op_id(), run: run.into(), lease: lease.clone(), answered: false }
     }
 
-    /// In the background while the runtime lives. A runtime that ends drops its tasks, and so comes to `drop`.
+    /// Releases the lease in a background task. If the runtime shuts down first, it drops the task and `drop` takes over.
     pub(super) fn on(self, runtime: &Handle) {
         runtime.spawn(self.ask());
     }
@@ -39,8 +39,8 @@ impl GiveBack {
 }
 
 impl Drop for GiveBack {
-    /// `main` has returned, or whoever owned the runtime is done with it. The process may end as soon as this returns, so it waits for
-    /// the answer, but all leases of a client together for no longer than [`crate::LAST_WAIT`].
+    /// The runtime is shutting down, and the process may exit as soon as this returns. So this blocks until the lease is
+    /// released. All leases of a client together wait at most [`crate::LAST_WAIT`].
     fn drop(&mut self) {
         let left = self.client.pool().last_wait();
         if self.answered || left.is_zero() {

@@ -1,4 +1,4 @@
-//! The background work of a guard: renew in time, and tell in time when that fails.
+//! A guard's background task. It renews the lease, and warns the holder in time if it cannot.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -15,19 +15,19 @@ use crate::error::Error;
 pub(crate) struct Pace {
     /// From one renewal to the next.
     pub(crate) every: Duration,
-    /// How long before the belief ends the user is told.
+    /// How long before the belief ends the holder is warned.
     pub(crate) notice: Duration,
 }
 
 impl Pace {
-    /// A machine that was suspended has timers that are late: waits are cut so that none is late by more than half the notice.
+    /// Timers fire late after a suspension. Sleeping in slices limits that delay to half the notice.
     fn slice(self) -> Duration {
         (self.notice / 2).max(Duration::from_millis(1))
     }
 }
 
-/// Renews from `due` on until the lease is lost. `renew` is given the moment from which the renewed lease counts, and answers with the end of
-/// the new belief.
+/// Renews the lease, first at `due`, until it is lost. `renew` takes the start of the renewed lease and returns the end of the
+/// new belief.
 pub(crate) async fn keep<F>(belief: Arc<Belief>, pace: Pace, mut due: Moment, mut renew: impl FnMut(Moment) -> F)
 where
     F: Future<Output = Result<Moment, Error>>,
@@ -58,7 +58,7 @@ where
     }
 }
 
-/// Comes when the user must be told.
+/// Resolves when the holder must be warned.
 async fn last_moment(belief: &Belief, pace: Pace) {
     loop {
         let (now, last) = (belief.now(), belief.until().before(pace.notice));

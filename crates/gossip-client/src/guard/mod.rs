@@ -24,19 +24,20 @@ use belief::Belief;
 use give_back::GiveBack;
 use keeper::{Pace, keep};
 
-/// The guard knows that the lease is lost: nothing was sent.
+/// The guard knew that the lease was lost, and sent nothing.
 pub const LEASE_LOST: &str = "LEASE_LOST";
 
 /// How a guard keeps its lease.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseOptions {
-    /// The lease's length. Default: 30 s. Shorter ones end sooner after a crash, and less outage loses them.
+    /// The lease's length. A shorter lease frees the shard sooner after a crash, but survives only shorter outages. Default: 30
+    /// s.
     pub lease: Duration,
-    /// How long to wait in line for it. Default: not at all.
+    /// How long to wait for a shard that is not free. Default: zero.
     pub wait: Duration,
-    /// From one renewal to the next. `None`: a third of the lease.
+    /// The time between renewals. `None` means a third of the lease.
     pub every: Option<Duration>,
-    /// How long before the lease may be lost the user is told. `None`: a tenth of the lease.
+    /// How early [`LeaseGuard::lost`] warns that the lease may expire. `None` means a tenth of the lease.
     pub notice: Option<Duration>,
 }
 
@@ -47,7 +48,7 @@ impl Default for LeaseOptions {
 }
 
 impl LeaseOptions {
-    /// The default with this length.
+    /// The default options with this lease length.
     pub fn lease(lease: Duration) -> Self {
         LeaseOptions { lease, ..LeaseOptions::default() }
     }
@@ -57,15 +58,16 @@ impl LeaseOptions {
     }
 }
 
-/// Holds a lease and renews it in the background. Dropped, it gives the lease back.
+/// Holds a lease and renews it in the background. Dropping the guard releases the lease.
 ///
-/// That also holds for a guard that is dropped when `main` returns, by `?`, by a panic that unwinds, or with its runtime: the end of the
-/// runtime then waits for the answer, at most [`crate::LAST_WAIT`] for all guards of a client. The lease runs out by itself after
-/// `std::process::exit`, `panic = "abort"`, a signal that ends the process, and `Runtime::shutdown_background`.
+/// The guard also releases its lease when `main` returns, a panic unwinds or the runtime shuts down. Shutdown waits at most
+/// [`crate::LAST_WAIT`] for all guards of a client. The lease is left to expire after `std::process::exit`, `panic = "abort"`, a
+/// fatal signal or `Runtime::shutdown_background`. To release it on a signal, return from `main`, for example with
+/// `tokio::signal::ctrl_c`.
 ///
-/// It says that the lease is lost *before* another holder can get it: [`LeaseGuard::lost`] comes a notice before the end of what
-/// the holder may believe by its own clock, [`LeaseGuard::check`] goes by that clock at once. What is lost stays lost: stop the
-/// work, drop the guard, acquire again. Writes under the lease are fenced all the same.
+/// The guard reports a lost lease *before* another worker can acquire the shard. Await [`LeaseGuard::lost`] for an early warning,
+/// or call [`LeaseGuard::check`] between steps. A loss is permanent: stop working, drop the guard and acquire again. The service
+/// rejects late writes even if you miss the warning.
 #[derive(Debug)]
 pub struct LeaseGuard {
     client: Client,
@@ -80,7 +82,7 @@ impl LeaseGuard {
     /// Acquires a shard and keeps the lease. Must be called inside a tokio runtime.
     ///
     /// # Errors
-    /// As for [`Client::acquire`]. After an indefinite one the lease may have been granted; it runs out by itself.
+    /// As for [`Client::acquire`]. After an indefinite error the lease may have been granted, and is left to expire.
     pub async fn acquire(
         client: &Client,
         run: &str,
@@ -92,7 +94,7 @@ impl LeaseGuard {
         LeaseGuard::keep(client, run, grant, options).await
     }
 
-    /// Claims the first free shard of a run and keeps the lease. Must be called inside a tokio runtime.
+    /// Claims the next free shard of a run and keeps the lease. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// As for [`Client::claim`].
@@ -101,8 +103,8 @@ impl LeaseGuard {
         LeaseGuard::keep(client, run, grant, options).await
     }
 
-    /// Keeps a lease that was granted already. If less than two thirds of it can be believed, as after a wait in line, it is
-    /// renewed first. Must be called inside a tokio runtime.
+    /// Guards an existing lease. It renews the lease first if less than two thirds remain, which can happen after queueing. Must
+    /// be called inside a tokio runtime.
     ///
     /// # Errors
     /// As for [`Client::renew`].
@@ -134,7 +136,7 @@ impl LeaseGuard {
         Ok(LeaseGuard { client: client.clone(), run, grant, belief, keeper, runtime: Handle::current() })
     }
 
-    /// What was granted: range, cursor of the last holder, metadata.
+    /// The grant, with the shard's range, its metadata and the previous holder's cursor.
     pub fn grant(&self) -> &Grant {
         &self.grant
     }
@@ -158,7 +160,7 @@ impl LeaseGuard {
         &self.client
     }
 
-    /// Whether the lease may still be believed, by the clock, now.
+    /// Checks against the clock that you can still rely on the lease.
     ///
     /// # Errors
     /// Why it is lost.
@@ -166,18 +168,18 @@ impl LeaseGuard {
         self.belief.check()
     }
 
-    /// How long the lease may be believed if no renewal follows; zero when it is lost.
+    /// How long you can rely on the lease without another renewal. Zero if it is lost.
     pub fn remaining(&self) -> Duration {
         self.check().map_or(Duration::ZERO, |()| self.belief.until().since(self.belief.now()))
     }
 
-    /// Until when the lease may be believed, by the client's clock, if no renewal follows.
+    /// The time on the client's clock until which you can rely on the lease without another renewal.
     pub fn believed_until(&self) -> crate::clock::Moment {
         self.belief.until()
     }
 
-    /// Comes when the work must stop: a notice before the lease may be lost, or as soon as it is known to be lost. Cancel-safe; to
-    /// be used beside the work in a `tokio::select!`.
+    /// Resolves when work must stop: the lease is lost, or may expire within [`LeaseOptions::notice`]. It is cancel-safe, so you
+    /// can race it against your work in `tokio::select!`.
     pub async fn lost(&self) -> Lost {
         self.belief.lost().await
     }
@@ -191,7 +193,7 @@ impl LeaseGuard {
         self.note_lost_lease(self.client.checkpoint(op, &self.run, self.lease(), cursor).await)
     }
 
-    /// [`Client::split_residual`] under this lease, which goes on over the left part.
+    /// Calls [`Client::split_residual`]. The lease continues on the left part.
     ///
     /// # Errors
     /// As for [`LeaseGuard::checkpoint`].
@@ -200,17 +202,17 @@ impl LeaseGuard {
         self.note_lost_lease(self.client.split_residual(op, &self.run, self.lease(), at).await)
     }
 
-    /// [`Client::split_replace`] under this lease, which ends with it.
+    /// Calls [`Client::split_replace`], which ends the lease.
     ///
     /// # Errors
-    /// As for [`LeaseGuard::checkpoint`]. The guard goes on: after an indefinite failure call it again with the same op id.
+    /// As for [`LeaseGuard::checkpoint`]. The guard stays usable. After an indefinite error, call again with the same op id.
     pub async fn split_replace(&self, op: OpId, cuts: Vec<Vec<u8>>) -> Result<Vec<Child>, Error> {
         self.writable()?;
         let _ending = self.belief.end();
         self.ended(self.client.split_replace(op, &self.run, self.lease(), cuts).await)
     }
 
-    /// [`Client::complete`] under this lease, which ends with it.
+    /// Calls [`Client::complete`], which ends the lease.
     ///
     /// # Errors
     /// As for [`LeaseGuard::split_replace`].
@@ -220,7 +222,7 @@ impl LeaseGuard {
         self.ended(self.client.complete(op, &self.run, self.lease(), cursor).await)
     }
 
-    /// [`Client::park`] under this lease, which ends with it.
+    /// Calls [`Client::park`], which ends the lease.
     ///
     /// # Errors
     /// As for [`LeaseGuard::split_replace`].
@@ -230,7 +232,7 @@ impl LeaseGuard {
         self.ended(self.client.park(op, &self.run, self.lease(), reason).await)
     }
 
-    /// Gives the lease back and says how that went, which a drop cannot.
+    /// Releases the lease. Unlike dropping the guard, this reports errors.
     ///
     /// # Errors
     /// As for [`Client::release`].
@@ -238,7 +240,7 @@ impl LeaseGuard {
         self.give_back().await
     }
 
-    /// [`LeaseGuard::release`] for a guard that others hold too.
+    /// Like [`LeaseGuard::release`], for a shared guard.
     ///
     /// # Errors
     /// As for [`Client::release`].
@@ -249,7 +251,7 @@ impl LeaseGuard {
         outcome
     }
 
-    /// Refuses to send what would be fenced anyway. An operation that may have ended the lease may be asked about again.
+    /// Stops writes that the service would reject anyway. It allows retries of an operation that may have ended the lease.
     fn writable(&self) -> Result<(), Error> {
         match self.check() {
             Err(lost @ (Lost::Unconfirmed | Lost::Finished)) => Err(Error::own(LEASE_LOST, true, lost.to_string())),

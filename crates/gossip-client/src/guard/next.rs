@@ -11,24 +11,24 @@ use crate::error::Error;
 use crate::reason::Reason;
 use crate::types::Consistency;
 
-/// One place in line; then the run is looked at again, since whoever was to end it may have died.
+/// How long a claim queues before we check the run again. The worker that should complete the run may have died.
 const IN_LINE: Duration = Duration::from_secs(20);
 
-/// For how long a cluster that does not answer is waited for.
+/// How long to wait for an unresponsive cluster.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(10 * 60);
 
 /// Between two tries in an outage.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl LeaseGuard {
-    /// Claims a free shard of the run as soon as there is one. `None`: the run has ended. If every shard has come to its end, this
-    /// ends the run as done. Must be called inside a tokio runtime.
+    /// Waits for a free shard of the run and claims it. Returns `None` once the run has ended. If all shards are finished, it
+    /// completes the run. Must be called inside a tokio runtime.
     ///
-    /// It waits while others hold what is left, and while what is left is parked: until somebody unparks a shard or ends the run.
-    /// An outage of the cluster is waited out for ten minutes. `wait` of the options does not matter.
+    /// It keeps waiting while all remaining shards are leased or parked. During a cluster outage, it retries for ten minutes. It
+    /// ignores [`LeaseOptions::wait`].
     ///
     /// # Errors
-    /// `RUN_NOT_FOUND`, `RUN_NOT_STARTED`, `INVALID_ARGUMENT`; after a long outage what the last call said.
+    /// `RUN_NOT_FOUND`, `RUN_NOT_STARTED`, `INVALID_ARGUMENT`, or the last error of a longer outage.
     pub async fn next(
         client: &Client,
         run: &str,
@@ -65,7 +65,7 @@ impl LeaseGuard {
     }
 }
 
-/// Ends the run if all its shards have come to their end; `RUN_ENDED` if it has ended.
+/// Completes the run if all its shards are finished. Returns `RUN_ENDED` if the run has ended.
 async fn finished(client: &Client, run: &str) -> Result<(), Error> {
     let counts = client.get_run(run, Consistency::Linearizable).await?.value.counts;
     if counts.active + counts.parked > 0 {
