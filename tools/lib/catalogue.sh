@@ -20,7 +20,7 @@ fresh_seed() { echo $((RANDOM << 15 | RANDOM)); }
 
 kebab() { sed -E 's/([a-z])([A-Z])/\1-\2/g' <<<"$1" | tr '[:upper:]' '[:lower:]'; }
 
-# The planted bugs of the nodes, one a line: name, workload, nemesis, then the ids of which it violates at least one.
+# Prints one planted bug per line: name, workload, nemesis, and guarantee ids. The bug must violate at least one of these.
 planted() {
     local name workload nemesis ids
     # rustfmt breaks a long row over several lines.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# What the tests need beside cargo: used if it is here, installed if that asks nobody anything.
+# Installs missing test tools, if that needs no password.
 
 # What checks the contract.
 # shellcheck disable=SC2034 # for those who source it

@@ -32,9 +32,9 @@ unjudged_since() {
 #   run_judged    yes, or no: nothing was, and nothing that it left accuses the service
 #   run_code      what Jepsen exited with
 #   run_note      why the run says nothing, or that it was repeated
-# A run that came to no judgement is tried once more if what it left does not accuse the service; log and folder of the first try
-# are kept as `.first`. A judged one is never repeated: a pass at the second try would not undo the first. Nor does one undo a
-# stored history of which nobody knows what it shows, or nodes that did not serve in time when nothing was done to them.
+# Retries a run once if it has no verdict and its files show no service fault. The first attempt's log and folder are kept as
+# `.first`. A run with a verdict is never repeated. A passing retry does not excuse an undecided history, or nodes that failed to
+# serve without any fault.
 jepsen_run() {
     local log=$1 first
     shift
@@ -59,7 +59,7 @@ evidence_in() {
         said=$(target/release/gossip-verify check --gossip-bound 4 "$folder/history.edn" 2>&1) || code=$?
         verdict=$(verdict_of_code "$code")
     elif grep -q ':invoke' "$folder/jepsen.log" 2>/dev/null; then
-        # It was under load, and what it recorded is nowhere that anybody could read.
+        # The load ran, but its history was not stored.
         verdict=unknown
     fi
     # Without an empty line, which every log would match.

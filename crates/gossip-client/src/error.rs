@@ -57,11 +57,7 @@ impl Error {
             return Error::own(UNREACHABLE, true, format!("{address}: {}", cause(status)));
         }
         if detail.code == Code::Unimplemented {
-            return Error::own(
-                TRANSPORT,
-                true,
-                format!("{address} does not know this call: an older build serves there"),
-            );
+            return Error::own(TRANSPORT, true, format!("{address} does not know this call: it runs an older build"));
         }
         // tonic reports an expired timeout as "cancelled".
         let reason = match detail.code {

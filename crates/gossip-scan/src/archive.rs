@@ -56,7 +56,7 @@ fn enter(content: &mut dyn Read, name: &str, depth: u32, left: &Cell<u64>, visit
     let mut content = Cursor::new(head).chain(content);
     let Some(kind) = kind else { return visit(name, &mut content) };
     if depth == MOST_NESTED {
-        return Err(io::Error::other(format!("more than {MOST_NESTED} archives lie in one another")));
+        return Err(io::Error::other(format!("archives are nested more than {MOST_NESTED} deep")));
     }
     match kind {
         // What is packed so has no name of its own.
@@ -184,7 +184,7 @@ mod tests {
         for _ in 0..5 {
             bomb = gzip(&bomb);
         }
-        assert!(read(&bomb).expect_err("too deep").to_string().contains("in one another"));
+        assert!(read(&bomb).expect_err("too deep").to_string().contains("are nested"));
         let zeros = gzip(&vec![0; 100 << 20]);
         let three = [&zeros[..], &zeros, &zeros].concat();
         let mut seen = 0;

@@ -68,7 +68,7 @@ struct Inner {
     region: String,
     agent: ureq::Agent,
     patience: Patience,
-    /// None: not asked for yet. Within: nobody, for public buckets.
+    /// `None` until the keys are looked up. `Some(None)` means anonymous access.
     keys: Mutex<Option<Option<Keys>>>,
     /// Whether the store has answered yet.
     reached: AtomicBool,
@@ -82,7 +82,7 @@ impl fmt::Debug for Bucket {
     }
 }
 
-/// What a listing tells of an object.
+/// An object's entry in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub key: String,
@@ -240,7 +240,7 @@ fn whole(answer: Answer) -> io::Result<Vec<u8>> {
 
 fn read_listing(xml: &[u8]) -> io::Result<Listing> {
     let invalid =
-        |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("its answer is no listing: {what}"));
+        |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("its response is not a listing: {what}"));
     let text = std::str::from_utf8(xml).map_err(|error| invalid(error.to_string()))?;
     let document = roxmltree::Document::parse(text).map_err(|error| invalid(error.to_string()))?;
     let root = document.root_element();

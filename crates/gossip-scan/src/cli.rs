@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// Finds leaked secrets in files
 ///
-/// Exit code: 0 nothing found, 1 secrets found, 2 not all could be scanned (each omission is named)
+/// Exit code: 0 nothing found, 1 secrets found, 2 incomplete scan (skipped files are listed)
 #[derive(Debug, Parser)]
 #[command(name = "gossip-scan", version, args_conflicts_with_subcommands = true)]
 pub(crate) struct Cli {
@@ -28,7 +28,7 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Lists the rules and tries each on its own examples
     Rules(RulesArgs),
-    /// Starts a scan that many machines share; they need a cluster of gossip-rs, and folders or buckets that all can reach
+    /// Starts a scan on many machines; needs a gossip-rs cluster and shared folders or buckets
     Start(cluster::StartArgs),
     /// Works on a shared scan until it has ended; run it on as many machines as you like
     Work(cluster::WorkArgs),
@@ -38,7 +38,7 @@ pub(crate) enum Command {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RulesArgs {
-    /// Rules in the format of gitleaks.toml; "builtin" for those of this program, "all" with those that also report non-secrets
+    /// Rules in the format of gitleaks.toml; "builtin" selects the built-in rules, and "all" adds the noisier ones
     ///
     /// Without it: GITLEAKS_CONFIG, else .gitleaks.toml in the scanned folder, else the built-in rules
     #[arg(long, short = 'c', visible_alias = "config", value_name = "FILE", env = "GITLEAKS_CONFIG")]
@@ -47,7 +47,7 @@ pub(crate) struct RulesArgs {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EndpointArgs {
-    /// The store of s3://BUCKET, if it is not AWS; else AWS_ENDPOINT_URL or the profile says it
+    /// The URL of an S3-compatible store [default: from AWS_ENDPOINT_URL or the profile, else AWS]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
 }

@@ -47,7 +47,7 @@ pub enum ClusterError {
     Empty(PathBuf),
     #[error("run {0:?} is no scan")]
     NoScan(String),
-    #[error("run {0:?}: the name must do for a folder")]
+    #[error("run {0:?}: the name must be a valid folder name")]
     Name(String),
     #[error(transparent)]
     Rules(#[from] RulesError),
@@ -87,7 +87,7 @@ impl Mission {
         match client.create_run(client.op_id(), run, metadata.clone()).await {
             Err(error) if error.kind() == Reason::RunExists => {
                 let found = client.get_run(run, Consistency::Linearizable).await?.value;
-                // One like this was begun, and whoever did so never came to its end.
+                // An identical `start` may have been interrupted.
                 if found.status != RunStatus::Open || found.metadata != metadata {
                     return Err(error.into());
                 }

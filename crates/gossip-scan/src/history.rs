@@ -18,7 +18,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// A larger version of a file waits on disk and not in memory until it is scanned.
 const MOST_IN_MEMORY: u64 = 8 << 20;
-/// Versions that git has been asked for and that nobody has taken yet.
+/// The limit on versions that were requested from git but not yet read.
 const MOST_ASKED: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -27,9 +27,9 @@ pub enum HistoryError {
     Start(io::Error),
     #[error("git cannot read {path}: {words}", path = .0.display(), words = .1)]
     Git(PathBuf, String),
-    #[error("git gave an answer that is none: {0}")]
+    #[error("unexpected output from git: {0}")]
     Answer(String),
-    #[error("cannot read what git says: {0}")]
+    #[error("cannot read the output of git: {0}")]
     Pipe(#[from] io::Error),
 }
 
@@ -70,7 +70,7 @@ impl Repositories {
         if is_any { Ok(found) } else { Err(failed) }
     }
 
-    /// Whether nobody has named this one before.
+    /// Returns whether this one is new.
     fn add(&mut self, folder: &Path) -> Result<bool, HistoryError> {
         let question = ["rev-parse", "--path-format=absolute", "--git-common-dir", "--show-prefix"];
         let answer = git(folder).args(question).stdin(Stdio::null()).output().map_err(HistoryError::Start)?;
@@ -155,7 +155,7 @@ impl Version {
     }
 }
 
-/// What git tells of a version before its content comes.
+/// What we know about a version before git sends its content.
 struct Announced {
     id: String,
     path: Vec<u8>,
@@ -263,7 +263,7 @@ impl Iterator for Versions {
 impl Drop for Versions {
     fn drop(&mut self) {
         for child in [&mut self.log, &mut self.contents] {
-            // It has ended already, or nobody wants the rest.
+            // Git has exited, or the rest of its output is not needed.
             _ = child.kill();
             _ = child.wait();
         }
@@ -305,7 +305,7 @@ fn announce(mut listing: impl BufRead, mut wanted: ChildStdin, sender: &SyncSend
         match step() {
             Ok(true) => {}
             Ok(false) => return,
-            // Nobody may be left who wants to know.
+            // The receiver may be gone.
             Err(error) => {
                 _ = sender.send(Err(error));
                 return;

@@ -26,7 +26,7 @@ pub struct Item {
     pub skipped: Option<String>,
 }
 
-/// What changes whenever a file does: nobody can set the time of the last change back.
+/// Changes whenever a file does, because a user cannot set the change time back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     pub inode: u64,
@@ -186,7 +186,7 @@ impl<'de> Deserialize<'de> for Key {
         match Written::deserialize(deserializer)? {
             Written::Text(text) => Ok(Self(text.into_owned().into_bytes())),
             Written::Bytes { hex } => {
-                from_hex(&hex).map(Self).ok_or_else(|| serde::de::Error::custom("a key is no hex"))
+                from_hex(&hex).map(Self).ok_or_else(|| serde::de::Error::custom("a key is not hexadecimal"))
             }
         }
     }

@@ -12,7 +12,7 @@ pub enum Mutant {
     ScanCheckpointBeforeStore,
     /// The report reads every page that is there, committed or not
     ScanReportReadsOrphans,
-    /// Who takes a part over begins one file too late
+    /// A worker that resumes a shard skips one file
     ScanResumesOneKeyLate,
     /// Folders are listed in the order of their names, which is not that of paths
     ScanWalksByNames,

@@ -86,7 +86,7 @@ const MOST_BYTES: u64 = 64 << 20;
 const MOST_FINDINGS: usize = 1_000;
 const MOST_ITEMS: usize = 20_000;
 
-/// An item came out of order: a bug of whoever lists the source, which would lose or repeat results.
+/// An item arrived out of order. This is a bug in the source's listing, and would lose or repeat results.
 #[derive(Debug, thiserror::Error)]
 #[error("{} does not come after the file before it", crate::text::shown(&.0.0))]
 pub struct OutOfOrder(Key);
@@ -179,7 +179,7 @@ impl Page<Stored> {
         &self.state.cursor
     }
 
-    /// After the checkpoint was accepted. If it was refused, drop the page: it is nobody's.
+    /// Call this after the checkpoint was accepted. If it was rejected, drop the page instead.
     pub fn committed(self) -> Page<Committed> {
         Page { state: Committed { cursor: self.state.cursor } }
     }
@@ -202,7 +202,7 @@ pub struct Written {
 /// Why a page cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum PageError {
-    #[error("page {0} is damaged: its content has another name")]
+    #[error("page {0} is damaged: its content does not match its hash")]
     Damaged(String),
     #[error("page {0} cannot be read: {1}")]
     Format(String, String),
@@ -220,7 +220,7 @@ impl Written {
         let items = lines.map(serde_json::from_slice).collect::<Result<Vec<Item>, _>>();
         let this = Self { header, items: items.map_err(|error| format(error.to_string()))? };
         if this.header.items != this.items.len() {
-            return Err(format("it has not as many items as it says".into()));
+            return Err(format("its item count is wrong".into()));
         }
         Ok(this)
     }

@@ -24,7 +24,7 @@ pub enum Format {
     Jsonl,
     /// The same as one JSON array: the format json of gitleaks
     Json,
-    /// SARIF 2.1.0, as code hosts take it
+    /// SARIF 2.1.0, for code hosts
     Sarif,
     /// SQL that adds what is new: | sqlite3 secrets.db
     Sqlite,

@@ -198,7 +198,7 @@ impl Results {
 
 pub type Items = Box<dyn Iterator<Item = Result<Item, StoreError>> + Send>;
 
-/// Whether somebody else made this entry: not a scan that was killed before it wrote its state.
+/// Whether another program created this entry. Leftovers of a killed scan are not foreign.
 fn is_foreign(name: &str) -> bool {
     !["lock", "key", "pages"].contains(&name) && !name.starts_with(HALF)
 }

@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How far a run is, for whoever watches.
+/// A scan's progress, for display.
 #[derive(Debug, Default)]
 pub struct Progress {
     pub files: AtomicU64,

@@ -70,7 +70,7 @@ impl Source {
         }
     }
 
-    /// Where to part what is left between two keys, so that somebody else can take the second half.
+    /// Finds a split point between two keys, so that another worker can take the second half.
     pub fn middle(&self, rules: &Rules, from: Bound<Key>, end: Option<&Key>) -> Option<Key> {
         match self {
             Self::Folder(root, filter) => {

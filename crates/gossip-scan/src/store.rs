@@ -106,7 +106,7 @@ impl Place {
         }
     }
 
-    /// Writes a file if nobody else has done so since it was seen. Folders have a lock instead.
+    /// Writes a file unless it has changed since we read it. Folders use a lock instead.
     pub(crate) fn swap(&self, name: &str, content: &[u8], seen: &mut Seen) -> io::Result<()> {
         let Self::Bucket(bucket, path) = self else { return self.write(name, content) };
         let when = seen.as_deref().map_or(When::New, When::Is);

@@ -40,7 +40,7 @@ impl<R: Read> Zstd<R> {
         while !self.content.fill_buf()?.is_empty() {
             match self.frame.reset(&mut self.content) {
                 Ok(()) => return Ok(true),
-                // Notes of whoever packed it.
+                // A skippable frame holds only metadata.
                 Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
                     io::copy(&mut self.content.by_ref().take(length.into()), &mut io::sink())?;
                 }

@@ -141,7 +141,7 @@ struct HandedOut {
     session_token: Option<String>,
 }
 
-/// The keys to sign with. None: nobody said anything, which is enough for a public bucket.
+/// The keys to sign with. `None` if none are configured, which is enough for a public bucket.
 ///
 /// This asks no address of the network by itself. Where the user's settings want that, the program of AWS does it.
 pub(super) fn keys() -> Result<Option<Keys>, BucketError> {
@@ -194,8 +194,8 @@ fn hand_out(program: &mut Command, from: String) -> Result<Keys, BucketError> {
     if !output.status.success() {
         return Err(failed(format!("it ended with {}", output.status)));
     }
-    let keys: HandedOut =
-        serde_json::from_slice(&output.stdout).map_err(|_| failed("it printed none in the form of AWS".into()))?;
+    let keys: HandedOut = serde_json::from_slice(&output.stdout)
+        .map_err(|_| failed("it printed no credentials in the AWS format".into()))?;
     Ok(Keys { id: keys.access_key_id, secret: keys.secret_access_key, token: keys.session_token, from })
 }
 

@@ -93,7 +93,7 @@ pub(super) fn agent(patience: &Patience, profile: &Profile) -> Result<ureq::Agen
     Ok(agent.build().new_agent())
 }
 
-/// The library would rather have another one, which is safe against machines that nobody has yet and takes minutes to build.
+/// The library prefers a post-quantum provider, but that one takes minutes to build.
 #[allow(deprecated)]
 fn use_ring() {
     // An error says that there is one already.

@@ -18,7 +18,7 @@ pub enum BucketError {
     /// This object cannot be read. Others may.
     #[error("{0}")]
     Object(String),
-    /// Nothing can be had until somebody changes what the words name.
+    /// Every request will fail until the user fixes what the message names.
     #[error("{0}")]
     Store(String),
 }
@@ -37,7 +37,7 @@ pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Trouble {
         ureq::Error::HostNotFound => format!("there is no host {server}: check --endpoint and the region"),
         error if error.to_string().contains("ertificate") => {
             let words =
-                format!("no safe connection to {server}: {error}. AWS_CA_BUNDLE can name a file of certificates");
+                format!("no TLS connection to {server}: {error}. AWS_CA_BUNDLE can name a file of certificates");
             return Trouble::Lasting(BucketError::Store(words));
         }
         ureq::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
@@ -97,7 +97,7 @@ impl Refusal {
         let said = if said.is_empty() { format!("status {status}") } else { said };
         match (*status, code.as_str()) {
             (_, "NoSuchBucket") => store("there is no such bucket: check its name, --endpoint and the region".into()),
-            (404, _) if ask.key.is_empty() => store(format!("no S3 is there ({said}): check --endpoint")),
+            (404, _) if ask.key.is_empty() => store(format!("the endpoint is not an S3 service ({said}): check --endpoint")),
             (404, _) => Trouble::Lasting(BucketError::Missing),
             // Two writers at once; another content than before; or one that has become shorter.
             (409 | 412 | 416, _) => Trouble::Lasting(BucketError::Changed),
@@ -126,7 +126,7 @@ impl Refusal {
                     .into(),
             ),
             (403, "InvalidObjectState") => {
-                Trouble::Lasting(BucketError::Object("is in an archive of the store: restore it first".into()))
+                Trouble::Lasting(BucketError::Object("is in an archive storage class: restore it first".into()))
             }
             (401 | 403, _) if ask.method != Method::Put && !ask.key.is_empty() => {
                 Trouble::Lasting(BucketError::Object("no permission".into()))

@@ -5,7 +5,7 @@ use super::{Answer, Bucket, BucketError, header};
 use std::io::{self, Read};
 use ureq::BodyReader;
 
-/// What one question asks for. Short enough to be there before anybody gives up on it.
+/// Bytes per request: few enough to arrive before a timeout.
 const PART: u64 = 16 << 20;
 /// How often a part may break off without a new byte.
 const MOST_BREAKS: u32 = 5;
@@ -64,10 +64,10 @@ impl Object {
         let ask = Ask { headers: &headers, ..Ask::new(Method::Get, &self.key) };
         let answer = self.bucket.ask(&ask, Ok)?;
         let (from, size) =
-            range(&answer).ok_or_else(|| BucketError::Object("the store does not say how long it is".into()))?;
+            range(&answer).ok_or_else(|| BucketError::Object("the store did not report its size".into()))?;
         let tag = header(&answer, "etag").to_owned();
         if from != self.at {
-            return Err(BucketError::Object("the store gave another part of it than it was asked for".into()));
+            return Err(BucketError::Object("the store returned the wrong byte range".into()));
         }
         if self.at > 0 && (size != self.size || tag != self.tag) {
             return Err(BucketError::Changed);
@@ -112,8 +112,8 @@ impl Read for Object {
                     self.breaks += 1;
                     self.part = None;
                 }
-                Ok(_) => return Err(io::Error::other("the store breaks off each time it is read")),
-                Err(error) => return Err(io::Error::other(format!("the store breaks off: {error}"))),
+                Ok(_) => return Err(io::Error::other("every download of it was interrupted")),
+                Err(error) => return Err(io::Error::other(format!("the download was interrupted: {error}"))),
             }
         }
         Ok(0)

@@ -25,7 +25,7 @@ use crate::watch::{Watch, counted};
 
 #[derive(Args, Debug)]
 pub(crate) struct ClusterArgs {
-    /// Nodes of the cluster; one that is up is enough
+    /// Nodes to contact; one reachable node is enough
     #[arg(
         long,
         env = "GOSSIP_ENDPOINTS",
@@ -34,7 +34,7 @@ pub(crate) struct ClusterArgs {
         value_name = "HOST:PORT,…"
     )]
     cluster: Vec<String>,
-    /// Whose runs these are
+    /// The namespace for runs
     #[arg(long, env = "GOSSIP_TENANT", default_value = "default")]
     tenant: String,
     /// The name of the scan
@@ -112,7 +112,7 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
         gitignore: args.gitignore,
         obey_marks: !args.ignore_gitleaks_allow,
     };
-    anyhow::ensure!(mission.source != mission.results, "--results must not be what is scanned");
+    anyhow::ensure!(mission.source != mission.results, "--results must differ from the source");
     let ignored =
         output::ignore_file(&args.source).map(std::fs::read).transpose().context("cannot read .gitleaksignore")?;
     args.cluster.named(runtime.block_on(mission.start(&client, &args.cluster.run, &rules, ignored.as_deref())))?;
@@ -124,13 +124,13 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
 pub(crate) struct WorkArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Threads that scan; without it as many as there are cores, or 16 for a bucket
+    /// The number of scanning threads [default: one per core, or 16 for a bucket]
     #[arg(long, short = 'j', value_name = "NUMBER")]
     threads: Option<NonZero<usize>>,
     /// How long a dead worker's part waits for another worker: seconds, or a time such as 2m
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     lease: u64,
-    /// Read at most so many MB a second, to spare the file server that all workers share
+    /// Limit reads to this many MB per second, to spare a shared file server
     #[arg(long, value_name = "MB", value_parser = rate)]
     max_rate: Option<f64>,
     /// Plants a bug
@@ -178,7 +178,7 @@ pub(crate) fn work(args: &WorkArgs) -> anyhow::Result<ExitCode> {
 pub(crate) struct ReportArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// How to write what was found
+    /// The report's format
     #[arg(long, short = 'f', value_enum, default_value = "text")]
     format: Format,
     /// Leave out findings of an earlier report: JSON of gitleaks, or JSON lines of this program

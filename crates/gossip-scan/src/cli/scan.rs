@@ -35,7 +35,7 @@ pub(crate) struct ScanArgs {
     endpoint: EndpointArgs,
     #[command(flatten)]
     rules: RulesArgs,
-    /// How to write what was found
+    /// The report's format
     #[arg(long, short = 'f', value_enum, default_value = "text")]
     format: Format,
     /// Leave out findings of an earlier report: JSON of gitleaks, or JSON lines of this program
@@ -53,16 +53,16 @@ pub(crate) struct ScanArgs {
     /// Write the secrets themselves into the report
     #[arg(long)]
     show_secrets: bool,
-    /// Scan the history of the git repositories in these folders: all versions of all files, and not the files as they are now
+    /// Scan the history of the git repositories in these folders: every committed version instead of the current files
     #[arg(long, conflicts_with_all = ["results", "exclude", "gitignore"])]
     history: bool,
-    /// Keep results in this folder or s3://BUCKET/PATH: an interrupted scan goes on, and files that did not change are not read again
+    /// Keep results in this folder or s3://BUCKET/PATH: an interrupted scan resumes, and unchanged files are skipped
     #[arg(long, value_name = "FOLDER")]
     results: Option<PathBuf>,
-    /// Report only what was not there when the last scan into --results ended
+    /// Report only findings that are new since the last completed scan into --results
     #[arg(long, requires = "results")]
     new: bool,
-    /// Threads that scan; without it as many as there are cores, or 16 for a bucket
+    /// The number of scanning threads [default: one per core, or 16 for a bucket]
     #[arg(long, short = 'j', value_name = "NUMBER")]
     threads: Option<NonZero<usize>>,
 }
@@ -229,7 +229,7 @@ fn plan(args: &ScanArgs, engine: &Engine) -> anyhow::Result<Plan> {
 fn record(scan: &Scan<'_>, source: &Source, results: &mut Results, plan: &Plan, watch: &Watch) -> anyhow::Result<()> {
     let from = results.begin(plan)?;
     if let Bound::Excluded(last) = &from {
-        watch.say(&format!("Goes on after {}", shown::plain(&shown::path(&source.shown(last).0))));
+        watch.say(&format!("Resuming after {}", shown::plain(&shown::path(&source.shown(last).0))));
     }
     let earlier = results.earlier(plan)?.map_while(Result::ok);
     let mut recorder = Recorder::new(results);

@@ -16,7 +16,7 @@ pub struct Standing {
     pub open: u64,
 }
 
-/// All items that count, in the order of their keys, whoever scanned them.
+/// Reads the committed items of all workers, in key order.
 pub async fn read(
     client: &Client,
     run: &str,

@@ -19,14 +19,14 @@ const LONGEST_PAGE: Duration = Duration::from_secs(2);
 /// Between two tries of a call whose outcome is unknown.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Who works, and how.
+/// A worker's identity and settings.
 #[derive(Debug)]
 pub struct Worker {
     /// Names this process; no two have the same one.
     pub name: String,
     /// None: as many as suit the source.
     pub threads: Option<usize>,
-    /// How long a part is nobody's after its worker died.
+    /// How long a shard stays blocked after its worker dies.
     pub lease: Duration,
     /// How fast it may read.
     pub limit: Option<Limit>,
@@ -34,7 +34,7 @@ pub struct Worker {
 
 /// Why a worker puts a part down.
 enum Stop {
-    /// It belongs to somebody else by now. What is not committed is nobody's.
+    /// The lease is lost. Uncommitted results do not count.
     Lost,
     /// All that is left was given away.
     End,
@@ -202,7 +202,7 @@ impl<'a> Part<'a> {
         Ok(())
     }
 
-    /// Gives half of what is left to a new shard if no other is free: whoever comes next finds work.
+    /// Splits off half of the remaining work if no shard is free, so that the next worker finds some.
     fn share(&mut self) -> Result<(), Stop> {
         let listed = self.runtime.block_on(self.client.list_shards(
             self.guard.run(),

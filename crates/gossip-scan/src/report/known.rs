@@ -52,7 +52,7 @@ impl Known {
         let entries = entries.map_err(|error| {
             io::Error::new(
                 io::ErrorKind::InvalidData,
-                format!("is no report of gitleaks (json) or gossip-scan (jsonl): {error}"),
+                format!("is not a report from gitleaks (json) or gossip-scan (jsonl): {error}"),
             )
         })?;
         for Entry { rule_id, file, start_line, secret } in entries {

@@ -7,8 +7,8 @@ use std::io::{self, Write};
 
 /// What GitHub takes of a description.
 const LONGEST_TEXT: usize = 1_024;
-const HELP: &str = "Whoever can read the file can use the secret. Have it withdrawn where it was issued, put a new one where only those who \
-                    need it can read it, and take it out of the file. It stays in the history of the repository.";
+const HELP: &str = "Anyone who can read the file can use the secret. Revoke it, keep its replacement in a secret store, and \
+                    remove it from the file. It stays in the history of the repository.";
 
 impl Report {
     pub(super) fn write_sarif(&self, out: &mut dyn Write) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! The report as SQL, which the databases' own programs read: nobody links a driver to export a report.
+//! The report as SQL text for `sqlite3` and `psql`, so that the scanner needs no database driver.
 //!
 //! Each finding has an id made of its place. What is there already stays as it is, so a report can be sent again, and a later
 //! one adds what is new.

@@ -184,7 +184,7 @@ impl Iterator for Walk<'_> {
                 }
                 match self.objects.page(&self.start, PAGE) {
                     Ok((page, more)) => (self.page, self.more) = (page.into_iter(), more),
-                    // The bucket has failed, and whoever asks for objects must stop.
+                    // The bucket has failed, so the caller must stop requesting objects.
                     Err(error) => {
                         self.more = false;
                         let key = Key(self.start.clone().into_bytes());

@@ -57,7 +57,7 @@ fn a_killed_scan_goes_on_and_reports_the_same() {
     assert!(resumes > 0, "no scan was killed between two pages");
     let (code, found, words) = report(folder, &["--results", "audit", "--format", "jsonl"]);
     assert_eq!((code, found), (1, expected));
-    assert_eq!(words.starts_with("Goes on after src/"), is_open, "{words}");
+    assert_eq!(words.starts_with("Resuming after src/"), is_open, "{words}");
 }
 
 #[test]

@@ -16,13 +16,13 @@ pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:7001";
 pub(crate) const ELECTION_TIMEOUT_MS: u64 = 200;
 
 const AFTER_HELP: &str = "\
-Keys are given as text, or as hexadecimal digits after 0x. Ranges are START..END without END; either may be missing.
+Keys are given as text, or as hexadecimal digits after 0x. A range START..END excludes END; both are optional.
 Times are written as 500ms, 30s, 5m, 1h.
 
 Exit codes:
   0    done
-  1    refused: nothing was and will be changed (the reason is in docs/errors.md)
-  2    unknown: it may have taken place; run the same again with the --op-id that is printed
+  1    refused: nothing was changed (docs/reference.md explains the reasons)
+  2    unknown: it may have taken effect; repeat the command with the printed --op-id
   3    no answer: no node could be reached, or none answered a read
   4    `check` found the machines too slow
   254  the command line is wrong
@@ -40,26 +40,26 @@ Examples:
   gossipctl work crawl -- ./scan.sh";
 
 const WORK_HELP: &str = "\
-The command finds in its environment:
+The command gets these environment variables:
   GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER, GOSSIP_FENCE
-  GOSSIP_START, GOSSIP_END   the shard's range, without END; empty: no bound
+  GOSSIP_START, GOSSIP_END   the shard's range, excluding END; empty: no bound
   GOSSIP_CURSOR              the last key that is processed already; empty: none
-Keys are in hexadecimal. GOSSIP_START_TEXT, GOSSIP_END_TEXT and GOSSIP_CURSOR_TEXT have them as text, where they are text.
+Keys are in hexadecimal. GOSSIP_START_TEXT, GOSSIP_END_TEXT and GOSSIP_CURSOR_TEXT have them as text, if possible.
 
-It saves how far it is with lines to file descriptor 3:
+It saves progress by writing lines to file descriptor 3:
   echo \"checkpoint KEY\" >&3           KEY is text
   echo \"checkpoint-hex DIGITS\" >&3    DIGITS are hexadecimal, as in GOSSIP_START
 
 Exit code 0 completes the shard. 75 gives it back. Anything else parks it, with the last line of stderr as the reason.
-The command and all that it started are ended before another worker can get the shard.
-Signals are passed on; the shard is then given back, and gossipctl ends with 128 and the signal's number.
+The command and its children are killed before another worker can get the shard.
+gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number.
 
 A worker in three lines, for keys that are the names of files:
   ls corpus | gossipctl todo | while IFS= read -r file; do
     grep -H AKIA \"corpus/$file\"; echo \"checkpoint $file\" >&3
   done";
 
-/// Looks at a gossip-rs cluster and works with it by hand.
+/// Inspect and manage a gossip-rs cluster.
 #[derive(Debug, Parser)]
 #[command(name = "gossipctl", version, after_help = AFTER_HELP, max_term_width = 110)]
 pub struct Cli {
@@ -71,7 +71,7 @@ pub struct Cli {
 
 #[derive(Args, Debug)]
 pub struct Global {
-    /// Nodes of the cluster; one that is up is enough
+    /// Nodes to contact; one reachable node is enough
     #[arg(
         long,
         env = "GOSSIP_ENDPOINTS",
@@ -81,82 +81,82 @@ pub struct Global {
         global = true
     )]
     pub endpoints: Vec<String>,
-    /// Whose runs
+    /// The namespace for runs
     #[arg(long, env = "GOSSIP_TENANT", default_value = "default", global = true)]
     pub tenant: String,
-    /// How long to try, waits in line not counted
+    /// How long to retry, not counting --wait
     #[arg(long, env = "GOSSIP_TIMEOUT", value_name = "TIME", value_parser = parse::some_time, default_value = "10s", global = true)]
     pub timeout: Duration,
-    /// Speak TLS with nodes of this CA
+    /// Use TLS, and trust nodes signed by this CA
     #[arg(long, env = "GOSSIP_TLS_CA", value_name = "FILE", global = true)]
     pub tls_ca: Option<PathBuf>,
-    /// Who you are: a certificate in PEM, as `certs client` makes it
+    /// Your certificate (PEM), from `certs client`
     #[arg(long, env = "GOSSIP_TLS_CERT", value_name = "FILE", global = true)]
     pub tls_cert: Option<PathBuf>,
     /// The key of --tls-cert
     #[arg(long, env = "GOSSIP_TLS_KEY", value_name = "FILE", global = true)]
     pub tls_key: Option<PathBuf>,
-    /// Who you are, instead of a certificate: a file with a token (JWT)
+    /// Authenticate with this token (JWT) instead of a certificate
     #[arg(long, env = "GOSSIP_TOKEN_FILE", value_name = "FILE", global = true)]
     pub token_file: Option<PathBuf>,
-    /// Ask only this node, once, and do not follow its hints
+    /// Ask only this node, without retries or redirects
     #[arg(long, value_name = "HOST:PORT", global = true)]
     pub node: Option<String>,
-    /// Read the asked node's own state at once, however old
+    /// Read the node's local state, which may be out of date
     #[arg(long, global = true)]
     pub stale: bool,
-    /// Read once the node has applied this log entry: the `index` of an answer
+    /// Read once the node has applied this log entry (a response's `index`)
     #[arg(long, value_name = "INDEX", conflicts_with = "stale", global = true)]
     pub at_least: Option<u64>,
-    /// Print JSON, errors too
+    /// Print results and errors as JSON
     #[arg(long, global = true)]
     pub json: bool,
-    /// The op id of a mutation, to be given again to learn what became of it [default: a new one]
+    /// Reuse an op id to retry a mutation safely [default: random]
     #[arg(long, value_name = "32 HEX DIGITS", value_parser = parse::op_id, global = true)]
     pub op_id: Option<u128>,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// How each endpoint's node stands
+    /// Show each endpoint's role and progress
     Status,
-    /// The cluster as each endpoint's node sees it: who answers, and what each says of itself
+    /// Show each endpoint's view of the cluster
     Members,
     #[command(flatten)]
     Cluster(ClusterCommand),
-    /// Put load on the cluster for a minute, and say whether its machines are fast enough
+    /// Test under load whether the machines are fast enough
     Check(Check),
-    /// Write a backup of the whole cluster, for `gossip-worker restore`
+    /// Back up the cluster, for `gossip-worker restore`
     Backup {
-        /// Replaced in one step once the new one is whole; `-` is stdout
+        /// The file to write, or `-` for stdout. An existing file is replaced only when the backup is complete
         file: PathBuf,
     },
-    /// Make certificates for a cluster that speaks TLS, and explain them
+    /// Create and inspect TLS certificates
     #[command(subcommand)]
     Certs(CertsCommand),
-    /// Runs
+    /// Create, inspect and end runs
     #[command(subcommand)]
     Run(RunCommand),
-    /// The tenants that have runs
+    /// List the tenants that have runs
     Tenants,
-    /// Shards of a run
+    /// Register and inspect shards
     #[command(subcommand)]
     Shard(ShardCommand),
     #[command(flatten)]
     Lease(LeaseCommand),
-    /// Tell each change of a run until it has ended
+    /// Print a run's changes until it ends
     Watch { run: String },
-    /// Run a command on one free shard after the other, until the run has ended
+    /// Run a command on each free shard until the run ends
     #[command(after_help = WORK_HELP)]
     Work(Work),
-    /// For a command of `work`: print the keys on stdin, one a line, that its shard still has to process, in order
+    /// Inside `work`: print the keys from stdin that the shard still needs, sorted
     Todo,
 }
 
 /// A measurement.
 #[derive(Args, Debug)]
 pub struct Check {
-    /// How long
+    /// How long to apply load
     #[arg(long, value_name = "TIME", value_parser = parse::some_time, default_value = "60s")]
     pub r#for: Duration,
     /// The election time-out that the nodes were started with
@@ -168,7 +168,7 @@ pub struct Check {
 #[derive(Args, Debug)]
 pub struct Work {
     pub run: String,
-    /// Who works [default: this machine's name and the process's number]
+    /// The worker id [default: host name and process id]
     #[arg(long, env = "GOSSIP_WORKER")]
     pub worker: Option<String>,
     /// The lease's length; it is renewed while the command runs
@@ -182,14 +182,14 @@ pub struct Work {
 /// Certificates, in files.
 #[derive(Debug, Subcommand)]
 pub enum CertsCommand {
-    /// Make a CA for ten years: ca.crt is for everybody, ca.key for you alone
+    /// Create a CA, valid for ten years. Distribute ca.crt, and keep ca.key private
     Init {
         #[command(flatten)]
         place: Place,
     },
     /// Make or renew the certificates of nodes: NAME.crt and NAME.key
     Node {
-        /// As in their --id; `*` fits every node
+        /// Each node's --id; `*` matches any node
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
@@ -203,7 +203,7 @@ pub enum CertsCommand {
         #[command(flatten)]
         life: Life,
     },
-    /// Say whose certificates these are, what they allow, and until when
+    /// Show the subject, roles and expiry of certificates
     Show {
         #[arg(required = true)]
         files: Vec<PathBuf>,
@@ -229,12 +229,12 @@ pub struct Life {
 /// Mutations of the members.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Hand the leadership over
+    /// Transfer leadership
     Transfer {
-        /// The voter that should lead [default: the one that is furthest ahead]
+        /// The voter that should lead [default: the most up-to-date one]
         to: Option<String>,
     },
-    /// Add a node; it becomes a voter by itself once it has caught up
+    /// Add a node, which becomes a voter once it catches up
     Add {
         /// Its name, as in its --id
         name: String,
@@ -247,7 +247,7 @@ pub enum ClusterCommand {
         /// Its name
         name: String,
     },
-    /// Let a node that lost its data come back under its name and address
+    /// Let a node that lost its data rejoin
     Replace {
         /// Its name
         name: String,
@@ -270,11 +270,11 @@ pub enum LeaseCommand {
         #[command(flatten)]
         lease: NewLease,
     },
-    /// Move a lease's deadline
+    /// Extend a lease
     Renew {
         #[command(flatten)]
         held: Held,
-        /// From now
+        /// The new length, counted from now
         #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "30s")]
         lease: Duration,
     },
@@ -285,7 +285,7 @@ pub enum LeaseCommand {
         /// The last key that is fully processed
         #[arg(long, value_parser = parse::key)]
         key: Key,
-        /// What the next holder needs to go on
+        /// Data that the next holder needs to resume
         #[arg(long, value_parser = parse::key)]
         token: Option<Key>,
     },
@@ -298,7 +298,7 @@ pub enum LeaseCommand {
     Complete {
         #[command(flatten)]
         held: Held,
-        /// A last move of the cursor
+        /// A final checkpoint
         #[arg(long, value_parser = parse::key)]
         key: Option<Key>,
     },
@@ -306,21 +306,21 @@ pub enum LeaseCommand {
     Park {
         #[command(flatten)]
         held: Held,
-        /// For people
+        /// Why the shard is parked
         #[arg(long, default_value = "")]
         reason: String,
     },
     /// Make a parked shard active again
     Unpark { run: String, shard: String },
-    /// Replace a shard by children
+    /// Replace a shard with its parts
     SplitReplace {
         #[command(flatten)]
         held: Held,
-        /// The first key of each child but the first
+        /// The keys to cut at; each starts a new child
         #[arg(required = true, value_parser = parse::key)]
         cuts: Vec<Key>,
     },
-    /// Give the right part of a shard to a new one; the lease goes on over the left part
+    /// Move the right part of a shard to a new one, keeping the lease on the left
     SplitResidual {
         #[command(flatten)]
         held: Held,
@@ -334,27 +334,27 @@ pub enum LeaseCommand {
 pub enum RunCommand {
     #[command(flatten)]
     Call(RunCall),
-    /// Tell each change of a run until it has ended
+    /// Print a run's changes until it ends
     Watch { run: String },
 }
 
-/// All that is one call.
+/// The commands that make a single call.
 #[derive(Debug, Subcommand)]
 pub enum RunCall {
-    /// Make a run, open for shards
+    /// Create a run
     Create {
         run: String,
-        /// Kept with it, for people and programs
+        /// Any text to store with the run
         #[arg(long, default_value = "")]
         metadata: String,
     },
-    /// The tenant's runs
+    /// List the tenant's runs
     List,
-    /// A run as it stands
+    /// Show a run
     Get { run: String },
-    /// Let an open run's shards be acquired
+    /// Start a run, so that workers can acquire its shards
     Start { run: String },
-    /// How much of a run is done
+    /// Show how much of a run is done
     Progress { run: String },
     /// End a run as done; refused while a shard is active or parked
     Complete { run: String },
@@ -370,20 +370,20 @@ pub enum RunCall {
         #[arg(long, default_value = "")]
         reason: String,
     },
-    /// Remove an ended run and all that is known of it
+    /// Delete an ended run and its shards
     Delete { run: String },
 }
 
 #[derive(Debug, Subcommand)]
 pub enum ShardCommand {
-    /// A run's shards
+    /// List a run's shards
     List {
         run: String,
-        /// Only those
+        /// List only shards with this status
         #[arg(long)]
         status: Option<Status>,
     },
-    /// A shard as it stands
+    /// Show a shard
     Get { run: String, shard: String },
     /// Add root shards to an open run, all or none
     Register {
@@ -400,13 +400,13 @@ pub enum ShardCommand {
 /// A lease to take.
 #[derive(Args, Debug)]
 pub struct NewLease {
-    /// Who takes it
+    /// The worker id
     #[arg(long, env = "GOSSIP_WORKER")]
     pub worker: String,
-    /// For how long
+    /// The lease's length
     #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "30s")]
     pub lease: Duration,
-    /// How long to wait in line
+    /// How long to queue if no shard is free
     #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "0s")]
     pub wait: Duration,
 }
@@ -416,7 +416,7 @@ pub struct NewLease {
 pub struct Held {
     pub run: String,
     pub shard: String,
-    /// Who holds it
+    /// The worker id that holds the lease
     #[arg(long, env = "GOSSIP_WORKER")]
     pub worker: String,
     /// The fence of the grant

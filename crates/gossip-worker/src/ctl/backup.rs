@@ -25,7 +25,7 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
             None => out.write_all(&piece)?,
         }
     }
-    let head = check.end().map_err(|problem| Failure::Own(format!("the backup did not come whole: {problem}")))?;
+    let head = check.end().map_err(|problem| Failure::Own(format!("the backup is incomplete: {problem}")))?;
     let Some(fresh) = fresh else { return Ok(out.flush()?) };
     fresh.keep().map_err(unwritable)?;
     let text = format!("{}: {head}", file.display());

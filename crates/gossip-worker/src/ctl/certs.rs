@@ -1,4 +1,4 @@
-//! `gossipctl certs`: certificates without recipes.
+//! `gossipctl certs`: creates and inspects certificates.
 
 use std::fs::{self, Permissions};
 use std::io::Write;
@@ -24,7 +24,7 @@ use crate::backup::Fresh;
 use crate::doors::explain;
 
 const DAY: i64 = 24 * 60 * 60;
-/// Clocks differ: a certificate is valid from so long ago.
+/// Certificates are backdated by this many seconds, because clocks differ.
 const BEFORE: i64 = 60 * 60;
 const CA_DAYS: u32 = 3_650;
 
@@ -88,7 +88,7 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     }
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(own)?;
     let mut params = params("", CA_DAYS)?;
-    // Two that differ have different names, so that each is known while one takes the place of the other.
+    // Each CA gets its own name, so that the old and new ones stay distinct during a rotation.
     let mark: String = params.key_identifier(&key).iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     params.distinguished_name.push(DnType::CommonName, format!("gossip-rs CA {mark}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -137,7 +137,7 @@ fn issue(life: &Life, each: impl Iterator<Item = Vec<String>>) -> Result<Report,
     Ok(show::done(files.join("\n"), json!({ "files": files })))
 }
 
-/// Writes a certificate and its key, each in one step. Who reads them in between sees that they do not fit, and waits.
+/// Writes a certificate and its key, each atomically. A reader that comes between the two sees a mismatch and waits.
 fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) -> Result<(), Failure> {
     for (file, text, mode) in [(key_file, key, 0o600), (cert_file, cert, 0o644)] {
         let written = Fresh::create(file).and_then(|mut fresh| {
@@ -157,7 +157,7 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
         let text = fs::read(file).map_err(|e| bad(e.to_string()))?;
         let before = rows.len();
         for pem in Pem::iter_from_buffer(&text) {
-            let pem = pem.map_err(|e| bad(format!("it is no PEM file: {e}")))?;
+            let pem = pem.map_err(|e| bad(format!("it is not a PEM file: {e}")))?;
             if pem.label != "CERTIFICATE" {
                 continue;
             }

@@ -16,7 +16,7 @@ use super::show::Report;
 
 /// As many as a small fleet has.
 const WORKERS: usize = 16;
-/// Longer than a write can take, and renewed by none: each worker takes a new lease after so many checkpoints.
+/// Longer than any write. Workers never renew: they take a new lease after a fixed number of checkpoints.
 const LEASE: Duration = Duration::from_secs(60);
 const CHECKPOINTS: u64 = 8;
 
@@ -74,7 +74,7 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
     let run = format!("check-{}", client.op_id());
     client.create_run(client.op_id(), &run, Vec::new()).await?;
     let measured = measure(client, &run, command.r#for).await;
-    // Both are tried, whatever was measured: nobody else knows this run.
+    // Clean up even if the measurement failed, because only this command knows the run.
     client.cancel_run(client.op_id(), &run, "the check is over").await?;
     client.delete_run(client.op_id(), &run).await?;
     Ok(measured?.report(Duration::from_millis(command.election_timeout_ms)))

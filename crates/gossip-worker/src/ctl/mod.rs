@@ -35,7 +35,7 @@ pub enum Exit {
     Refused = 1,
     /// It may have taken place.
     Unknown = 2,
-    /// Nobody answered, and nothing was changed.
+    /// No node responded, and nothing was changed.
     NoAnswer = 3,
     /// `check` found the machines too slow.
     TooSlow = 4,
@@ -219,14 +219,14 @@ fn fail(failure: &Failure, json: bool, err: &mut dyn Write) -> Exit {
             let op = op.filter(|_| exit == Exit::Unknown).map(|op| op.to_string());
             let text = match &op {
                 _ if json => show::error(error, op).to_string(),
-                Some(op) => format!("gossipctl: {error}\nTo learn what became of it, run the same with --op-id {op}"),
+                Some(op) => format!("gossipctl: {error}\nTo learn the outcome, repeat the command with --op-id {op}"),
                 None => format!("gossipctl: {error}"),
             };
             tell(err, &format!("{text}\n"), exit)
         }
         Failure::Partial => Exit::NoAnswer,
         Failure::TooSlow => Exit::TooSlow,
-        // As with `| head`: whoever reads has read enough.
+        // The reader has closed the pipe, as `| head` does.
         Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
         Failure::Output(error) => {
             own_failure(BROKEN, &format!("cannot write the answer: {error}"), json, Exit::Broken, err)
@@ -247,7 +247,7 @@ fn asks_json(line: &[std::ffi::OsString]) -> bool {
     line.iter().take_while(|word| *word != "--").any(|word| word == "--json")
 }
 
-/// Tells of what is not the cluster's doing: nothing was sent, or its answer is known and could not be shown.
+/// Reports a failure of gossipctl itself: it sent nothing, or could not print the response.
 fn own_failure(reason: &str, message: &str, json: bool, exit: Exit, err: &mut dyn Write) -> Exit {
     let text = if json {
         let own = Error {

@@ -14,7 +14,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 /// A time within which something can happen.
 pub(super) fn some_time(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
-    if time.is_zero() { Err("no time at all; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }
+    if time.is_zero() { Err("must be more than zero; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }
 }
 
 /// A lease under which a command can be started, and ended in time.
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn no_time_is_refused_where_something_must_happen_in_it() {
         assert_eq!(duration("0s"), Ok(Duration::ZERO));
-        assert!(some_time("0s").unwrap_err().contains("no time"));
+        assert!(some_time("0s").unwrap_err().contains("more than zero"));
         assert_eq!(some_time("500ms"), Ok(Duration::from_millis(500)));
     }
 

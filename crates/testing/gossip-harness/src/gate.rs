@@ -9,7 +9,7 @@ use tokio::sync::watch;
 #[derive(Clone, Debug)]
 pub struct Gate {
     stopped: watch::Sender<BTreeSet<usize>>,
-    /// Who was seen to stand since the gate was last opened.
+    /// The workers that waited here since the gate was last opened.
     stood: Arc<Mutex<BTreeSet<usize>>>,
 }
 
@@ -25,7 +25,7 @@ impl Gate {
         self.stopped.send_modify(|stopped| stopped.extend(workers));
     }
 
-    /// All go on. Answers who stood here: a worker that was told to stop and never came by was not paused.
+    /// Lets all workers continue, and returns those that waited. A worker that never reached the gate was not paused.
     pub fn open(&self) -> BTreeSet<usize> {
         self.stopped.send_modify(BTreeSet::clear);
         std::mem::take(&mut *self.stood.lock().unwrap_or_else(PoisonError::into_inner))

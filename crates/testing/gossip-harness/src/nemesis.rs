@@ -41,7 +41,7 @@ pub struct Nemesis {
     duplicates: Duplicates,
     partition: Option<OnLinks>,
     client_fault: Option<OnLinks>,
-    /// The workers that were told to stop, as noted.
+    /// The workers to pause, as recorded in the history.
     stalled: Option<Value>,
 }
 
@@ -194,7 +194,7 @@ impl Nemesis {
         OnLinks { before: self.effects(&hit, cluster), value, hit }
     }
 
-    /// Notes a fault as failed of which nothing was seen where it was.
+    /// Records a fault as failed if it had no visible effect.
     fn took_hold(&self, f: &str, fault: Option<OnLinks>, cluster: &Cluster) {
         let Some(OnLinks { value, hit, before }) = fault else { return };
         if self.effects(&hit, cluster) == before {
@@ -206,7 +206,7 @@ impl Nemesis {
         }
     }
 
-    /// Workers go on. Those that were told to stop and never came to the gate were not stopped.
+    /// Resumes the workers. Those that never reached the gate do not count as paused.
     fn resume_workers(&mut self) {
         let stood = self.gate.open();
         if let Some(value) = self.stalled.take()
@@ -303,7 +303,7 @@ impl Nemesis {
     /// Ends every fault, and starts the nodes that do not run.
     ///
     /// # Errors
-    /// What of that could not be done. It is the harness's trouble, and nobody knows what is over.
+    /// The steps that failed. This is a harness problem, and some faults may still be active.
     pub fn end_faults(&mut self, cluster: &mut Cluster) -> Result<()> {
         self.resume_workers();
         self.duplicates.set(false);

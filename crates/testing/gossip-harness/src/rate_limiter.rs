@@ -18,7 +18,7 @@ impl RateLimiter {
         RateLimiter { gap: Duration::from_secs_f64(1.0 / rate), next: Mutex::new(Instant::now()) }
     }
 
-    /// Waits for the next free slot. Slots that nobody took are not saved up: after a stall there is no burst.
+    /// Waits for the next free slot. Unused slots expire, so a stall causes no burst.
     pub async fn turn(&self) {
         let slot = {
             let mut next = self.next.lock().unwrap_or_else(|poisoned| poisoned.into_inner());

@@ -32,7 +32,7 @@ impl Recorder {
         ops.push(make(time));
     }
 
-    /// Notes that `process` is about to do `f`. It must be told how it ended, or it stays open for ever.
+    /// Records that `process` is about to do `f`. The operation stays open until the caller records its outcome.
     pub fn invoke(&self, process: i64, f: &'static str, value: Value) -> Call {
         let process = Process::Client(process);
         self.note(|time| Op::new(process, OpType::Invoke, f, value.clone(), time));
@@ -127,7 +127,7 @@ impl Call {
         self.end(|op| op.with_error("lease-expired", detail), OpType::Fail, add);
     }
 
-    /// It was refused, or nobody knows. Answers whether the process may go on under its number.
+    /// Records a definite or indefinite error. Returns whether the process may keep its number.
     pub fn failed(self, error: &Error) -> bool {
         let typ = if error.definite { OpType::Fail } else { OpType::Info };
         let reason = error.reason.to_ascii_lowercase().replace('_', "-");

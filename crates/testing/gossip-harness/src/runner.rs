@@ -288,7 +288,7 @@ impl Stage<'_> {
         progress.say(&format!("faults heal: every node must serve again within {} s", LIVENESS.as_secs()));
         // The load goes on: that the service comes back is seen by those who use it.
         let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
-        // Where every node has ended by itself nobody answers any more.
+        // If every node has died, none will respond.
         let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
         let patience = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &unended {
@@ -330,7 +330,7 @@ impl Stage<'_> {
         if spec.workload != Kind::ScanExactlyOnce {
             return Ok(None);
         }
-        // Who spoils the ways of clients has them to himself.
+        // A nemesis that disturbs client connections needs sole control of them.
         let is_spoiler =
             |part: &schedule::Nemesis| matches!(part, schedule::Nemesis::FlakyLinks | schedule::Nemesis::Combined);
         let are_free = !spec.nemesis.parts().iter().any(is_spoiler);
@@ -397,7 +397,7 @@ impl Load {
         Ok(Load { workers, watcher, scanning })
     }
 
-    /// The scans, once nobody strikes their scanners any more.
+    /// The scans, once faults against their scanners have ended.
     async fn scanning(&mut self, troubles: &mut Troubles) -> Option<Scanning> {
         let ended = self.scanning.take()?.await;
         ended.map_err(|error| troubles.harness.push(format!("the scans: {error}"))).ok()
@@ -438,7 +438,7 @@ fn look_at_logs(nodes: usize, folder: &Folder, troubles: &mut Troubles) {
     }
 }
 
-/// Where the machine had no more to give, nobody can tell what of the rest is the service's own.
+/// If the machine ran out of a resource, other failures cannot be blamed on the service.
 fn excuse(troubles: &mut Troubles, lack: String) {
     troubles.harness.push(format!("the machine had no more to give: {lack}"));
     troubles.harness.append(&mut troubles.system);

@@ -54,7 +54,7 @@ fn must_happen(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
         wanted.push(MustHappen::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
     }
     if workload == Kind::ScanExactlyOnce {
-        // Whoever counts what he should not has nothing to count otherwise.
+        // Without a stranded page, a report that wrongly counts such pages would pass.
         wanted.push(any(&["strand-page"]));
     }
     if workload.lets_leases_run_out() {

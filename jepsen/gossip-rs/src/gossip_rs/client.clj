@@ -141,7 +141,7 @@
   (or never-sent? (and definite (contains? #{:not-leader :stopping :read-unconfirmed} reason))))
 
 (defn ask
-  "Calls a method at `home`, or else at whoever takes it within three seconds. `pinned?`: there and nowhere else."
+  "Calls a method at `home`, or else at any node that accepts it within three seconds. `pinned?`: there and nowhere else."
   [{:keys [test channels home pinned? wait-ms]} method request]
   (let [until (+ (System/currentTimeMillis) 3000)]
     (loop [nodes (drop-while #(not= home %) (cycle (:nodes test)))]
@@ -195,7 +195,7 @@
 
 (defn section
   "Works in the belief of holding a lease, which nothing else protects, and looks before leaving whether it still believes. What was overstayed is the
-  holder's own risk: it has failed, and accuses nobody."
+  holder's own risk: it is recorded as failed, which is no violation."
   [{{:keys [believed-until hold-ms]} :value, :as op} now]
   (let [entered (now)]
     (Thread/sleep (long (max 0 (min hold-ms (- (quot (- believed-until entered) 1000000) 20)))))

@@ -42,7 +42,7 @@
          (.connect socket (InetSocketAddress. ^String (address node) 22) 500)
          true)
        (catch java.io.IOException _ false)
-       ; Nobody knows it.
+       ; The name is unknown.
        (catch IllegalArgumentException _ false)))
 
 (defn answering

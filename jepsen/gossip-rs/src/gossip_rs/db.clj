@@ -60,7 +60,7 @@
 (defonce ^:private writing (Object.))
 
 (defn note-death!
-  "Notes in the run's folder that a node ended by itself. The file is there as soon as anybody watches."
+  "Notes in the run's folder that a node ended by itself. The file exists once monitoring has started."
   [test death]
   (locking writing (spit (store/path! test "deaths.edn") (if death (prn-str death) "") :append true)))
 

@@ -67,7 +67,7 @@
            :gen      (gen/update gen test ctx event)
            :granted? (or granted? (and (= :ok type) (#{:acquire :claim} f) (< (+ @origin limit) time))))))
 
-; Until somebody was answered for good.
+; Runs until an operation `f` gets a final answer.
 (defrecord Settled [gen f done?]
   gen/Generator
   (op [this test ctx]
@@ -129,7 +129,7 @@
                            views? (assoc (dec concurrency) (watch nodes))
                            scans? (assoc 0 scan/step))
         workers (into {} (for [thread (remove others (range concurrency))] [thread (workload/worker thread)]))
-        ; Who leaves with a damaged disk is told by a step of its own.
+        ; A separate step removes the node with the damaged disk.
         steps   (mapcat #(cond-> [%] (= :damage-disk (:f %)) (conj {:at (:at %), :f :shrink, :value :damaged})) schedule)]
     (->Lasting (gen/nemesis (->Timed steps origin)
                             (apply gen/any (threads rate (partial workload/next-op plan) workload/learn workers)

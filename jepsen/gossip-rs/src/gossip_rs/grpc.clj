@@ -143,7 +143,7 @@
     (some (fn [^Any detail] (when (.is detail ErrorInfo) (.unpack detail ErrorInfo))) (.getDetailsList (Status/parseFrom ^bytes bytes)))))
 
 (defn error-data
-  "{:reason :definite :message :never-sent? :details} of a call that failed. An error without details, as of a torn connection, is open: nobody knows how
+  "{:reason :definite :message :never-sent? :details} of a call that failed. An error without details, as of a torn connection, is open: we cannot know how
   far the request got, unless there was no connection."
   [^StatusRuntimeException e]
   (let [info    (error-info e)

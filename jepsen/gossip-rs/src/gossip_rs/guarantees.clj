@@ -121,7 +121,7 @@
 ;; S3
 
 (defn- first-ends
-  "{subject [status call]}: the first answer by which a shard or a run was known to have ended. `nil` as status: nobody said how."
+  "{subject [status call]}: the first answer by which a shard or a run was known to have ended. `nil` as status: the answer did not say how."
   [calls runs]
   (let [of-runs (for [{:keys [f in out] :as call} (filter ok? calls)
                       :let  [status (or (run-ends f) (when (= :delete-run f) :deleted) (when (= :read-run f) (final? (:status out))))]

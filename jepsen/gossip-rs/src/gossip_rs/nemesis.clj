@@ -21,7 +21,7 @@
 ;; Whom and what a step means
 
 (defn concrete
-  "A step's value with `[:leader \"n2\"]` replaced: by whoever `leader` gives, or else n2."
+  "A step's value with `[:leader \"n2\"]` replaced: by the result of `leader`, or else n2."
   [value leader]
   (cond (and (vector? value) (= :leader (first value))) (or (leader) (second value))
         (vector? value) (mapv #(concrete % leader) value)
@@ -43,7 +43,7 @@
     (vec (for [from nodes, to nodes, :when (and (not= from to) (cut? from to))] [from to]))))
 
 (defn rule
-  "What iptables is told about packets from an address. Containers have no netem: a slow link is a lossy one here, of which TCP makes delay."
+  "The iptables rule for packets from an address. Containers have no netem: a slow link is a lossy one here, and TCP turns the loss into delay."
   [address how]
   (concat ["-A" "INPUT" "-s" address]
           (case (if (vector? how) (first how) how)
@@ -79,7 +79,7 @@
   (gdb/with-channels test #(client/ask {:test test, :channels %, :home home, :wait-ms 10000} method request)))
 
 (defn- members
-  "Who belongs to the group, by the leader's word: a node that is behind may leave somebody out, and who is left out is wiped."
+  "The members according to the leader. A lagging node could omit one, and we would then wipe that member."
   [test]
   (let [leader (or (gdb/leader test) (miss! :no-leader "nobody leads"))]
     (gdb/with-channels test #(set (map :node (:members (client/call-node test % leader "ClusterService/Members" {} 2000)))))))
@@ -94,7 +94,7 @@
 (defn- empty! [test node] (on test [node] (fn [test node] (db/kill! (:db test) test node) (c/su (gdb/wipe!)))))
 
 (defn- shrink!
-  "Takes a node out of the group, and empties it. Without an answer nobody knows whether it is out: `grow!` asks."
+  "Takes a node out of the group, and empties it. If the removal gets no answer, `grow!` checks its outcome."
   [test node]
   ; It stops by itself once it is removed.
   (gdb/mark! test node :out? true, :up? false)
@@ -172,7 +172,7 @@
 ;; Healing
 
 (defn- heal!
-  "Ends every fault, and brings every node back. Says what was not done, and of which nodes it is not known that their faults are over."
+  "Ends every fault, and brings every node back. Reports the steps that failed, and the nodes that may still have faults."
   [test]
   (reset! (:stopped test) {})
   (reset! (:client-faults test) {})

@@ -22,10 +22,10 @@
    {:name "split-correctness", :does "shards are split while others read, finish and fight for them"
     :window 4, :wait 10, :idle {:acquire 45, :claim 35, :read-shard 10, :replay 6, :stale 4}
     :held {:checkpoint 25, :split-replace 15, :split-residual 18, :complete 17, :release 15, :read-shard 10, :wrong-cursor 4}}
-   {:name "concurrent-acquisition", :does "everybody wants the same shard at the same moment"
+   {:name "concurrent-acquisition", :does "all workers want the same shard at the same moment"
     :window 1, :wait 60, :idle {:acquire 88, :read-shard 8, :stale 4}
     :held {:section 35, :release 40, :checkpoint 15, :renew 10}}
-   {:name "crash-recovery", :does "a steady stream of writes, each of which must outlast every crash"
+   {:name "crash-recovery", :does "a steady stream of writes that must survive every crash"
     :window 8, :wait 10, :idle {:claim 40, :acquire 40, :unpark 10, :read-shard 10}
     :held {:checkpoint 50, :complete 12, :release 15, :park 8, :split-replace 5, :split-residual 5, :renew 5, :wrong-cursor 3}}
    {:name "full-partition", :does "leases on both sides of a cut between a majority and the rest"

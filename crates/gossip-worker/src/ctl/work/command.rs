@@ -32,7 +32,7 @@ pub(super) enum Ended {
     },
     /// Because the lease may be lost, or the supervisor was killed: another worker goes on.
     Left,
-    /// Because this process was told to stop.
+    /// This process received a signal.
     Stopped(Signal),
     NotStarted(String),
 }
@@ -40,10 +40,10 @@ pub(super) enum Ended {
 /// How long a command may take to stop after a signal that was passed on.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// How often the supervisor is told until when the lease is believed, where that has changed.
+/// How often a changed lease deadline is sent to the supervisor.
 const TELL: Duration = Duration::from_millis(100);
 
-/// Runs the command under this lease. `notice`: how long before the lease may be lost it is told to stop.
+/// Runs the command under this lease. The command gets a stop signal `notice` before the lease may be lost.
 pub(super) async fn run(
     guard: &LeaseGuard,
     notice: Duration,
@@ -76,12 +76,12 @@ pub(super) async fn run(
                     )),
                     Some(News::NotStarted(why)) => return Ended::NotStarted(why),
                     Some(News::Ended { code, said, expired }) => return match stopped {
-                        // Many programs end well when they are told to stop, whether their work is done or not.
+                        // Many programs exit with 0 on a signal, even if their work is unfinished.
                         Some((signal, _)) => Ended::Stopped(signal),
                         None if expired => Ended::Left,
                         None => Ended::With { code, said },
                     },
-                    // Somebody has killed the supervisor, and the kernel the command with it.
+                    // The supervisor was killed, so the kernel has killed the command too.
                     None => return match group {
                         Some(group) => {
                             let _ = killpg(group, Signal::SIGKILL);

@@ -1,6 +1,6 @@
 //! The last thing that a command said.
 
-/// More of a line is not kept: nobody reads so much of a reason, and a line may never end.
+/// Longer lines are truncated, because a line may never end.
 const LONGEST: usize = 16 * 1024;
 
 /// Takes text in pieces and keeps its last line that has something to read.

@@ -51,7 +51,7 @@ impl Incoming {
     }
 }
 
-/// Whoever does not read any more is noticed by the end of its own stream.
+/// Ignores write errors. We notice that the other process is gone when its own stream ends.
 pub(super) async fn send(stream: &mut OwnedWriteHalf, message: &impl Serialize) {
     if let Ok(mut line) = serde_json::to_string(message) {
         line.push('\n');

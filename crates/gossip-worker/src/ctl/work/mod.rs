@@ -1,8 +1,8 @@
 //! `gossipctl work`: any command as a worker.
 //!
-//! Two processes of this program stand behind a command. This one talks to the cluster. The *supervisor* starts the command, and is told
-//! until when the lease may be believed. It ends the command and all that came from it before that moment, or as soon as this process is
-//! gone, so nothing that happens here can leave a command running under a lease that another worker may get.
+//! Two gossipctl processes run each command. This one talks to the cluster and sends the lease deadline to the *supervisor*,
+//! which starts the command. The supervisor kills the command and its descendants before that deadline, or as soon as this
+//! process dies. So no failure here can leave a command running after its lease.
 
 mod command;
 mod environment;
@@ -26,16 +26,16 @@ use super::show::{self, Report};
 use crate::logs;
 use command::{Ended, Signals};
 
-/// What a command ends with to give its shard back. `EX_TEMPFAIL` of `sysexits.h`.
+/// The exit code that releases the shard: `EX_TEMPFAIL` in `sysexits.h`.
 const TRY_LATER: i32 = 75;
 
 /// After a shard was given back, so that another worker can take it before this one does again.
 const AFTER_RELEASE: Duration = Duration::from_secs(1);
 
-/// So long before the lease may be lost a command is told to stop, at most. A fifth of a short lease.
+/// A command gets its stop signal this long before the lease may be lost, or a fifth of the lease if that is less.
 const LONGEST_NOTICE: Duration = Duration::from_millis(1_500);
 
-/// After so long without a shard it is said what is waited for.
+/// After this long without a shard, the worker prints what it is waiting for.
 const SILENT_WAIT: Duration = Duration::from_secs(3);
 
 pub(super) async fn work(client: &Client, global: &Global, work: Work) -> Result<(), Failure> {
@@ -43,7 +43,7 @@ pub(super) async fn work(client: &Client, global: &Global, work: Work) -> Result
     let worker = work.worker.filter(|name| !name.is_empty()).unwrap_or_else(whoami);
     let notice = (work.lease / 5).min(LONGEST_NOTICE);
     let options = LeaseOptions { notice: Some(notice), ..LeaseOptions::lease(work.lease) };
-    // An outage later on is waited out, but a wrong address or name is told at once.
+    // Report a wrong address or name immediately. Later outages are retried.
     tokio::select! {
         biased;
         signal = signals.next() => return Err(Failure::Stopped(signal)),
@@ -109,7 +109,7 @@ fn write(global: &Global, report: &Report) {
     logs::say(&text);
 }
 
-/// A worker that finds nothing to do may wait for others, or for somebody who unparks a shard.
+/// Explains why the worker is idle: the remaining shards are leased or parked.
 async fn say_what_is_waited_for(client: &Client, global: &Global, run: &str) -> Infallible {
     let mut said = String::new();
     loop {
@@ -126,7 +126,7 @@ async fn say_what_is_waited_for(client: &Client, global: &Global, run: &str) -> 
     }
 }
 
-/// A parked shard comes back only if somebody says so.
+/// Adds a hint on how to unpark shards.
 fn with_way_out(report: Report, run: &RunInfo) -> Report {
     if run.counts.parked == 0 {
         return report;

@@ -98,7 +98,7 @@ async fn run(deadline: Deadline, command: &[OsString], checkpoints: PipeReader, 
     socket.set_nonblocking(true)?;
     let (orders, mut writer) = UnixStream::from_std(socket)?.into_split();
 
-    // Before the start: where SIGCHLD is ignored, nobody learns how a command ended.
+    // Install this first: while SIGCHLD is ignored, the kernel discards exit statuses.
     let ends = signal(SignalKind::child())?;
     #[allow(clippy::zombie_processes, reason = "`Family::reap` waits for it, and for all that it leaves")]
     let mut child = Command::new("/proc/self/exe")
@@ -119,7 +119,7 @@ async fn run(deadline: Deadline, command: &[OsString], checkpoints: PipeReader, 
     let saved = tokio::spawn(report(pipe::Receiver::from_owned_fd(checkpoints.into())?, writer));
 
     let Some(expired) = family.watch(incoming(orders), ends, deadline).await else { return Ok(()) };
-    // Nobody has the other ends any more, unless the command gave them away.
+    // The pipes are closed by now, unless the command passed them to another process.
     let said = timeout(LEFTOVERS, said).await.map(Result::unwrap_or_default).unwrap_or_default();
     let Ok(Ok(Some(mut writer))) = timeout(LEFTOVERS, saved).await else { return Ok(()) };
     let how = family.status.map_or_else(|| "unknown exit status".to_string(), |status| status.to_string());
@@ -238,7 +238,7 @@ fn follow(mut errors: impl Read) -> String {
     }
 }
 
-/// Reports what the command writes to file descriptor 3, until nobody can write there any more.
+/// Forwards what the command writes to file descriptor 3, until the pipe closes.
 async fn report(mut checkpoints: pipe::Receiver, mut writer: OwnedWriteHalf) -> Option<OwnedWriteHalf> {
     let (mut line, mut piece) = (Vec::new(), vec![0; 8 * 1024]);
     let mut is_open = true;

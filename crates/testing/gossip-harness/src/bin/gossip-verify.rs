@@ -24,7 +24,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => {
             let asked = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
-            // Nobody reads it when the terminal is gone.
+            // Printing fails if the terminal is gone.
             let _ = error.print();
             return if asked { ExitCode::SUCCESS } else { BAD_ARGUMENTS.into() };
         }

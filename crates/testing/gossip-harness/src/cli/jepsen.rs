@@ -1,4 +1,4 @@
-//! What the Jepsen tier takes from this program: the faults of a run before it begins, its verdict and its reports when it is over.
+//! Commands for the Jepsen tier: `plan` before a run, and `judge` after it.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::refuse;
 use crate::runner::Run;
 use crate::{logs, verdict};
 
-/// Prints what a run of these options would do, as one EDN map: its schedule, and what else whoever carries it out must know.
+/// Prints a run's plan as one EDN map: the fault schedule and the settings that the Jepsen tier needs.
 pub(super) fn plan(args: &RunArgs) -> u8 {
     let spec = match args.spec() {
         Ok(spec) => spec,
@@ -36,7 +36,7 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
     0
 }
 
-/// A run's folder tells by this file what the history does not.
+/// The file that holds a run's options and the other checkers' findings.
 const NOTE: &str = "run.edn";
 
 struct Note(Value);
@@ -115,8 +115,8 @@ pub(super) fn judge(folder: &Path) -> Result<u8> {
     Ok(verdict.validity.exit_code())
 }
 
-/// Puts what another judge found, `{:id "S1" :message "..." :at [3 8]}`, where this one tells of the same. Gives it back as a line where
-/// this one has nothing like it.
+/// Adds another checker's finding, `{:id "S1" :message "..." :at [3 8]}`, to the check with that id. Returns it as a line of text
+/// if there is no such check.
 fn take_in(verdict: &mut Verdict, other: &Value, time: impl Fn(u64) -> i64) -> Option<String> {
     let text = |key| other.some(key).and_then(Value::as_str).unwrap_or("?");
     let mut ops: Vec<u64> = other

@@ -39,7 +39,7 @@ Examples:
   gossip-verify analyze store/latest
   gossip-verify check history.edn";
 
-/// Starts real nodes, drives them, disturbs them, and judges what they did.
+/// Run real nodes under load and faults, and check the recorded history.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-verify", version, after_help = EXIT_CODES)]
 pub struct Cli {
@@ -55,7 +55,7 @@ pub enum Command {
     Test(RunArgs),
     /// Run the whole matrix of workloads and nemeses, or a part of it
     TestAll(AllArgs),
-    /// Judge a stored run again and write its reports anew
+    /// Judge a stored run again and rewrite its reports
     Analyze {
         /// For example store/latest
         #[arg(default_value = "store/latest")]
@@ -63,19 +63,19 @@ pub enum Command {
     },
     /// Find the shortest time, fewest workers and fewest faults with which a run still fails
     Shrink(RunArgs),
-    /// Show the stored runs to a browser
+    /// Serve the stored reports over HTTP
     Serve(ServeArgs),
-    /// Look for every planted bug, in nodes that were built with them
+    /// Check that every planted bug is caught; needs a build with the feature `mutants`
     Mutants(MutantArgs),
     /// Judge a history of any tier
     Check {
         /// For example store/latest/history.edn
         file: PathBuf,
-        /// Judge the gossip's speed too (G2): seconds within which a published fact must be seen wherever it can go
+        /// Also check G2: each published fact must reach all connected nodes within this many seconds
         #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
         gossip_bound: Option<u32>,
     },
-    /// Print the faults that a run with these options would make
+    /// Print the fault schedule for these options
     Plan(RunArgs),
     /// Judge a run of the Jepsen tier, and write its reports
     Judge {
@@ -111,7 +111,7 @@ pub fn run_to_end(cli: Cli) -> u8 {
     match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
         Ok(runtime) => runtime.block_on(run(cli)),
         Err(error) => {
-            stderr::line(format_args!("gossip-verify: the system gives no runtime: {error}"));
+            stderr::line(format_args!("gossip-verify: cannot start the runtime: {error}"));
             CRASH
         }
     }

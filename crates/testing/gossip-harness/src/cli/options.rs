@@ -17,15 +17,15 @@ pub struct RunArgs {
     /// What the workers do
     #[arg(long, env = "GOSSIP_VERIFY_WORKLOAD", default_value = "lease-exclusivity")]
     pub workload: String,
-    /// What goes wrong meanwhile; several by turns: kill,partition [default: the workload's own]
+    /// The faults to inject; a list such as kill,partition alternates them [default: depends on the workload]
     #[arg(long, env = "GOSSIP_VERIFY_NEMESIS")]
     pub nemesis: Option<String>,
     #[command(flatten)]
     pub common: CommonArgs,
-    /// The seed of schedule and intents [default: a fresh one, printed]
+    /// The seed for faults and operations [default: random, and printed]
     #[arg(long)]
     pub test_seed: Option<u64>,
-    /// Runs in a row, each with its own seed; ends at the first that is not valid
+    /// How many runs to make, each with its own seed; stops at the first that does not pass
     #[arg(long, default_value_t = 1)]
     pub test_count: u32,
 }
@@ -36,13 +36,13 @@ pub struct CommonArgs {
     /// Nodes of the cluster: 1, 3 or 5
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,
-    /// Seconds of load; healing, liveness and final reads come on top
+    /// Seconds of load, not counting recovery and final reads
     #[arg(long, default_value_t = 45)]
     pub time_limit: u64,
-    /// Workers that work at the same time
+    /// The number of workers
     #[arg(long, default_value_t = 10)]
     pub concurrency: usize,
-    /// Operations a second, over all workers, at most
+    /// The maximum operations per second, over all workers
     #[arg(long, default_value_t = 200.0)]
     pub rate: f64,
     /// Only these faults of the schedule, by number from 0 [default: all]
@@ -54,10 +54,10 @@ pub struct CommonArgs {
     /// The node's binary [default: gossip-worker beside this one]
     #[arg(long, env = "GOSSIP_WORKER")]
     pub worker: Option<PathBuf>,
-    /// With the nemesis upgrade: the older build with which the nodes begin
+    /// For --nemesis upgrade: the older build that the nodes start with
     #[arg(long)]
     pub old_bin: Option<PathBuf>,
-    /// Nodes and load speak TLS, with certificates that are made for the run
+    /// Use TLS, with certificates created for this run
     #[arg(long)]
     pub tls: bool,
     /// Where results go

@@ -1,4 +1,4 @@
-//! How a run is told to end.
+//! The signals that end a run.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
                 () = hung_up(&mut hangup) => {
-                    // The system and the shell both tell of it.
+                    // Both the kernel and the shell send this signal.
                     stop.send_replace(true);
                     continue;
                 }

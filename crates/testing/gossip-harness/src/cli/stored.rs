@@ -130,7 +130,7 @@ fn smaller(spec: &Spec) -> Vec<Spec> {
     candidates
 }
 
-/// Shows the store to a browser until it is told to stop.
+/// Serves the stored runs over HTTP until a signal arrives.
 pub(super) async fn serve(args: &ServeArgs) -> Result<u8> {
     let store = match args.store.canonicalize() {
         Ok(store) => store,
@@ -144,7 +144,7 @@ pub(super) async fn serve(args: &ServeArgs) -> Result<u8> {
     let mut stop = stop_signal()?;
     let router = Router::new().route("/", get(index)).route("/{*path}", get(file)).with_state(store);
     let stopped = async move {
-        // Ends as well when nobody can ask any more.
+        // Also ends when the sender is dropped.
         let _ = stop.wait_for(|stop| *stop).await;
     };
     axum::serve(listener, router).with_graceful_shutdown(stopped).await.context("serving")?;

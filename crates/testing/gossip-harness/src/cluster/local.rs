@@ -29,10 +29,10 @@ pub struct NodeEnded {
     pub lack: Option<String>,
 }
 
-/// A change of the members waits so long for somebody who leads.
+/// How long a membership change waits for a leader.
 const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// A node that is told to stop does so in this time.
+/// How long a node may take to stop.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
 
 /// How a cluster is started.
@@ -183,7 +183,7 @@ impl Cluster {
         self.client.pinned(&format!("{}:{}", Ipv4Addr::LOCALHOST, self.nodes[number].port.number()))
     }
 
-    /// A client that asks the leader directly; where nobody leads, one that looks for it by hints, which lead through proxies.
+    /// A client for the leader. Without a leader, it follows redirects, which go through the proxies.
     async fn at_leader(&self) -> Client {
         self.leader().await.map_or_else(|| self.client.clone(), |leader| self.direct(leader))
     }
@@ -271,7 +271,7 @@ impl Cluster {
         self.lack.clone()
     }
 
-    /// What ended although nobody asked it to.
+    /// The nodes that exited unexpectedly.
     pub fn deaths(&mut self) -> &[String] {
         self.note_deaths();
         &self.deaths
@@ -424,7 +424,7 @@ impl Cluster {
             let (name, address) = (self.nodes[number].name.clone(), self.nodes[number].address.to_string());
             let mut listed = members.iter().any(|member| member.node == name);
             if listed && self.nodes[number].damaged {
-                // Nobody knows what became of its removal.
+                // The outcome of its removal is unknown.
                 self.shrink(number).await?;
                 listed = false;
             }

@@ -13,7 +13,7 @@ const RANGE: (u64, u64) = (20_000, 31_999);
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    /// Nodes use TCP alone, so that the same number of UDP tells every other run, whoever starts it, that the port is taken.
+    /// Nodes use only TCP. Binding the same UDP port reserves the number against other runs.
     _taken: UdpSocket,
 }
 

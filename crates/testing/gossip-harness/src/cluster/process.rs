@@ -32,7 +32,7 @@ pub struct Process {
     paused: bool,
     /// How long the log was when it started.
     log_from: u64,
-    /// Set when it ended and nobody asked it to.
+    /// Set when the process exited unexpectedly.
     died: Option<String>,
 }
 
@@ -95,7 +95,7 @@ impl Process {
         match child.try_wait() {
             Ok(None) => true,
             Ok(Some(status)) => {
-                // Who was killed did not come to say why.
+                // A killed process cannot log a reason.
                 let killed = status.signal() == Some(Signal::SIGKILL as i32);
                 let words = if killed { None } else { logs::last_words(&self.log, self.log_from) };
                 let words = words.map(|words| format!(": {words}")).unwrap_or_default();
@@ -124,7 +124,7 @@ impl Process {
         self.paused
     }
 
-    /// Why it ended, if nobody asked it to. Told once.
+    /// Returns the reason for an unexpected exit, once.
     pub fn take_death(&mut self) -> Option<String> {
         self.is_up();
         self.died.take()

@@ -72,7 +72,7 @@ impl Watchdog {
     fn say(&self, verb: &str, what: impl Display) {
         let mut pipe = self.pipe.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         if let Some(pipe) = pipe.as_mut() {
-            // A watchdog that has gone cannot be told; our own `Drop` still kills.
+            // If the watchdog is gone, our own `Drop` still kills the processes.
             let _ = writeln!(pipe, "{verb} {what}");
         }
     }

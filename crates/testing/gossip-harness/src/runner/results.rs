@@ -189,7 +189,7 @@ impl Store {
         let verdict = judge(ops, &Options { broken_off: recording.broken_off.is_some(), ..options })?;
         troubles.harness.extend(recording.trouble());
         let verdict = verdict.with_troubles(troubles);
-        // Nobody noted how long a run was that did not come to its end.
+        // An interrupted run has no recorded duration.
         let last = ops.last().map_or(0.0, |op| op.time as f64 / 1e9);
         let info = info(run, if times.seconds > 0.0 { times.seconds } else { last });
         let report = text(&info, &verdict, ops);

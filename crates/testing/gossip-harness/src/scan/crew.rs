@@ -16,7 +16,7 @@ use crate::rng::Stream;
 pub(super) const LEASE: Duration = Duration::from_secs(2);
 /// As many as a small fleet: enough that one waits while another one is struck.
 const MEMBERS: usize = 3;
-/// Before somebody starts what ended by itself again, as a supervisor does.
+/// The delay before a scanner that exited is restarted.
 const RESTART: Duration = Duration::from_millis(500);
 /// A panic's exit code.
 const PANIC: i32 = 101;
@@ -35,10 +35,10 @@ pub(super) struct Crew {
     members: Vec<Member>,
     /// The way of all clients to the nodes; empty where the nemesis has it.
     links: Vec<Arc<Link>>,
-    /// Until when nobody reaches the nodes.
+    /// The scanners are cut off from the nodes until this time.
     cut: Option<Instant>,
     next: Instant,
-    /// Nobody was struck since the scan began.
+    /// No fault has hit a scanner since the scan began.
     is_fresh: bool,
     dice: Stream,
     recorder: Recorder,
@@ -91,7 +91,7 @@ impl Crew {
         LEASE.mul_f64(self.dice.between(125, 200) as f64 / 100.0)
     }
 
-    /// Looks after everybody. Answers whether the scan has ended.
+    /// Supervises all scanners. Returns whether the scan has ended.
     pub(super) async fn tend(&mut self) -> Result<bool> {
         let now = Instant::now();
         let mut has_ended = false;
@@ -124,14 +124,14 @@ impl Crew {
         Ok(has_ended)
     }
 
-    /// Strikes if it is time to, and nobody suffers from the last strike.
+    /// Injects a fault if one is due and the last one is over.
     pub(super) async fn strike(&mut self) -> Result<()> {
         let now = Instant::now();
         if now < self.next || self.cut.is_some() || self.members.iter().any(|member| member.back.is_some()) {
             return Ok(());
         }
         let victim = self.dice.below(MEMBERS as u64) as usize;
-        // The first strike of each scan leaves a page behind that must not count: whoever holds a part outsleeps his lease.
+        // Each scan's first fault pauses a holder past its lease. That leaves a page behind that must not count.
         let is_first = std::mem::take(&mut self.is_fresh);
         let all = is_first || self.dice.chance(30);
         let kind = if is_first { 2 } else { self.dice.below(if self.links.is_empty() { 4 } else { 5 }) };

@@ -110,7 +110,7 @@ impl Scanning {
                 Err(error) => Err(error),
             };
             if let Err(error) = worked {
-                // While nobody leads no scan begins. The next one has another name: this one may be half there.
+                // A scan cannot start without a leader. The retry uses a new name, because this scan may be half created.
                 self.problem = Some(format!("{error:#}"));
                 sleep(TICK).await;
             }

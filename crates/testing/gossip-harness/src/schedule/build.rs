@@ -86,7 +86,7 @@ impl Plan {
         self.rng.between(lease + lease / 4, lease * 2)
     }
 
-    /// A node; whoever leads in about a third of cases.
+    /// Picks a node: the current leader in about a third of cases.
     fn who(&mut self) -> Who {
         let node = self.rng.below(self.shape.nodes as u64) as usize;
         if self.rng.chance(35) { Who::Leader(node) } else { Who::Node(node) }
@@ -210,7 +210,7 @@ impl Plan {
         self.during(at, length, Action::Shrink(who), Action::Grow)
     }
 
-    /// One node in the newer build, then two, one of which may lead; never all, or there is no way back.
+    /// Upgrades one node, then two, possibly including the leader. Upgrading all would prevent a rollback.
     fn upgrade(&mut self, at: u64) -> u64 {
         let mut nodes: Vec<usize> = (0..self.shape.nodes).collect();
         self.rng.shuffle(&mut nodes);

@@ -162,7 +162,7 @@ impl Nemesis {
 pub enum Who {
     /// This one.
     Node(usize),
-    /// Whoever leads at that moment, else this one.
+    /// The current leader, or this node if there is none.
     Leader(usize),
 }
 
@@ -173,9 +173,9 @@ pub enum Cut {
     Halves(Vec<usize>),
     /// One node against all others.
     Isolate(Who),
-    /// The node hears nobody, yet everybody hears it.
+    /// The node can send but not receive.
     Deaf(Who),
-    /// Nobody hears the node, yet it hears everybody.
+    /// The node can receive but not send.
     Mute(Who),
     /// The node sees both sides, which do not see each other.
     Bridge(Who),

@@ -1,8 +1,8 @@
 //! `asymmetric-partition`: links that pass one way only, or one node that sees two sides which do not see each other.
 //!
-//! Nobody's side has lost here: a leader that is heard and hears nothing looks alive to those that follow it, and a write or a read
-//! may have been half of a round trip. So it writes more and waits less than `full-partition`, finishes shards, and asks
-//! again for what was lost, from any node.
+//! A leader that can send but not receive still looks alive to its followers. A request may also arrive while its response is
+//! lost. So this workload writes more and waits less than `full-partition`. It finishes shards, and retries lost requests at any
+//! node.
 //!
 //! Operations: acquire and claim; checkpoint, renew, complete, release; replays; reads of shards and of the run from any node.
 //! A violation: two holders (S1), an op id that was applied twice because its answer was lost on the way back (S5), a finished

@@ -1,4 +1,4 @@
-//! `concurrent-acquisition`: everybody wants the same shard at the same moment, in line or not.
+//! `concurrent-acquisition`: all workers want the same shard at once, with and without queueing.
 //!
 //! Operations: acquire and claim with and without waiting; section, a checkpoint, release; replays; reads of the shard and of the
 //! run.

@@ -58,10 +58,10 @@ struct Line {
     sessions: u64,
     /// Of the run on which sessions work now.
     current: u64,
-    /// Of the newest run that anybody tried to make.
+    /// The number of the newest run that a worker tried to create.
     newest: u64,
     begun: u64,
-    /// Somebody is about to move on.
+    /// A worker is about to start the next run.
     moving: bool,
 }
 
@@ -100,7 +100,7 @@ impl Line {
 struct State {
     main: Line,
     side: Option<Line>,
-    /// Every shard that an answer told of.
+    /// Every shard that a response has named.
     shards: BTreeSet<String>,
     parked: BTreeSet<String>,
     /// Runs of single sessions that are not known to be deleted.
@@ -109,7 +109,7 @@ struct State {
     deleted: VecDeque<String>,
 }
 
-/// Deleted runs of which each node is asked at the end whether they are still gone.
+/// How many deleted runs the final reads check on each node.
 const ASKED: usize = 32;
 
 /// Shared by all workers.
@@ -151,7 +151,7 @@ impl Course {
         if duty.side { side.as_mut().unwrap_or(main) } else { main }.moved(opened);
     }
 
-    /// Somebody is about to make a run for itself.
+    /// Records that a worker is about to create a throwaway run.
     pub(super) fn founds(&self, run: &str) {
         self.state().throwaway.insert(run.to_owned());
     }
@@ -174,7 +174,7 @@ impl Course {
         lasting.chain(state.throwaway.iter().cloned()).chain(state.deleted.iter().cloned()).collect()
     }
 
-    /// An answer told of this shard.
+    /// Records a shard that a response named.
     pub(super) fn saw(&self, shard: &str) {
         let mut state = self.state();
         if !state.shards.contains(shard) {
@@ -182,12 +182,12 @@ impl Course {
         }
     }
 
-    /// This shard was parked, as far as anybody knows.
+    /// Records that this shard was parked.
     pub(super) fn parked(&self, shard: &str) {
         self.state().parked.insert(shard.to_owned());
     }
 
-    /// A shard of the run that somebody was granted or that a split made; children in half of cases where there are some.
+    /// Picks a shard of the run that was granted or split off. If there are children, it picks one of them half of the time.
     pub(super) fn any(&self, run: &str, dice: &mut Stream) -> Option<String> {
         let state = self.state();
         let own: Vec<&String> = state.shards.iter().filter(|shard| run_of(shard) == run).collect();

@@ -1,4 +1,4 @@
-//! `crash-recovery`: a steady stream of writes, of which each acknowledged one must be there at the end.
+//! `crash-recovery`: a steady stream of writes. Every acknowledged write must survive.
 //!
 //! Operations: claim and acquire; checkpoint, renew, complete, split both ways, park, unpark, release; zombies' late writes;
 //! replays; reads of shards and of the run.

@@ -6,9 +6,9 @@
 //! delete-run, before its time and in time; late writes, replays, reused op ids, wrong cursors; reads of shards and of runs.
 //! A violation: any of S1 to S8, or a shard without a linearization. A run in which no deletion succeeded, or none was refused
 //! because its run had not ended, is unknown.
-//! Phases: the usual ones. A side run lives for a hundred sessions of which a sixth is its own, some seconds; then it is ended under
-//! its holders' hands. One session in ten first founds a throwaway run, which nobody else works on: it tries to delete it, ends it and
-//! deletes it. A deletion that was lost leaves the judge in doubt about a run for good, so that no other is put to it.
+//! Phases: the usual ones. A side run lasts a hundred sessions and gets a sixth of them. It is then ended while workers still
+//! hold leases. One session in ten first creates a private throwaway run, tries to delete it, ends it and deletes it. Only these
+//! runs are deleted, because an unanswered deletion leaves the judge unsure whether the run exists.
 
 use gossip_check::invariants::Invariant;
 

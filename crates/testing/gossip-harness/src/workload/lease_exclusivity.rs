@@ -1,15 +1,16 @@
 //! `lease-exclusivity`: many workers fight for few shards and do two things under each lease.
 //!
-//! The *unfenced section* is a critical section that only the holder's belief protects: entered and left on the holder's own clock,
-//! and noted at the true times. Two of them on one shard must not overlap in real time while monotonic rates are sane (S1). A
-//! holder that stalled in one, and finds on leaving that its belief is over, says so: that part is its own risk, and accuses
-//! nobody. The *fenced effect* is a checkpoint under the lease's fence: one below a fence already granted must never be
-//! accepted, whatever clocks do (S2). Some holders stall past their deadline and then write.
+//! An *unfenced section* is protected only by the holder's belief in its lease. The holder enters and leaves it by its own clock,
+//! and the history records the true times. Sections on one shard must not overlap while clocks stay within the drift margin (S1).
+//! A holder that stalls past its belief records the section as failed, which is no violation.
+//!
+//! A *fenced effect* is a checkpoint. The service must reject one with an old fence, whatever clocks do (S2). Some holders stall
+//! past their deadline and then write.
 //!
 //! Operations: acquire and claim, in line or not; section, checkpoint, renew, release; zombies' late writes; replays and reused op
 //! ids; reads of shards and of the run; wrong cursors.
 //! A violation: overlapping grants, beliefs or sections (S1), a stale fence accepted (S2).
-//! Phases: the usual ones. Under `pause-random-node` a lease must run out while somebody stands still, or the run is unknown.
+//! Phases: the usual ones. Under `pause-random-node` a lease must expire during a pause, or the run is unknown.
 
 use gossip_check::invariants::Invariant;
 

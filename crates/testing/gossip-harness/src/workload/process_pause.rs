@@ -3,8 +3,8 @@
 //! Operations: acquire and claim, in line or not; section, in which a worker may stand still; checkpoint, renew, complete, release;
 //! late writes; replays; reads of shards and of the run.
 //! A violation: a late write accepted (S2, L), two holders (S1), a finished shard that moves (S3).
-//! Phases: the usual ones. A lease must run out while somebody stands still, or the run is unknown. Shards end, so that the
-//! load moves on to fresh runs.
+//! Phases: the usual ones. A lease must expire during a pause, or the run is unknown. Workers finish shards, so the load moves on
+//! to fresh runs.
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -1,4 +1,4 @@
-//! What operations carry and answer, in the words of histories.
+//! Converts the client's types to the judge's, which write themselves into the history.
 
 use std::time::Duration;
 
@@ -58,7 +58,7 @@ pub(super) trait Answered {
     }
 }
 
-/// The invocation with what came back.
+/// The history value of a successful call: the request plus its response.
 pub(super) fn told(clock: Clock, sent: Value, answered: &impl Answered) -> Value {
     let value = answered.answer().told(sent);
     match answered.believed_until() {

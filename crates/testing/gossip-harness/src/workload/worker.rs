@@ -163,7 +163,7 @@ impl Worker {
     /// What a session does beside its lease, before it has one.
     async fn aside(&mut self, session: &mut Session, run: &str) {
         let dice = &mut session.dice;
-        // A shard that somebody met; before there is one, the first root.
+        // A shard that a worker has seen, or else the first root.
         let known = |dice: &mut Stream, course: &Course| course.any(run, dice).unwrap_or_else(|| root_name(run, 0));
         match session.extra {
             Extra::Unpark => {

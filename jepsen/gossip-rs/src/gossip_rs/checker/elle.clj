@@ -2,7 +2,7 @@
   "Checkpoint histories against strict serializability, with Elle.
 
   A checkpoint's token lists the ids of all checkpoints before it. So a shard is a list: a checkpoint appends its own id, and grants and reads
-  show the whole. A child of a split begins with its parent's ids, which are no appends of its own: they are cut off here. An id that nobody
+  show the whole. A child of a split begins with its parent's ids, which are no appends of its own: they are cut off here. An id that no worker
   appended to the shard or to one that it comes from is a violation by itself."
   (:require [clojure.string :as str]
             [elle.list-append :as list-append]
@@ -23,12 +23,12 @@
             [call (into {} (for [[_ {:keys [shard ids]}] records] [(or shard (h/shard-of call)) ids]))])))
 
 (defn- foreign
-  "Violations: ids in a list that nobody can have appended to it."
+  "Violations: ids in a list that no worker can have appended to it."
   [owners sights]
   (for [[call lists] sights, [shard ids] lists
         :let  [strangers (remove #(= (root shard) (some-> (owners %) root)) ids)]
         :when (seq strangers)]
-    {:message (str shard ": shows checkpoints of nobody: " (str/join ", " strangers)), :at [(h/place call)]}))
+    {:message (str shard ": shows checkpoints that no worker wrote: " (str/join ", " strangers)), :at [(h/place call)]}))
 
 (defn- transactions
   [owners calls sights]

@@ -14,7 +14,7 @@
 (defn- forward? [from to] (or (nil? from) (and (some? to) (not (neg? (compare to from))))))
 
 (defn- step
-  "The shard after a call, or why there can be no such call. A cursor that nobody was told is `:any`."
+  "The shard after a call, or why there can be no such call. An unknown cursor is `:any`."
   [{:keys [status fence held? cursor] :as shard} f {at :cursor, to :fence, now :status, :keys [worker]}]
   (let [holds?  (and held? (= :active status) (= fence to))
         same?   (or (= :any cursor) (= cursor at))

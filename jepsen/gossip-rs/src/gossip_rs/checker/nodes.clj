@@ -22,6 +22,6 @@
           {there true, missing false} (group-by #(.isFile ^java.io.File (second %)) logs)
           wrong  (concat (when (.isFile deaths) (map #(str "ended by itself: " %) (remove str/blank? (str/split-lines (slurp deaths)))))
                          (for [[node log] there, line (bad-lines-in log)] (str "log of " node ": " line)))
-          ; What nobody watched, or looked at, may have been anything.
-          unseen (concat (when-not (.isFile deaths) ["nobody watched whether nodes ended"]) (for [[node] missing] (str "there is no log of " node)))]
+          ; Missing evidence could hide a failure.
+          unseen (concat (when-not (.isFile deaths) ["node exits were not monitored"]) (for [[node] missing] (str "there is no log of " node)))]
       {:valid? (cond (seq wrong) false, (seq unseen) :unknown, :else true), :wrong (vec wrong), :unseen (vec unseen)})))

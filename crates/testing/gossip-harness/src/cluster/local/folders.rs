@@ -59,7 +59,7 @@ impl Cluster {
             let name = &node.name;
             self.deaths.push(format!("{name}: {what}; it ended with {code:?} instead of {DAMAGED}: {words}"));
         }
-        // It may have led: the others choose somebody first.
+        // It may have been the leader, so wait for an election.
         let begun = Instant::now();
         while self.leader().await.is_none() && begun.elapsed() < CHANGE_PATIENCE {
             sleep(Duration::from_millis(100)).await;
