@@ -62,7 +62,7 @@ where
     let mut hints = 0;
     let mut all_definite = true;
     // A node's last rejection explains a failure better than a later connection error.
-    let mut said: Option<Error> = None;
+    let mut rejection: Option<Error> = None;
     loop {
         let time = slice.min(end.saturating_duration_since(Instant::now()));
         let (mut error, address) = match attempt(Attempt { direction, time }).await {
@@ -73,10 +73,10 @@ where
         all_definite &= error.definite || kind == Kind::Read;
         error.definite = all_definite;
         if !is_silence(&error, kind) {
-            said = Some(error.clone());
+            rejection = Some(error.clone());
         }
         if again == Again::No || retries == 0 || kind == Kind::Once && !all_definite {
-            return Err(in_the_end(error, kind, said));
+            return Err(final_error(error, kind, rejection));
         }
         retries -= 1;
         let hint = error.leader_address().map(str::to_string);
@@ -87,7 +87,7 @@ where
         };
         hints += u32::from(again == Again::AtLeader);
         if Instant::now() + wait >= end {
-            return Err(in_the_end(error, kind, said));
+            return Err(final_error(error, kind, rejection));
         }
         if !wait.is_zero() {
             sleep(wait).await;
@@ -95,7 +95,7 @@ where
         }
         // Sleep ends later than it was asked to.
         if end.saturating_duration_since(Instant::now()) < LEAST_TIME {
-            return Err(in_the_end(error, kind, said));
+            return Err(final_error(error, kind, rejection));
         }
         direction = match (again, hint) {
             (Again::AtLeader | Again::Elsewhere, Some(leader)) if leader != address => {
@@ -113,11 +113,13 @@ fn is_silence(error: &Error, kind: Kind) -> bool {
 }
 
 /// The failure of a whole call, whose last attempt failed with `error`.
-fn in_the_end(error: Error, kind: Kind, said: Option<Error>) -> Error {
-    match said {
-        Some(said) if is_silence(&error, kind) => {
-            Error { definite: error.definite, message: format!("{}; then {}", said.message, error.message), ..said }
-        }
+fn final_error(error: Error, kind: Kind, rejection: Option<Error>) -> Error {
+    match rejection {
+        Some(rejection) if is_silence(&error, kind) => Error {
+            definite: error.definite,
+            message: format!("{}; then {}", rejection.message, error.message),
+            ..rejection
+        },
         _ => error,
     }
 }

@@ -189,12 +189,12 @@ async fn caught(work: impl Future<Output = Result<(), Failure>>) -> Result<(), F
     let mut work = pin!(work);
     let step = |cx: &mut Context<'_>| {
         catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx)))
-            .unwrap_or_else(|panic| Poll::Ready(Err(said(&*panic))))
+            .unwrap_or_else(|panic| Poll::Ready(Err(panic_message(&*panic))))
     };
     poll_fn(step).await
 }
 
-fn said(panic: &(dyn Any + Send)) -> Failure {
+fn panic_message(panic: &(dyn Any + Send)) -> Failure {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
     format!("panicked: {}", text.unwrap_or("without a word")).into()
 }

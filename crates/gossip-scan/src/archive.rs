@@ -2,7 +2,7 @@
 //!
 //! A small archive can unpack to more than any machine holds, so there are limits on depth, size and ratio.
 
-use crate::text::shown;
+use crate::text::readable;
 use crate::unpack::{Packing, unpack};
 use std::cell::Cell;
 use std::io::{self, Cursor, Read};
@@ -96,7 +96,7 @@ fn enter(content: &mut dyn Read, name: &str, depth: u32, left: &Cell<u64>, visit
 }
 
 fn within(outer: &str, inner: &[u8]) -> String {
-    let inner = shown(inner);
+    let inner = readable(inner);
     if outer.is_empty() { inner.into_owned() } else { format!("{outer}!{inner}") }
 }
 

@@ -8,7 +8,7 @@ pub(crate) mod scan;
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use gossip_scan::bucket::Access;
-use gossip_scan::report::shown;
+use gossip_scan::report::display;
 use gossip_scan::rules::Rules;
 use std::path::{Path, PathBuf};
 
@@ -73,10 +73,10 @@ impl RulesArgs {
         };
         let rules = rules.context("rules")?;
         for warning in &rules.warnings {
-            eprintln!("warning: {}", shown::plain(warning));
+            eprintln!("warning: {}", display::plain(warning));
         }
         if let (Some(file), None) = (&file, &self.rules) {
-            eprintln!("Rules: {}", shown::plain(&file.display().to_string()));
+            eprintln!("Rules: {}", display::plain(&file.display().to_string()));
         }
         Ok((rules, file))
     }

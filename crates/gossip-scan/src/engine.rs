@@ -258,7 +258,7 @@ impl Scanner<'_> {
         if engine.rules.allowlists.iter().chain(&rule.allowlists).any(|list| list.allows(candidate)) {
             return None;
         }
-        let raw = |span: Span| text::shown(&part.raw[offset + span.start..offset + span.end]).into_owned();
+        let raw = |span: Span| text::readable(&part.raw[offset + span.start..offset + span.end]).into_owned();
         let (start_line, start_column) = lines.place(part, span.start);
         let (end_line, end_column) =
             lines.place(part, offset + matched.char_indices().next_back().map_or(0, |(last, _)| last));

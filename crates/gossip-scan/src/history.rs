@@ -330,7 +330,7 @@ fn read_entry(entry: &[u8]) -> Option<(String, String)> {
 }
 
 fn read_commit(head: &[u8]) -> Commit {
-    let text = text::shown(head);
+    let text = text::readable(head);
     let mut fields = text.splitn(5, '\x02').map(str::to_owned);
     let mut next = || fields.next().unwrap_or_default();
     Commit { id: next(), author: next(), email: next(), date: next(), message: next() }

@@ -61,7 +61,7 @@ impl Keywords {
             }
         }
         for (end, state) in ends.into_iter().flatten() {
-            self.tell(state, end, &mut found);
+            self.report_matches(state, end, &mut found);
         }
         self.walk(states[3], rest, 4 * part, &mut found);
     }
@@ -71,13 +71,13 @@ impl Keywords {
         for (at, byte) in text.iter().enumerate() {
             state = self.dfa.next_state(Anchored::No, state, *byte);
             if self.dfa.is_special(state) && self.dfa.is_match(state) {
-                self.tell(state, before + at + 1, found);
+                self.report_matches(state, before + at + 1, found);
             }
         }
         state
     }
 
-    fn tell(&self, state: StateID, end: usize, found: &mut impl FnMut(Keyword)) {
+    fn report_matches(&self, state: StateID, end: usize, found: &mut impl FnMut(Keyword)) {
         for index in 0..self.dfa.match_len(state) {
             let pattern = self.dfa.match_pattern(state, index);
             found(Keyword { number: pattern.as_usize(), start: end - self.dfa.pattern_len(pattern), end });

@@ -22,7 +22,7 @@ fn main() -> ExitCode {
                 cause.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == std::io::ErrorKind::BrokenPipe)
             };
             if !error.chain().any(closed) {
-                eprintln!("gossip-scan: {}", gossip_scan::report::shown::plain(&format!("{error:#}")));
+                eprintln!("gossip-scan: {}", gossip_scan::report::display::plain(&format!("{error:#}")));
             }
             ExitCode::from(2)
         }

@@ -88,7 +88,7 @@ const MOST_ITEMS: usize = 20_000;
 
 /// An item arrived out of order. This is a bug in the source's listing, and would lose or repeat results.
 #[derive(Debug, thiserror::Error)]
-#[error("{} does not come after the file before it", crate::text::shown(&.0.0))]
+#[error("{} does not come after the file before it", crate::text::readable(&.0.0))]
 pub struct OutOfOrder(Key);
 
 impl Page<Open> {

@@ -1,9 +1,9 @@
 //! What a scan found, for people and programs.
 
-pub mod known;
+pub mod display;
+pub mod ignored;
 mod sarif;
 mod screen;
-pub mod shown;
 mod sql;
 
 use crate::item::{Found, Item, Key};
@@ -91,7 +91,7 @@ impl Report {
 
     fn write_jsonl(&self, out: &mut dyn Write) -> io::Result<()> {
         for (file, found) in self.findings() {
-            writeln!(out, "{}", shown::json(&self.record(file, found))?)?;
+            writeln!(out, "{}", display::json(&self.record(file, found))?)?;
         }
         Ok(())
     }
@@ -99,7 +99,7 @@ impl Report {
     fn write_json(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut before = "[\n";
         for (file, found) in self.findings() {
-            write!(out, "{before}{}", shown::json(&self.record(file, found))?)?;
+            write!(out, "{before}{}", display::json(&self.record(file, found))?)?;
             before = ",\n";
         }
         out.write_all(if before.starts_with('[') { b"[]\n" } else { b"\n]\n" })
@@ -109,7 +109,7 @@ impl Report {
         let rule = self.rules.get(&found.rule);
         let commit = found.commit.as_deref();
         let is_file = found.start_line == 0;
-        let path = shown::place(file, found);
+        let path = display::place(file, found);
         let (secret, matched): (&str, Cow<'_, str>) = match &found.text {
             _ if is_file => ("", format!("file detected: {path}").into()),
             Some(text) => (text.secret.as_str(), text.matched.as_str().into()),
@@ -124,7 +124,7 @@ impl Report {
             end_column: found.end_column,
             matched,
             secret,
-            fingerprint: known::fingerprint(&path, found),
+            fingerprint: ignored::fingerprint(&path, found),
             file: path,
             symlink_file: "",
             commit: commit.map_or("", |commit| commit.id.as_str()),

@@ -194,7 +194,7 @@ impl Scan<'_> {
         size: u64,
         item: &mut Item,
     ) -> io::Result<()> {
-        let outer = text::shown(&item.key.0).into_owned();
+        let outer = text::readable(&item.key.0).into_owned();
         archive::open(content, size, &mut |name, content| {
             let path = if name.is_empty() { outer.clone() } else { format!("{outer}!{name}") };
             let place = Place { path: &path, commit };

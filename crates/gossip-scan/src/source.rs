@@ -62,7 +62,7 @@ impl Source {
             }
             Self::Files(keys) => {
                 let wanted = move |key: &&Key| {
-                    (from.clone(), Bound::Unbounded).contains(*key) && !rules.allow_path(&text::shown(&key.0))
+                    (from.clone(), Bound::Unbounded).contains(*key) && !rules.allow_path(&text::readable(&key.0))
                 };
                 Box::new(keys.iter().filter(wanted).cloned().map(|key| Ok(key.into())))
             }
@@ -95,7 +95,7 @@ impl Source {
     /// The one name of a file, however it was reached.
     pub fn place(&self, key: &Key) -> PathBuf {
         if let Self::Bucket(objects) = self {
-            return PathBuf::from(OsStr::from_bytes(&objects.shown(key).0));
+            return PathBuf::from(OsStr::from_bytes(&objects.display_key(key).0));
         }
         let path = self.path(key);
         path.canonicalize().unwrap_or(path)
@@ -114,11 +114,11 @@ impl Source {
     }
 
     /// A file's name in a report: as the user would type it.
-    pub fn shown(&self, key: &Key) -> Key {
+    pub fn display_key(&self, key: &Key) -> Key {
         let root = match self {
             Self::Folder(root, _) => root,
             Self::Files(_) => return key.clone(),
-            Self::Bucket(objects) => return objects.shown(key),
+            Self::Bucket(objects) => return objects.display_key(key),
         };
         let root = without_dot(root.as_os_str().as_bytes());
         match root {

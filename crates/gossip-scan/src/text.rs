@@ -147,7 +147,7 @@ fn as_text<'a>(raw: &'a [u8], masked: &'a mut Vec<u8>) -> &'a str {
 }
 
 /// Text to show. What is no UTF-8 is most likely Windows-1252, which has a character for each byte.
-pub fn shown(bytes: &[u8]) -> Cow<'_, str> {
+pub fn readable(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
         Err(_) => WINDOWS_1252.decode_without_bom_handling(bytes).0,
@@ -198,7 +198,7 @@ mod tests {
             }
         }
         assert_eq!(read(b"J\xfcrgen: ghp_x")[0].0, "J\u{1a}rgen: ghp_x");
-        assert_eq!(shown(b"J\xfcrgen"), "Jürgen");
+        assert_eq!(readable(b"J\xfcrgen"), "Jürgen");
         assert!(whole(b"a\nJ\xfcrgen").expect_err("Windows-1252").to_string().starts_with("line 2 "));
         assert_eq!(read(b""), [(String::new(), 0..0, 1, 0)]);
     }

@@ -16,8 +16,8 @@ pub(crate) struct Watch {
 impl Watch {
     pub(crate) fn start(progress: &Arc<Progress>) -> Self {
         let bar = ProgressBar::new(0);
-        let shown = Arc::clone(progress);
-        let at = move |_: &ProgressState, out: &mut dyn Write| _ = write_state(&shown, out);
+        let watched = Arc::clone(progress);
+        let at = move |_: &ProgressState, out: &mut dyn Write| _ = write_state(&watched, out);
         let style = ProgressStyle::with_template("{state}").map(|style| style.with_key("state", at));
         if let Ok(style) = style {
             bar.set_style(style);
@@ -31,7 +31,7 @@ impl Watch {
     }
 
     /// Writes a line to standard error, above the bar where there is one.
-    pub(crate) fn say(&self, line: &str) {
+    pub(crate) fn print(&self, line: &str) {
         if self.is_seen() { self.bar.println(line) } else { eprintln!("{line}") }
     }
 }

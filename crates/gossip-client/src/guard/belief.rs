@@ -102,8 +102,8 @@ impl Belief {
 
     pub(crate) async fn lost(&self) -> Lost {
         let mut lost = self.lost.subscribe();
-        let told = lost.wait_for(Option::is_some).await;
-        told.ok().and_then(|told| told.clone()).unwrap_or(Lost::Finished)
+        let reason = lost.wait_for(Option::is_some).await;
+        reason.ok().and_then(|reason| reason.clone()).unwrap_or(Lost::Finished)
     }
 }
 

@@ -222,11 +222,11 @@ async fn a_watch_goes_on_elsewhere_and_tells_nothing_twice() {
     let node = Node::start(vec![]).await;
     let client = client(&[&breaking.address, &node.address]);
     let mut watch = client.watch_run("r");
-    let mut told = Vec::new();
+    let mut changes = Vec::new();
     while let Some(run) = watch.next().await {
-        told.push(run.unwrap().value.changed_at);
+        changes.push(run.unwrap().value.changed_at);
     }
-    assert_eq!(told, [1, 2, 3]);
+    assert_eq!(changes, [1, 2, 3]);
     assert_eq!((breaking.methods(), node.methods()), (vec!["watch_run"], vec!["watch_run"]));
     assert_eq!(node.seen()[0].timeout, None, "a stream lasts");
 }

@@ -238,12 +238,12 @@ impl RunService for Node {
     /// Tells the changes 1 and 2, and 3, which ends the run; a stream that is to be lost breaks after the second.
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Watch>, Status> {
         let breaks = self.answer("watch_run", |_| String::new(), request, |_| ()).await.is_err();
-        let told = |changed_at, status| {
+        let change = |changed_at, status| {
             let run = run("r".into(), changed_at, status);
             Ok(v1::WatchRunResponse { run: Some(run), read: Some(v1::ReadInfo::default()) })
         };
-        let last = if breaks { Err(Status::unavailable("broken")) } else { told(3, v1::RunStatus::Done) };
-        let items = vec![told(1, v1::RunStatus::Active), told(2, v1::RunStatus::Active), last];
+        let last = if breaks { Err(Status::unavailable("broken")) } else { change(3, v1::RunStatus::Done) };
+        let items = vec![change(1, v1::RunStatus::Active), change(2, v1::RunStatus::Active), last];
         Ok(Response::new(Box::pin(tokio_stream::iter(items))))
     }
 }

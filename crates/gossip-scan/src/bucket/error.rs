@@ -92,12 +92,12 @@ impl Refusal {
         let Self { status, code, message, .. } = self;
         let store = |words: String| Trouble::Lasting(BucketError::Store(words));
         let from = keys.map_or("", |keys| keys.from.as_str());
-        let said =
+        let detail =
             [code.as_str(), message].iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(": ");
-        let said = if said.is_empty() { format!("status {status}") } else { said };
+        let detail = if detail.is_empty() { format!("status {status}") } else { detail };
         match (*status, code.as_str()) {
             (_, "NoSuchBucket") => store("there is no such bucket: check its name, --endpoint and the region".into()),
-            (404, _) if ask.key.is_empty() => store(format!("the endpoint is not an S3 service ({said}): check --endpoint")),
+            (404, _) if ask.key.is_empty() => store(format!("the endpoint is not an S3 service ({detail}): check --endpoint")),
             (404, _) => Trouble::Lasting(BucketError::Missing),
             // Two writers at once; another content than before; or one that has become shorter.
             (409 | 412 | 416, _) => Trouble::Lasting(BucketError::Changed),
@@ -105,12 +105,12 @@ impl Refusal {
                 Trouble::Expired(format!("the keys from {from} have expired: sign in again"))
             }
             (500 | 502..=504 | 429, _) | (_, "RequestTimeout" | "SlowDown") => {
-                Trouble::Passing(format!("the store is overloaded or broken ({said}): try later, or with fewer threads (-j)"))
+                Trouble::Passing(format!("the store is overloaded or broken ({detail}): try later, or with fewer threads (-j)"))
             }
             _ if !self.region.is_empty() && self.region != region => {
                 store(format!("the bucket is in region {0}, not {region}: set AWS_REGION={0}", self.region))
             }
-            (301 | 307, _) => store(format!("the bucket is elsewhere ({said}): check --endpoint and the region")),
+            (301 | 307, _) => store(format!("the bucket is elsewhere ({detail}): check --endpoint and the region")),
             (400 | 403, _) if self.skew().is_some() || code == "RequestTimeTooSkewed" => {
                 let apart = self.skew().map_or(String::new(), |(apart, side)| {
                     format!(" {} {side}", humantime::format_duration(Duration::from_secs(apart.as_secs())))
@@ -135,8 +135,8 @@ impl Refusal {
                 let right = if ask.method == Method::Put { "write to it (s3:PutObject)" } else { "list it (s3:ListBucket)" };
                 store(format!("the keys from {from} do not give the right to {right}: ask for it, or take other keys"))
             }
-            _ if ask.method == Method::Get && !ask.key.is_empty() => Trouble::Lasting(BucketError::Object(said)),
-            _ => store(format!("the store refuses: {said}")),
+            _ if ask.method == Method::Get && !ask.key.is_empty() => Trouble::Lasting(BucketError::Object(detail)),
+            _ => store(format!("the store refuses: {detail}")),
         }
     }
 

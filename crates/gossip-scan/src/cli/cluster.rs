@@ -208,7 +208,7 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     }
     let engine = Engine::new(mission.rules(run)?, mission.obey_marks)?;
     let key = mission.key(run)?;
-    let mut known = output::read_known(key.clone(), args.baseline.as_deref(), None)?;
+    let mut known = output::read_baseline_and_ignore(key.clone(), args.baseline.as_deref(), None)?;
     if let Some(ignored) = mission.ignored(run)? {
         // The start has named its odd lines.
         known.read_ignore_text(&ignored).context(".gitleaksignore")?;

@@ -2,8 +2,8 @@
 
 use anyhow::Context;
 use gossip_scan::item::SecretKey;
-use gossip_scan::report::known::Known;
-use gossip_scan::report::{Format, Report, shown};
+use gossip_scan::report::ignored::Ignored;
+use gossip_scan::report::{Format, Report, display};
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ pub(super) fn write(report: &Report, format: Format) -> anyhow::Result<()> {
     let mut out = BufWriter::new(std::io::stdout().lock());
     report.write(format, &mut out).and_then(|()| out.flush()).context("cannot write the report")?;
     for (file, reason) in report.skipped() {
-        eprintln!("not scanned: {}: {}", shown::plain(&shown::path(&file.0)), shown::plain(reason));
+        eprintln!("not scanned: {}: {}", display::plain(&display::path(&file.0)), display::plain(reason));
     }
     Ok(())
 }
@@ -35,7 +35,11 @@ pub(super) fn exit_code(report: &Report) -> ExitCode {
 }
 
 /// What the user knows of: the baseline, and `.gitleaksignore` in the working directory and the scanned folder.
-pub(super) fn read_known(key: SecretKey, baseline: Option<&Path>, folder: Option<&Path>) -> anyhow::Result<Known> {
+pub(super) fn read_baseline_and_ignore(
+    key: SecretKey,
+    baseline: Option<&Path>,
+    folder: Option<&Path>,
+) -> anyhow::Result<Ignored> {
     let mut known = read_ignore(key, Some(Path::new(".")))?;
     if let Some(file) = baseline {
         known.read_baseline(file).with_context(|| format!("--baseline {}", file.display()))?;
@@ -53,12 +57,12 @@ pub(super) fn ignore_file(folder: &Path) -> Option<PathBuf> {
 }
 
 /// The `.gitleaksignore` of a folder alone.
-pub(super) fn read_ignore(key: SecretKey, folder: Option<&Path>) -> anyhow::Result<Known> {
-    let mut known = Known::new(key);
+pub(super) fn read_ignore(key: SecretKey, folder: Option<&Path>) -> anyhow::Result<Ignored> {
+    let mut known = Ignored::new(key);
     if let Some(file) = folder.and_then(ignore_file) {
         let odd = known.read_ignore(&file).with_context(|| format!("cannot read {}", file.display()))?;
         for line in odd {
-            eprintln!("warning: {}: no fingerprint: {}", file.display(), shown::plain(&line));
+            eprintln!("warning: {}: no fingerprint: {}", file.display(), display::plain(&line));
         }
     }
     Ok(known)

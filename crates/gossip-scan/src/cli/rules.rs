@@ -2,7 +2,7 @@
 
 use super::RulesArgs;
 use gossip_scan::engine::Engine;
-use gossip_scan::report::shown::plain;
+use gossip_scan::report::display::plain;
 use std::io::Write;
 use std::process::ExitCode;
 

@@ -8,8 +8,8 @@ use gossip_scan::bucket::Address;
 use gossip_scan::engine::Engine;
 use gossip_scan::history::{self, Repositories};
 use gossip_scan::item::{Item, Key, SecretKey};
-use gossip_scan::report::known::Known;
-use gossip_scan::report::{Format, Report, shown};
+use gossip_scan::report::ignored::Ignored;
+use gossip_scan::report::{Format, Report, display};
 use gossip_scan::results::{Plan, Recorder, Results};
 use gossip_scan::scan::{self, Own, Progress, Scan};
 use gossip_scan::source::Source;
@@ -92,7 +92,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
         own.add(file);
     }
     let key = results.as_ref().map_or_else(|| SecretKey::new(rand::random()), |results| results.key().clone());
-    let known = output::read_known(key.clone(), args.baseline.as_deref(), folder)?;
+    let known = output::read_baseline_and_ignore(key.clone(), args.baseline.as_deref(), folder)?;
     let ignored = output::read_ignore(key.clone(), folder.filter(|folder| !args.history && *folder != Path::new(".")))?;
     let plan = results.is_some().then(|| plan(args, &engine)).transpose()?;
     let mut results = results.zip(plan);
@@ -112,13 +112,13 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     let mut report = Report::new(&std::env::current_dir().unwrap_or_default(), engine.rules().infos());
     let mut known_before = 0;
     let mut seen = HashSet::new();
-    let mut add = |source: &Source, mut item: Item, ignored: &Known| {
+    let mut add = |source: &Source, mut item: Item, ignored: &Ignored| {
         // A file may lie in two folders that were named, or be named besides its folder.
         let can_be_twice = args.paths.len() > 1 && !args.history && !item.is_clean();
         if can_be_twice && !seen.insert(source.place(&item.key)) {
             return;
         }
-        let name = source.shown(&item.key);
+        let name = source.display_key(&item.key);
         known_before += known.remove(&name, &mut item);
         // A list that lies in a folder or repository has names that begin there.
         known_before += ignored.remove(&item.key.clone(), &mut item);
@@ -162,7 +162,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Each repository on its own.
-fn histories(scan: &Scan<'_>, sources: &[Source], add: &mut impl FnMut(&Source, Item, &Known)) -> anyhow::Result<()> {
+fn histories(scan: &Scan<'_>, sources: &[Source], add: &mut impl FnMut(&Source, Item, &Ignored)) -> anyhow::Result<()> {
     let (mut all, mut repositories) = (Repositories::default(), Vec::new());
     for source in sources {
         let Source::Folder(folder, _) = source else { anyhow::bail!("--history needs folders with git repositories") };
@@ -229,7 +229,7 @@ fn plan(args: &ScanArgs, engine: &Engine) -> anyhow::Result<Plan> {
 fn record(scan: &Scan<'_>, source: &Source, results: &mut Results, plan: &Plan, watch: &Watch) -> anyhow::Result<()> {
     let from = results.begin(plan)?;
     if let Bound::Excluded(last) = &from {
-        watch.say(&format!("Resuming after {}", shown::plain(&shown::path(&source.shown(last).0))));
+        watch.print(&format!("Resuming after {}", display::plain(&display::path(&source.display_key(last).0))));
     }
     let earlier = results.earlier(plan)?.map_while(Result::ok);
     let mut recorder = Recorder::new(results);

@@ -1,6 +1,6 @@
 //! SARIF 2.1.0, with all that GitHub requires beyond it: texts of each rule, and a region of each result.
 
-use super::{Report, shown};
+use super::{Report, display};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -67,7 +67,7 @@ impl Report {
         let skipped = self.skipped().map(|(file, reason)| {
             json!({
                 "level": "error",
-                "message": { "text": format!("Not scanned: {}: {reason}", shown::path(&file.0)) },
+                "message": { "text": format!("Not scanned: {}: {reason}", display::path(&file.0)) },
                 "locations": [{ "physicalLocation": { "artifactLocation": { "uri": uri(&file.0) } } }],
             })
         });
@@ -88,7 +88,7 @@ impl Report {
                 "results": results.collect::<Vec<_>>(),
             }],
         });
-        writeln!(out, "{}", shown::json(&log)?)
+        writeln!(out, "{}", display::json(&log)?)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The report for people: each secret once, with all places where it is.
 
-use super::{Report, shown};
+use super::{Report, display};
 use crate::item::{Found, Key};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -21,21 +21,21 @@ impl Report {
         for group in groups {
             let Some((_, first)) = group.first() else { continue };
             let places = if group.len() == 1 { String::new() } else { format!(", {} places", group.len()) };
-            writeln!(out, "{}{places}", shown::plain(&first.rule))?;
+            writeln!(out, "{}{places}", display::plain(&first.rule))?;
             if let Some(rule) = self.rules.get(&first.rule).filter(|rule| !rule.description.is_empty()) {
-                writeln!(out, "  {}", shown::plain(&rule.description))?;
+                writeln!(out, "  {}", display::plain(&rule.description))?;
             }
             if let Some(text) = first.text.as_ref().filter(|text| !text.secret.is_empty()) {
-                writeln!(out, "  secret: {}", shown::plain(&text.secret))?;
+                writeln!(out, "  secret: {}", display::plain(&text.secret))?;
             }
             for (file, found) in group {
-                write!(out, "    {}", shown::plain(&shown::place(file, found)))?;
+                write!(out, "    {}", display::plain(&display::place(file, found)))?;
                 if found.start_line > 0 {
                     write!(out, ":{}:{}", found.start_line, found.start_column)?;
                 }
                 if let Some(commit) = &found.commit {
                     let short = &commit.id[..commit.id.len().min(12)];
-                    write!(out, " in {short} ({}, {})", shown::plain(&commit.author), shown::plain(&commit.date))?;
+                    write!(out, " in {short} ({}, {})", display::plain(&commit.author), display::plain(&commit.date))?;
                 }
                 writeln!(out)?;
             }

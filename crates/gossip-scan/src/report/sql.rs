@@ -3,7 +3,7 @@
 //! Each finding has an id made of its place. What is there already stays as it is, so a report can be sent again, and a later
 //! one adds what is new.
 
-use super::{Report, shown};
+use super::{Report, display};
 use crate::item::{Found, Key, hex};
 use sha2::{Digest, Sha256};
 use std::collections::HashSet;
@@ -46,10 +46,10 @@ impl Dialect {
     fn text(self, text: &str) -> io::Result<String> {
         // No database has room for this character in a text.
         let text = text.replace('\0', "\u{fffd}");
-        if !text.contains(shown::is_active) {
+        if !text.contains(display::is_active) {
             return Ok(format!("'{}'", text.replace('\'', "''")));
         }
-        let json = shown::json(&text)?.replace('\'', "''");
+        let json = display::json(&text)?.replace('\'', "''");
         Ok(match self {
             Self::Sqlite => format!("json_extract('{json}','$')"),
             Self::Postgres => format!("('{json}'::json #>> '{{}}')"),
@@ -61,7 +61,7 @@ impl Dialect {
 enum Value<'a> {
     Text(&'a str),
     /// None where there is nothing to say.
-    Known(Option<&'a str>),
+    Nullable(Option<&'a str>),
     Number(u64),
     Real(f64),
 }
@@ -87,10 +87,10 @@ impl Rows<'_> {
         for (number, value) in values.iter().enumerate() {
             let comma = if number > 0 { "," } else { "" };
             match value {
-                Value::Text(text) | Value::Known(Some(text)) => {
+                Value::Text(text) | Value::Nullable(Some(text)) => {
                     write!(self.out, "{comma}{}", self.dialect.text(text)?)?
                 }
-                Value::Known(None) => write!(self.out, "{comma}NULL")?,
+                Value::Nullable(None) => write!(self.out, "{comma}NULL")?,
                 Value::Number(number) => write!(self.out, "{comma}{number}")?,
                 Value::Real(number) => write!(self.out, "{comma}{number}")?,
             }
@@ -114,8 +114,8 @@ impl Report {
             let file = self.whole(file);
             let record = self.record(&file, found);
             let id = id(&file, found, &mut ids);
-            let commit = |text| Value::Known(found.commit.as_ref().map(|_| text));
-            let secret = |text| Value::Known(found.text.as_ref().map(|_| text));
+            let commit = |text| Value::Nullable(found.commit.as_ref().map(|_| text));
+            let secret = |text| Value::Nullable(found.text.as_ref().map(|_| text));
             rows.push(&[
                 Value::Text(&hex(&id)),
                 Value::Text(&record.file),
@@ -141,7 +141,7 @@ impl Report {
         for (file, reason) in self.skipped() {
             let file = self.whole(file);
             let id = hex(&Sha256::new().chain_update(&file.0).chain_update([0]).chain_update(reason).finalize()[..16]);
-            rows.push(&[Value::Text(&id), Value::Text(&shown::path(&file.0)), Value::Text(reason)])?;
+            rows.push(&[Value::Text(&id), Value::Text(&display::path(&file.0)), Value::Text(reason)])?;
         }
         rows.end()?;
         writeln!(out, "COMMIT;")

@@ -53,7 +53,7 @@ impl Objects {
     }
 
     /// An object's name in a report.
-    pub(super) fn shown(&self, key: &Key) -> Key {
+    pub(super) fn display_key(&self, key: &Key) -> Key {
         Key([b"s3://", self.bucket.name().as_bytes(), b"/", self.root.as_bytes(), &key.0].concat())
     }
 

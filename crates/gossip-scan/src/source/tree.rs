@@ -145,7 +145,7 @@ impl<'a> Walk<'a> {
     fn leaves_out(&self, key: &[u8], is_folder: bool) -> bool {
         let bare = key.strip_suffix(b"/").unwrap_or(key);
         let path = Path::new(OsStr::from_bytes(bare));
-        if self.rules.allow_path(&text::shown(bare)) || self.filter.excluded.matched(path, is_folder).is_ignore() {
+        if self.rules.allow_path(&text::readable(bare)) || self.filter.excluded.matched(path, is_folder).is_ignore() {
             return true;
         }
         if self.filter.apart.as_deref() == Some(path) {
@@ -185,7 +185,7 @@ impl<'a> Walk<'a> {
             Some(start) if *start == skipped.key && matches!(self.from, Bound::Excluded(_)) => None,
             // Its first part was listed elsewhere, so it is named by where this listing begins.
             Some(start) if *start > skipped.key => {
-                let folder = text::shown(&skipped.key.0).into_owned();
+                let folder = text::readable(&skipped.key.0).into_owned();
                 let reason = format!("what follows in {folder}: {}", skipped.skipped.unwrap_or_default());
                 Some(Item { skipped: Some(reason), ..Item::new(Key([&start.0[..], b"\0"].concat())) })
             }

@@ -17,7 +17,7 @@ fn folder() -> tempfile::TempDir {
 
 fn program(folder: &Path, store: &Store, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-scan"));
-    store.tell(&mut command);
+    store.configure(&mut command);
     command.current_dir(folder).env("GITLEAKS_CONFIG", "rules.toml").args(args);
     command
 }

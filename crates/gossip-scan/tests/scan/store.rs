@@ -80,7 +80,7 @@ impl Store {
     }
 
     /// Tells a command where the store is, and nothing of what this machine has for other ones.
-    pub(crate) fn tell(&self, command: &mut Command) {
+    pub(crate) fn configure(&self, command: &mut Command) {
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("AWS_") || name.to_lowercase().ends_with("_proxy"))
         {

@@ -170,16 +170,16 @@ async fn lease(client: &Client, op: OpId, command: LeaseCommand) -> Result<Repor
         }
         LeaseCommand::Release { held } => {
             client.release(op, &held.run, &lease_of(&held)).await?;
-            Ok(said(&held.shard, "is free"))
+            Ok(shard_report(&held.shard, "is free"))
         }
         LeaseCommand::Complete { held, key } => {
             let cursor = key.map(|key| Cursor::at(key.0));
             client.complete(op, &held.run, &lease_of(&held), cursor).await?;
-            Ok(said(&held.shard, "is done"))
+            Ok(shard_report(&held.shard, "is done"))
         }
         LeaseCommand::Park { held, reason } => {
             client.park(op, &held.run, &lease_of(&held), &reason).await?;
-            Ok(said(&held.shard, "is parked"))
+            Ok(shard_report(&held.shard, "is parked"))
         }
         LeaseCommand::Unpark { run, shard } => {
             let fence = client.unpark(op, &run, &shard).await?;
@@ -196,7 +196,7 @@ async fn lease(client: &Client, op: OpId, command: LeaseCommand) -> Result<Repor
     }
 }
 
-fn said(shard: &str, what: &str) -> Report {
+fn shard_report(shard: &str, what: &str) -> Report {
     show::done(format!("{shard} {what}"), json!({ "shard": shard }))
 }
 

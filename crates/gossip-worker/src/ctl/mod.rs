@@ -113,7 +113,7 @@ pub fn main(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Wr
             return own_failure(USAGE, &error.to_string(), true, Exit::Usage, err);
         }
         // clap's words have the form of a usage.
-        Err(error) => return tell(err, &error.to_string(), Exit::Usage),
+        Err(error) => return print_error(err, &error.to_string(), Exit::Usage),
     };
     let json = cli.global.json;
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -195,14 +195,14 @@ fn all_answered<T>(answers: &Answers<T>) -> bool {
 
 async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Write) -> Result<(), Failure> {
     let mut watch = client.watch_run(run);
-    let mut said = String::new();
+    let mut last_printed = String::new();
     while let Some(change) = watch.next().await {
         let report = show::change(&change?.value);
         // A renewal or a checkpoint changes nothing that is shown here.
-        if global.json || report.text != said {
+        if global.json || report.text != last_printed {
             print(out, global, &report)?;
             out.flush()?;
-            said = report.text;
+            last_printed = report.text;
         }
     }
     Ok(())
@@ -222,7 +222,7 @@ fn fail(failure: &Failure, json: bool, err: &mut dyn Write) -> Exit {
                 Some(op) => format!("gossipctl: {error}\nTo learn the outcome, repeat the command with --op-id {op}"),
                 None => format!("gossipctl: {error}"),
             };
-            tell(err, &format!("{text}\n"), exit)
+            print_error(err, &format!("{text}\n"), exit)
         }
         Failure::Partial => Exit::NoAnswer,
         Failure::TooSlow => Exit::TooSlow,
@@ -261,10 +261,10 @@ fn own_failure(reason: &str, message: &str, json: bool, exit: Exit, err: &mut dy
     } else {
         format!("gossipctl: {message}")
     };
-    tell(err, &format!("{text}\n"), exit)
+    print_error(err, &format!("{text}\n"), exit)
 }
 
-fn tell(err: &mut dyn Write, text: &str, exit: Exit) -> Exit {
+fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> Exit {
     // Where even this cannot be written, the exit code says enough.
     let _ = err.write_all(text.as_bytes());
     exit

@@ -106,8 +106,8 @@ mod tests {
     #[test]
     fn what_is_shown_can_be_given_back() {
         for bytes in [&b"dog"[..], b"", b"0xdog", b"a b", b"a..b", b"\x00\xff", "schl\u{fc}ssel".as_bytes(), b"\n"] {
-            let shown = show_key(bytes);
-            assert_eq!(key(&shown), Ok(Key(bytes.to_vec())), "{shown}");
+            let text = show_key(bytes);
+            assert_eq!(key(&text), Ok(Key(bytes.to_vec())), "{text}");
         }
         assert_eq!(show_key(b"dog"), "dog");
         assert_eq!(show_range(&Range::new("", "m")), "..m");

@@ -105,8 +105,8 @@ fn level(status: &NodeStatus) -> String {
 
 /// An endpoint whose node did not answer.
 fn silent_json(endpoint: &str, error: &gossip_client::Error) -> Value {
-    let told = json!({ "reason": error.reason, "definite": error.definite, "message": error.message });
-    json!({ "endpoint": endpoint, "error": told })
+    let details = json!({ "reason": error.reason, "definite": error.definite, "message": error.message });
+    json!({ "endpoint": endpoint, "error": details })
 }
 
 fn status_json(endpoint: &str, status: &NodeStatus) -> Value {

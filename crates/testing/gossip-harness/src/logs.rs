@@ -50,10 +50,10 @@ pub fn last_words(path: &Path, from: u64) -> Option<String> {
     file.read_to_end(&mut bytes).ok()?;
     let text = String::from_utf8_lossy(&bytes);
     let lines = || text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with("note: run with"));
-    let said = lines().rfind(|line| is_bad(line)).or_else(|| lines().next_back())?;
+    let message = lines().rfind(|line| is_bad(line)).or_else(|| lines().next_back())?;
     // A panic's reason stands on the line behind it.
-    let reason = if said.ends_with(':') { lines().skip_while(|line| *line != said).nth(1) } else { None };
-    Some([Some(said), reason].into_iter().flatten().collect::<Vec<_>>().join(" "))
+    let reason = if message.ends_with(':') { lines().skip_while(|line| *line != message).nth(1) } else { None };
+    Some([Some(message), reason].into_iter().flatten().collect::<Vec<_>>().join(" "))
 }
 
 /// A panic's first line, or an event of level ERROR as text (`TIME ERROR target: message`) or as JSON.
@@ -147,14 +147,17 @@ mod tests {
     fn the_last_words_are_the_reason_and_not_what_came_around_it() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
-        let said = |text: &str, from| {
+        let message = |text: &str, from| {
             std::fs::write(&path, text).unwrap();
             last_words(&path, from)
         };
-        assert_eq!(said("starts\ngossip-worker: the disk is full\n\n", 0).unwrap(), "gossip-worker: the disk is full");
+        assert_eq!(
+            message("starts\ngossip-worker: the disk is full\n\n", 0).unwrap(),
+            "gossip-worker: the disk is full"
+        );
         let panic = "thread 'main' panicked at a.rs:1:1:\nno room\nnote: run with `RUST_BACKTRACE=1`\n";
-        assert_eq!(said(panic, 0).unwrap(), "thread 'main' panicked at a.rs:1:1: no room");
-        assert_eq!(said("of another life\n", 16), None);
+        assert_eq!(message(panic, 0).unwrap(), "thread 'main' panicked at a.rs:1:1: no room");
+        assert_eq!(message("of another life\n", 16), None);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::recorder::Recorder;
 use crate::scan::{self, Scanning};
 use crate::schedule::{self, Schedule};
 use crate::store::Folder;
-use crate::workload::{Caller, Course, Duplicates, Kind, Mix, Place, Start, Watcher, Worker, register};
+use crate::workload::{Caller, Duplicates, Kind, Mix, Place, Rotation, Start, Watcher, Worker, register};
 
 use self::results::{Store, Times};
 
@@ -97,7 +97,7 @@ impl Run {
         let spec = &self.spec;
         let folder = Folder::create(&spec.store, &format!("{}-{}", spec.workload.name(), spec.nemesis.name()))?;
         folder.write("schedule.edn", &self.schedule.to_edn())?;
-        progress.say(&format!("{} nodes start; results in {}", spec.nodes, folder.path().display()));
+        progress.print(&format!("{} nodes start; results in {}", spec.nodes, folder.path().display()));
         let binary = spec.binary().map_err(anyhow::Error::msg)?;
         let logs = folder.path().to_owned();
         let mutant = spec.mutant.clone().filter(|mutant| !scan::is_of_scanner(mutant));
@@ -183,7 +183,7 @@ impl Run {
                 caller: self.caller(knobs, number, lease, options)?,
                 mix: self.mix,
                 seed: self.spec.seed,
-                course: knobs.course.clone(),
+                rotation: knobs.rotation.clone(),
                 gate: knobs.gate.clone(),
                 over: knobs.over.subscribe(),
                 lease,
@@ -239,7 +239,7 @@ struct Knobs {
     tls: Option<Tls>,
     gate: Gate,
     duplicates: Duplicates,
-    course: Course,
+    rotation: Rotation,
     over: watch::Sender<bool>,
 }
 
@@ -264,11 +264,14 @@ impl Stage<'_> {
             tls: self.cluster.tls.clone(),
             gate: Gate::default(),
             duplicates: Duplicates::default(),
-            course: Course::new(&self.run.mix),
+            rotation: Rotation::new(&self.run.mix),
             over: watch::channel(false).0,
         };
         let mut closers = self.run.closers(&knobs)?;
-        register(&mut closers[0], &knobs.course).await.map_err(anyhow::Error::msg).context("registering the shards")?;
+        register(&mut closers[0], &knobs.rotation)
+            .await
+            .map_err(anyhow::Error::msg)
+            .context("registering the shards")?;
 
         let scanning = self.scanning(&knobs)?;
         let mut load = Load::start(self.run, &knobs, scanning)?;
@@ -281,11 +284,11 @@ impl Stage<'_> {
         };
         tokio::select! {
             () = faults => {}
-            _ = stop.wait_for(|stop| *stop) => progress.say("stopping early: what was recorded is judged"),
+            _ = stop.wait_for(|stop| *stop) => progress.print("stopping early: what was recorded is judged"),
             () = progress.follow(begun, limit, || self.recorder.counts()) => {}
         }
         let seconds = begun.elapsed().as_secs_f64();
-        progress.say(&format!("faults heal: every node must serve again within {} s", LIVENESS.as_secs()));
+        progress.print(&format!("faults heal: every node must serve again within {} s", LIVENESS.as_secs()));
         // The load goes on: that the service comes back is seen by those who use it.
         let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
         // If every node has died, none will respond.
@@ -295,7 +298,7 @@ impl Stage<'_> {
             self.troubles.harness.push(format!("faults could not be ended: {why}"));
         } else if let Err(error) = nemesis.recovery(&mut self.cluster, patience).await {
             let problem = format!("after the faults healed: {error:#}");
-            progress.say(&problem);
+            progress.print(&problem);
             self.troubles.system.push(problem);
             // A node that the machine has no room for owes nothing.
             unended = self.cluster.lack();
@@ -308,15 +311,15 @@ impl Stage<'_> {
         let watcher = load.end(&mut self.troubles).await;
         // A duplicate may come one and a half leases late, and then has its attempts.
         self.troubles.harness.extend(knobs.duplicates.end(patience).await);
-        progress.say("every shard is driven to its end, every node is read");
-        let closing = finish::Closing { nodes: &knobs.nodes, course: &knobs.course, patience };
+        progress.print("every shard is driven to its end, every node is read");
+        let closing = finish::Closing { nodes: &knobs.nodes, rotation: &knobs.rotation, patience };
         closing.drive(&mut closers).await;
         closing.final_reads(&mut closers[0]).await;
         if let Some(watcher) = watcher {
             self.settle(watcher).await;
         }
         if let Some(scanning) = load.scanning(&mut self.troubles).await {
-            progress.say("the last scan is driven to its end, all reports are read");
+            progress.print("the last scan is driven to its end, all reports are read");
             let (panics, problem) = scanning.settle(LIVENESS).await;
             self.troubles.system.extend(panics);
             self.troubles.harness.extend(problem);

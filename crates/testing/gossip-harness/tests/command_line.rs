@@ -12,7 +12,7 @@ fn verify(arguments: &[&str], store: &Path) -> Output {
         .expect("gossip-verify runs")
 }
 
-fn said(output: &Output) -> String {
+fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -41,8 +41,8 @@ fn what_makes_no_sense_is_refused_with_254_and_leaves_nothing() {
         (&["mutants", "--tries", "0"], "--tries"),
     ] {
         let output = verify(arguments, store.path());
-        assert_eq!(output.status.code(), Some(254), "{arguments:?}: {}", said(&output));
-        assert!(said(&output).contains(word), "{arguments:?}: {}", said(&output));
+        assert_eq!(output.status.code(), Some(254), "{arguments:?}: {}", stderr(&output));
+        assert!(stderr(&output).contains(word), "{arguments:?}: {}", stderr(&output));
         assert!(is_empty(store.path()), "{arguments:?} left something behind");
     }
 }
@@ -62,8 +62,8 @@ fn a_bug_cannot_be_planted_in_a_build_that_holds_none() {
     let worker = &stand_in(folder.path(), "echo 'error: unexpected argument' >&2; exit 2");
     for arguments in [&["test", "--mutant", "stale-read", "--worker", worker][..], &["mutants", "--worker", worker]] {
         let output = verify(arguments, store.path());
-        assert_eq!(output.status.code(), Some(254), "{arguments:?}: {}", said(&output));
-        assert!(said(&output).contains("--features mutants"), "{}", said(&output));
+        assert_eq!(output.status.code(), Some(254), "{arguments:?}: {}", stderr(&output));
+        assert!(stderr(&output).contains("--features mutants"), "{}", stderr(&output));
         assert!(is_empty(store.path()));
     }
 }
@@ -80,7 +80,7 @@ fn run_with_n2(script: &str, store: &Path) -> Output {
 fn a_node_that_ends_at_the_start_is_named_with_its_reason_in_every_report_and_no_other_is() {
     let store = tempfile::tempdir().expect("a folder");
     let output = run_with_n2("echo 'the <disk> is odd' >&2; exit 3", store.path());
-    assert_eq!(output.status.code(), Some(1), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     for (file, reason) in [
         ("report.txt", "n2 ended by itself: exit status: 3: the <disk> is odd"),
         ("results.edn", "n2 ended by itself: exit status: 3: the <disk> is odd"),
@@ -95,7 +95,7 @@ fn a_node_that_ends_at_the_start_is_named_with_its_reason_in_every_report_and_no
 fn a_full_machine_is_not_blamed_on_the_service() {
     let store = tempfile::tempdir().expect("a folder");
     let output = run_with_n2("echo 'gossip-worker: No space left on device (os error 28)' >&2; exit 3", store.path());
-    assert_eq!(output.status.code(), Some(2), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(report.contains("Trouble of the harness") && !report.contains("Trouble of the nodes"), "{report}");
 }
@@ -112,16 +112,16 @@ fn a_closed_terminal_ends_a_run_in_order() {
         .stderr(std::process::Stdio::piped())
         .spawn()
         .expect("gossip-verify runs");
-    let mut said = std::io::BufReader::new(run.stderr.take().expect("piped"));
+    let mut stderr = std::io::BufReader::new(run.stderr.take().expect("piped"));
     let mut line = String::new();
     while !line.contains("nodes start") {
-        assert!(std::io::BufRead::read_line(&mut said, &mut line).expect("text") > 0, "{line}");
+        assert!(std::io::BufRead::read_line(&mut stderr, &mut line).expect("text") > 0, "{line}");
     }
     let pid = nix::unistd::Pid::from_raw(i32::try_from(run.id()).expect("a pid"));
     for _ in 0..2 {
         kill(pid, Signal::SIGHUP).expect("it runs");
     }
-    std::io::Read::read_to_string(&mut said, &mut line).expect("text");
+    std::io::Read::read_to_string(&mut stderr, &mut line).expect("text");
     assert_eq!(run.wait().expect("it ends").code(), Some(255), "{line}");
     assert!(line.contains("interrupted while the nodes started"), "{line}");
 }
@@ -145,13 +145,13 @@ fn a_run_without_an_end_is_judged_as_far_as_it_was_recorded() {
     for (second, code) in [(2, 2), (1, 1)] {
         std::fs::write(folder.path().join("history.edn"), grant(0, 1, 1) + &grant(1, second, 2)).expect("written");
         let output = verify(&["analyze", folder.path().to_str().expect("a name")], folder.path());
-        assert_eq!(output.status.code(), Some(code), "{}", said(&output));
+        assert_eq!(output.status.code(), Some(code), "{}", stderr(&output));
         let report = String::from_utf8_lossy(&output.stdout);
         assert!(report.contains("the harness was ended before the run was over"), "{report}");
     }
     let packed = Command::new("gzip").arg(folder.path().join("history.edn")).status().expect("gzip runs");
     let output = verify(&["analyze", folder.path().to_str().expect("a name")], folder.path());
-    assert_eq!((packed.success(), output.status.code()), (true, Some(1)), "{}", said(&output));
+    assert_eq!((packed.success(), output.status.code()), (true, Some(1)), "{}", stderr(&output));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn the_printed_command_repeats_a_check_of_any_name() {
     let file = folder.path().join("it's my \"history\" $1.edn");
     std::fs::write(&file, "").expect("written");
     let output = verify(&["check", "--gossip-bound", "4", file.to_str().expect("a name")], folder.path());
-    assert_eq!(output.status.code(), Some(2), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     let report = String::from_utf8_lossy(&output.stdout);
     let printed = report.lines().find_map(|line| line.strip_prefix("  gossip-verify ")).expect("a command");
     assert!(printed.starts_with("check --gossip-bound 4 "), "{printed}");
@@ -177,7 +177,7 @@ fn a_node_that_dies_at_its_start_fails_the_run_with_a_report() {
     let worker = &stand_in(folder.path(), "echo \"thread 'main' panicked at nowhere\" >&2; exit 101");
     let arguments = ["test", "--worker", worker, "--nodes", "1", "--nemesis", "none", "--time-limit", "1"];
     let output = verify(&arguments, store.path());
-    assert_eq!(output.status.code(), Some(1), "{}", said(&output));
+    assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     let report = std::fs::read_to_string(store.path().join("latest/report.txt")).expect("a report");
     assert!(report.contains("Result: FAIL") && report.contains("Trouble of the nodes"), "{report}");
     assert!(report.contains(&format!("--worker {worker}")), "{report}");

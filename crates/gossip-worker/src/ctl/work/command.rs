@@ -28,7 +28,7 @@ pub(super) enum Ended {
     /// By itself.
     With {
         code: Option<i32>,
-        said: String,
+        reason: String,
     },
     /// Because the lease may be lost, or the supervisor was killed: another worker goes on.
     Left,
@@ -41,7 +41,7 @@ pub(super) enum Ended {
 const GRACE: Duration = Duration::from_secs(10);
 
 /// How often a changed lease deadline is sent to the supervisor.
-const TELL: Duration = Duration::from_millis(100);
+const DEADLINE_UPDATE: Duration = Duration::from_millis(100);
 
 /// Runs the command under this lease. The command gets a stop signal `notice` before the lease may be lost.
 pub(super) async fn run(
@@ -62,11 +62,11 @@ pub(super) async fn run(
         let mut lease = Lease { guard, notice, until: None, is_taken: false };
         let mut stopped: Option<(Signal, Instant)> = None;
         let mut group = None;
-        let mut tell = interval(TELL);
-        tell.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut deadline_updates = interval(DEADLINE_UPDATE);
+        deadline_updates.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                said = news.next::<News>() => match said {
+                message = news.next::<News>() => match message {
                     Some(News::Started(number)) => group = Some(Pid::from_raw(number)),
                     Some(News::Checkpoint(key)) => {
                         processed.send_replace(Some(key));
@@ -75,11 +75,11 @@ pub(super) async fn run(
                         "file descriptor 3: expected `checkpoint KEY`, got {line:?}"
                     )),
                     Some(News::NotStarted(why)) => return Ended::NotStarted(why),
-                    Some(News::Ended { code, said, expired }) => return match stopped {
+                    Some(News::Ended { code, reason, expired }) => return match stopped {
                         // Many programs exit with 0 on a signal, even if their work is unfinished.
                         Some((signal, _)) => Ended::Stopped(signal),
                         None if expired => Ended::Left,
-                        None => Ended::With { code, said },
+                        None => Ended::With { code, reason },
                     },
                     // The supervisor was killed, so the kernel has killed the command too.
                     None => return match group {
@@ -94,7 +94,7 @@ pub(super) async fn run(
                     stopped.get_or_insert((signal, Instant::now()));
                     send(&mut writer, &Order::Signal(signal as i32)).await;
                 }
-                _ = tell.tick() => {
+                _ = deadline_updates.tick() => {
                     let overdue = stopped.is_some_and(|(_, since)| since.elapsed() > GRACE);
                     let until = if overdue { Some(client.now()) } else { lease.news(client) };
                     if let Some(until) = until {

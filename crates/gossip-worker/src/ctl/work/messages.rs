@@ -30,7 +30,7 @@ pub(super) enum News {
         /// `None`: a signal ended it.
         code: Option<i32>,
         /// The last line of its standard error, or how it ended if there is none.
-        said: String,
+        reason: String,
         /// It was ended because its time was over.
         expired: bool,
     },

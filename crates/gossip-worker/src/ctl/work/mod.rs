@@ -54,13 +54,13 @@ pub(super) async fn work(client: &Client, global: &Global, work: Work) -> Result
             biased;
             signal = signals.next() => return Err(Failure::Stopped(signal)),
             claimed = LeaseGuard::next(client, &work.run, &worker, options) => claimed?,
-            never = say_what_is_waited_for(client, global, &work.run) => match never {},
+            never = explain_waiting(client, global, &work.run) => match never {},
         };
         let Some(guard) = claimed else { return Ok(()) };
         let ended = command::run(&guard, notice, client, &work.command, &mut signals).await.map_err(own)?;
         let shard = &guard.lease().shard;
         match ended {
-            Ended::Left => say(global, shard, "left", "the lease could not be kept; another worker goes on"),
+            Ended::Left => log_outcome(global, shard, "left", "the lease could not be kept; another worker goes on"),
             Ended::Stopped(signal) => {
                 give_back(global, &guard).await;
                 return Err(Failure::Stopped(signal));
@@ -75,11 +75,11 @@ pub(super) async fn work(client: &Client, global: &Global, work: Work) -> Result
             }
             Ended::With { code: Some(0), .. } => {
                 let done = guard.finish(Finish::Complete).await?;
-                say(global, shard, if done { "completed" } else { "lost" }, "");
+                log_outcome(global, shard, if done { "completed" } else { "lost" }, "");
             }
-            Ended::With { said, .. } => {
-                let parked = guard.finish(Finish::Park(said.clone())).await?;
-                say(global, shard, if parked { "parked" } else { "lost" }, &said);
+            Ended::With { reason, .. } => {
+                let parked = guard.finish(Finish::Park(reason.clone())).await?;
+                log_outcome(global, shard, if parked { "parked" } else { "lost" }, &reason);
             }
         }
     }
@@ -93,11 +93,11 @@ fn own(error: io::Error) -> Failure {
 async fn give_back(global: &Global, guard: &LeaseGuard) {
     let outcome = guard.give_back().await;
     let why = outcome.err().map(|error| error.to_string()).unwrap_or_default();
-    say(global, &guard.lease().shard, "released", &why);
+    log_outcome(global, &guard.lease().shard, "released", &why);
 }
 
 /// One line on stderr: stdout is the command's.
-fn say(global: &Global, shard: &str, end: &str, why: &str) {
+fn log_outcome(global: &Global, shard: &str, end: &str, why: &str) {
     let colon = if why.is_empty() { "" } else { ": " };
     let json = json!({ "shard": shard, "end": end, "reason": why });
     write(global, &show::done(format!("{shard} {end}{colon}{why}"), json));
@@ -110,17 +110,17 @@ fn write(global: &Global, report: &Report) {
 }
 
 /// Explains why the worker is idle: the remaining shards are leased or parked.
-async fn say_what_is_waited_for(client: &Client, global: &Global, run: &str) -> Infallible {
-    let mut said = String::new();
+async fn explain_waiting(client: &Client, global: &Global, run: &str) -> Infallible {
+    let mut last_printed = String::new();
     loop {
         sleep(SILENT_WAIT).await;
         let report = match client.get_run(run, Consistency::Stale).await {
             Ok(run) => with_way_out(show::progress(&run.value), &run.value),
             Err(error) => show::done(error.to_string(), show::error(&error, None)),
         };
-        if report.text != said {
+        if report.text != last_printed {
             let text = format!("waiting for a shard; {}", report.text);
-            said = report.text;
+            last_printed = report.text;
             write(global, &Report { text, json: report.json });
         }
     }

@@ -111,7 +111,7 @@ async fn run(deadline: Deadline, command: &[OsString], checkpoints: PipeReader, 
         .spawn()?;
     drop(three);
     let errors = child.stderr.take().ok_or_else(|| io::Error::other("no stderr"))?;
-    let (last, said) = oneshot::channel();
+    let (last, reason) = oneshot::channel();
     // A thread, since a reader of `gossipctl`'s own stderr may hang, and must not hold up the rest.
     thread::spawn(move || last.send(follow(errors)));
     let mut family = Family { command: Pid::from_raw(child.id().cast_signed()), status: None, is_gone: false };
@@ -120,11 +120,11 @@ async fn run(deadline: Deadline, command: &[OsString], checkpoints: PipeReader, 
 
     let Some(expired) = family.watch(incoming(orders), ends, deadline).await else { return Ok(()) };
     // The pipes are closed by now, unless the command passed them to another process.
-    let said = timeout(LEFTOVERS, said).await.map(Result::unwrap_or_default).unwrap_or_default();
+    let reason = timeout(LEFTOVERS, reason).await.map(Result::unwrap_or_default).unwrap_or_default();
     let Ok(Ok(Some(mut writer))) = timeout(LEFTOVERS, saved).await else { return Ok(()) };
     let how = family.status.map_or_else(|| "unknown exit status".to_string(), |status| status.to_string());
     let code = family.status.and_then(|status| status.code());
-    send(&mut writer, &News::Ended { code, said: if said.is_empty() { how } else { said }, expired }).await;
+    send(&mut writer, &News::Ended { code, reason: if reason.is_empty() { how } else { reason }, expired }).await;
     Ok(())
 }
 

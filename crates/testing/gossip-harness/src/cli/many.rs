@@ -286,7 +286,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     for row in mutants::ALL.iter().filter(wanted) {
         let begun = Instant::now();
         let (hunted, seed) = hunt(row, args, &stop).await;
-        let said = match hunted {
+        let result = match hunted {
             Hunted::Caught(ids) => ids.join(" "),
             Hunted::Missed => {
                 worst = Validity::merge([worst, Validity::False]);
@@ -298,7 +298,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
             }
         };
         stdout::line(format_args!(
-            "| {} | {} | {} | {said} | {seed} | {:.0} |",
+            "| {} | {} | {} | {result} | {seed} | {:.0} |",
             row.name,
             row.workload.name(),
             row.nemesis.name(),

@@ -162,7 +162,7 @@ async fn test(args: &RunArgs) -> anyhow::Result<u8> {
     for number in 0..args.test_count {
         let seed = if number == 0 { first.seed } else { seeds.below(1 << 31) };
         let outcome = one(Spec { seed, ..first.clone() }, stop.clone(), &Progress::new()).await?;
-        tell(&outcome);
+        print_outcome(&outcome);
         worst = Validity::merge([worst, outcome.validity]);
         if worst != Validity::True || *stop.borrow() {
             break;
@@ -172,7 +172,7 @@ async fn test(args: &RunArgs) -> anyhow::Result<u8> {
 }
 
 /// The verdict first: what could not be stored must not take it along.
-fn tell(outcome: &Outcome) {
+fn print_outcome(outcome: &Outcome) {
     stdout::text(&outcome.report);
     stdout::line(format_args!("\nResults: {}", outcome.folder.display()));
     for line in &outcome.unwritten {
@@ -183,7 +183,7 @@ fn tell(outcome: &Outcome) {
 async fn one(spec: Spec, stop: watch::Receiver<bool>, progress: &Progress) -> anyhow::Result<Outcome> {
     let (workload, nemesis, seed) = (spec.workload.name(), spec.nemesis.name(), spec.seed);
     let run = Run::new(spec);
-    progress.say(&format!("{workload} under {nemesis}, seed {seed}, schedule {}", run.digest()));
+    progress.print(&format!("{workload} under {nemesis}, seed {seed}, schedule {}", run.digest()));
     run.carry_out(stop, progress).await
 }
 

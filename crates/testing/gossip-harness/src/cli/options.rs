@@ -183,8 +183,8 @@ impl Spec {
         if answer.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&answer.stderr);
-        if said.contains("invalid value") {
+        let complaint = String::from_utf8_lossy(&answer.stderr);
+        if complaint.contains("invalid value") {
             return Err(format!("--mutant {mutant}: {} holds no such bug", binary.display()));
         }
         Err(format!(

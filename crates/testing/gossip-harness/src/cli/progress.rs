@@ -35,7 +35,7 @@ impl Progress {
     }
 
     /// One line.
-    pub fn say(&self, line: &str) {
+    pub fn print(&self, line: &str) {
         match &self.bar {
             Some(bar) => bar.println(line),
             None if self.quiet => {}

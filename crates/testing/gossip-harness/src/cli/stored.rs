@@ -18,7 +18,7 @@ use super::many::ids;
 use super::options::{RunArgs, Spec};
 use super::progress::Progress;
 use super::signals::stop_signal;
-use super::{one, refuse, tell};
+use super::{one, print_outcome, refuse};
 use crate::runner;
 
 /// What `serve` shows.
@@ -38,7 +38,7 @@ pub(super) fn analyze(folder: &Path) -> Result<u8> {
         Ok(outcome) => outcome,
         Err(error) => return Ok(refuse(&format!("{error:#}"))),
     };
-    tell(&outcome);
+    print_outcome(&outcome);
     Ok(outcome.validity.exit_code())
 }
 
@@ -152,16 +152,16 @@ pub(super) async fn serve(args: &ServeArgs) -> Result<u8> {
 }
 
 async fn index(State(store): State<PathBuf>) -> Html<String> {
-    let mut shown: Vec<(String, String)> = Vec::new();
+    let mut rows: Vec<(String, String)> = Vec::new();
     for test in folders(&store) {
         for run in folders(&test) {
             let path = run.strip_prefix(&store).unwrap_or(&run).display().to_string();
-            shown.extend(row(&run, &path).map(|row| (path, row)));
+            rows.extend(row(&run, &path).map(|row| (path, row)));
         }
     }
     // By time, the newest first: a run's folder is named by it.
-    shown.sort_by(|a, b| b.0.rsplit('/').next().cmp(&a.0.rsplit('/').next()));
-    let rows: String = shown.into_iter().map(|(_, row)| row).collect();
+    rows.sort_by(|a, b| b.0.rsplit('/').next().cmp(&a.0.rsplit('/').next()));
+    let rows: String = rows.into_iter().map(|(_, row)| row).collect();
     Html(format!(
         "<!doctype html><meta charset=\"utf-8\"><meta name=\"viewport\" content=\"width=device-width\">\
          <title>store</title><style>body{{font:15px sans-serif;margin:2em}}\
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn a_link_leads_to_its_file_whatever_the_name() {
-        let shown = link("100% #3?/a<b>.txt", "a<b>.txt");
-        assert_eq!(shown, "<a href=\"/100%25%20%233%3F/a%3Cb%3E.txt\">a&lt;b>.txt</a>");
+        let html = link("100% #3?/a<b>.txt", "a<b>.txt");
+        assert_eq!(html, "<a href=\"/100%25%20%233%3F/a%3Cb%3E.txt\">a&lt;b>.txt</a>");
     }
 }

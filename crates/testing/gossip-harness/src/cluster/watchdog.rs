@@ -54,22 +54,22 @@ impl Watchdog {
 
     /// From now on this process dies with us.
     pub fn add(&self, pid: u32) {
-        self.say("add", pid);
+        self.send("add", pid);
     }
 
     /// This process has ended; its number may be given to another.
     pub fn remove(&self, pid: u32) {
-        self.say("del", pid);
+        self.send("del", pid);
     }
 
     /// This folder is of no use without us. One whose name the shell would read as another's stays.
     pub fn remove_with_us(&self, folder: &Path) {
         if let Some(name) = folder.to_str().filter(|name| !name.contains('\n') && name.trim() == *name) {
-            self.say("folder", name);
+            self.send("folder", name);
         }
     }
 
-    fn say(&self, verb: &str, what: impl Display) {
+    fn send(&self, verb: &str, what: impl Display) {
         let mut pipe = self.pipe.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
         if let Some(pipe) = pipe.as_mut() {
             // If the watchdog is gone, our own `Drop` still kills the processes.

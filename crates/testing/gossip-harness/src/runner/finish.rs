@@ -7,12 +7,12 @@ use std::time::Duration;
 use gossip_client::{Consistency, RunStatus, ShardStatus};
 use tokio::time::{Instant, sleep};
 
-use crate::workload::{Caller, Course, Place};
+use crate::workload::{Caller, Place, Rotation};
 
 /// The liveness phase and the final reads.
 pub(super) struct Closing<'a> {
     pub(super) nodes: &'a [Place],
-    pub(super) course: &'a Course,
+    pub(super) rotation: &'a Rotation,
     /// For each of the two.
     pub(super) patience: Duration,
 }
@@ -22,7 +22,7 @@ impl Closing<'_> {
     /// the runs: how many there are grows with the load.
     pub(super) async fn drive(&self, closers: &mut [Caller]) {
         let until = Instant::now() + self.patience;
-        let left = Mutex::new(VecDeque::from(self.course.runs()));
+        let left = Mutex::new(VecDeque::from(self.rotation.runs()));
         let take = || left.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let driving = closers.iter_mut().map(|closer| async {
             while let Some(run) = take() {
@@ -36,7 +36,7 @@ impl Closing<'_> {
     pub(super) async fn final_reads(&self, closer: &mut Caller) {
         let until = Instant::now() + self.patience;
         for node in self.nodes {
-            for run in self.course.runs() {
+            for run in self.rotation.runs() {
                 while let Err(reason) = closer.read_run(&run, node, true).await {
                     // The making of a run may have been lost for good.
                     if reason == NO_RUN || Instant::now() > until {

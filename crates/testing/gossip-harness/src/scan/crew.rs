@@ -43,7 +43,7 @@ pub(super) struct Crew {
     dice: Stream,
     recorder: Recorder,
     /// What a scanner said when it ended by itself last.
-    said: Option<String>,
+    last_error: Option<String>,
     /// What no sound scanner does.
     pub(super) panics: Vec<String>,
 }
@@ -65,13 +65,13 @@ impl Crew {
         };
         let (members, dice) = ((0..MEMBERS).map(member).collect(), Stream::new(seed, "strikes"));
         let (next, is_fresh) = (Instant::now(), true);
-        Self { members, links, cut: None, next, is_fresh, dice, recorder, said: None, panics: Vec::new() }
+        Self { members, links, cut: None, next, is_fresh, dice, recorder, last_error: None, panics: Vec::new() }
     }
 
     /// Puts all to another scan.
     pub(super) async fn begin(&mut self, arguments: &[String], environment: &Environment) -> Result<()> {
         self.end().await;
-        self.said = None;
+        self.last_error = None;
         for member in &mut self.members {
             member.process.set_arguments(arguments.to_vec());
             member.process.set_environment(environment.clone());
@@ -102,7 +102,7 @@ impl Crew {
                 if code == Some(PANIC) {
                     self.panics.push(words.clone());
                 }
-                self.said = Some(words);
+                self.last_error = Some(words);
                 member.back = Some(now + RESTART);
             }
             if member.back.is_none_or(|back| now < back) || has_ended {
@@ -178,8 +178,8 @@ impl Crew {
     }
 
     /// What a scanner said that ended by itself, where one did.
-    pub(super) fn said(&self) -> Option<&str> {
-        self.said.as_deref()
+    pub(super) fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
     }
 
     /// Ends all of them.

@@ -185,19 +185,19 @@ impl Scanning {
             }
             sleep(TICK).await;
         }
-        let said = self.crew.said().filter(|_| self.is_open).map(str::to_owned);
+        let last_error = self.crew.last_error().filter(|_| self.is_open).map(str::to_owned);
         self.crew.end().await;
         let last = self.corpora.len().saturating_sub(1);
         for (number, (scan, _)) in self.corpora.iter().enumerate() {
-            self.read(scan, said.as_deref().filter(|_| number == last)).await;
+            self.read(scan, last_error.as_deref().filter(|_| number == last)).await;
         }
         // A scan that could not begin while others did is as the faults would have it.
         let problem = self.problem.filter(|_| self.corpora.is_empty());
         (std::mem::take(&mut self.crew.panics), problem)
     }
 
-    /// Notes a scan's report, and which pages it must not have. `said`: the last words of its scanners, if it has not ended.
-    async fn read(&self, scan: &str, said: Option<&str>) {
+    /// Notes a scan's report, and which pages it must not have. `last_error`: the last words of its scanners, if it has not ended.
+    async fn read(&self, scan: &str, last_error: Option<&str>) {
         let Setting { recorder, endpoints, tls, process, .. } = &self.setting;
         let pages = self.results().join(scan).join("pages");
         if let Ok(client) = Client::lazy_tls(endpoints.clone(), Options::default(), tls.clone())
@@ -212,7 +212,7 @@ impl Scanning {
         match report(binary, environment, &self.arguments("report", scan, &self.bugged(&[]))).await {
             Ok((scanned, found)) => call.ok(|sent| sent.with("scanned", scanned).with("found", found)),
             Err(error) => {
-                let message = [Some(format!("{error:#}")), said.map(str::to_owned)];
+                let message = [Some(format!("{error:#}")), last_error.map(str::to_owned)];
                 let message = message.into_iter().flatten().collect::<Vec<_>>().join("; ");
                 let (reason, metadata) = ("NO_REPORT".into(), BTreeMap::new());
                 call.failed(&Error { reason, definite: true, retry_after: None, metadata, message });

@@ -36,8 +36,8 @@ pub(super) async fn output(
     if output.status.code().is_some_and(|code| codes.contains(&code)) {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    bail!("{}: {}", output.status, said.lines().next_back().unwrap_or_default())
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    bail!("{}: {}", output.status, stderr.lines().next_back().unwrap_or_default())
 }
 
 /// The files that a scan went through, and what it found in them. `arguments`: those of `gossip-scan report`.

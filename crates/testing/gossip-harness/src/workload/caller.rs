@@ -9,7 +9,7 @@ use gossip_check::service::Request;
 use gossip_client::{Client, Error, LogPlace, OpId, Options, Tls, with_place};
 
 use super::duplicates::{Duplicates, Late};
-use super::values::{Answered, log, told};
+use super::values::{Answered, log, with_answer};
 use crate::clock::Clock;
 use crate::recorder::{Call, Recorder};
 use crate::rng::Stream;
@@ -122,7 +122,7 @@ impl Caller {
     /// Notes how a mutation ended.
     pub(super) fn end<T: Answered>(&mut self, call: Call, (outcome, place): Placed<T>) -> Outcome<T> {
         let clock = self.clock();
-        self.end_with(call, outcome, place.as_ref().map(log), |sent, answer| told(clock, sent, answer))
+        self.end_with(call, outcome, place.as_ref().map(log), |sent, answer| with_answer(clock, sent, answer))
     }
 
     pub(super) fn end_with<T>(
@@ -240,7 +240,7 @@ fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T
     let call = call.at(place.as_ref().map(log));
     match outcome {
         Ok(answer) => {
-            call.ok(|sent| told(recorder.clock(), sent, &answer));
+            call.ok(|sent| with_answer(recorder.clock(), sent, &answer));
             true
         }
         Err(error) => {

@@ -7,9 +7,9 @@ use gossip_client::clock::Moment;
 use gossip_client::{Child, Client, Cursor, Grant, LeaseRef, OpId, ShardSpec, with_place};
 
 use super::caller::{Caller, Outcome};
-use super::course::run_of;
 use super::duplicates::Late;
 use super::reads::Place;
+use super::rotation::run_of;
 use super::values::{cursor, millis, range};
 
 /// A request that owns what it carries, so that it can be sent twice.

@@ -4,7 +4,7 @@ use gossip_check::history::Value;
 use gossip_client::{Client, Consistency, Error, Member, NodeStatus, Read, RunInfo, ShardInfo, with_place};
 
 use super::caller::{Caller, Outcome};
-use super::course::run_of;
+use super::rotation::run_of;
 use super::values::{log, number, record, view};
 
 /// A node to be asked: its name and where clients reach it.

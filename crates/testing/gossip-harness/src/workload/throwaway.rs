@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::caller::Outcome;
-use super::course::{root_name, roots};
+use super::rotation::{root_name, roots};
 use super::worker::Worker;
 use crate::rate_limiter::RateLimiter;
 use crate::rng::Stream;
@@ -15,7 +15,7 @@ impl Worker {
     /// The life of one. It ends early where a founding is not answered.
     pub(super) async fn throwaway_run(&mut self, session: u64, dice: &mut Stream, pace: &RateLimiter) -> Outcome<()> {
         let run = format!("brief-{}-{session}", self.number);
-        self.course.founds(&run);
+        self.rotation.founds(&run);
         self.caller.create_once(&run, &self.nodes).await?;
         self.caller.start(&run, roots(&run, 1)).await?;
         self.turn(pace).await;
@@ -26,7 +26,7 @@ impl Worker {
         let _ = self.end_throwaway_run(&run, dice).await;
         self.turn(pace).await;
         self.caller.delete_run(&run).await?;
-        self.course.deleted(&run);
+        self.rotation.deleted(&run);
         // Nothing of it is left.
         let op = self.caller.op_id();
         self.caller.acquire(op, &root_name(&run, 0), Duration::ZERO).await.map(drop)

@@ -59,7 +59,7 @@ pub(super) trait Answered {
 }
 
 /// The history value of a successful call: the request plus its response.
-pub(super) fn told(clock: Clock, sent: Value, answered: &impl Answered) -> Value {
+pub(super) fn with_answer(clock: Clock, sent: Value, answered: &impl Answered) -> Value {
     let value = answered.answer().told(sent);
     match answered.believed_until() {
         Some(until) => value.with("believed-until", clock.place(until.as_nanos())),
@@ -162,15 +162,15 @@ pub(super) fn version(key: &str, value: &str) -> Option<i64> {
 /// A node's view of the cluster: node to key to value, with the version where there is one.
 pub(super) fn view(members: &[Member]) -> Value {
     let fact = |key: &str, value: &str| {
-        let shown = Value::map([("value", value)]);
-        version(key, value).map_or(shown.clone(), |version| shown.with("version", version))
+        let entry = Value::map([("value", value)]);
+        version(key, value).map_or(entry.clone(), |version| entry.with("version", version))
     };
     let of = |member: &Member| {
         let health = format!("{:?}", member.health()).to_ascii_lowercase();
         let known =
             [("health", health.as_str()), ("address", member.address.as_str())].map(|(key, v)| (key, fact(key, v)));
-        let told = SETTLED.iter().filter_map(|&key| Some((key, fact(key, member.facts.get(key)?))));
-        Value::map(known.into_iter().chain(told))
+        let published = SETTLED.iter().filter_map(|&key| Some((key, fact(key, member.facts.get(key)?))));
+        Value::map(known.into_iter().chain(published))
     };
     Value::map(members.iter().map(|member| (member.node.as_str(), of(member))))
 }

@@ -89,23 +89,24 @@ impl Watcher {
     }
 
     fn is_settled(&self, views: &[Option<Vec<Member>>]) -> bool {
-        let Some(shown) = views.iter().map(|view| view.as_deref().map(shows)).collect::<Option<Vec<_>>>() else {
+        let Some(summaries) = views.iter().map(|view| view.as_deref().map(summarize)).collect::<Option<Vec<_>>>()
+        else {
             return false;
         };
-        let up_to_date = |(versions, _): &Shown| {
+        let up_to_date = |(versions, _): &Summary| {
             self.published.iter().all(|(fact, version)| versions.get(fact).is_some_and(|seen| seen >= version))
         };
-        shown.iter().all(up_to_date) && shown.windows(2).all(|pair| pair[0] == pair[1])
+        summaries.iter().all(up_to_date) && summaries.windows(2).all(|pair| pair[0] == pair[1])
     }
 }
 
 /// The versions that a view shows, and who is not alive in it.
-type Shown = (Versions, BTreeSet<String>);
+type Summary = (Versions, BTreeSet<String>);
 
-fn shows(view: &[Member]) -> Shown {
+fn summarize(view: &[Member]) -> Summary {
     let facts = view.iter().flat_map(|member| {
-        let told = member.facts.iter().filter_map(|(key, value)| Some((key, version(key, value)?)));
-        told.map(|(key, version)| ((member.node.clone(), key.clone()), version))
+        let versions = member.facts.iter().filter_map(|(key, value)| Some((key, version(key, value)?)));
+        versions.map(|(key, version)| ((member.node.clone(), key.clone()), version))
     });
     let unwell = view.iter().filter(|member| member.health() != Health::Alive).map(|member| member.node.clone());
     (facts.collect(), unwell.collect())

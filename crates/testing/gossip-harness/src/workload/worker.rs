@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::caller::{Caller, Outcome};
-use super::course::{Course, Duty, root_name, roots};
 use super::keys::Rest;
 use super::reads::Place;
+use super::rotation::{Duty, Rotation, root_name, roots};
 use super::session::{Extra, Finish, Mix, Session};
 use crate::gate::Gate;
 use crate::rate_limiter::RateLimiter;
@@ -30,7 +30,7 @@ pub struct Worker {
     /// With which seed.
     pub seed: u64,
     /// Shared with the other workers.
-    pub course: Course,
+    pub rotation: Rotation,
     /// Where it stands still when it is paused.
     pub gate: Gate,
     /// Turns true when the load is over.
@@ -43,8 +43,8 @@ pub struct Worker {
 ///
 /// # Errors
 /// The reason of a refusal.
-pub async fn register(caller: &mut Caller, course: &Course) -> Outcome<()> {
-    for (run, count) in course.first() {
+pub async fn register(caller: &mut Caller, rotation: &Rotation) -> Outcome<()> {
+    for (run, count) in rotation.first() {
         caller.register(&run, roots(&run, count)).await?;
     }
     Ok(())
@@ -79,7 +79,7 @@ impl Worker {
                 return;
             }
             self.caller.begin_session(self.number, number);
-            let (run, duty) = self.course.begin(session.side);
+            let (run, duty) = self.rotation.begin(session.side);
             if let Some(duty) = duty {
                 self.move_on(&duty).await;
             }
@@ -96,7 +96,7 @@ impl Worker {
         }
         let (run, count) = &duty.open;
         let opened = self.caller.register(run, roots(run, *count)).await.is_ok();
-        self.course.moved(duty, opened);
+        self.rotation.moved(duty, opened);
     }
 
     /// Waits until it may go on; for its turn only while the load lasts, which may come long after its end.
@@ -134,7 +134,7 @@ impl Worker {
                 return Err(reason);
             }
         };
-        self.course.saw(&grant.lease.shard);
+        self.rotation.saw(&grant.lease.shard);
         let mut holding = Holding::of(op, &grant);
         let worked = self.work(&mut session, &mut holding, pace).await;
         let finished = match worked {
@@ -164,15 +164,16 @@ impl Worker {
     async fn aside(&mut self, session: &mut Session, run: &str) {
         let dice = &mut session.dice;
         // A shard that a worker has seen, or else the first root.
-        let known = |dice: &mut Stream, course: &Course| course.any(run, dice).unwrap_or_else(|| root_name(run, 0));
+        let known =
+            |dice: &mut Stream, rotation: &Rotation| rotation.any(run, dice).unwrap_or_else(|| root_name(run, 0));
         match session.extra {
             Extra::Unpark => {
-                let parked = self.course.unpark(run, dice);
-                let shard = parked.unwrap_or_else(|| known(dice, &self.course));
+                let parked = self.rotation.unpark(run, dice);
+                let shard = parked.unwrap_or_else(|| known(dice, &self.rotation));
                 let _ = self.caller.unpark(&shard).await;
             }
             Extra::Read => {
-                let shard = known(dice, &self.course);
+                let shard = known(dice, &self.rotation);
                 let node = dice.pick(&self.nodes).address.clone();
                 let _ = self.caller.read_shard(&shard, &node).await;
             }
@@ -180,7 +181,7 @@ impl Worker {
                 let node = dice.pick(&self.nodes).clone();
                 let shards = self.caller.read_run(run, &node, false).await;
                 for shard in shards.unwrap_or_default() {
-                    self.course.saw(&shard.shard);
+                    self.rotation.saw(&shard.shard);
                 }
             }
             Extra::CompleteEarly => drop(self.caller.end_run("complete-run", run).await),
@@ -277,7 +278,7 @@ impl Worker {
             Finish::Complete => self.caller.complete(op, lease).await,
             Finish::Park => {
                 self.caller.park(lease).await?;
-                self.course.parked(&lease.shard);
+                self.rotation.parked(&lease.shard);
                 Ok(())
             }
             Finish::SplitReplace if rest > 4 => {
@@ -302,7 +303,7 @@ impl Worker {
 
     fn learn(&self, children: &[Child]) {
         for child in children {
-            self.course.saw(&child.shard);
+            self.rotation.saw(&child.shard);
         }
     }
 }

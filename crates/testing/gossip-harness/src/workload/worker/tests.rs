@@ -31,7 +31,7 @@ fn worker(address: &str, recorder: &Recorder, gate: &Gate, over: &watch::Sender<
         caller: caller.unwrap(),
         mix,
         seed: 77,
-        course: Course::new(&mix),
+        rotation: Rotation::new(&mix),
         gate: gate.clone(),
         over: over.subscribe(),
         lease,

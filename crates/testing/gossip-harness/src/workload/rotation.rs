@@ -1,4 +1,4 @@
-//! The course of a load: which runs there are, and what has been learnt of their shards.
+//! The rotation of runs under load: which runs exist, and which of their shards the workers have seen.
 //!
 //! Shards end, and a load that has used all of them up tests nothing more. So after so many sessions it moves on to a fresh run,
 //! and the old one is left as it stands: the liveness phase finishes it. The side run does not only get old: it is ended,
@@ -114,15 +114,15 @@ const ASKED: usize = 32;
 
 /// Shared by all workers.
 #[derive(Clone, Debug)]
-pub struct Course(Arc<Mutex<State>>);
+pub struct Rotation(Arc<Mutex<State>>);
 
-impl Course {
+impl Rotation {
     /// Before anything is made.
     pub fn new(mix: &Mix) -> Self {
         let side = (mix.side_roots > 0).then(|| Line::new(SIDE, mix.side_roots, mix.side_sessions));
         let main = Line::new(MAIN, mix.roots, mix.sessions);
         let (shards, parked, throwaway) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        Course(Arc::new(Mutex::new(State { main, side, shards, parked, throwaway, deleted: VecDeque::new() })))
+        Rotation(Arc::new(Mutex::new(State { main, side, shards, parked, throwaway, deleted: VecDeque::new() })))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -220,29 +220,29 @@ mod tests {
     #[test]
     fn a_run_gets_old_one_session_moves_on_and_a_failed_move_is_tried_again_with_another_run() {
         let mix = Mix { sessions: 3, side_sessions: 2, side_roots: 2, roots: 5, ..Kind::FullLifecycle.mix() };
-        let course = Course::new(&mix);
+        let rotation = Rotation::new(&mix);
         for _ in 0..3 {
-            assert_eq!(course.begin(false), ("main-0".into(), None));
+            assert_eq!(rotation.begin(false), ("main-0".into(), None));
         }
-        let (run, duty) = course.begin(false);
+        let (run, duty) = rotation.begin(false);
         let duty = duty.expect("the fourth session moves on");
         assert_eq!((run.as_str(), &duty.end, &duty.open), ("main-0", &None, &("main-1".into(), 5)));
-        assert_eq!(course.begin(false), ("main-0".into(), None), "others do not wait");
-        course.moved(&duty, false);
-        let (run, again) = course.begin(false);
+        assert_eq!(rotation.begin(false), ("main-0".into(), None), "others do not wait");
+        rotation.moved(&duty, false);
+        let (run, again) = rotation.begin(false);
         assert_eq!((run.as_str(), &again.as_ref().unwrap().open.0[..]), ("main-0", "main-2"));
-        course.moved(&again.unwrap(), true);
-        assert_eq!(course.begin(false), ("main-2".into(), None));
-        assert_eq!(course.runs(), ["main-0", "main-1", "main-2", "side-0"], "one that may exist must be read");
+        rotation.moved(&again.unwrap(), true);
+        assert_eq!(rotation.begin(false), ("main-2".into(), None));
+        assert_eq!(rotation.runs(), ["main-0", "main-1", "main-2", "side-0"], "one that may exist must be read");
     }
 
     #[test]
     fn a_throwaway_run_is_asked_for_at_the_end_until_newer_ones_were_deleted() {
-        let course = Course::new(&Kind::FullLifecycle.mix());
-        let lasting = course.runs();
-        (0..ASKED + 2).for_each(|number| course.founds(&format!("brief-0-{number}")));
-        (0..=ASKED).for_each(|number| course.deleted(&format!("brief-0-{number}")));
-        let runs = course.runs();
+        let rotation = Rotation::new(&Kind::FullLifecycle.mix());
+        let lasting = rotation.runs();
+        (0..ASKED + 2).for_each(|number| rotation.founds(&format!("brief-0-{number}")));
+        (0..=ASKED).for_each(|number| rotation.deleted(&format!("brief-0-{number}")));
+        let runs = rotation.runs();
         assert_eq!(runs.len(), lasting.len() + ASKED + 1);
         assert!(runs.contains(&format!("brief-0-{}", ASKED + 1)), "it was never deleted");
         assert!(!runs.contains(&"brief-0-0".to_owned()) && runs.contains(&"brief-0-1".to_owned()));
@@ -250,12 +250,12 @@ mod tests {
 
     #[test]
     fn side_runs_are_cancelled_and_failed_by_turns() {
-        let course = Course::new(&Mix { side_sessions: 1, side_roots: 2, ..Kind::FullLifecycle.mix() });
+        let rotation = Rotation::new(&Mix { side_sessions: 1, side_roots: 2, ..Kind::FullLifecycle.mix() });
         let mut ends = Vec::new();
         for _ in 0..6 {
-            if let (_, Some(duty)) = course.begin(true) {
+            if let (_, Some(duty)) = rotation.begin(true) {
                 ends.push(duty.end.clone().unwrap());
-                course.moved(&duty, true);
+                rotation.moved(&duty, true);
             }
         }
         let seen: Vec<(&str, &str)> = ends.iter().map(|(run, how)| (run.as_str(), *how)).collect();
@@ -264,16 +264,16 @@ mod tests {
 
     #[test]
     fn reads_find_children_and_a_parked_shard_is_told_once() {
-        let (course, mut dice) = (Course::new(&Kind::SplitCorrectness.mix()), Stream::new(1, "dice"));
-        assert_eq!(course.any("main-0", &mut dice), None);
+        let (rotation, mut dice) = (Rotation::new(&Kind::SplitCorrectness.mix()), Stream::new(1, "dice"));
+        assert_eq!(rotation.any("main-0", &mut dice), None);
         for shard in ["main-0-1", "main-0-1~1", "main-1-1"] {
-            course.saw(shard);
+            rotation.saw(shard);
         }
-        let seen: BTreeSet<String> = (0..50).filter_map(|_| course.any("main-0", &mut dice)).collect();
+        let seen: BTreeSet<String> = (0..50).filter_map(|_| rotation.any("main-0", &mut dice)).collect();
         assert_eq!(seen, ["main-0-1", "main-0-1~1"].map(str::to_owned).into());
-        course.parked("main-0-1");
-        assert_eq!(course.unpark("main-1", &mut dice), None);
-        assert_eq!(course.unpark("main-0", &mut dice).as_deref(), Some("main-0-1"));
-        assert_eq!(course.unpark("main-0", &mut dice), None);
+        rotation.parked("main-0-1");
+        assert_eq!(rotation.unpark("main-1", &mut dice), None);
+        assert_eq!(rotation.unpark("main-0", &mut dice).as_deref(), Some("main-0-1"));
+        assert_eq!(rotation.unpark("main-0", &mut dice), None);
     }
 }

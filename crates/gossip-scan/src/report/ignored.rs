@@ -1,6 +1,6 @@
 //! Findings that the user knows of: a baseline, which is an earlier report, and `.gitleaksignore`.
 
-use super::{HIDDEN, shown};
+use super::{HIDDEN, display};
 use crate::item::{Found, Item, Key, SecretId, SecretKey};
 use crate::text;
 use serde::Deserialize;
@@ -15,7 +15,7 @@ pub fn fingerprint(path: &str, found: &Found) -> String {
 }
 
 #[derive(Debug)]
-pub struct Known {
+pub struct Ignored {
     key: SecretKey,
     fingerprints: HashSet<String>,
     /// File, rule and secret: still known when the lines before it change.
@@ -34,7 +34,7 @@ struct Entry {
     secret: String,
 }
 
-impl Known {
+impl Ignored {
     pub fn new(key: SecretKey) -> Self {
         Self { key, fingerprints: HashSet::new(), secrets: HashSet::new() }
     }
@@ -92,7 +92,7 @@ impl Known {
     pub fn remove(&self, name: &Key, item: &mut Item) -> usize {
         let before = item.found.len();
         item.found.retain(|found| {
-            let path = shown::place(name, found);
+            let path = display::place(name, found);
             !self.fingerprints.contains(&format!("{path}:{}:{}", found.rule, found.start_line))
                 && !self.fingerprints.contains(&fingerprint(&path, found))
                 && (self.secrets.is_empty()
