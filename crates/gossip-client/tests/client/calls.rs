@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::support::{Node, Reply, hint, refuse};
 use gossip_client::{
-    Client, Consistency, DEADLINE, Error, Grant, LEASE_LOST, LeaseRef, LogPlace, OpId, Options, TRANSPORT, UNREACHABLE,
-    with_place,
+    Client, Consistency, DEADLINE, DRIFT_MARGIN, Error, Grant, LEASE_LOST, LeaseRef, LogPlace, OpId, Options,
+    TRANSPORT, UNREACHABLE, with_place,
 };
 use gossip_proto::errors::ErrorDetail;
 
@@ -39,7 +39,11 @@ async fn a_lost_answer_is_asked_for_again_under_the_same_op_id() {
     let grant = acquire(&client, op).await.unwrap();
     let ids: Vec<String> = node.seen().into_iter().map(|seen| seen.op_id).collect();
     assert_eq!(ids, vec![op.to_string(); 3]);
-    assert_eq!(grant.believed_until, op.since().after(LEASE * 9 / 10), "it counts from before the first try");
+    assert_eq!(
+        grant.believed_until,
+        op.since().after(LEASE.mul_f64(1.0 - DRIFT_MARGIN)),
+        "it counts from before the first try"
+    );
 }
 
 #[tokio::test]

@@ -182,3 +182,15 @@ fn a_node_that_dies_at_its_start_fails_the_run_with_a_report() {
     assert!(report.contains("Result: FAIL") && report.contains("Trouble of the nodes"), "{report}");
     assert!(report.contains(&format!("--worker {worker}")), "{report}");
 }
+
+#[test]
+fn the_plan_gives_jepsen_the_drift_margin_and_the_error_table() {
+    let store = tempfile::tempdir().expect("a folder");
+    let plan = String::from_utf8(verify(&["plan"], store.path()).stdout).expect("text");
+    let value = |key: &str| plan.lines().find_map(|line| line.strip_prefix(key)).expect(key).trim();
+    assert_eq!(value(":drift-margin-ppm"), gossip_check::DRIFT_MARGIN_PPM.to_string());
+    for (key, reason) in [(":lease-lost", ":fence-mismatch"), (":ask-elsewhere", ":not-leader")] {
+        let set = value(key);
+        assert!(set.starts_with("#{") && set.contains(reason) && !set.contains(":lease-held"), "{plan}");
+    }
+}

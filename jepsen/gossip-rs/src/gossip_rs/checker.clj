@@ -95,7 +95,7 @@
 
 (defn checker
   []
-  (->Everything {:guarantees   (reify checker/Checker (check [_ _ history _] (assoc (guarantees/judge history) :valid? true)))
+  (->Everything {:guarantees   (reify checker/Checker (check [_ test history _] (assoc (guarantees/judge test history) :valid? true)))
                  :linearizable (knossos/->Checker 20000)
                  :elle         (elle/->Checker)
                  :nodes        (nodes/->Checker)

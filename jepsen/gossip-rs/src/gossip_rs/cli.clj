@@ -34,6 +34,7 @@
     (merge tests/noop-test
            (dissoc options :plans :nemesis)
            (update-vals shared atom)
+           (select-keys plan [:drift-margin-ppm :ask-elsewhere])
            {:name         (str workload "-" (:nemesis plan))
             :workload     workload
             :nemesis-name (:nemesis plan)
@@ -84,7 +85,9 @@
   (let [stored (try (store/test which) (catch Exception _ nil))]
     (if-not (:workload stored)
       (do (println (str "--test " which ": no such run is stored here; give its folder under store, or a number such as -1, the last")) 254)
-      (let [test (with-meta (assoc (dissoc stored :results) :checker (checker/checker)) (meta stored))]
+      ; Older runs did not store their margin.
+      (let [margin (or (:drift-margin-ppm stored) (:drift-margin-ppm (verify/plan (select-keys stored [:nodes]))))
+            test   (with-meta (assoc (dissoc stored :results) :checker (checker/checker), :drift-margin-ppm margin) (meta stored))]
         (store/with-handle [test test] (:valid? (:results (jepsen/analyze! test))))))))
 
 (def ^:private codes {true 0, false 1, :unknown 2, :crashed 255})

@@ -34,13 +34,13 @@
   (merge {:status status, :fence fence, :worker (:worker lease), :deadline (:deadline-ms lease)} (range-of shard) (cursor-of shard)))
 
 (defn- times
-  "When a lease that was first asked for at `sent` begins and ends, and until when its holder believes in it: 10 % shorter."
-  [sent {:keys [granted-ms deadline-ms]}]
-  {:granted granted-ms, :deadline deadline-ms, :believed-until (+ sent (* 900000 (- deadline-ms granted-ms)))})
+  "When a lease begins and ends, and until when its holder believes in it. The holder counts from `sent`, and stops early by the drift margin."
+  [{:keys [sent drift-margin-ppm]} {:keys [granted-ms deadline-ms]}]
+  {:granted granted-ms, :deadline deadline-ms, :believed-until (+ sent (* (- 1000000 drift-margin-ppm) (- deadline-ms granted-ms)))})
 
 (defn- granted
-  [sent {:keys [lease] :as answer}]
-  (merge (range-of answer) (select-keys lease [:shard :worker :fence]) (cursor-of answer) (times sent answer)))
+  [timing {:keys [lease] :as answer}]
+  (merge (range-of answer) (select-keys lease [:shard :worker :fence]) (cursor-of answer) (times timing answer)))
 
 (def ^:private fact-version
   "At which version a node shows a fact, where its value tells it: both only rise."
@@ -63,9 +63,9 @@
 (defn- of-run [{{:keys [status roots counts]} :run}] {:status status, :roots roots, :counts counts})
 
 (defn- perform
-  "Makes an operation's calls with `call`, a function of method and request. Gives what the answer adds to its value. `sent`: when its op id was
-  first sent."
-  [call {:keys [f value wait-ms]} sent]
+  "Makes an operation's calls with `call`, a function of method and request. Gives what the answer adds to its value. `timing` is passed on to
+  `times`."
+  [call {:keys [f value wait-ms]} timing]
   (let [{:keys [shard run op-id worker lease-ms]} value
         base   {:tenant tenant, :run run}
         write  (assoc base :op-id op-id)
@@ -76,9 +76,9 @@
       :create-run     (of-run (call "RunService/CreateRun" write))
       :register       (let [root #(hash-map :shard (:shard %), :range {:start (or (:start %) ""), :end (or (:end %) "")})]
                         (of-run (call "RunService/RegisterShards" (assoc write :start (:start? value), :shards (map root (:shards value))))))
-      :acquire        (granted sent (call "ShardService/Acquire" (assoc take :shard shard)))
-      :claim          (granted sent (call "ShardService/Claim" take))
-      :renew          (times sent (call "ShardService/Renew" (assoc leased :lease-ms lease-ms)))
+      :acquire        (granted timing (call "ShardService/Acquire" (assoc take :shard shard)))
+      :claim          (granted timing (call "ShardService/Claim" take))
+      :renew          (times timing (call "ShardService/Renew" (assoc leased :lease-ms lease-ms)))
       :checkpoint     (do (call "ShardService/Checkpoint" (assoc leased :cursor (cursor-message value))) nil)
       :complete       (do (call "ShardService/Complete" leased) nil)
       :release        (do (call "ShardService/Release" leased) nil)
@@ -117,9 +117,9 @@
 
 (defn- placed
   "What `perform` gives, with `::log`: where in the log it was decided."
-  [call {:keys [f] :as op} sent]
+  [call {:keys [f] :as op} timing]
   (let [places (atom [])
-        added  (perform (fn [method request] (let [answer (call method request)] (swap! places conj (place answer {})) answer)) op sent)]
+        added  (perform (fn [method request] (let [answer (call method request)] (swap! places conj (place answer {})) answer)) op timing)]
     (assoc added ::log (cond-> (peek @places) (and (= :read-run f) (peek @places)) (assoc :status-index (:index (first @places)))))))
 
 ;; Whom to ask
@@ -137,8 +137,8 @@
 
 (defn- untaken?
   "Whether a refusal shows that this node took nothing."
-  [{:keys [reason definite never-sent?]}]
-  (or never-sent? (and definite (contains? #{:not-leader :stopping :read-unconfirmed} reason))))
+  [{:keys [ask-elsewhere]} {:keys [reason definite never-sent?]}]
+  (or never-sent? (and definite (contains? ask-elsewhere reason))))
 
 (defn ask
   "Calls a method at `home`, or else at any node that accepts it within three seconds. `pinned?`: there and nowhere else."
@@ -147,7 +147,7 @@
     (loop [nodes (drop-while #(not= home %) (cycle (:nodes test)))]
       (let [answer (try (call-node test channels (first nodes) method request (+ 2000 (or wait-ms 0)))
                         (catch clojure.lang.ExceptionInfo e
-                          (if (and (untaken? (ex-data e)) (not pinned?) (< (System/currentTimeMillis) until)) ::elsewhere (throw e))))]
+                          (if (and (untaken? test (ex-data e)) (not pinned?) (< (System/currentTimeMillis) until)) ::elsewhere (throw e))))]
         (if (= ::elsewhere answer)
           (do (grpc/reconnect-soon! (channels (second nodes)))
               (Thread/sleep 20)
@@ -163,9 +163,9 @@
 
 (defn- failed
   "A node that took nothing says nothing of an earlier try: while that has no answer the outcome stays open."
-  [{:keys [unanswered]} {:keys [f value] :as op} {:keys [reason message details] :as error}]
+  [{:keys [unanswered] :as test} {:keys [f value] :as op} {:keys [reason message details] :as error}]
   (let [log   (when (definite? error) (place nil details))
-        open? (or (not (definite? error)) (and (untaken? error) (contains? @unanswered (:op-id value))))]
+        open? (or (not (definite? error)) (and (untaken? test error) (contains? @unanswered (:op-id value))))]
     (cond-> (assoc op :type (if (and open? (not (reads f))) :info :fail), :error [reason message]) log (assoc :log log))))
 
 (defn- succeeded
@@ -239,7 +239,7 @@
             way   {:test test, :channels channels, :home node, :pinned? (:node value), :wait-ms wait-ms}
             sent  (first-sent test value (util/relative-time-nanos))]
         (note-end! test
-                   (try (succeeded op (spoiled fault (reads f) #(placed (partial ask way) op sent)))
+                   (try (succeeded op (spoiled fault (reads f) #(placed (partial ask way) op {:sent sent, :drift-margin-ppm (:drift-margin-ppm test)})))
                         (catch clojure.lang.ExceptionInfo e
                           ; Anything else is a bug of ours or of the service, which the report names.
                           (if (= ::grpc/error (:type (ex-data e))) (failed test op (ex-data e)) (throw e)))

@@ -132,7 +132,7 @@
         ; A separate step removes the node with the damaged disk.
         steps   (mapcat #(cond-> [%] (= :damage-disk (:f %)) (conj {:at (:at %), :f :shrink, :value :damaged})) schedule)]
     (->Lasting (gen/nemesis (->Timed steps origin)
-                            (apply gen/any (threads rate (partial workload/next-op plan) workload/learn workers)
+                            (apply gen/any (threads rate (partial workload/next-op plan) (partial workload/learn plan) workers)
                                    (for [[thread gen] others] (gen/on-threads #{thread} gen))))
                origin (* 1000000000 time-limit) (* 2000000 lease-ms) false)))
 

@@ -71,13 +71,13 @@
           [(wrong (str shard ": the holder of fence " (:fence a) " still believed when fence " (:fence b) " was there") call-a call-b)])))
 
 (defn- rates-are-sane?
-  "Whether no clock was bent beyond the drift margin of 10 %."
-  [ops]
-  (not-any? (fn [{:keys [f value]}] (and (= :skew f) (map? value) (some #(< 100000 (abs (- 1000000 (:rate-ppm % 1000000)))) (vals value)))) ops))
+  "Whether no clock was bent beyond the drift margin."
+  [margin-ppm ops]
+  (not-any? (fn [{:keys [f value]}] (and (= :skew f) (map? value) (some #(< margin-ppm (abs (- 1000000 (:rate-ppm % 1000000)))) (vals value)))) ops))
 
 (defn- exclusive
-  [ops calls]
-  (let [sane?    (rates-are-sane? ops)
+  [margin-ppm ops calls]
+  (let [sane?    (rates-are-sane? margin-ppm ops)
         pairs    (for [[shard calls] (by-shard calls), pair (partition 2 1 (leases calls))] [shard pair])
         twice    (for [[shard calls] (by-shard (filter #(and (ok? %) (grants (:f %))) calls))
                        [fence same]  (group-by fence-of calls)
@@ -208,9 +208,9 @@
 (defn judge
   "{:S1 {:valid? :checks :violations [{:message :at}]} ...}. What had nothing to check is unknown. The numbers under `:at` are places in the
   history."
-  [ops]
+  [{:keys [drift-margin-ppm]} ops]
   (let [calls (judged ops)]
     (into (sorted-map)
-          (for [[id rule] {:S1 exclusive, :S2 fenced, :S3 final, :S4 whole}
+          (for [[id rule] {:S1 (partial exclusive drift-margin-ppm), :S2 fenced, :S3 final, :S4 whole}
                 :let [{:keys [checks violations]} (rule ops calls)]]
             [id {:valid? (cond (seq violations) false, (zero? checks) :unknown, :else true), :checks checks, :violations (vec violations)}]))))

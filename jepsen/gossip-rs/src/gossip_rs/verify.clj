@@ -35,14 +35,18 @@
   (walk/postwalk-replace (into {} (map-indexed (fn [i node] [(str "n" (inc i)) node])) nodes) schedule))
 
 (defn plan
-  "What a run of these options does: {:workload :nemesis :seed :lease-ms :digest :schedule}; or {:refused why}."
+  "What a run of these options does: {:workload :nemesis :seed :lease-ms :digest :schedule}; or {:refused why}. The plan also has the
+  service's rules: `:drift-margin-ppm`, and two sets of error reasons, `:lease-lost` and `:ask-elsewhere`."
   [{:keys [workload nemesis nodes time-limit concurrency rate test-seed old-bin tls]}]
   (let [options {"--workload" workload, "--nemesis" nemesis, "--nodes" (count nodes), "--time-limit" time-limit, "--concurrency" concurrency
                  "--rate" rate, "--test-seed" test-seed, "--old-bin" old-bin}
         flags   (cond-> (for [[flag value] options, :when (some? value)] (str flag "=" value)) tls (conj "--tls"))
         {:keys [exit out err]} (apply ask "plan" flags)]
     (if (zero? exit)
-      (update (edn/read-string out) :schedule (partial named nodes))
+      (let [planned (edn/read-string out)]
+        (if (:drift-margin-ppm planned)
+          (update planned :schedule (partial named nodes))
+          {:refused (str program " is older than this checkout: cargo build --release")}))
       {:refused (str/replace (str/trim err) #"^gossip-verify: " "")})))
 
 (defn schedule-text

@@ -164,7 +164,6 @@
 
 ;; What is learnt
 
-(def ^:private lease-is-lost #{:fence-mismatch :lease-expired :not-owner :shard-terminal :shard-parked :run-ended})
 (def ^:private leaves #{:release :complete :park :split-replace})
 (def ^:private replayable #{:acquire :claim :checkpoint :release :complete :split-replace :split-residual})
 
@@ -187,11 +186,11 @@
 
 (defn learn
   "The worker after an operation came to an end. `asked` is what it had tried."
-  [{:keys [lease] :as state} asked {:keys [type f value error]}]
+  [{:keys [lease-lost]} {:keys [lease] :as state} asked {:keys [type f value error]}]
   (let [{:keys [shard]} value
         reason (first error)
         ours?  (and lease (= (select-keys lease [:shard :fence :worker]) (select-keys value [:shard :fence :worker])))
-        over?  (and ours? (if (= :fail type) (lease-is-lost reason) (leaves f)))
+        over?  (and ours? (if (= :fail type) (lease-lost reason) (leaves f)))
         state  (cond-> state
                  over?                                             (-> (update :past remember lease) (assoc :lease nil))
                  (= :info type)                                    (assoc :lost asked)

@@ -20,7 +20,8 @@
 (defn- outcome
   "How an operation ends whose call fails so; `earlier`: requests that have no answer yet."
   [f error & {:as earlier}]
-  (let [test {:nodes ["n1"], :contract (delay nil), :stopped (atom {}), :sent (atom {}), :unanswered (atom earlier), :client-faults (atom {}), :concurrency 1, :lease-ms 2000}]
+  (let [test {:nodes ["n1"], :contract (delay nil), :stopped (atom {}), :sent (atom {}), :unanswered (atom earlier), :client-faults (atom {}), :concurrency 1, :lease-ms 2000
+              :ask-elsewhere #{:stopping}}]
     (with-redefs [client/call-node (fn [& _] (let [data (grpc/error-data error)] (throw (ex-info "" data error))))
                   util/relative-time-nanos (constantly 0)]
       (jepsen/invoke! (client/->Client "n1" {}) test {:process 0, :type :invoke, :f f, :value {:run "r", :shard "r-1", :op-id "a", :node "n1"}}))))
@@ -35,6 +36,14 @@
   (testing "a read has no effect, and what never left this machine has none either"
     (is (= :fail (:type (outcome :read-shard (.asRuntimeException io.grpc.Status/UNAVAILABLE)))))
     (is (:never-sent? (grpc/error-data (.asRuntimeException (.withCause io.grpc.Status/UNAVAILABLE (RuntimeException. (ConnectException.)))))))))
+
+(deftest a-holder-stops-early-by-the-planned-margin
+  (let [test {:nodes ["n1"], :stopped (atom {}), :sent (atom {}), :unanswered (atom {}), :client-faults (atom {}), :concurrency 1
+              :drift-margin-ppm 250000}]
+    (with-redefs [client/call-node         (constantly {:granted-ms 1000, :deadline-ms 3000})
+                  util/relative-time-nanos (constantly 7)]
+      (doseq [f [:acquire :claim :renew]]
+        (is (= 1500000007 (-> (client/->Client "n1" {}) (jepsen/invoke! test {:process 0, :f f, :value {:op-id "a"}}) :value :believed-until)))))))
 
 (deftest ids-survive-as-a-token
   (is (= [1 4000000012] (client/token->ids (client/ids->token [1 4000000012]))))

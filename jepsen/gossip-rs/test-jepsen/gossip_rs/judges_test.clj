@@ -14,6 +14,7 @@
   "The history of a run of this workload."
   [name seconds & options]
   (let [plan (merge (workload/by-name name)
+                    service/rules
                     {:seed 7, :lease-ms 2000, :nodes ["n1" "n2" "n3"], :concurrency 6, :rate 40.0, :time-limit seconds, :run generator/main
                      :roots (workload/roots generator/main (workload/root-count name (* 40 seconds)))
                      :schedule [{:at 1500, :f :kill, :value ["n1"]} {:at 3000, :f :start, :value nil}]})]
@@ -25,7 +26,7 @@
 (defn- caught
   "Who rejects a history: ids of S1 to S4, :knossos, :elle."
   [ops]
-  (set (concat (for [[id {:keys [valid?]}] (guarantees/judge ops), :when (false? valid?)] id)
+  (set (concat (for [[id {:keys [valid?]}] (guarantees/judge service/rules ops), :when (false? valid?)] id)
                (when (false? (:valid? (knossos/check-ops ops 5000))) [:knossos])
                (when (false? (:valid? (elle/check-ops ops nil))) [:elle]))))
 

@@ -94,6 +94,10 @@
                               :runs   (for [[other status] runs, :when (not= run other)] {:run other, :ended? (not= :active status)})}]
       (:section :publish :read-view) [state nil])))
 
+(def rules
+  "This stand-in's own rules, in the form that `gossip-verify plan` uses for the real service."
+  {:drift-margin-ppm 100000, :lease-lost #{:fence-mismatch :lease-expired :not-owner :shard-terminal :shard-parked :run-ended}})
+
 (defn service
   "A function of context and operation, for `jepsen.generator.test/simulate`. Every `lose`th answer is lost."
   [& {:keys [bug lose]}]

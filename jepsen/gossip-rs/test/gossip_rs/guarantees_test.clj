@@ -6,6 +6,8 @@
             [clojure.test :refer [deftest is testing]]
             [gossip-rs.guarantees :as guarantees]))
 
+(def ^:private rules "The margin that the example histories were written for." {:drift-margin-ppm 100000})
+
 (defn- history
   [file]
   (with-open [in (java.io.PushbackReader. (io/reader file))]
@@ -14,7 +16,7 @@
 (defn- violated
   "The ids of what a file violates."
   [file]
-  (set (for [[id {:keys [valid?]}] (guarantees/judge (history file)), :when (false? valid?)] id)))
+  (set (for [[id {:keys [valid?]}] (guarantees/judge rules (history file)), :when (false? valid?)] id)))
 
 (deftest a-service-that-keeps-its-promises-is-not-accused
   (let [files (.listFiles (io/file "../../histories/good"))]
@@ -37,10 +39,10 @@
 
 (deftest beliefs-count-only-while-clocks-are-sane
   (let [ops  (history (io/file "../../histories/bad/S1-belief-outlives-takeover.edn"))
-        skew (fn [rate] (guarantees/judge (into [{:process :nemesis, :type :info, :f :skew, :value {"n1" {:wall-ms 0, :rate-ppm rate}}, :time 0}] ops)))]
+        skew (fn [rate] (guarantees/judge rules (into [{:process :nemesis, :type :info, :f :skew, :value {"n1" {:wall-ms 0, :rate-ppm rate}}, :time 0}] ops)))]
     (is (false? (:valid? (:S1 (skew 1050000)))))
     (is (not (false? (:valid? (:S1 (skew 1200000))))))))
 
 (deftest nothing-is-no-pass
   (testing "and names what had nothing to check"
-    (is (= #{:unknown} (set (map :valid? (vals (guarantees/judge []))))))))
+    (is (= #{:unknown} (set (map :valid? (vals (guarantees/judge rules []))))))))

@@ -34,7 +34,7 @@
 (defn- after
   "The worker after operations that ended so: [f type value error]."
   [& ends]
-  (reduce (fn [state [f type value error]] (workload/learn state {:f f, :value value} {:f f, :type type, :value value, :error error}))
+  (reduce (fn [state [f type value error]] (workload/learn {:lease-lost #{:fence-mismatch}} state {:f f, :value value} {:f f, :type type, :value value, :error error}))
           (workload/worker 3)
           ends))
 

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow};
 use gossip_check::history::{self, Value};
 use gossip_check::judge::{Options, Troubles, Validity, Verdict, Violation, judge as judge_ops};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
+use gossip_proto::errors::{Again, REASONS, Reason};
 
 use super::options::{self, RunArgs};
 use super::refuse;
@@ -25,15 +26,25 @@ pub(super) fn plan(args: &RunArgs) -> u8 {
         schedule.keep(kept);
     }
     stdout::text(format_args!(
-        "{{:workload {:?} :nemesis {:?} :seed {} :lease-ms {} :digest {:?} :schedule\n{}}}\n",
+        "{{:workload {:?} :nemesis {:?} :seed {} :lease-ms {} :digest {:?}\n:drift-margin-ppm {}\n:lease-lost {}\n:ask-elsewhere {}\n:schedule\n{}}}\n",
         spec.workload.name(),
         spec.nemesis.name(),
         spec.seed,
         spec.workload.lease_ms(),
         Run::new(spec.clone()).digest(),
+        gossip_check::DRIFT_MARGIN_PPM,
+        reasons(|row| row.lease_lost),
+        reasons(|row| matches!(row.again, Again::AtLeader | Again::Elsewhere)),
         schedule.to_edn()
     ));
     0
+}
+
+/// The matching rows of the error table, as an EDN set of keywords.
+fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
+    let keyword = |row: &Reason| format!(":{}", row.name.to_lowercase().replace('_', "-"));
+    let keywords: Vec<String> = REASONS.iter().filter(|row| wanted(row)).map(keyword).collect();
+    format!("#{{{}}}", keywords.join(" "))
 }
 
 /// The file that holds a run's options and the other checkers' findings.

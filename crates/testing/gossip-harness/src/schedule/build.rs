@@ -1,5 +1,7 @@
 //! Draws a schedule from a seed.
 
+use gossip_check::DRIFT_MARGIN_PPM;
+
 use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Schedule, Skew, Step, Who};
 use crate::rng::Stream;
 
@@ -15,6 +17,12 @@ pub struct Shape {
     /// The workload's lease: faults that must outlast a lease are made longer.
     pub lease_ms: u64,
 }
+
+/// Less than half the drift margin, so that a fast and a slow clock together stay within it.
+const MILD_SKEW_PPM: u64 = DRIFT_MARGIN_PPM * 2 / 5;
+/// Even half of this is beyond the drift margin.
+const STRONG_SKEW_PPM: u64 = DRIFT_MARGIN_PPM * 4;
+const _: () = assert!(STRONG_SKEW_PPM < 1_000_000, "a slow clock must still move forward");
 
 /// The load runs this long before the first fault.
 const LEAD_IN_MS: u64 = 1_500;
@@ -101,8 +109,8 @@ impl Plan {
             Nemesis::PartitionAsymmetric => self.asymmetric(at),
             Nemesis::KillRandomNode => self.kill(at),
             Nemesis::PauseRandomNode => self.pause(at),
-            Nemesis::ClockSkew => self.skew(at, 4),
-            Nemesis::ClockSkewStrong => self.skew(at, 40),
+            Nemesis::ClockSkew => self.skew(at, MILD_SKEW_PPM),
+            Nemesis::ClockSkewStrong => self.skew(at, STRONG_SKEW_PPM),
             Nemesis::Membership => self.membership(at),
             Nemesis::FlakyLinks => self.flaky(at),
             Nemesis::Combined => self.combined(at),
@@ -190,13 +198,13 @@ impl Plan {
         self.during(at, length, Action::PauseWorkers(workers), Action::ResumeWorkers);
     }
 
-    /// Each node's wall clock jumps on its own; rates are off by up to `percent`.
-    fn skew(&mut self, at: u64, percent: u64) -> u64 {
+    /// Each node's wall clock jumps on its own; rates are off by between half of `ppm` and all of it.
+    fn skew(&mut self, at: u64, ppm: u64) -> u64 {
         let mut skews = Vec::new();
         for node in 0..self.shape.nodes {
             let magnitude = *self.rng.pick(&[2_000, 20_000, 90_000, 600_000]);
             let wall = self.rng.between(magnitude / 2, magnitude) as i64;
-            let off = self.rng.between(percent * 5_000, percent * 10_000) as u32;
+            let off = self.rng.between(ppm / 2, ppm) as u32;
             let (ahead, fast) = (self.rng.chance(50), self.rng.chance(50));
             let rate_ppm = if fast { 1_000_000 + off } else { 1_000_000 - off };
             skews.push((Who::Node(node), Skew { wall_ms: if ahead { wall } else { -wall }, rate_ppm }));
@@ -265,7 +273,7 @@ impl Plan {
             4 => self.membership(at),
             _ => self.halves(at),
         };
-        let second = if self.rng.chance(50) { self.skew(at + 200, 4) } else { self.client_only(at + 200) };
+        let second = if self.rng.chance(50) { self.skew(at + 200, MILD_SKEW_PPM) } else { self.client_only(at + 200) };
         first.max(second + 200)
     }
 
@@ -352,8 +360,9 @@ mod tests {
                 _ => Vec::new(),
             })
         };
-        assert!(rates(Nemesis::ClockSkew).all(|r| (950_000..=1_050_000).contains(&r) && r != 1_000_000));
-        assert!(rates(Nemesis::ClockSkewStrong).all(|r| !(900_000..=1_100_000).contains(&r)));
+        let off = |rate: u32| u64::from(rate.abs_diff(1_000_000));
+        assert!(rates(Nemesis::ClockSkew).all(|r| (1..=DRIFT_MARGIN_PPM / 2).contains(&off(r))));
+        assert!(rates(Nemesis::ClockSkewStrong).all(|r| off(r) > DRIFT_MARGIN_PPM));
     }
 
     #[test]
