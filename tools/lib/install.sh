@@ -34,3 +34,16 @@ npm_tool() {
     PATH=$folder/node_modules/.bin:$PATH
     have "$1"
 }
+
+# conda_tool NAME VERSION: installs it from conda-forge below target, and adds it to PATH.
+conda_tool() {
+    local folder=$PWD/target/conda/$1-$2
+    have "$1" && return
+    [[ -x $folder/bin/$1 ]] ||
+        { have micromamba && timeout 300 micromamba create --yes --prefix "$folder" --override-channels --channel conda-forge "$1=$2" >/dev/null 2>&1; }
+    PATH=$PATH:$folder/bin
+    have "$1"
+}
+
+install_actionlint() { conda_tool actionlint 1.7.12; }
+install_cargo_deny() { conda_tool cargo-deny 0.19.0; }
