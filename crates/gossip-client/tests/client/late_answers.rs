@@ -60,8 +60,12 @@ async fn more_late_answers_than_http2_allows_by_default_leave_the_connection_ope
                 async move { client.status().await }
             })
         };
+        let expected = node.methods().len() + AT_ONCE;
         let calls: Vec<_> = (0..AT_ONCE).map(call).collect();
-        sleep(Duration::from_millis(40)).await;
+        // Wait until the node has every call: a server hangs up on a client that cancels many calls before they are accepted.
+        while node.methods().len() < expected && !calls.iter().all(|call| call.is_finished()) {
+            sleep(Duration::from_millis(1)).await;
+        }
         // The node does not hear that they are given up, and answers.
         road.is_open.send_replace(false);
         calls.iter().for_each(|call| call.abort());
