@@ -40,7 +40,7 @@ pub struct Reason {
     pub lease_lost: bool,
     /// Where the same request, with the same op id, may still succeed.
     pub again: Again,
-    /// What a client should do.
+    /// What it means or what to do, for the documentation.
     pub advice: &'static str,
 }
 
@@ -74,74 +74,68 @@ impl Reason {
 const YES: Option<bool> = Some(true);
 const NO: Option<bool> = Some(false);
 
-/// All reasons. `docs/errors.md` says the same; a test holds them together.
+/// All reasons, in the order of their protobuf numbers.
+///
+/// Add new rows at the end. Then run `UPDATE_ERRORS=1 cargo test -p gossip-proto` to regenerate `errors.proto`, the client's
+/// `Reason` and the table in `docs/reference.md`.
 pub const REASONS: &[Reason] = &[
     row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "fix the field that `field` names"),
-    row("LIMIT_EXCEEDED", Code::ResourceExhausted, YES, "ask for less: `max` is allowed, `actual` was asked for"),
-    row("OP_ID_CONFLICT", Code::AlreadyExists, YES, "a bug of the caller: draw a new op id for each new request"),
-    row("RUN_NOT_FOUND", Code::NotFound, YES, "check tenant and run; a retried delete has succeeded").lease_lost(),
-    row("RUN_EXISTS", Code::AlreadyExists, YES, "choose another name or use the run that is there"),
-    row("RUN_NOT_OPEN", Code::FailedPrecondition, YES, "register shards before the run is started"),
+    row("LIMIT_EXCEEDED", Code::ResourceExhausted, YES, "ask for at most `max`"),
+    row("OP_ID_CONFLICT", Code::AlreadyExists, YES, "use a new op id for each new request"),
+    row("RUN_NOT_FOUND", Code::NotFound, YES, "check the tenant and run. After a retried delete, this means success")
+        .lease_lost(),
+    row("RUN_EXISTS", Code::AlreadyExists, YES, "choose another name, or use the existing run"),
+    row("RUN_NOT_OPEN", Code::FailedPrecondition, YES, "register shards before you start the run"),
     row("RUN_NOT_STARTED", Code::FailedPrecondition, YES, "start the run"),
     row("RUN_ENDED", Code::FailedPrecondition, YES, "stop working on this run").lease_lost(),
     row("RUN_UNFINISHED", Code::FailedPrecondition, YES, "finish or unpark the shards, or fail or cancel the run"),
     row("RUN_NOT_ENDED", Code::FailedPrecondition, YES, "end the run before deleting it"),
     row("SHARD_NOT_FOUND", Code::NotFound, YES, "check the shard's name").lease_lost(),
     row("SHARD_EXISTS", Code::AlreadyExists, YES, "choose another name"),
-    row("SHARD_OVERLAP", Code::InvalidArgument, YES, "cut the key space so that no two roots share a key"),
+    row("SHARD_OVERLAP", Code::InvalidArgument, YES, "register ranges that share no key"),
     row("SHARD_TERMINAL", Code::FailedPrecondition, YES, "stop working on this shard").lease_lost(),
-    row("SHARD_PARKED", Code::FailedPrecondition, YES, "take another shard; an operator may unpark this one")
-        .lease_lost(),
+    row("SHARD_PARKED", Code::FailedPrecondition, YES, "take another shard, or unpark this one").lease_lost(),
     row("SHARD_NOT_PARKED", Code::FailedPrecondition, YES, "nothing to do"),
-    row("LEASE_HELD", Code::Unavailable, YES, "try again after the retry delay, wait in line, or take another shard"),
-    row("NO_SHARD_FREE", Code::Unavailable, YES, "try again after the retry delay or wait in line"),
-    row("FENCE_MISMATCH", Code::Aborted, YES, "you lost the lease: drop what you hold and acquire again").lease_lost(),
-    row("LEASE_EXPIRED", Code::Aborted, YES, "you lost the lease: drop what you hold and acquire again").lease_lost(),
-    row("NOT_OWNER", Code::PermissionDenied, YES, "a bug of the caller: send the worker id that acquired").lease_lost(),
-    row("CURSOR_REGRESSION", Code::OutOfRange, YES, "a bug of the caller: cursors only move forward"),
-    row("CURSOR_OUT_OF_RANGE", Code::OutOfRange, YES, "stay inside the shard's range; it may have been split"),
+    row("LEASE_HELD", Code::Unavailable, YES, "wait, queue, or take another shard"),
+    row("NO_SHARD_FREE", Code::Unavailable, YES, "wait for the retry delay, or queue"),
+    row("FENCE_MISMATCH", Code::Aborted, YES, "stop working and acquire again").lease_lost(),
+    row("LEASE_EXPIRED", Code::Aborted, YES, "stop working and acquire again").lease_lost(),
+    row("NOT_OWNER", Code::PermissionDenied, YES, "send the worker id that acquired the lease").lease_lost(),
+    row("CURSOR_REGRESSION", Code::OutOfRange, YES, "only move the cursor forward"),
+    row("CURSOR_OUT_OF_RANGE", Code::OutOfRange, YES, "stay inside the shard's range, which a split may have reduced"),
     row("SPLIT_POINT_INVALID", Code::InvalidArgument, YES, "cut inside the range and beyond the cursor"),
-    row("NOT_LEADER", Code::Unavailable, YES, "ask the node in `leader-address`, or another one")
+    row("NOT_LEADER", Code::Unavailable, YES, "follow `leader-address` if present, or try another node")
         .again(Again::AtLeader),
-    row("OVERLOADED", Code::ResourceExhausted, YES, "try again after the retry delay").again(Again::Later),
-    row("LEADERSHIP_LOST", Code::Unavailable, NO, "send it again under the same op id").again(Again::Elsewhere),
-    row("TIMEOUT", Code::DeadlineExceeded, None, "send it again under the same op id").again(Again::Later),
-    row("READ_UNCONFIRMED", Code::Unavailable, YES, "read again, or from another node").again(Again::Elsewhere),
+    row("OVERLOADED", Code::ResourceExhausted, YES, "wait for the retry delay").again(Again::Later),
+    row("LEADERSHIP_LOST", Code::Unavailable, NO, "the leader changed during the request").again(Again::Elsewhere),
+    row(
+        "TIMEOUT",
+        Code::DeadlineExceeded,
+        None,
+        "a leadership transfer took too long, or the request did not arrive in full",
+    )
+    .again(Again::Later),
+    row("READ_UNCONFIRMED", Code::Unavailable, YES, "no majority confirmed the read").again(Again::Elsewhere),
     row(
         "CHANGE_IN_PROGRESS",
         Code::FailedPrecondition,
         YES,
-        "try again when the change under way is done, or a new leader knows who answers",
+        "another membership change is running, or a new leader is still contacting its peers",
     )
     .again(Again::Later),
     row("BAD_CHANGE", Code::InvalidArgument, YES, "fix the field that `field` names"),
-    row("STOPPING", Code::Unavailable, YES, "ask another node").again(Again::Elsewhere),
-    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "this is a node of another cluster: fix the address"),
-    row("NODE_REMOVED", Code::FailedPrecondition, YES, "this node was removed from the cluster: stop it"),
+    row("STOPPING", Code::Unavailable, YES, "the node is shutting down").again(Again::Elsewhere),
+    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "the address belongs to another cluster"),
+    row("NODE_REMOVED", Code::FailedPrecondition, YES, "stop this node"),
     row(
         "NODE_REPLACED",
         Code::FailedPrecondition,
         YES,
-        "this node has lost its data: `gossipctl replace` lets it in again with an empty folder",
+        "this node lost its data. Run `gossipctl replace` and start it with an empty folder",
     ),
-    row(
-        "LEVEL_UNKNOWN",
-        Code::FailedPrecondition,
-        YES,
-        "this build does not know the cluster's level: start the node from a newer one",
-    ),
-    row(
-        "UNAUTHENTICATED",
-        Code::Unauthenticated,
-        YES,
-        "show a certificate that is valid: the message says what is wrong with this one",
-    ),
-    row(
-        "FORBIDDEN",
-        Code::PermissionDenied,
-        YES,
-        "ask an operator for a certificate with the role that the message names",
-    ),
+    row("LEVEL_UNKNOWN", Code::FailedPrecondition, YES, "start the node with a newer build"),
+    row("UNAUTHENTICATED", Code::Unauthenticated, YES, "present a valid certificate or token"),
+    row("FORBIDDEN", Code::PermissionDenied, YES, "ask an operator for the role that the message names"),
 ];
 
 /// The row of this name.

@@ -1,14 +1,35 @@
-//! The error table in the code, in the contract and in the docs is one table.
+//! Generates the protobuf enum, the client's `Reason` and the manual's table from `REASONS`.
+//!
+//! These tests fail if a generated part is out of date. `UPDATE_ERRORS=1 cargo test -p gossip-proto` rewrites it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use gossip_proto::errors::{Again, DOMAIN, REASONS, Reason};
 use gossip_proto::v1::ErrorReason;
 use tonic::Code;
 
-fn read(path: &str) -> String {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+const MANUAL: &str = "../../docs/reference.md";
+
+fn path(file: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
+}
+
+fn read(file: &str) -> String {
+    std::fs::read_to_string(path(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
+}
+
+/// Checks or rewrites the lines between a file's two markers.
+fn generate(file: &str, wanted: &str) {
+    let text = read(file);
+    let find = |marker: &str| text.find(marker).unwrap_or_else(|| panic!("{file} lacks the marker {marker:?}"));
+    let marker = find("Generated from gossip-proto/src/errors.rs");
+    let start = marker + text[marker..].find('\n').expect("a line after the marker") + 1;
+    let end = text[..find("End of generated reasons")].rfind('\n').expect("a line before the marker") + 1;
+    if text[start..end] != *wanted {
+        let update = std::env::var_os("UPDATE_ERRORS").is_some();
+        assert!(update, "{file} is out of date: run UPDATE_ERRORS=1 cargo test -p gossip-proto");
+        std::fs::write(path(file), [&text[..start], wanted, &text[end..]].concat()).expect("a writable checkout");
+    }
 }
 
 /// The status as gRPC's documentation spells it.
@@ -23,60 +44,58 @@ fn status(code: Code) -> String {
     name
 }
 
-fn in_docs(row: &Reason) -> String {
-    let definite = row.definite.map_or("says so", |definite| if definite { "yes" } else { "no" });
-    let lost = if row.lease_lost { "lost" } else { "-" };
-    let again = match row.again {
-        Again::No => "-",
-        Again::AtLeader => "leader",
-        Again::Elsewhere => "other node",
-        Again::Later => "later",
+/// A row's advice, followed by a sentence for each column that differs from the default.
+fn description(row: &Reason) -> String {
+    let definite = match row.definite {
+        Some(true) => "",
+        Some(false) => " Indefinite.",
+        None => " May be indefinite.",
     };
-    format!("| `{}` | `{}` | {definite} | {lost} | {again} | {} |", row.name, status(row.code), row.advice)
-}
-
-fn in_contract(row: &Reason, number: usize) -> String {
-    let definite = row.definite.map_or("`definite` says", |definite| if definite { "Definite" } else { "Indefinite" });
-    format!("  // {definite}, {}: {}.\n  {} = {number};", status(row.code), row.advice, row.name)
-}
-
-/// The rows under a heading's table, without its head.
-fn table<'a>(text: &'a str, heading: &str) -> Vec<&'a str> {
-    let section = text.split(heading).nth(1).unwrap_or_else(|| panic!("no section {heading:?}"));
-    let lines = section.lines().skip_while(|line| !line.starts_with('|'));
-    lines.take_while(|line| line.starts_with('|')).skip(2).collect()
+    let lost = if row.lease_lost { " Lease lost." } else { "" };
+    let again = match row.again {
+        Again::No => "",
+        Again::AtLeader => " Retry at the leader.",
+        Again::Elsewhere => " Retry at another node.",
+        Again::Later => " Retry later.",
+    };
+    format!("{}{}.{definite}{lost}{again}", row.advice[..1].to_uppercase(), &row.advice[1..])
 }
 
 #[test]
-fn the_docs_list_every_reason_as_the_code_has_it_and_no_other() {
-    let docs = read("../../docs/errors.md");
-    let expected: Vec<String> = REASONS.iter().map(in_docs).collect();
-    assert_eq!(table(&docs, "## Reasons"), expected);
-    assert!(docs.contains(&format!("`domain` `{DOMAIN}`")));
-}
+fn the_manual_lists_every_reason() {
+    let line = |row: &Reason| format!("| `{}` | `{}` | {} |\n", row.name, status(row.code), description(row));
+    let rows: String = REASONS.iter().map(line).collect();
+    generate(MANUAL, &format!("\n| reason | gRPC status | meaning and remedy |\n|---|---|---|\n{rows}\n"));
 
-#[test]
-fn the_contract_lists_every_reason_as_the_code_has_it_and_no_other() {
-    let contract = read("proto/gossip/v1/errors.proto");
-    let values = contract.split("ERROR_REASON_UNSPECIFIED = 0;\n").nth(1).expect("the enum's first value");
-    let expected: Vec<String> = REASONS.iter().enumerate().map(|(at, row)| in_contract(row, at + 1)).collect();
-    assert_eq!(values.trim_end().trim_end_matches('}').trim_end(), expected.join("\n"));
-    for (at, row) in REASONS.iter().enumerate() {
-        let compiled = ErrorReason::from_str_name(row.name).map(|reason| reason as usize);
-        assert_eq!(compiled, Some(at + 1), "{}", row.name);
+    let manual = read(MANUAL);
+    assert!(manual.contains(&format!("`domain` `{DOMAIN}`")));
+    let metadata = manual.lines().skip_while(|line| !line.starts_with("| metadata |"));
+    let cells = metadata.map_while(|line| line.split('|').nth(2));
+    let names: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+    assert!(!names.is_empty(), "the table of metadata was not found");
+    for name in names {
+        assert!(REASONS.iter().any(|row| row.name == name), "the table of metadata names `{name}`");
     }
 }
 
 #[test]
-fn what_comes_along_comes_with_reasons_that_exist() {
-    let docs = read("../../docs/errors.md");
-    let mut named = 0;
-    for row in table(&docs, "## What comes along") {
-        let with = row.split('|').nth(2).expect("three columns");
-        for name in with.split('`').skip(1).step_by(2) {
-            assert!(REASONS.iter().any(|row| row.name == name), "`{name}` in {row}");
-            named += 1;
-        }
+fn the_contract_lists_every_reason_and_keeps_its_numbers() {
+    for existing in (1..).map_while(|number| ErrorReason::try_from(number).ok()) {
+        let row = REASONS.get(existing as usize - 1).map(|row| row.name);
+        assert_eq!(row, Some(existing.as_str_name()), "add reasons at the end of the table, and never remove one");
     }
-    assert!(named > REASONS.len() / 3, "the table was not read");
+    let value = |(row, number): (&Reason, u32)| {
+        format!("  // {}: {}\n  {} = {number};\n", status(row.code), description(row), row.name)
+    };
+    let values: String = REASONS.iter().zip(1..).map(value).collect();
+    generate("proto/gossip/v1/errors.proto", &format!("\n{values}\n"));
+}
+
+#[test]
+fn the_client_has_a_variant_for_every_reason() {
+    let variant = |row: &Reason| {
+        let name: String = row.name.split('_').map(|word| word[..1].to_owned() + &word[1..].to_lowercase()).collect();
+        format!("    /// {}\n    {name} = {:?},\n", description(row), row.name)
+    };
+    generate("../gossip-client/src/reason.rs", &REASONS.iter().map(variant).collect::<String>());
 }

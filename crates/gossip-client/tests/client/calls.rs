@@ -237,10 +237,11 @@ async fn a_watch_goes_on_elsewhere_and_tells_nothing_twice() {
 
 #[test]
 fn the_docs_list_the_reasons_of_the_client() {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/errors.md");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md");
     let docs = std::fs::read_to_string(docs).unwrap();
     let (_, section) = docs.split_once("## The client's own reasons").unwrap();
-    let rows: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();
+    let rows: Vec<&str> =
+        section.lines().take_while(|line| !line.starts_with('#')).filter(|line| line.starts_with("| `")).collect();
     let listed: Vec<&str> = rows.iter().map(|row| row.split('`').nth(1).unwrap()).collect();
     assert_eq!(listed, [UNREACHABLE, DEADLINE, TRANSPORT, LEASE_LOST]);
 }
