@@ -1,5 +1,5 @@
 (ns gossip-rs.service
-  "The service in a few lines, as docs/protocol.md has it: one value, which each call changes at once. `bug` plants a mistake, so that tests see who
+  "The service in a few lines, as the .proto files describe it: one value, which each call changes at once. `bug` plants a mistake, so that tests see who
   finds it. Leases run on the time of the operations.")
 
 (defn- refuse! [reason] (throw (ex-info (name reason) {:reason reason})))
