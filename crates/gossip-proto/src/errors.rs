@@ -1,8 +1,8 @@
-//! Every reason for which a call can fail: one table for servers, clients and harnesses.
+//! The table of error reasons, and the wire format of errors.
 //!
-//! An error travels as `google.rpc.Status` with an `ErrorInfo` (reason, domain [`DOMAIN`], metadata with `definite` and what the
-//! reason brings along), a `RetryInfo` where waiting helps, and a `BadRequest` where a field is at fault. *Definite* means that
-//! nothing was and will be changed. An error without these details, as from a broken connection, is indefinite.
+//! An error is a `google.rpc.Status`. Its `ErrorInfo` has the reason, the domain [`DOMAIN`] and metadata. It has a `RetryInfo` if
+//! waiting helps, and a `BadRequest` if a field is invalid. After a *definite* error, the request has changed nothing and never
+//! will. An error without details, such as a broken connection, is indefinite.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use tonic_types::{ErrorDetails, StatusExt};
 /// The domain of our `ErrorInfo`s.
 pub const DOMAIN: &str = "gossip-rs";
 
-/// Bytes of a message at most. It travels in headers, up to three times and encoded, and many libraries take no more than 8 KiB of
-/// them: a refusal that repeats what the caller sent would arrive as a broken connection.
+/// The size limit for a message, in bytes. Headers carry up to three encoded copies of it, and many libraries accept only 8 KiB
+/// of headers. A longer message would look like a broken connection.
 const LONGEST: usize = 1_000;
 
 /// The message with its middle left out if it is too long.
@@ -34,13 +34,13 @@ pub struct Reason {
     pub name: &'static str,
     /// The gRPC status it travels under.
     pub code: Code,
-    /// Whether it is certain that nothing was and will be changed; `None`: the error says so itself.
+    /// Whether the error is definite. `None` if that varies from case to case.
     pub definite: Option<bool>,
-    /// Whether a write under a lease that is refused so has lost its lease for good.
+    /// Whether a writer that gets this error has permanently lost its lease.
     pub lease_lost: bool,
     /// Where the same request, with the same op id, may still succeed.
     pub again: Again,
-    /// What a client should do.
+    /// What it means or what to do, for the documentation.
     pub advice: &'static str,
 }
 
@@ -74,74 +74,68 @@ impl Reason {
 const YES: Option<bool> = Some(true);
 const NO: Option<bool> = Some(false);
 
-/// All reasons. `docs/errors.md` says the same; a test holds them together.
+/// All reasons, in the order of their protobuf numbers.
+///
+/// Add new rows at the end. Then run `UPDATE_ERRORS=1 cargo test -p gossip-proto` to regenerate `errors.proto`, the client's
+/// `Reason` and the table in `docs/reference.md`.
 pub const REASONS: &[Reason] = &[
     row("INVALID_ARGUMENT", Code::InvalidArgument, YES, "fix the field that `field` names"),
-    row("LIMIT_EXCEEDED", Code::ResourceExhausted, YES, "ask for less: `max` is allowed, `actual` was asked for"),
-    row("OP_ID_CONFLICT", Code::AlreadyExists, YES, "a bug of the caller: draw a new op id for each new request"),
-    row("RUN_NOT_FOUND", Code::NotFound, YES, "check tenant and run; a retried delete has succeeded").lease_lost(),
-    row("RUN_EXISTS", Code::AlreadyExists, YES, "choose another name or use the run that is there"),
-    row("RUN_NOT_OPEN", Code::FailedPrecondition, YES, "register shards before the run is started"),
+    row("LIMIT_EXCEEDED", Code::ResourceExhausted, YES, "ask for at most `max`"),
+    row("OP_ID_CONFLICT", Code::AlreadyExists, YES, "use a new op id for each new request"),
+    row("RUN_NOT_FOUND", Code::NotFound, YES, "check the tenant and run. After a retried delete, this means success")
+        .lease_lost(),
+    row("RUN_EXISTS", Code::AlreadyExists, YES, "choose another name, or use the existing run"),
+    row("RUN_NOT_OPEN", Code::FailedPrecondition, YES, "register shards before you start the run"),
     row("RUN_NOT_STARTED", Code::FailedPrecondition, YES, "start the run"),
     row("RUN_ENDED", Code::FailedPrecondition, YES, "stop working on this run").lease_lost(),
     row("RUN_UNFINISHED", Code::FailedPrecondition, YES, "finish or unpark the shards, or fail or cancel the run"),
     row("RUN_NOT_ENDED", Code::FailedPrecondition, YES, "end the run before deleting it"),
     row("SHARD_NOT_FOUND", Code::NotFound, YES, "check the shard's name").lease_lost(),
     row("SHARD_EXISTS", Code::AlreadyExists, YES, "choose another name"),
-    row("SHARD_OVERLAP", Code::InvalidArgument, YES, "cut the key space so that no two roots share a key"),
+    row("SHARD_OVERLAP", Code::InvalidArgument, YES, "register ranges that share no key"),
     row("SHARD_TERMINAL", Code::FailedPrecondition, YES, "stop working on this shard").lease_lost(),
-    row("SHARD_PARKED", Code::FailedPrecondition, YES, "take another shard; an operator may unpark this one")
-        .lease_lost(),
+    row("SHARD_PARKED", Code::FailedPrecondition, YES, "take another shard, or unpark this one").lease_lost(),
     row("SHARD_NOT_PARKED", Code::FailedPrecondition, YES, "nothing to do"),
-    row("LEASE_HELD", Code::Unavailable, YES, "try again after the retry delay, wait in line, or take another shard"),
-    row("NO_SHARD_FREE", Code::Unavailable, YES, "try again after the retry delay or wait in line"),
-    row("FENCE_MISMATCH", Code::Aborted, YES, "you lost the lease: drop what you hold and acquire again").lease_lost(),
-    row("LEASE_EXPIRED", Code::Aborted, YES, "you lost the lease: drop what you hold and acquire again").lease_lost(),
-    row("NOT_OWNER", Code::PermissionDenied, YES, "a bug of the caller: send the worker id that acquired").lease_lost(),
-    row("CURSOR_REGRESSION", Code::OutOfRange, YES, "a bug of the caller: cursors only move forward"),
-    row("CURSOR_OUT_OF_RANGE", Code::OutOfRange, YES, "stay inside the shard's range; it may have been split"),
+    row("LEASE_HELD", Code::Unavailable, YES, "wait, queue, or take another shard"),
+    row("NO_SHARD_FREE", Code::Unavailable, YES, "wait for the retry delay, or queue"),
+    row("FENCE_MISMATCH", Code::Aborted, YES, "stop working and acquire again").lease_lost(),
+    row("LEASE_EXPIRED", Code::Aborted, YES, "stop working and acquire again").lease_lost(),
+    row("NOT_OWNER", Code::PermissionDenied, YES, "send the worker id that acquired the lease").lease_lost(),
+    row("CURSOR_REGRESSION", Code::OutOfRange, YES, "only move the cursor forward"),
+    row("CURSOR_OUT_OF_RANGE", Code::OutOfRange, YES, "stay inside the shard's range, which a split may have reduced"),
     row("SPLIT_POINT_INVALID", Code::InvalidArgument, YES, "cut inside the range and beyond the cursor"),
-    row("NOT_LEADER", Code::Unavailable, YES, "ask the node in `leader-address`, or another one")
+    row("NOT_LEADER", Code::Unavailable, YES, "follow `leader-address` if present, or try another node")
         .again(Again::AtLeader),
-    row("OVERLOADED", Code::ResourceExhausted, YES, "try again after the retry delay").again(Again::Later),
-    row("LEADERSHIP_LOST", Code::Unavailable, NO, "send it again under the same op id").again(Again::Elsewhere),
-    row("TIMEOUT", Code::DeadlineExceeded, None, "send it again under the same op id").again(Again::Later),
-    row("READ_UNCONFIRMED", Code::Unavailable, YES, "read again, or from another node").again(Again::Elsewhere),
+    row("OVERLOADED", Code::ResourceExhausted, YES, "wait for the retry delay").again(Again::Later),
+    row("LEADERSHIP_LOST", Code::Unavailable, NO, "the leader changed during the request").again(Again::Elsewhere),
+    row(
+        "TIMEOUT",
+        Code::DeadlineExceeded,
+        None,
+        "a leadership transfer took too long, or the request did not arrive in full",
+    )
+    .again(Again::Later),
+    row("READ_UNCONFIRMED", Code::Unavailable, YES, "no majority confirmed the read").again(Again::Elsewhere),
     row(
         "CHANGE_IN_PROGRESS",
         Code::FailedPrecondition,
         YES,
-        "try again when the change under way is done, or a new leader knows who answers",
+        "another membership change is running, or a new leader is still contacting its peers",
     )
     .again(Again::Later),
     row("BAD_CHANGE", Code::InvalidArgument, YES, "fix the field that `field` names"),
-    row("STOPPING", Code::Unavailable, YES, "ask another node").again(Again::Elsewhere),
-    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "this is a node of another cluster: fix the address"),
-    row("NODE_REMOVED", Code::FailedPrecondition, YES, "this node was removed from the cluster: stop it"),
+    row("STOPPING", Code::Unavailable, YES, "the node is shutting down").again(Again::Elsewhere),
+    row("CLUSTER_MISMATCH", Code::FailedPrecondition, YES, "the address belongs to another cluster"),
+    row("NODE_REMOVED", Code::FailedPrecondition, YES, "stop this node"),
     row(
         "NODE_REPLACED",
         Code::FailedPrecondition,
         YES,
-        "this node has lost its data: `gossipctl replace` lets it in again with an empty folder",
+        "this node lost its data. Run `gossipctl replace` and start it with an empty folder",
     ),
-    row(
-        "LEVEL_UNKNOWN",
-        Code::FailedPrecondition,
-        YES,
-        "this build does not know the cluster's level: start the node from a newer one",
-    ),
-    row(
-        "UNAUTHENTICATED",
-        Code::Unauthenticated,
-        YES,
-        "show a certificate that is valid: the message says what is wrong with this one",
-    ),
-    row(
-        "FORBIDDEN",
-        Code::PermissionDenied,
-        YES,
-        "ask an operator for a certificate with the role that the message names",
-    ),
+    row("LEVEL_UNKNOWN", Code::FailedPrecondition, YES, "start the node with a newer build"),
+    row("UNAUTHENTICATED", Code::Unauthenticated, YES, "present a valid certificate or token"),
+    row("FORBIDDEN", Code::PermissionDenied, YES, "ask an operator for the role that the message names"),
 ];
 
 /// The row of this name.
@@ -149,20 +143,20 @@ pub fn reason(name: &str) -> Option<&'static Reason> {
     REASONS.iter().find(|r| r.name == name)
 }
 
-/// An error before it is sent, or after it came.
+/// A decoded error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorDetail {
     /// The reason's name. After a failure that brought no details, `TRANSPORT`.
     pub reason: String,
     /// The gRPC status.
     pub code: Code,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
     /// Whether it is certain that nothing was and will be changed.
     pub definite: bool,
     /// Wait this long before trying again.
     pub retry_after: Option<Duration>,
-    /// What the reason brings along: `field`, `leader`, `leader-address`, `fence`, ...
+    /// Details that depend on the reason: `field`, `leader`, `leader-address`, `fence`, ...
     pub metadata: HashMap<String, String>,
 }
 
@@ -204,7 +198,7 @@ impl ErrorDetail {
         self
     }
 
-    /// As it is sent.
+    /// Encodes the error.
     pub fn into_status(self) -> Status {
         let message = fitting(self.message);
         let mut metadata = self.metadata;
@@ -220,7 +214,7 @@ impl ErrorDetail {
         Status::with_error_details(self.code, message, details)
     }
 
-    /// As it came. A status without our details is indefinite, whatever its code: nobody knows how far the request got.
+    /// Decodes an error. A status without our details is always indefinite, because the request may have been applied.
     pub fn from_status(status: &Status) -> Self {
         let details = status.get_error_details();
         let base = ErrorDetail {
@@ -242,8 +236,8 @@ impl ErrorDetail {
     }
 }
 
-/// What no row tells: a bug of ours, or a system that failed us. `INTERNAL`, and nobody knows what became of the request. It carries
-/// details all the same, so that nobody on its way takes it for a request that could not be read.
+/// An indefinite `INTERNAL` error, for a bug or a system failure. It carries details so that the server does not mistake it for
+/// a request that failed to decode.
 pub fn broken(message: impl Into<String>) -> Status {
     let message = fitting(message.into());
     let details = ErrorDetails::with_debug_info(Vec::new(), message.clone());

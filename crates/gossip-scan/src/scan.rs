@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-/// How far a run is, for whoever watches.
+/// A scan's progress, for display.
 #[derive(Debug, Default)]
 pub struct Progress {
     pub files: AtomicU64,
@@ -194,7 +194,7 @@ impl Scan<'_> {
         size: u64,
         item: &mut Item,
     ) -> io::Result<()> {
-        let outer = text::shown(&item.key.0).into_owned();
+        let outer = text::readable(&item.key.0).into_owned();
         archive::open(content, size, &mut |name, content| {
             let path = if name.is_empty() { outer.clone() } else { format!("{outer}!{name}") };
             let place = Place { path: &path, commit };

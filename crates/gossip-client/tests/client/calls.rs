@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::support::{Node, Reply, hint, refuse};
 use gossip_client::{
-    Client, Consistency, DEADLINE, Error, Grant, LEASE_LOST, LeaseRef, LogPlace, OpId, Options, TRANSPORT, UNREACHABLE,
-    with_place,
+    Client, Consistency, DEADLINE, DRIFT_MARGIN, Error, Grant, LEASE_LOST, LeaseRef, LogPlace, OpId, Options,
+    TRANSPORT, UNREACHABLE, with_place,
 };
 use gossip_proto::errors::ErrorDetail;
 
@@ -39,7 +39,11 @@ async fn a_lost_answer_is_asked_for_again_under_the_same_op_id() {
     let grant = acquire(&client, op).await.unwrap();
     let ids: Vec<String> = node.seen().into_iter().map(|seen| seen.op_id).collect();
     assert_eq!(ids, vec![op.to_string(); 3]);
-    assert_eq!(grant.believed_until, op.since().after(LEASE * 9 / 10), "it counts from before the first try");
+    assert_eq!(
+        grant.believed_until,
+        op.since().after(LEASE.mul_f64(1.0 - DRIFT_MARGIN)),
+        "it counts from before the first try"
+    );
 }
 
 #[tokio::test]
@@ -222,21 +226,22 @@ async fn a_watch_goes_on_elsewhere_and_tells_nothing_twice() {
     let node = Node::start(vec![]).await;
     let client = client(&[&breaking.address, &node.address]);
     let mut watch = client.watch_run("r");
-    let mut told = Vec::new();
+    let mut changes = Vec::new();
     while let Some(run) = watch.next().await {
-        told.push(run.unwrap().value.changed_at);
+        changes.push(run.unwrap().value.changed_at);
     }
-    assert_eq!(told, [1, 2, 3]);
+    assert_eq!(changes, [1, 2, 3]);
     assert_eq!((breaking.methods(), node.methods()), (vec!["watch_run"], vec!["watch_run"]));
     assert_eq!(node.seen()[0].timeout, None, "a stream lasts");
 }
 
 #[test]
 fn the_docs_list_the_reasons_of_the_client() {
-    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/errors.md");
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md");
     let docs = std::fs::read_to_string(docs).unwrap();
     let (_, section) = docs.split_once("## The client's own reasons").unwrap();
-    let rows: Vec<&str> = section.lines().filter(|line| line.starts_with("| `")).collect();
+    let rows: Vec<&str> =
+        section.lines().take_while(|line| !line.starts_with('#')).filter(|line| line.starts_with("| `")).collect();
     let listed: Vec<&str> = rows.iter().map(|row| row.split('`').nth(1).unwrap()).collect();
     assert_eq!(listed, [UNREACHABLE, DEADLINE, TRANSPORT, LEASE_LOST]);
 }

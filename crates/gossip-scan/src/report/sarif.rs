@@ -1,14 +1,14 @@
 //! SARIF 2.1.0, with all that GitHub requires beyond it: texts of each rule, and a region of each result.
 
-use super::{Report, shown};
+use super::{Report, display};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::io::{self, Write};
 
 /// What GitHub takes of a description.
 const LONGEST_TEXT: usize = 1_024;
-const HELP: &str = "Whoever can read the file can use the secret. Have it withdrawn where it was issued, put a new one where only those who \
-                    need it can read it, and take it out of the file. It stays in the history of the repository.";
+const HELP: &str = "Anyone who can read the file can use the secret. Revoke it, keep its replacement in a secret store, and \
+                    remove it from the file. It stays in the history of the repository.";
 
 impl Report {
     pub(super) fn write_sarif(&self, out: &mut dyn Write) -> io::Result<()> {
@@ -67,7 +67,7 @@ impl Report {
         let skipped = self.skipped().map(|(file, reason)| {
             json!({
                 "level": "error",
-                "message": { "text": format!("Not scanned: {}: {reason}", shown::path(&file.0)) },
+                "message": { "text": format!("Not scanned: {}: {reason}", display::path(&file.0)) },
                 "locations": [{ "physicalLocation": { "artifactLocation": { "uri": uri(&file.0) } } }],
             })
         });
@@ -88,7 +88,7 @@ impl Report {
                 "results": results.collect::<Vec<_>>(),
             }],
         });
-        writeln!(out, "{}", shown::json(&log)?)
+        writeln!(out, "{}", display::json(&log)?)
     }
 }
 

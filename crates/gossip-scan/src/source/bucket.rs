@@ -53,7 +53,7 @@ impl Objects {
     }
 
     /// An object's name in a report.
-    pub(super) fn shown(&self, key: &Key) -> Key {
+    pub(super) fn display_key(&self, key: &Key) -> Key {
         Key([b"s3://", self.bucket.name().as_bytes(), b"/", self.root.as_bytes(), &key.0].concat())
     }
 
@@ -184,7 +184,7 @@ impl Iterator for Walk<'_> {
                 }
                 match self.objects.page(&self.start, PAGE) {
                     Ok((page, more)) => (self.page, self.more) = (page.into_iter(), more),
-                    // The bucket has failed, and whoever asks for objects must stop.
+                    // The bucket has failed, so the caller must stop requesting objects.
                     Err(error) => {
                         self.more = false;
                         let key = Key(self.start.clone().into_bytes());

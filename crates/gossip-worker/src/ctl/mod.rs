@@ -35,7 +35,7 @@ pub enum Exit {
     Refused = 1,
     /// It may have taken place.
     Unknown = 2,
-    /// Nobody answered, and nothing was changed.
+    /// No node responded, and nothing was changed.
     NoAnswer = 3,
     /// `check` found the machines too slow.
     TooSlow = 4,
@@ -113,7 +113,7 @@ pub fn main(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Wr
             return own_failure(USAGE, &error.to_string(), true, Exit::Usage, err);
         }
         // clap's words have the form of a usage.
-        Err(error) => return tell(err, &error.to_string(), Exit::Usage),
+        Err(error) => return print_error(err, &error.to_string(), Exit::Usage),
     };
     let json = cli.global.json;
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -195,14 +195,14 @@ fn all_answered<T>(answers: &Answers<T>) -> bool {
 
 async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Write) -> Result<(), Failure> {
     let mut watch = client.watch_run(run);
-    let mut said = String::new();
+    let mut last_printed = String::new();
     while let Some(change) = watch.next().await {
         let report = show::change(&change?.value);
         // A renewal or a checkpoint changes nothing that is shown here.
-        if global.json || report.text != said {
+        if global.json || report.text != last_printed {
             print(out, global, &report)?;
             out.flush()?;
-            said = report.text;
+            last_printed = report.text;
         }
     }
     Ok(())
@@ -219,14 +219,14 @@ fn fail(failure: &Failure, json: bool, err: &mut dyn Write) -> Exit {
             let op = op.filter(|_| exit == Exit::Unknown).map(|op| op.to_string());
             let text = match &op {
                 _ if json => show::error(error, op).to_string(),
-                Some(op) => format!("gossipctl: {error}\nTo learn what became of it, run the same with --op-id {op}"),
+                Some(op) => format!("gossipctl: {error}\nTo learn the outcome, repeat the command with --op-id {op}"),
                 None => format!("gossipctl: {error}"),
             };
-            tell(err, &format!("{text}\n"), exit)
+            print_error(err, &format!("{text}\n"), exit)
         }
         Failure::Partial => Exit::NoAnswer,
         Failure::TooSlow => Exit::TooSlow,
-        // As with `| head`: whoever reads has read enough.
+        // The reader has closed the pipe, as `| head` does.
         Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
         Failure::Output(error) => {
             own_failure(BROKEN, &format!("cannot write the answer: {error}"), json, Exit::Broken, err)
@@ -247,7 +247,7 @@ fn asks_json(line: &[std::ffi::OsString]) -> bool {
     line.iter().take_while(|word| *word != "--").any(|word| word == "--json")
 }
 
-/// Tells of what is not the cluster's doing: nothing was sent, or its answer is known and could not be shown.
+/// Reports a failure of gossipctl itself: it sent nothing, or could not print the response.
 fn own_failure(reason: &str, message: &str, json: bool, exit: Exit, err: &mut dyn Write) -> Exit {
     let text = if json {
         let own = Error {
@@ -261,10 +261,10 @@ fn own_failure(reason: &str, message: &str, json: bool, exit: Exit, err: &mut dy
     } else {
         format!("gossipctl: {message}")
     };
-    tell(err, &format!("{text}\n"), exit)
+    print_error(err, &format!("{text}\n"), exit)
 }
 
-fn tell(err: &mut dyn Write, text: &str, exit: Exit) -> Exit {
+fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> Exit {
     // Where even this cannot be written, the exit code says enough.
     let _ = err.write_all(text.as_bytes());
     exit

@@ -14,7 +14,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 /// A time within which something can happen.
 pub(super) fn some_time(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
-    if time.is_zero() { Err("no time at all; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }
+    if time.is_zero() { Err("must be more than zero; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }
 }
 
 /// A lease under which a command can be started, and ended in time.
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn no_time_is_refused_where_something_must_happen_in_it() {
         assert_eq!(duration("0s"), Ok(Duration::ZERO));
-        assert!(some_time("0s").unwrap_err().contains("no time"));
+        assert!(some_time("0s").unwrap_err().contains("more than zero"));
         assert_eq!(some_time("500ms"), Ok(Duration::from_millis(500)));
     }
 
@@ -106,8 +106,8 @@ mod tests {
     #[test]
     fn what_is_shown_can_be_given_back() {
         for bytes in [&b"dog"[..], b"", b"0xdog", b"a b", b"a..b", b"\x00\xff", "schl\u{fc}ssel".as_bytes(), b"\n"] {
-            let shown = show_key(bytes);
-            assert_eq!(key(&shown), Ok(Key(bytes.to_vec())), "{shown}");
+            let text = show_key(bytes);
+            assert_eq!(key(&text), Ok(Key(bytes.to_vec())), "{text}");
         }
         assert_eq!(show_key(b"dog"), "dog");
         assert_eq!(show_range(&Range::new("", "m")), "..m");

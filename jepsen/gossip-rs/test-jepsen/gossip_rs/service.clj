@@ -1,5 +1,5 @@
 (ns gossip-rs.service
-  "The service in a few lines, as docs/protocol.md has it: one value, which each call changes at once. `bug` plants a mistake, so that tests see who
+  "The service in a few lines, as the .proto files describe it: one value, which each call changes at once. `bug` plants a mistake, so that tests see who
   finds it. Leases run on the time of the operations.")
 
 (defn- refuse! [reason] (throw (ex-info (name reason) {:reason reason})))
@@ -93,6 +93,10 @@
                               :parked (keep (fn [[shard s]] (when (= :parked (:status s)) shard)) (unfinished state run))
                               :runs   (for [[other status] runs, :when (not= run other)] {:run other, :ended? (not= :active status)})}]
       (:section :publish :read-view) [state nil])))
+
+(def rules
+  "This stand-in's own rules, in the form that `gossip-verify plan` uses for the real service."
+  {:drift-margin-ppm 100000, :lease-lost #{:fence-mismatch :lease-expired :not-owner :shard-terminal :shard-parked :run-ended}})
 
 (defn service
   "A function of context and operation, for `jepsen.generator.test/simulate`. Every `lose`th answer is lost."

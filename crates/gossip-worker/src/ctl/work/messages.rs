@@ -30,7 +30,7 @@ pub(super) enum News {
         /// `None`: a signal ended it.
         code: Option<i32>,
         /// The last line of its standard error, or how it ended if there is none.
-        said: String,
+        reason: String,
         /// It was ended because its time was over.
         expired: bool,
     },
@@ -51,7 +51,7 @@ impl Incoming {
     }
 }
 
-/// Whoever does not read any more is noticed by the end of its own stream.
+/// Ignores write errors. We notice that the other process is gone when its own stream ends.
 pub(super) async fn send(stream: &mut OwnedWriteHalf, message: &impl Serialize) {
     if let Ok(mut line) = serde_json::to_string(message) {
         line.push('\n');

@@ -16,7 +16,7 @@ use crate::rng::Stream;
 pub(super) const LEASE: Duration = Duration::from_secs(2);
 /// As many as a small fleet: enough that one waits while another one is struck.
 const MEMBERS: usize = 3;
-/// Before somebody starts what ended by itself again, as a supervisor does.
+/// The delay before a scanner that exited is restarted.
 const RESTART: Duration = Duration::from_millis(500);
 /// A panic's exit code.
 const PANIC: i32 = 101;
@@ -35,15 +35,15 @@ pub(super) struct Crew {
     members: Vec<Member>,
     /// The way of all clients to the nodes; empty where the nemesis has it.
     links: Vec<Arc<Link>>,
-    /// Until when nobody reaches the nodes.
+    /// The scanners are cut off from the nodes until this time.
     cut: Option<Instant>,
     next: Instant,
-    /// Nobody was struck since the scan began.
+    /// No fault has hit a scanner since the scan began.
     is_fresh: bool,
     dice: Stream,
     recorder: Recorder,
     /// What a scanner said when it ended by itself last.
-    said: Option<String>,
+    last_error: Option<String>,
     /// What no sound scanner does.
     pub(super) panics: Vec<String>,
 }
@@ -65,13 +65,13 @@ impl Crew {
         };
         let (members, dice) = ((0..MEMBERS).map(member).collect(), Stream::new(seed, "strikes"));
         let (next, is_fresh) = (Instant::now(), true);
-        Self { members, links, cut: None, next, is_fresh, dice, recorder, said: None, panics: Vec::new() }
+        Self { members, links, cut: None, next, is_fresh, dice, recorder, last_error: None, panics: Vec::new() }
     }
 
     /// Puts all to another scan.
     pub(super) async fn begin(&mut self, arguments: &[String], environment: &Environment) -> Result<()> {
         self.end().await;
-        self.said = None;
+        self.last_error = None;
         for member in &mut self.members {
             member.process.set_arguments(arguments.to_vec());
             member.process.set_environment(environment.clone());
@@ -91,7 +91,7 @@ impl Crew {
         LEASE.mul_f64(self.dice.between(125, 200) as f64 / 100.0)
     }
 
-    /// Looks after everybody. Answers whether the scan has ended.
+    /// Supervises all scanners. Returns whether the scan has ended.
     pub(super) async fn tend(&mut self) -> Result<bool> {
         let now = Instant::now();
         let mut has_ended = false;
@@ -102,7 +102,7 @@ impl Crew {
                 if code == Some(PANIC) {
                     self.panics.push(words.clone());
                 }
-                self.said = Some(words);
+                self.last_error = Some(words);
                 member.back = Some(now + RESTART);
             }
             if member.back.is_none_or(|back| now < back) || has_ended {
@@ -124,14 +124,14 @@ impl Crew {
         Ok(has_ended)
     }
 
-    /// Strikes if it is time to, and nobody suffers from the last strike.
+    /// Injects a fault if one is due and the last one is over.
     pub(super) async fn strike(&mut self) -> Result<()> {
         let now = Instant::now();
         if now < self.next || self.cut.is_some() || self.members.iter().any(|member| member.back.is_some()) {
             return Ok(());
         }
         let victim = self.dice.below(MEMBERS as u64) as usize;
-        // The first strike of each scan leaves a page behind that must not count: whoever holds a part outsleeps his lease.
+        // Each scan's first fault pauses a holder past its lease. That leaves a page behind that must not count.
         let is_first = std::mem::take(&mut self.is_fresh);
         let all = is_first || self.dice.chance(30);
         let kind = if is_first { 2 } else { self.dice.below(if self.links.is_empty() { 4 } else { 5 }) };
@@ -178,8 +178,8 @@ impl Crew {
     }
 
     /// What a scanner said that ended by itself, where one did.
-    pub(super) fn said(&self) -> Option<&str> {
-        self.said.as_deref()
+    pub(super) fn last_error(&self) -> Option<&str> {
+        self.last_error.as_deref()
     }
 
     /// Ends all of them.
