@@ -5,6 +5,7 @@
 
 mod etcd;
 mod failover;
+mod floor;
 mod gossip;
 mod gossip_table;
 mod judge;
@@ -16,6 +17,7 @@ mod scale;
 mod scan;
 mod services;
 mod simulation;
+mod state_memory;
 mod throughput;
 #[cfg(feature = "peers")]
 mod zookeeper;
@@ -61,6 +63,9 @@ struct Options {
     /// Leave the other services out
     #[arg(long)]
     alone: bool,
+    /// For the part `size`, which starts this program again
+    #[arg(long, hide = true)]
+    load_backup: bool,
 }
 
 /// What is measured.
@@ -96,6 +101,9 @@ fn main() -> ExitCode {
 }
 
 fn measure_all(options: &Options) -> Result<()> {
+    if options.load_backup {
+        return state_memory::load_backup();
+    }
     let wanted = |part| options.only.contains(&part);
     if wanted(Part::Judge) {
         judge::print()?;

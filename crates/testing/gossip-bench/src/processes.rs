@@ -50,11 +50,8 @@ impl Server {
         Ok(())
     }
 
-    /// A memory figure of `/proc/PID/status`, such as `VmRSS`.
     pub(crate) fn mib(&self, name: &str) -> Result<u64> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let kib = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().nth(1));
-        Ok(kib.with_context(|| format!("the system tells no {name}"))?.parse::<u64>()? >> 10)
+        mib(self.child.id(), name)
     }
 
     /// User and system time it has used so far, in seconds.
@@ -73,6 +70,13 @@ impl Drop for Server {
     fn drop(&mut self) {
         self.stop(Signal::SIGKILL);
     }
+}
+
+/// A memory figure of `/proc/PID/status`, such as `VmRSS`.
+pub(crate) fn mib(pid: u32, name: &str) -> Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let kib = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().nth(1));
+    Ok(kib.with_context(|| format!("the system reports no {name}"))?.parse::<u64>()? >> 10)
 }
 
 /// `count` loopback addresses that nobody listens on.

@@ -1,14 +1,21 @@
 //! The same work on a small state and on a large one.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use gossip_client::{Client, Cursor};
+use gossip_core::consensus::Config;
+use gossip_core::coordination::limits::MAX_CHILDREN;
+use nix::sys::signal::Signal;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 
 use crate::gossip::{Gossip, LEASE, shard};
 use crate::load::CHECKPOINTS;
 use crate::services::Service;
+use crate::state_memory;
 
 /// The most that a run can register.
 const PER_RUN: usize = 10_000;
@@ -18,6 +25,7 @@ const WORKERS: usize = 16;
 const SPLIT_EVERY: usize = 20;
 /// Long enough for each node to write snapshots of the large state.
 const TIME: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(100);
 
 const CALLS: [&str; 5] = ["register", "claim", "checkpoint", "split", "release"];
 
@@ -31,6 +39,10 @@ impl Times {
         let answer = answer.await;
         self.0.push((call, sent.elapsed()));
         answer
+    }
+
+    fn slowest(&self) -> Duration {
+        self.0.iter().map(|(_, took)| *took).max().unwrap_or_default()
     }
 
     /// The 99th percentile and the slowest one, in milliseconds.
@@ -52,6 +64,7 @@ pub(crate) async fn print(shards: usize) -> Result<()> {
             large_p99 / p99
         );
     }
+    end_one_run(shards).await?;
     println!();
     Ok(())
 }
@@ -69,24 +82,91 @@ async fn measure(runs: usize) -> Result<Times> {
                 .await?;
         }
     }
-    let mut workers: JoinSet<_> = (0..WORKERS).map(|number| work(client.clone(), number, runs)).collect();
-    while let Some(done) = workers.join_next().await {
-        times.0.extend(done??.0);
-    }
+    times.0.extend(under_load(&client, runs, sleep(TIME)).await?.0.0);
     let elections = client.status().await?.term - term;
+    println!("  {} shards: {} calls, {elections} elections", runs * PER_RUN, times.0.len());
     let peak = service.servers().iter().try_fold(0, |peak, server| anyhow::Ok(peak.max(server.mib("VmHWM")?)))?;
+    let state = state_memory::measure(&client).await?;
+    println!("    at most {peak} MiB a node, {:.1}x the state's {state} MiB", peak as f64 / state as f64);
     let (start, fresh) = service.restart_one().await?;
+    println!("    a restart takes {start:.1?}, and then {fresh} MiB");
+
+    let leader = service.leader().await?;
+    let follower = service.servers().iter().find(|server| server.endpoint != leader).context("no follower")?;
+    let (client, behind) = (service.client(vec![leader])?, service.connect(&follower.endpoint).await?);
+    let before = client.status().await?;
+    let catch_up = async {
+        follower.signal(Signal::SIGSTOP)?;
+        while client.status().await?.snapshot_index < before.last_index + 2 * Config::default().keep_entries {
+            sleep(POLL).await;
+        }
+        follower.signal(Signal::SIGCONT)?;
+        let resumed = Instant::now();
+        loop {
+            let committed = client.status().await?.commit_index;
+            sleep(POLL).await;
+            if behind.status().await.is_ok_and(|status| status.applied_index >= committed) {
+                return anyhow::Ok(resumed.elapsed());
+            }
+        }
+    };
+    let (meanwhile, took) = under_load(&client, runs, catch_up).await?;
     println!(
-        "  {} shards: {} calls, {elections} elections, at most {peak} MiB a node; a restart takes {start:.1?} and then {fresh} MiB",
-        runs * PER_RUN,
-        times.0.len()
+        "    a paused follower catches up by a snapshot in {:.1?} and at most {} MiB: slowest call {:.0?}, {} elections",
+        took?,
+        follower.mib("VmHWM")?,
+        meanwhile.slowest(),
+        client.status().await?.term - before.term
     );
     Ok(times)
 }
 
-async fn work(client: Client, number: usize, runs: usize) -> Result<Times> {
-    let (end, worker, mut times) = (Instant::now() + TIME, format!("w{number}"), Times::default());
-    for turn in (number..).take_while(|_| Instant::now() < end) {
+/// Splits one run into `shards`, then cancels and deletes it while workers use another run.
+async fn end_one_run(shards: usize) -> Result<()> {
+    const RUN: &str = "large";
+    let service = Gossip::<false>::start(1).await?;
+    let client = service.client(service.endpoints())?;
+    let roots = shards.div_ceil(MAX_CHILDREN).min(PER_RUN);
+    for (run, roots) in [("r0", PER_RUN), (RUN, roots)] {
+        client.create_run(client.op_id(), run, Vec::new()).await?;
+        client
+            .register_shards(client.op_id(), run, (0..roots).map(|number| shard(number, 100)).collect(), true)
+            .await?;
+    }
+    for root in 0..roots {
+        let grant = client.acquire(client.op_id(), RUN, &format!("s{root}"), "w", LEASE, Duration::ZERO).await?;
+        let cuts = (1..MAX_CHILDREN).map(|cut| format!("{root:06}/{cut:03}").into_bytes()).collect();
+        client.split_replace(client.op_id(), RUN, &grant.lease, cuts).await?;
+    }
+    let term = client.status().await?.term;
+    let end = async {
+        client.cancel_run(client.op_id(), RUN, "").await?;
+        sleep(Duration::from_secs(1)).await;
+        client.delete_run(client.op_id(), RUN).await?;
+        sleep(Duration::from_secs(3)).await;
+        anyhow::Ok(client.status().await?.term - term)
+    };
+    let (meanwhile, elections) = under_load(&client, 1, end).await?;
+    let (shards, slowest) = (roots * MAX_CHILDREN, meanwhile.slowest());
+    println!("  cancel and delete one run of {shards} shards: slowest call {slowest:.0?}, {} elections", elections?);
+    Ok(())
+}
+
+/// Keeps the workers busy until `task` has ended.
+async fn under_load<T>(client: &Client, runs: usize, task: impl Future<Output = T>) -> Result<(Times, T)> {
+    let (stop, mut times) = (Arc::new(AtomicBool::new(false)), Times::default());
+    let mut workers: JoinSet<_> = (0..WORKERS).map(|number| work(client.clone(), number, runs, stop.clone())).collect();
+    let outcome = task.await;
+    stop.store(true, Ordering::Relaxed);
+    while let Some(done) = workers.join_next().await {
+        times.0.extend(done??.0);
+    }
+    Ok((times, outcome))
+}
+
+async fn work(client: Client, number: usize, runs: usize, stop: Arc<AtomicBool>) -> Result<Times> {
+    let (worker, mut times) = (format!("w{number}"), Times::default());
+    for turn in (number..).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let run = format!("r{}", turn % runs);
         let grant = times.of("claim", client.claim(client.op_id(), &run, &worker, LEASE, Duration::ZERO)).await?;
         let (lease, fence) = (&grant.lease, grant.lease.fence);

@@ -1,11 +1,11 @@
 //! Lease cycles a second, on gossip-rs and on each peer that is installed.
 
-use std::os::unix::fs::FileExt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 
 use crate::etcd::Etcd;
+use crate::floor;
 use crate::gossip::Gossip;
 use crate::load::{self, Figures};
 use crate::services::Service;
@@ -18,7 +18,8 @@ pub(crate) async fn print(workers: &[usize], time: Duration, alone: bool) -> Res
     println!(
         "Lease cycles (acquire, 8 checkpoints, release) on three durable nodes; the load runs on the same machine."
     );
-    println!("Two parallel fdatasync take {:.2} ms (p50).\n", parallel_syncs()?.as_secs_f64() * 1000.0);
+    let [syncs, bare] = [floor::parallel_syncs()?, floor::replicated_write()?].map(|p50| p50.as_secs_f64() * 1000.0);
+    println!("Two parallel fdatasync take {syncs:.2} ms (p50), and a bare replicated write takes {bare:.2} ms.\n");
     let ours = table::<Gossip<false>>(workers, time, &[]).await?;
     table::<Gossip<true>>(workers, time, &ours).await?;
     if !alone {
@@ -66,23 +67,4 @@ async fn table<S: Service>(counts: &[usize], time: Duration, ours: &[Figures]) -
     }
     println!();
     Ok(rows)
-}
-
-/// The least that a majority of three needs for one write: two threads each overwrite a few bytes of a file and sync it.
-fn parallel_syncs() -> Result<Duration> {
-    const SYNCS: usize = 2_000;
-    let median = || -> Result<Duration> {
-        let file = tempfile::tempfile()?;
-        file.write_all_at(&[0; 4096], 0)?;
-        let mut took = Vec::new();
-        for _ in 0..SYNCS {
-            let begun = Instant::now();
-            file.write_all_at(&[1; 128], 0)?;
-            file.sync_data()?;
-            took.push(begun.elapsed());
-        }
-        Ok(*took.select_nth_unstable(SYNCS / 2).1)
-    };
-    let other = std::thread::spawn(median);
-    Ok(median()?.max(other.join().map_err(|_| anyhow!("a thread panicked"))??))
 }

@@ -1,0 +1,59 @@
+//! What one durable write costs on this machine without any service.
+
+use std::io::{Read, Result, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::thread::spawn;
+use std::time::{Duration, Instant};
+
+const WRITES: usize = 2_000;
+
+/// The disk's part: two threads each overwrite a few bytes of a file and sync it.
+pub(crate) fn parallel_syncs() -> Result<Duration> {
+    let other = spawn(|| median(syncer()?));
+    Ok(median(syncer()?)?.max(other.join().expect("syncing does not panic")?))
+}
+
+/// Disk and network, for a majority of three. A caller sends one byte over TCP. The leader passes it to one follower, both sync, and the
+/// answers travel back.
+pub(crate) fn replicated_write() -> Result<Duration> {
+    let (mut follower, mut sync) = (serve(syncer()?)?, syncer()?);
+    let mut leader = serve(move || {
+        follower.write_all(&[0])?;
+        sync()?;
+        follower.read_exact(&mut [0])
+    })?;
+    median(|| leader.write_all(&[0]).and_then(|()| leader.read_exact(&mut [0])))
+}
+
+/// Connects to a thread that answers each byte after `work`. The thread ends with the connection.
+fn serve(mut work: impl FnMut() -> Result<()> + Send + 'static) -> Result<TcpStream> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let (caller, (mut server, _)) = (TcpStream::connect(listener.local_addr()?)?, listener.accept()?);
+    caller.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    spawn(move || -> Result<()> {
+        loop {
+            server.read_exact(&mut [0])?;
+            work()?;
+            server.write_all(&[0])?;
+        }
+    });
+    Ok(caller)
+}
+
+fn syncer() -> Result<impl FnMut() -> Result<()>> {
+    let file = tempfile::tempfile()?;
+    file.write_all_at(&[0; 4096], 0)?;
+    Ok(move || file.write_all_at(&[1; 128], 0).and_then(|()| file.sync_data()))
+}
+
+fn median(mut write: impl FnMut() -> Result<()>) -> Result<Duration> {
+    let mut took = Vec::new();
+    for _ in 0..WRITES {
+        let begun = Instant::now();
+        write()?;
+        took.push(begun.elapsed());
+    }
+    Ok(*took.select_nth_unstable(WRITES / 2).1)
+}

@@ -1,0 +1,38 @@
+//! The memory that a cluster's state needs by itself: without log, snapshots, database and connections.
+
+use std::io::{Read, Seek, Write};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use gossip_client::{Client, Consistency};
+use gossip_core::consensus::{Group, Recovered, SnapshotRecord};
+use gossip_core::coordination::State;
+use gossip_core::coordination::limits::Quotas;
+use gossip_core::mutants::Planted;
+
+use crate::processes::mib;
+
+/// In MiB. A new process loads a backup, because this one would reuse memory that it has freed.
+pub(crate) async fn measure(client: &Client) -> Result<u64> {
+    let (mut backup, mut file) = (client.backup(Consistency::Linearizable).await?, tempfile::tempfile()?);
+    while let Some(piece) = backup.next().await? {
+        file.write_all(&piece)?;
+    }
+    file.rewind()?;
+    let loaded = Command::new(std::env::current_exe()?).arg("--load-backup").stdin(file).output()?;
+    ensure!(loaded.status.success(), "loading a backup: {}", String::from_utf8_lossy(&loaded.stderr));
+    Ok(String::from_utf8(loaded.stdout)?.trim().parse()?)
+}
+
+/// Loads the backup on stdin, and prints by how many MiB this process grew.
+pub(crate) fn load_backup() -> Result<()> {
+    let mut stdin = std::io::stdin();
+    let head: serde_json::Value = serde_json::from_str(&std::io::stdin().lines().nth(1).context("no backup")??)?;
+    let mut data = vec![0; head["bytes"].as_u64().context("the backup names no size")?.try_into()?];
+    stdin.read_exact(&mut data)?;
+    let snapshot = Some(SnapshotRecord { index: 1, term: 1, conf_state: Default::default(), data: data.into() });
+    let (before, empty) = (mib(std::process::id(), "VmRSS")?, State::new(Quotas::default(), Planted::NONE));
+    let _loaded = Group::read_through(Recovered { snapshot, ..Recovered::default() }, empty)?;
+    println!("{}", mib(std::process::id(), "VmRSS")?.saturating_sub(before));
+    Ok(())
+}
