@@ -130,12 +130,12 @@ impl Recorder {
 
 /// The `:value` of a mutation's invocation.
 pub fn invocation(command: &Command) -> Value {
-    request(command).told()
+    request(command).to_value()
 }
 
 /// The invocation with what came back. `believed`: until when, in real time, its holder believes in the lease.
 pub fn completion(sent: Value, success: &Answer, believed: Nanos) -> Value {
-    let value = answer(success).told(sent);
+    let value = answer(success).to_value(sent);
     let leased = matches!(success, Answer::Granted(_) | Answer::Renewed { .. });
     if leased { value.with("believed-until", number(believed)) } else { value }
 }

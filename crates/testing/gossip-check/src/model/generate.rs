@@ -132,7 +132,7 @@ impl ModelService {
         let places = [("index", index), ("effect", effect), ("clock", now)];
         op.ext.set("log", Value::map(places.map(|(key, place)| (key, place as i64))));
         match answer {
-            Ok(answer) => (Op { value: answer.told(op.value), ..op }, Some(answer)),
+            Ok(answer) => (Op { value: answer.to_value(op.value), ..op }, Some(answer)),
             Err(why) => (Op { typ: OpType::Fail, ..op }.with_error(why, ""), None),
         }
     }
@@ -232,7 +232,7 @@ impl Client {
 }
 
 fn invocation(ask: Ask, at: usize) -> Value {
-    Request { tenant: "".into(), run: "r".into(), op_id: format!("{at:x}").into(), ask }.told()
+    Request { tenant: "".into(), run: "r".into(), op_id: format!("{at:x}").into(), ask }.to_value()
 }
 
 fn key(shard: usize, within: usize) -> Bytes {

@@ -80,7 +80,7 @@ impl Service {
             Due::New => {
                 let before = undo.then(|| self.before(logged));
                 let expected = self.carry_out(logged);
-                let checked = answer.map_or(Ok(()), |answer| same(&expected.told(Value::Nil), answer));
+                let checked = answer.map_or(Ok(()), |answer| same(&expected.to_value(Value::Nil), answer));
                 if let Some(before) = before.filter(|_| checked.is_err()) {
                     self.take_back(logged, before);
                 }
@@ -136,7 +136,7 @@ fn refused(reason: &str, due: &Due) -> Checked {
 /// Checks a replayed answer. `effect` is 0 if the service no longer knows the original entry.
 fn repeated(effect: u64, due: &Due, answer: &Value) -> Checked {
     match due {
-        Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.told(Value::Nil), answer),
+        Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.to_value(Value::Nil), answer),
         Due::Repeated(_, index) => {
             wrong("S5", format!("it took place at entry {index}, but the answer names entry {effect}"))
         }

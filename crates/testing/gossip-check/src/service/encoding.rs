@@ -68,7 +68,7 @@ pub fn record(name: &str, shard: &Shard) -> Value {
 
 impl Request {
     /// The `:value` of its invocation.
-    pub fn told(&self) -> Value {
+    pub fn to_value(&self) -> Value {
         let value = Value::map([("run", &self.run[..]), ("op-id", &self.op_id[..])]);
         let leased = |value: Value, worker: &Id, lease_ms: u64| {
             value.with("worker", &worker[..]).with("lease-ms", number(lease_ms))
@@ -160,7 +160,7 @@ impl Ask {
 
 impl Answer {
     /// The `:value` of its completion: `sent` plus the answer's fields.
-    pub fn told(&self, sent: Value) -> Value {
+    pub fn to_value(&self, sent: Value) -> Value {
         match self {
             Answer::Run(RunView { status, roots, counts }) => {
                 let counts =

@@ -1,4 +1,4 @@
-//! The service as one state machine, worked out from `docs/protocol.md` alone: what it must answer to each entry of the log.
+//! The service as one state machine, worked out from the `.proto` files and the manual alone: what it must answer to each entry of the log.
 //!
 //! It predicts refusals too. Histories do not record the cluster level, which decides the shard that a claim gets.
 //! Without the level, any free shard is accepted.

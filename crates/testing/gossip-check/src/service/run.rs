@@ -129,7 +129,7 @@ impl Run {
         self.known.contains_key(op_id)
     }
 
-    /// Goes through the checks in the order of `docs/protocol.md`.
+    /// Goes through the checks in the order of `docs/reference.md`.
     pub(super) fn due(&self, entry: &Entry<'_>, request: &Request) -> Due {
         let named = request.ask.shard().map(|name| self.shards.get(name));
         if let Some(None) = named {

@@ -1,4 +1,4 @@
-//! Checks of a request that need no state. The limits are those of `docs/protocol.md`.
+//! Checks of a request that need no state. The limits are those of `docs/reference.md`.
 
 use super::request::{Ask, Cursor, Refusal, Root, Write};
 

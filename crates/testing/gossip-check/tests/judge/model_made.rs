@@ -101,7 +101,7 @@ impl Load {
     }
 
     fn send(&mut self, request: Request) {
-        if let Some(Answer::Granted(grant)) = self.exchange(request.ask.name(), request.told()) {
+        if let Some(Answer::Granted(grant)) = self.exchange(request.ask.name(), request.to_value()) {
             self.grants.push(grant);
         }
         self.sent.push(request);

@@ -167,7 +167,7 @@ impl Caller {
     /// The reason. The run may exist.
     pub(super) async fn create_once(&mut self, run: &str, nodes: &[Place]) -> Outcome<()> {
         let create = self.op_id();
-        let value = asked(run, create, Ask::CreateRun { metadata: [].into() }).told();
+        let value = asked(run, create, Ask::CreateRun { metadata: [].into() }).to_value();
         let mut outcome = Err("UNREACHABLE".to_owned());
         for node in nodes {
             let call = self.begin("create-run", value.clone());

@@ -60,7 +60,7 @@ pub(super) trait Answered {
 
 /// The history value of a successful call: the request plus its response.
 pub(super) fn with_answer(clock: Clock, sent: Value, answered: &impl Answered) -> Value {
-    let value = answered.answer().told(sent);
+    let value = answered.answer().to_value(sent);
     match answered.believed_until() {
         Some(until) => value.with("believed-until", clock.place(until.as_nanos())),
         None => value,

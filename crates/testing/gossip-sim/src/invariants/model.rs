@@ -120,7 +120,7 @@ impl Model {
         let logged = Logged { index, at, request: &request, claimed: None, by_turns };
         let checked = match answer {
             Ok(success) => {
-                let success = convert::answer(success).told(Value::Nil);
+                let success = convert::answer(success).to_value(Value::Nil);
                 self.service.check(&logged, Response::Answer(&success, effect), false)
             }
             Err(why) => self.service.check(&logged, Response::Refusal(&convert::in_history(why.reason())), false),
