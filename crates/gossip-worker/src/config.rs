@@ -56,7 +56,7 @@ pub enum Command {
         #[arg(long, env = "GOSSIP_LISTEN", default_value = crate::ctl::DEFAULT_ENDPOINT, value_parser = listen_address)]
         listen: SocketAddr,
     },
-    /// Write a backup from the data folder of a node that is stopped: the way back when the majority is lost
+    /// Write a backup from a stopped node's data folder
     Export {
         /// The node's data folder
         #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
@@ -64,7 +64,7 @@ pub enum Command {
         /// Where to write it
         file: PathBuf,
     },
-    /// Make a founder's data folder from a backup. Do this for each founder of the new cluster, then start them
+    /// Create a founder's data folder from a backup
     Restore(Restore),
 }
 
@@ -82,7 +82,7 @@ pub struct Restore {
     /// All founders of the new cluster, as for its start
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: String,
-    /// How often this backup has been restored, this time counted, if a cluster that was made from it is lost as well
+    /// How many times this backup has been restored, including this time
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub times: u64,
 }
@@ -106,10 +106,10 @@ pub struct NodeArgs {
     /// Where to serve clients and peers
     #[arg(long, env = "GOSSIP_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub listen: Option<SocketAddr>,
-    /// The founding nodes, this one included: the same names for ever, each where it is now, the same list on each of them
+    /// All founders and their current addresses. Use the same list on each, and never change the names
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: Option<String>,
-    /// Join a running cluster that has added this node: where to ask. Beside --peers it counts once this founder was replaced
+    /// Join a running cluster through these nodes. A founder uses this only after `gossipctl replace`
     #[arg(long, env = "GOSSIP_JOIN", value_name = "HOST:PORT,…")]
     pub join: Option<String>,
     /// Where other nodes and clients reach this node, if not at its --peers entry or --listen address
@@ -126,28 +126,28 @@ pub struct NodeArgs {
     /// How logs are written
     #[arg(long, env = "GOSSIP_LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
-    /// What is logged, as tracing filters say it, for example info,gossip_worker=debug
+    /// A tracing filter, for example info,gossip_worker=debug
     #[arg(long, env = "GOSSIP_LOG", value_name = "FILTER", default_value = "info")]
     pub log: String,
-    /// A follower that hears nothing for this long to twice as long campaigns, in milliseconds
+    /// A follower starts an election after one to two times this much silence
     #[arg(long, env = "GOSSIP_ELECTION_TIMEOUT_MS", default_value_t = ELECTION_TIMEOUT_MS, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     pub election_timeout_ms: u64,
     /// Entries applied between two snapshots
     #[arg(long, env = "GOSSIP_SNAPSHOT_ENTRIES", default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(100..=10_000_000))]
     pub snapshot_entries: u64,
-    /// Mebibytes of entries applied between two snapshots, however few entries they are
+    /// MiB of entries applied between two snapshots
     #[arg(long, env = "GOSSIP_SNAPSHOT_MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=65_536))]
     pub snapshot_mib: u64,
-    /// Mebibytes of mutations, of reads, and of requests on their way in, each, before a new one is refused with OVERLOADED
+    /// The size of each memory budget: arriving requests, mutations and reads
     #[arg(long, env = "GOSSIP_IN_FLIGHT_MIB", default_value_t = IN_FLIGHT_MIB, value_parser = clap::value_parser!(u32).range(16..=2_047))]
     pub in_flight_mib: u32,
-    /// Keep the cluster from rising above this level while this node runs, so that the way back to the last release stays open
+    /// Keep the cluster from rising above this level, so that you can roll back
     #[arg(long, env = "GOSSIP_HOLD_LEVEL", value_name = "LEVEL")]
     pub hold_level: Option<u32>,
-    /// Live shards that one tenant may have: counts at the founding of a cluster only, the same on each founder
+    /// Live shards that one tenant may have. Fixed at founding; must match on all founders
     #[arg(long, env = "GOSSIP_SHARDS_PER_TENANT", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub shards_per_tenant: u64,
-    /// Live runs that one tenant may have: counts at the founding of a cluster only, the same on each founder
+    /// Live runs that one tenant may have. Fixed at founding; must match on all founders
     #[arg(long, env = "GOSSIP_RUNS_PER_TENANT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs_per_tenant: u64,
     /// Allow what only tests need

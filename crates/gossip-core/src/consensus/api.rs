@@ -335,7 +335,7 @@ impl Refusal {
         }
     }
 
-    /// The machine-readable reason: stable, in the error table of `docs/errors.md`.
+    /// The machine-readable reason: stable, in the error table of `docs/reference.md`.
     pub fn reason(&self) -> &'static str {
         match self {
             Refusal::NotLeader { .. } => "NOT_LEADER",

@@ -136,7 +136,7 @@ impl From<Invalid> for Rejection {
 }
 
 impl Rejection {
-    /// The machine-readable reason: stable, in the error table of `docs/errors.md`.
+    /// The machine-readable reason: stable, in the error table of `docs/reference.md`.
     pub fn reason(&self) -> &'static str {
         match self {
             Rejection::InvalidArgument(_) => "INVALID_ARGUMENT",

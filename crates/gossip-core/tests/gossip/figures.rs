@@ -1,5 +1,5 @@
 //! The figures of `make bench`, up to 100 nodes, and the rounds of 1000. Worlds repeat exactly, so bounds on what was measured (which is
-//! in `docs/gossip.md`) are half as much again at most.
+//! in `docs/architecture.md`) are half as much again at most.
 
 use std::time::Duration;
 

@@ -13,7 +13,7 @@ use super::{Doors, Locks};
 /// Who is let in, and how.
 #[derive(Args, Clone, Debug, Default)]
 pub struct DoorArgs {
-    /// Speak TLS: this node's certificate in PEM, as `gossipctl certs node` makes it. Read again when it changes, as are the next two
+    /// Use TLS with this certificate (PEM), from `gossipctl certs node`. TLS files are reloaded when they change
     #[arg(long, env = "GOSSIP_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
     /// The key of --tls-cert
@@ -32,7 +32,7 @@ pub struct DoorArgs {
     /// `system:serviceaccount:search:crawler worker/search`. Read again when it changes
     #[arg(long, env = "GOSSIP_GRANTS", value_name = "FILE")]
     pub grants: Option<PathBuf>,
-    /// With --tls-cert: also let in who speaks no TLS, with all rights, until every node and client does
+    /// With --tls-cert: also accept plaintext callers, with full access
     #[arg(long, env = "GOSSIP_PLAIN", value_enum)]
     pub plain: Option<Plain>,
     /// Without --tls-cert: confirm that every caller may do everything

@@ -93,7 +93,7 @@ async fn outlives_its_leader(published: bool) {
     let killed = client.now();
     guard.checkpoint(client.op_id(), Cursor::at("k")).await.unwrap();
     // Only a renewal that was sent after the kill can make the belief last this long.
-    while guard.believed_until() <= killed.after(LEASE * 9 / 10) {
+    while guard.believed_until() <= killed.after(LEASE.mul_f64(1.0 - gossip_client::DRIFT_MARGIN)) {
         assert_eq!(guard.check(), Ok(()));
         sleep(Duration::from_millis(10)).await;
     }

@@ -20,17 +20,17 @@ pub struct Envelope {
 /// Maelstrom's error codes, as far as this node uses them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
-    /// Indefinite: no outcome in time.
+    /// Indefinite: a forwarded command got no response in 5 s, or no leader recorded a committed offset.
     Timeout = 0,
     /// Definite: no such request here.
     NotSupported = 10,
-    /// Definite: not now.
+    /// Definite: there is no leader, or the node is not yet initialised.
     TemporarilyUnavailable = 11,
-    /// Definite: the request makes no sense.
+    /// Definite: a field is missing or has the wrong type.
     MalformedRequest = 12,
-    /// Indefinite: the outcome is not known.
+    /// Indefinite: the leader changed while the command was in the log.
     Crash = 13,
-    /// Definite: it cannot be done.
+    /// Definite: a counter would overflow 64 bits.
     Abort = 14,
     /// Definite: the key was never written.
     KeyDoesNotExist = 20,

@@ -1,7 +1,34 @@
 //! Who is in the cluster and who answers: SWIM with Lifeguard, sans-IO.
 //!
 //! Sources: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002; A. Dadgar, J. Phillips, J. Currey, "Lifeguard: Local Health
-//! Awareness for More Accurate Failure Detection", DSN-W 2018 (arXiv 1707.00788). What differs is said in `docs/gossip.md`.
+//! Awareness for More Accurate Failure Detection", DSN-W 2018 (arXiv 1707.00788).
+//! Its settings are Lifeguard's: see [`Config`].
+//!
+//! # Differences from the papers
+//!
+//! * Three-node clusters expect one confirmation. With none, they would suspect too quickly.
+//! * A node treats a reported death as a suspicion with the minimum timeout. Otherwise deaths would outrun refutations when a partition heals.
+//! * Nodes ignore what a dead node says about others. Otherwise a node that cannot receive would accuse every peer.
+//! * After a pause, a node reads pending messages before it suspects a peer.
+//! * Nodes occasionally contact dead peers, so partitions heal automatically.
+//! * Nodes ignore the death of an unknown node. Otherwise forgotten nodes would reappear.
+//!
+//! # Restarts
+//!
+//! A node numbers each start from the wall clock. If the clock went back, the node raises that number after its first exchange. Twelve random bits keep such
+//! starts distinct.
+//!
+//! # Slow nodes
+//!
+//! `crates/gossip-core/tests/gossip` checks these properties, with and without message loss:
+//!
+//! * A node that pauses for 4 s of every 6 s stays alive.
+//! * Pauses, slow messages and one-way links at one node never get another declared dead.
+//! * A healing partition causes no new deaths.
+//! * A node with slow messages rarely suspects others.
+//! * In a five-node cluster, all nodes detect a crash within 16 s.
+//!
+//! Two nodes with no path between them may declare each other dead. Message loss can put a healthy node under brief suspicion.
 
 mod claims;
 mod config;

@@ -300,7 +300,7 @@ fn cost(nodes: usize) -> (usize, f64) {
     (operations, net.messages as f64 / operations as f64)
 }
 
-/// What bounds five nodes stands in `docs/maelstrom.md`.
+/// What bounds five nodes stands in `docs/testing.md`.
 #[test]
 fn logs_cost_less_than_one_message_an_operation_on_two_nodes() {
     for (nodes, least, most) in [(2, 2500, 0.7), (5, 5000, 1.4)] {

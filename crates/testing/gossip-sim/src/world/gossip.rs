@@ -273,7 +273,7 @@ impl World {
     }
 
     /// This node's view of each current member: its standing and its facts. Removed nodes are left out, because nodes
-    /// that join later never learn of them (`docs/gossip.md`).
+    /// that join later never learn of them (see `gossip_core::gossip::membership`).
     fn view(&self, place: usize) -> Option<Value> {
         let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;
         let mut seen = Map::new();
