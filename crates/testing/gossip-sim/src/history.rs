@@ -28,7 +28,8 @@ fn number(n: u64) -> Value {
 /// The log position of an answer. A read has only an index.
 pub fn log(place: Decided) -> Value {
     let log = Value::map([("index", number(place.index))]);
-    if place.stamp == 0 {
+    // The lease clock also reads 0 in a cluster's first millisecond.
+    if place.stamp == 0 && place.effect == 0 {
         return log;
     }
     log.with("effect", number(place.effect)).with("clock", number(place.stamp))

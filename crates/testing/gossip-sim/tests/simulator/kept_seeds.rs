@@ -47,6 +47,11 @@ fn the_judge_hears_of_a_clock_that_was_bent_while_its_node_was_down() {
     assert_eq!(run(&Plan::new(261_243_945, Radioactive, Length::Short)).violation, None);
 }
 
+#[test]
+fn a_retry_in_the_first_millisecond_is_recorded_as_a_retry() {
+    assert_eq!(run(&Plan::new(300_074_920, Stormy, Length::Short)).violation, None);
+}
+
 #[cfg(feature = "mutants")]
 mod mutants {
     use super::*;
