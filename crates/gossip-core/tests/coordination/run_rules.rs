@@ -282,3 +282,23 @@ fn changed_at_is_the_index_of_the_last_change() {
     world.apply("r", 5, checkpoint("s", "w", 1, "c")).unwrap();
     assert_eq!(world.run("r").changed_at, changed, "a replay changes nothing");
 }
+
+#[test]
+fn a_restored_state_still_leaves_freeing_a_run_to_its_driver() {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    use gossip_core::consensus::StateMachine;
+
+    static DISCARDED: AtomicUsize = AtomicUsize::new(0);
+    let World { state, index, now, .. } = World::with_roots(vec![spec("a", "a", "b")]);
+    let snapshot = state.snapshot();
+    let mut state = state.discarding_with(|_| _ = DISCARDED.fetch_add(1, Relaxed));
+    state.clear();
+    assert_eq!(state.totals().shards, 0);
+    state.restore(&snapshot).unwrap();
+    for (step, op) in (1..).zip([Op::CancelRun { reason: "enough".into() }, Op::DeleteRun]) {
+        let command = Command { tenant: tenant_id("t"), run: run_id("r"), op_id: OpId(u128::from(900 + step)), op };
+        state.apply(index + step, Stamp(now), &command).unwrap();
+        assert_eq!(DISCARDED.load(Relaxed) as u64, step);
+    }
+}
