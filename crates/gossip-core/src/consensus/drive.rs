@@ -15,7 +15,6 @@ use super::requests::Pending;
 use super::rules;
 use super::waiters::Waiter;
 use crate::coordination::ids::Stamp;
-use crate::mutants::Mutant;
 
 impl<M: StateMachine> Group<M> {
     /// Runs raft until it has nothing more to say.
@@ -122,7 +121,7 @@ impl<M: StateMachine> Group<M> {
             new_term |= (old.term, old.vote) != (state.term, state.vote);
             log.set_hard_state(state.clone());
         }
-        if self.planted.is(Mutant::VoteNotPersisted)
+        if !rules::stores_vote(self.planted)
             && let Some(state) = &mut hard_state
         {
             state.vote = 0;

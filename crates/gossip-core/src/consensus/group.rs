@@ -21,7 +21,7 @@ use super::snapshots::own_share;
 use super::stall::Stall;
 use super::waiters::Waiters;
 use crate::coordination::ids::Stamp;
-use crate::mutants::{Mutant, Planted};
+use crate::mutants::Planted;
 use crate::time::Time;
 
 /// One node's part in a Raft group. See [`super::api`] for the contract with its driver.
@@ -100,7 +100,7 @@ impl<M: StateMachine> Group<M> {
             machine.restore(data.machine).map_err(|e| StartError(e.to_string()))?;
             (members, stamp, done) = (data.members, Stamp(data.stamp), data.done);
         }
-        if planted.is(Mutant::RestartDropsTail) && recovered.entries.len() > 1 {
+        if !rules::keeps_tail(planted) && recovered.entries.len() > 1 {
             recovered.entries.pop();
             let last = recovered.entries.last().map_or(0, |e| e.index);
             recovered.hard_state.commit = recovered.hard_state.commit.min(last);
@@ -440,8 +440,8 @@ fn raft_config(id: NodeId, config: &Config, applied: u64, planted: Planted) -> r
         applied,
         max_size_per_msg: config.max_message_bytes,
         max_inflight_msgs: config.max_inflight_messages,
-        check_quorum: !planted.is(Mutant::LeaseBasedRead),
-        batch_append: planted.is(Mutant::EntriesJoinedUnfollowed),
+        check_quorum: rules::checks_quorum(planted),
+        batch_append: !rules::joins_entries_itself(planted),
         pre_vote: true,
         read_only_option: raft::ReadOnlyOption::Safe,
         max_committed_size_per_ready: 16 << 20,

@@ -12,7 +12,6 @@ use super::waiters::Waiter;
 use crate::coordination::ids::OpId;
 #[cfg(feature = "mutants")]
 use crate::coordination::ids::Stamp;
-use crate::mutants::Mutant;
 use crate::time::Time;
 
 /// The head of a line of waiters, with the place and answer of its last refusal.
@@ -67,7 +66,7 @@ impl<M: StateMachine> Group<M> {
         let Some(clock) = &mut self.clock else { return self.refuse(token, Refusal::NotLeader { leader: None }) };
         let stamp = clock.stamp(self.now);
         #[cfg(feature = "mutants")]
-        let stamp = if self.planted.is(Mutant::WallClockLease) { self.stamp.max(Stamp(self.wall_ms)) } else { stamp };
+        let stamp = if rules::ignores_wall_clock(self.planted) { stamp } else { self.stamp.max(Stamp(self.wall_ms)) };
         let entry = LogCommand { stamp, command: &command };
         let proposed = self.raft.propose(Vec::new(), encode(&entry));
         self.jitter();
@@ -83,7 +82,7 @@ impl<M: StateMachine> Group<M> {
             return self.refuse(token, Refusal::NotLeader { leader: None });
         }
         let (index, term) = (self.raft.raft.raft_log.last_index(), self.raft.raft.term);
-        if self.planted.is(Mutant::AckBeforeCommit) {
+        if !rules::awaits_commit(self.planted) {
             // The planted bug: it is applied and answered before anybody else has the entry.
             let answer = self.machine.apply(index, stamp, &command);
             let place = Decided { index, effect: self.machine.effect(index), stamp: stamp.0 };
@@ -146,7 +145,7 @@ impl<M: StateMachine> Group<M> {
         while let Some(clock) = self.clock {
             let Some((key, waiter)) = self.waiters.next_due(clock.read(now)) else { break };
             let Waiter { token, command, until, refusal } = waiter;
-            if self.planted.is(Mutant::WaiterGrantedUnasked) {
+            if !rules::logs_waiters(self.planted) {
                 // The planted bug: the head's command is taken for decided at its place in line.
                 let answer = self.machine.apply(self.applied, self.stamp, &command);
                 let place = Decided { index: self.applied, effect: self.applied, stamp: self.stamp.0 };

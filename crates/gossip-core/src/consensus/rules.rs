@@ -49,3 +49,39 @@ pub(super) fn campaigns_while_installing(planted: Planted) -> bool {
 pub(super) fn reads_at_once(leads: bool, planted: Planted) -> bool {
     planted.is(Mutant::StaleRead) || (leads && planted.is(Mutant::LeaseBasedRead))
 }
+
+/// A vote is stored with its term.
+pub(super) fn stores_vote(planted: Planted) -> bool {
+    !planted.is(Mutant::VoteNotPersisted)
+}
+
+/// A restart keeps every stored entry.
+pub(super) fn keeps_tail(planted: Planted) -> bool {
+    !planted.is(Mutant::RestartDropsTail)
+}
+
+/// A leader resigns when no majority answers.
+pub(super) fn checks_quorum(planted: Planted) -> bool {
+    !planted.is(Mutant::LeaseBasedRead)
+}
+
+/// The group joins appends itself, because raft's own way is wrong.
+pub(super) fn joins_entries_itself(planted: Planted) -> bool {
+    !planted.is(Mutant::EntriesJoinedUnfollowed)
+}
+
+/// A caller gets its answer only after the commit.
+pub(super) fn awaits_commit(planted: Planted) -> bool {
+    !planted.is(Mutant::AckBeforeCommit)
+}
+
+/// A waiter's grant goes through the log like any other.
+pub(super) fn logs_waiters(planted: Planted) -> bool {
+    !planted.is(Mutant::WaiterGrantedUnasked)
+}
+
+/// Leases do not depend on the wall clock.
+#[cfg(feature = "mutants")]
+pub(super) fn ignores_wall_clock(planted: Planted) -> bool {
+    !planted.is(Mutant::WallClockLease)
+}

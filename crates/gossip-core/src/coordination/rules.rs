@@ -148,3 +148,18 @@ pub(super) fn first_cursor(parent: &Shard, planted: Planted) -> Option<Arc<Curso
 pub(super) fn rise(by: u64, planted: Planted) -> u64 {
     if planted.is(Mutant::RestoreKeepsFences) { 0 } else { by }
 }
+
+/// A retry gets its first answer, even after the lease has ended.
+pub(super) fn asks_op_log_first(planted: Planted) -> bool {
+    !planted.is(Mutant::OpLogAfterLease)
+}
+
+/// A snapshot includes the op log.
+pub(super) fn snapshots_op_log(planted: Planted) -> bool {
+    !planted.is(Mutant::SnapshotWithoutOpLog)
+}
+
+/// A claim takes a shard from the run that it names.
+pub(super) fn claims_in_named_run(planted: Planted) -> bool {
+    !planted.is(Mutant::RunOfClaimIgnored)
+}

@@ -13,10 +13,11 @@ use super::ids::{Fence, OpId, RunId, ShardId, Stamp};
 use super::oplog::{CommandHash, Entry, OpLog, Outcome, RunMark};
 use super::paged::PagedVec;
 use super::range::Range;
+use super::rules;
 use super::shard::{Root, Shard, Slot};
 use crate::consensus::Garbage;
 use crate::level::Level;
-use crate::mutants::{Mutant, Planted};
+use crate::mutants::Planted;
 
 /// What one entry of the log brings along beside its command.
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +114,7 @@ impl Run {
     /// the entry in which it took place.
     pub(super) fn apply(&mut self, cx: &Context, command: &Command) -> Result<(Answer, u64), Rejection> {
         let slot = command.op.shard().map(|name| self.slot(name)).transpose()?;
-        if cx.planted.is(Mutant::OpLogAfterLease) {
+        if !rules::asks_op_log_first(cx.planted) {
             self.admit(cx, slot, &command.op)?;
         }
         if let Some(first) = self.log.find(command.op_id, cx.payload, cx.planted)? {

@@ -8,11 +8,12 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::rules;
 use super::shard::Pace;
 use super::state::{Data, State, Tenant};
 use crate::consensus::{Encoder, RestoreError};
 use crate::level::Level;
-use crate::mutants::{Mutant, Planted};
+use crate::mutants::Planted;
 
 /// The format of level 0: [`Data`].
 const PLAIN: u8 = 2;
@@ -40,7 +41,7 @@ impl State {
         let Data { quotas, tenants, idle, .. } = &self.data;
         let tenants = tenants.iter().map(|(name, tenant)| (name.clone(), frozen(tenant))).collect();
         let (mut data, level) = (Data { quotas: quotas.clone(), tenants, idle: idle.clone(), ..self.data }, self.level);
-        if self.planted.is(Mutant::SnapshotWithoutOpLog) {
+        if !rules::snapshots_op_log(self.planted) {
             data.tenants.values_mut().flat_map(|tenant| tenant.runs.values_mut()).for_each(|run| run.log.clear());
         }
         Box::new(move || encode(&data, level))

@@ -15,7 +15,7 @@ use super::rules;
 use super::run::{Context, Quota, Run};
 use crate::consensus::Garbage;
 use crate::level::Level;
-use crate::mutants::{Mutant, Planted};
+use crate::mutants::Planted;
 
 /// The replicated state machine of the service.
 ///
@@ -157,7 +157,7 @@ impl State {
     fn mutate_run(&mut self, index: u64, payload: CommandHash, command: &Command) -> Result<Answer, Rejection> {
         let Data { quotas, clock, tenants, .. } = &mut self.data;
         let tenant = tenants.get_mut(&command.tenant).ok_or(Rejection::RunNotFound)?;
-        let any = self.planted.is(Mutant::RunOfClaimIgnored) && matches!(command.op, Op::Claim { .. });
+        let any = !rules::claims_in_named_run(self.planted) && matches!(command.op, Op::Claim { .. });
         let first = tenant.runs.keys().next().filter(|_| any).cloned();
         let run = tenant.runs.get_mut(first.as_ref().unwrap_or(&command.run)).ok_or(Rejection::RunNotFound)?;
         let shards = Quota {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use super::fact::{Delta, Fact, Invalid, MAX_KEYS, Version, check};
 use crate::gossip::membership::NodeId;
-use crate::mutants::{Mutant, Planted};
+use crate::gossip::rules;
+use crate::mutants::Planted;
 
 #[derive(Clone, Debug, Default)]
 struct Owned {
@@ -66,12 +67,12 @@ impl Facts {
     pub fn has_more(&self, owner: NodeId, theirs: Version) -> bool {
         let ours = self.version(owner);
         // The planted bug compares nothing, so that whoever speaks last is right.
-        ours > theirs || (self.planted.is(Mutant::OlderFactOverwrites) && ours != theirs)
+        ours > theirs || (!rules::newer_fact_wins(self.planted) && ours != theirs)
     }
 
     /// What a node that has `theirs` lacks of an owner's facts. `None` if it lacks nothing.
     pub fn delta(&self, owner: NodeId, theirs: Version) -> Option<Delta> {
-        if self.planted.is(Mutant::GossipOwnFactsOnly) && owner != self.me {
+        if !rules::relays_facts(self.planted) && owner != self.me {
             return None;
         }
         let owned = self.owners.get(&owner)?;
@@ -79,7 +80,7 @@ impl Facts {
         if !self.has_more(owner, theirs) {
             return None;
         }
-        let all = theirs.incarnation != incarnation || self.planted.is(Mutant::OlderFactOverwrites);
+        let all = theirs.incarnation != incarnation || !rules::newer_fact_wins(self.planted);
         let after = if all { 0 } else { theirs.counter };
         let mut facts: Vec<Fact> = owned
             .facts
@@ -101,7 +102,7 @@ impl Facts {
         } else {
             delta.incarnation == held.incarnation && delta.after <= held.counter
         };
-        let overwrite = self.planted.is(Mutant::OlderFactOverwrites);
+        let overwrite = !rules::newer_fact_wins(self.planted);
         if delta.owner == self.me || !(fits || overwrite) {
             return Vec::new();
         }

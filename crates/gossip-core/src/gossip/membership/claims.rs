@@ -3,7 +3,7 @@
 use super::machine::{Effect, Membership};
 use super::member::{Claim, MAX_MEMBERS, Member, NodeId, Standing, Status};
 use super::suspicion::Suspicion;
-use crate::mutants::Mutant;
+use crate::gossip::rules;
 use crate::time::Time;
 
 impl Membership {
@@ -68,7 +68,7 @@ impl Membership {
     /// Counts one more accuser. A confirmation that is new is passed on, so that it shortens the suspicion everywhere.
     pub(super) fn confirm(&mut self, node: NodeId, incarnation: u64, by: NodeId) {
         let Some(suspicion) = self.suspicions.get_mut(&node) else { return };
-        if !self.planted.is(Mutant::SuspicionIgnoresConfirmations) && suspicion.confirm(&self.config, by) {
+        if rules::counts_confirmations(self.planted) && suspicion.confirm(&self.config, by) {
             let standing = Standing { incarnation, status: Status::Suspect };
             self.news.push(Claim { node, standing, by, address: String::new() });
         }
@@ -77,7 +77,7 @@ impl Membership {
     /// A death is believed by none that has not suspected for the shortest time itself: it counts as every confirmation.
     /// So a node that woke up, or was cut off, cannot bury the others with what it concluded in its darkness.
     fn hear_death(&mut self, now: Time, claim: &Claim, held: Standing) {
-        if self.planted.is(Mutant::DeathBelievedUnheard) && claim.standing > held {
+        if !rules::doubts_reported_death(self.planted) && claim.standing > held {
             return self.take(now, claim);
         }
         let suspected = Standing { incarnation: claim.standing.incarnation, status: Status::Suspect };
@@ -137,7 +137,7 @@ impl Membership {
     }
 
     fn is_not_heard(&self, node: NodeId) -> bool {
-        !self.planted.is(Mutant::DeadAreHeard)
+        rules::ignores_the_dead(self.planted)
             && self.members.get(&node).is_some_and(|member| !member.standing.status.is_live())
     }
 
@@ -166,7 +166,7 @@ impl Membership {
     /// Takes an incarnation above `incarnation`, with the mark of this life, tells the others, and returns it.
     pub fn rise_above(&mut self, incarnation: u64) -> u64 {
         self.incarnation = self.incarnation.max(incarnation);
-        if !self.planted.is(Mutant::RefutationKeepsIncarnation) {
+        if rules::refutation_raises_incarnation(self.planted) {
             self.incarnation = self.above(self.incarnation);
         }
         self.effects.push_back(Effect::Changed { node: self.id, status: Status::Alive });

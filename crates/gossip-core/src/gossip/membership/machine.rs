@@ -15,7 +15,8 @@ use super::probes::Probe;
 use super::relays::Relays;
 use super::ring::Ring;
 use super::suspicion::Suspicion;
-use crate::mutants::{Mutant, Planted};
+use crate::gossip::rules;
+use crate::mutants::Planted;
 use crate::time::Time;
 
 /// What the failure detectors of two nodes say to each other. Claims ride along, see [`Effect::Send`].
@@ -124,7 +125,7 @@ impl Membership {
         // From a stream of its own, so that all that a seed leads to is the same with any mark.
         let mut marks = random.clone();
         marks.set_stream(1);
-        let mark = if planted.is(Mutant::LivesShareIncarnations) { 0 } else { marks.random_range(0..1 << MARK_BITS) };
+        let mark = if rules::marks_incarnations(planted) { marks.random_range(0..1 << MARK_BITS) } else { 0 };
         // Nodes that start together must not probe together.
         let next_probe = now + config.probe_interval.mul_f64(random.random_range(0.0..1.0));
         let mut membership = Membership {
@@ -138,7 +139,7 @@ impl Membership {
             ring: Ring::default(),
             suspicions: BTreeMap::new(),
             graves: BTreeSet::new(),
-            health: Health::new(if planted.is(Mutant::NoLocalHealth) { 0 } else { config.max_health }),
+            health: Health::new(if rules::tracks_own_health(planted) { config.max_health } else { 0 }),
             probe: None,
             next_probe,
             last_seq: 0,
@@ -207,7 +208,7 @@ impl Membership {
 
     /// This process did nothing for `by`: what it waited for may lie unread in front of it. Accuses nobody of the silence.
     pub fn stalled(&mut self, now: Time, by: Duration) {
-        if self.planted.is(Mutant::NoStallDetection) {
+        if !rules::detects_stalls(self.planted) {
             return;
         }
         self.health.worse(1);
@@ -263,7 +264,7 @@ impl Membership {
     pub fn claim(&self, node: NodeId) -> Option<Claim> {
         let standing = self.standing(node)?;
         let address = if node == self.id { self.address.clone() } else { self.members.get(&node)?.address.clone() };
-        let suspicion = self.suspicions.get(&node).filter(|_| !self.planted.is(Mutant::HearsayConfirms));
+        let suspicion = self.suspicions.get(&node).filter(|_| rules::names_accuser(self.planted));
         let by = suspicion.map_or(self.id, |suspicion| suspicion.accuser(self.id));
         Some(Claim { node, standing, by, address })
     }

@@ -2,7 +2,7 @@
 
 use super::machine::{Membership, ProbeMessage};
 use super::member::{NodeId, Status};
-use crate::mutants::Mutant;
+use crate::gossip::rules;
 use crate::time::Time;
 
 /// One probe.
@@ -83,7 +83,7 @@ impl Membership {
     pub(super) fn acked(&mut self, from: NodeId, seq: u32) {
         let planted = self.planted;
         let expected = |probe: &mut Probe| {
-            let helpers = if planted.is(Mutant::NackForgetsHelper) { &probe.silent } else { &probe.asked };
+            let helpers = if rules::remembers_helpers(planted) { &probe.asked } else { &probe.silent };
             probe.seq == seq && (probe.target == from || helpers.contains(&from))
         };
         if self.probe.take_if(expected).is_some() {
