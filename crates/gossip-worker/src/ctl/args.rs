@@ -105,8 +105,8 @@ pub struct Global {
     /// Read the node's local state, which may be out of date
     #[arg(long, global = true)]
     pub stale: bool,
-    /// Read once the node has applied this log entry (a response's `index`)
-    #[arg(long, value_name = "INDEX", conflicts_with = "stale", global = true)]
+    /// Read the node's local state once it has applied this entry (`index` in --json)
+    #[arg(long, value_name = "INDEX", global = true)]
     pub at_least: Option<u64>,
     /// Print results and errors as JSON
     #[arg(long, global = true)]

@@ -145,7 +145,8 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
 
 /// What the lease clock shows. In a read it stands still while nothing is written, so that an expired lease would look live.
 async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
-    let now = client.status().await.map_or(0, |node| node.lease_clock_now_ms);
+    // The status has no log position, and must not erase that of the read.
+    let now = with_place(client.status()).await.0.map_or(0, |node| node.lease_clock_now_ms);
     now.max(read.lease_clock_ms)
 }
 

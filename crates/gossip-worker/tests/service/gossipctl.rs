@@ -149,6 +149,9 @@ fn a_run_from_its_creation_to_its_deletion() {
     node.json("release crawl a --worker w1 --fence 1");
     assert!(residual["index"].as_u64() > grant["index"].as_u64() && grant["index"].as_u64() > Some(0));
     let shard = node.json(&format!("--at-least {} shard get crawl a", residual["index"]));
+    for read in [&shard, &node.json("--stale --at-least 1 shard list crawl")] {
+        assert!(read["index"].as_u64() >= residual["index"].as_u64(), "{read}");
+    }
     assert_eq!(shard["stale"], json!(true));
     assert_eq!(shard["cursor"], json!({ "key": "dog", "token": "0x0001" }));
     assert_eq!((&shard["end"], &shard["lease"]), (&json!("f"), &Value::Null));
