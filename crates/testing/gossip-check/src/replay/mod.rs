@@ -11,7 +11,7 @@ mod play;
 use crate::facts::is_of_service;
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Op, calls};
-use crate::service::Wrong;
+use crate::service::{Missing, Wrong};
 use lost::Lost;
 use play::Play;
 
@@ -26,6 +26,26 @@ impl Found<'_> {
     }
 }
 
+/// The service always sends these keys, so a missing one is the recorder's fault.
+fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
+    let Some(op) = call.completion.filter(|op| events::place(op, "index").is_some()) else { return Ok(()) };
+    let keys: &[&str] = match call.f() {
+        "acquire" | "claim" => &["shard", "fence", "granted", "deadline"],
+        "renew" => &["granted", "deadline"],
+        "unpark" => &["fence"],
+        _ => &[],
+    };
+    let missing = if call.ok() {
+        keys.iter().copied().find(|key| op.value.get(key).is_none())
+    } else {
+        op.error.is_none().then_some("error")
+    };
+    missing.map_or(Ok(()), |key| {
+        let message = format!("is missing in the answer to :{}", call.f());
+        Err(HistoryError { line: op.index + 1, index: Some(op.index), message, ..Missing(key).of(call) })
+    })
+}
+
 /// Replays a history. Returns `None` if an answer lacks its log index, or a run's creation is not recorded.
 ///
 /// # Errors
@@ -36,6 +56,7 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     if !events::is_complete(&calls) {
         return Ok(None);
     }
+    calls.iter().try_for_each(check_answer_keys)?;
     let events = events::events(&calls);
     let mut found = Found { calls: &calls, broken: Vec::new() };
     events::order(&events, &calls, rates_are_sane, &mut found);

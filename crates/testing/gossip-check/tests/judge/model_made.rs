@@ -220,6 +220,11 @@ fn each_success_that_must_be_a_refusal_breaks_its_promise() {
             |op| {
                 let log = op.ext.get("log").unwrap().clone();
                 op.value = op.value.clone().with("granted", log.get("clock").cloned());
+                for (key, value) in [("fence", 1_000), ("deadline", 1_000_000)] {
+                    if op.value.get(key).is_none() {
+                        op.value.set(key, Value::Int(value));
+                    }
+                }
                 op.ext.set("log", log.clone().with("effect", log.get("index").cloned()));
                 (op.typ, op.error) = (OpType::Ok, None);
             },
@@ -235,4 +240,15 @@ fn what_is_forgotten_breaks_its_promise() {
     breaks("S5", "an op id", first(is_repeated), refuse("lease-expired"));
     breaks("S8", "a run", first(|op| op.f == "read-run"), refuse("run-not-found"));
     breaks("S8", "a shard", first(|op| op.f == "acquire"), refuse("shard-not-found"));
+}
+
+#[test]
+fn a_key_that_is_missing_in_an_answer_is_an_error_of_the_file() {
+    for (typ, key) in [(OpType::Ok, "fence"), (OpType::Fail, "error")] {
+        let mut ops = history(1);
+        let at = ops.iter().position(|op| op.f == "acquire" && op.typ == typ).unwrap();
+        (ops[at].value, ops[at].error) = (ops[at - 1].value.clone(), None);
+        let error = judge(&ops, &Options::default()).unwrap_err();
+        assert_eq!((error.index, error.field.as_deref()), (Some(ops[at].index), Some(key)));
+    }
 }
