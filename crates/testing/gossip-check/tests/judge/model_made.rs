@@ -222,7 +222,7 @@ fn each_success_that_must_be_a_refusal_breaks_its_promise() {
                 op.value = op.value.clone().with("granted", log.get("clock").cloned());
                 for (key, value) in [("fence", 1_000), ("deadline", 1_000_000)] {
                     if op.value.get(key).is_none() {
-                        op.value.set(key, Value::Int(value));
+                        op.value = op.value.clone().with(key, Value::Int(value));
                     }
                 }
                 op.ext.set("log", log.clone().with("effect", log.get("index").cloned()));
