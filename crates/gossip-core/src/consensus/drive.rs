@@ -213,7 +213,8 @@ impl<M: StateMachine> Group<M> {
         self.stamp = stamp;
         let answer = self.machine.apply(entry.index, stamp, &command);
         if self.leads() {
-            for key in self.machine.released_by(&command, &answer) {
+            let released = self.machine.released_by(&command, &answer, &mut self.waiters.keys());
+            for key in released {
                 self.waiters.wake(&key);
             }
         }

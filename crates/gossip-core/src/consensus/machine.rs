@@ -39,8 +39,15 @@ pub trait StateMachine: Debug {
     /// the latest. `None`: the answer is final.
     fn blocked_on(&self, command: &Self::Command, answer: &Self::Answer) -> Option<(Self::WaitKey, Stamp)>;
 
-    /// What became free when `command` was answered so: waiters on these keys are worth asking again.
-    fn released_by(&self, command: &Self::Command, answer: &Self::Answer) -> Vec<Self::WaitKey>;
+    /// The keys whose waiters are worth asking again after this answer. Keys that are not among `_waiting` may be left out.
+    fn released_by(
+        &self,
+        _: &Self::Command,
+        _: &Self::Answer,
+        _waiting: &mut dyn Iterator<Item = &Self::WaitKey>,
+    ) -> Vec<Self::WaitKey> {
+        Vec::new()
+    }
 
     /// From here on this level's rules count, and its form for [`StateMachine::snapshot`] and [`StateMachine::restore`]. The level is 0
     /// before the first call. A machine whose rules and form never changed has nothing to do.

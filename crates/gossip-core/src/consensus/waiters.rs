@@ -45,6 +45,10 @@ impl<M: StateMachine> Waiters<M> {
         self.count
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = &M::WaitKey> {
+        self.lines.keys()
+    }
+
     /// Puts a newcomer at the end of its line.
     pub(super) fn join(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
         let line = self.lines.entry(key).or_insert_with(|| Line { waiting: VecDeque::new(), asking: false, wake });

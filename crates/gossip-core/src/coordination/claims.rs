@@ -42,12 +42,6 @@ impl Claims {
         }
     }
 
-    /// Forgets all.
-    pub(super) fn clear(&mut self) {
-        self.free.clear();
-        self.leased.clear();
-    }
-
     /// The shard without a live lease whose turn it is. Each expired lease is looked at once, so a claim costs
     /// O(log n) on average also when a crash let thousands of leases expire at one moment.
     pub(super) fn first_free(&mut self, shards: &PagedVec<Shard>, live: impl Fn(Stamp) -> bool) -> Option<Slot> {

@@ -8,7 +8,7 @@ use super::ids::{Fence, RunId, ShardId, TenantId};
 use super::limits::{MAX_ROOTS, OP_LOG_PER_SHARD};
 use super::range::{Key, Range};
 use super::run::Run;
-use super::shard::{Shard, Slot};
+use super::shard::Shard;
 use super::state::State;
 use crate::mutants::Planted;
 
@@ -116,7 +116,7 @@ fn check_run((counted, there): (u64, u64), run: &Run, planted: Planted) -> Check
     })?;
     check_references(run)?;
     for shard in run.shards.iter() {
-        check_shard(run, shard, planted)?;
+        check_shard(run, &shard, planted)?;
     }
     check_counts(run)?;
     check_claims(run)?;
@@ -126,7 +126,7 @@ fn check_run((counted, there): (u64, u64), run: &Run, planted: Planted) -> Check
 /// Slots come first: the other checks follow them.
 fn check_references(run: &Run) -> Checked {
     let slots = run.shards.len() as u64;
-    let shards: Vec<&Shard> = run.shards.iter().collect();
+    let shards: Vec<&Shard> = run.shards.records.iter().collect();
     let (roots, children) = shards.split_at_checked(run.roots.len()).unwrap_or((&shards, &[]));
     for (slot, shard) in (0..).zip(roots) {
         let right = shard.parent.is_none() && shard.root == slot;
@@ -145,12 +145,11 @@ fn check_references(run: &Run) -> Checked {
     })?;
     let end = run.log.slots().max().map_or(0, |last| last + 1);
     ensure(end <= slots, Rule::Bookkeeping, None, || format!("the op log names {end} shards of {slots}"))?;
-    let kept = run.shards.iter().fold((0, 0), |(n, bytes), shard| (n + shard.recent.len(), bytes + shard.recent_bytes));
+    let kept = shards.iter().fold((0, 0), |(n, bytes), shard| (n + shard.recent.len(), bytes + shard.recent_bytes));
     ensure(kept == run.log.evictable(), Rule::Bookkeeping, None, || {
         format!("the shards list {kept:?} evictable answers and bytes, the op log {:?}", run.log.evictable())
     })?;
-    let named = run.names.len() == run.shards.len()
-        && (0..).zip(run.shards.iter()).all(|(slot, shard): (Slot, &Shard)| run.names.get(&shard.name) == Some(&slot));
+    let named = (0..).zip(&shards).all(|(slot, shard)| run.shards.find(&shard.name) == Some(slot));
     ensure(named, Rule::Bookkeeping, None, || "the index of names does not match the shards".into())?;
     let roots = run.roots.len();
     ensure(roots <= MAX_ROOTS, Rule::Bookkeeping, None, || format!("there are {roots} roots"))
@@ -179,27 +178,31 @@ fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
 }
 
 fn check_counts(run: &Run) -> Checked {
-    let mut counts = ShardCounts::default();
-    run.shards.iter().for_each(|shard| *counts.of(shard.status) += 1);
-    ensure(counts == run.counts, Rule::Bookkeeping, None, || format!("there are {counts:?}, counted {:?}", run.counts))
+    let (mut counts, mut highest) = (ShardCounts::default(), Fence::default());
+    for shard in run.shards.iter() {
+        *counts.of(shard.status) += 1;
+        highest = highest.max(shard.fence);
+    }
+    let (found, indexed) = ((counts, highest), (run.shards.counts(), run.shards.highest_fence()));
+    ensure(found == indexed, Rule::Bookkeeping, None, || format!("the shards have {found:?}, their index {indexed:?}"))
 }
 
 fn check_claims(run: &Run) -> Checked {
     let mut filed = 0;
     for (slot, free) in run.claims.iter() {
-        let shard = run.shard(slot);
+        let shard = &*run.shard(slot);
         filed += 1;
         // One that is filed as free may have a lease that a claim found expired; one with a deadline has a lease.
         let right = shard.status == ShardStatus::Active && (free || shard.lease.is_some());
         ensure(right, Rule::Bookkeeping, Some(shard), || "the index of claims does not match it".into())?;
     }
-    let active = run.counts.active;
+    let active = run.shards.counts().active;
     ensure(filed == active, Rule::Bookkeeping, None, || format!("{active} shards are Active, {filed} can be claimed"))
 }
 
 /// The leaves (all shards but Split) own what the roots own, each key once.
 fn check_coverage(run: &Run) -> Checked {
-    let leaves = run.shards.iter().filter(|shard| shard.status != ShardStatus::Split);
+    let leaves = run.shards.records.iter().filter(|shard| shard.status != ShardStatus::Split);
     let leaves = union(leaves.map(|shard| &*shard.range))?;
     let roots = union(run.roots.iter().map(|root| &*root.range))?;
     ensure(leaves == roots, Rule::Coverage, None, || "the leaves do not cover what the roots do".into())

@@ -47,7 +47,7 @@ impl Run {
             ShardStatus::Parked => return Err(Rejection::ShardParked),
             status => return Err(Rejection::ShardTerminal { status }),
         }
-        if rules::is_fenced_off(cx, shard, lease.fence) {
+        if rules::is_fenced_off(cx, &shard, lease.fence) {
             return Err(Rejection::FenceMismatch { current: shard.fence });
         }
         let Some(record) = &shard.lease else { return Err(Rejection::LeaseExpired) };
@@ -70,7 +70,7 @@ impl Run {
 
     pub(super) fn claim(&mut self, cx: &Context, worker: &WorkerId, lease_ms: u64) -> Result<Outcome, Rejection> {
         let live = |deadline| is_live(deadline, cx.now, cx.planted);
-        match self.claims.first_free(&self.shards, live) {
+        match self.claims.first_free(&self.shards.records, live) {
             Some(slot) => Ok(self.grant(cx, slot, worker, lease_ms)),
             None => {
                 let remaining_ms = self.claims.next_deadline().map(|deadline| deadline.since(cx.now));
@@ -118,7 +118,7 @@ impl Run {
 
     /// Moves the cursor, which may also stay at its key with another token.
     fn move_cursor(&mut self, cx: &Context, slot: Slot, cursor: &Cursor) -> Result<(), Rejection> {
-        let shard = &mut self.shards[slot as usize];
+        let shard = &mut self.shards.records[slot as usize];
         if !rules::owns(cx, shard, cursor) {
             return Err(Rejection::CursorOutOfRange);
         }

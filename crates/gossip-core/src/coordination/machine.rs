@@ -5,7 +5,7 @@ use super::command::Command;
 use super::error::Rejection;
 use super::ids::Stamp;
 use super::state::State;
-use super::waits::WaitKey;
+use super::waits::{WaitKey, woken_by};
 use crate::consensus::{Encoder, Garbage, RestoreError, StateMachine};
 use crate::level::Level;
 
@@ -36,8 +36,13 @@ impl StateMachine for State {
         self.wait_of(command, answer)
     }
 
-    fn released_by(&self, command: &Command, answer: &Self::Answer) -> Vec<WaitKey> {
-        self.woken_by(command, answer)
+    fn released_by(
+        &self,
+        command: &Command,
+        answer: &Self::Answer,
+        waiting: &mut dyn Iterator<Item = &WaitKey>,
+    ) -> Vec<WaitKey> {
+        woken_by(command, answer, waiting)
     }
 
     fn set_level(&mut self, level: Level) {

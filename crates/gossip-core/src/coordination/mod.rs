@@ -23,6 +23,7 @@ mod rules;
 mod run;
 mod runs;
 mod shard;
+mod shards;
 mod snapshot;
 mod splits;
 mod state;

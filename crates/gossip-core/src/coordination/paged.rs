@@ -135,7 +135,11 @@ impl<K: Copy + Ord, V: Clone> PagedMap<K, V> {
 }
 
 /// Writes `len` items as one sequence. In `postcard` a map is a sequence of pairs.
-fn write<S: Serializer>(to: S, len: usize, mut items: impl Iterator<Item: Serialize>) -> Result<S::Ok, S::Error> {
+pub(super) fn write<S: Serializer>(
+    to: S,
+    len: usize,
+    mut items: impl Iterator<Item: Serialize>,
+) -> Result<S::Ok, S::Error> {
     let mut sequence = to.serialize_seq(Some(len))?;
     items.try_for_each(|item| sequence.serialize_element(&item))?;
     sequence.end()

@@ -42,7 +42,7 @@ impl State {
             self.data.tenants.range((past(after), Bound::Unbounded)).filter(|(_, tenant)| !tenant.runs.is_empty());
         let summary = |(name, tenant): (&TenantId, &Tenant)| {
             let mut counts = ShardCounts::default();
-            tenant.runs.values().for_each(|run| counts.add(run.counts));
+            tenant.runs.values().for_each(|run| counts.add(run.shards.counts()));
             TenantSummary { tenant: name.clone(), runs: tenant.runs.len() as u64, counts }
         };
         let (tenants, more) = page(rest.map(summary), limit);
@@ -60,14 +60,13 @@ impl State {
 
 impl Run {
     fn list(&self, after: Option<&ShardId>, status: Option<ShardStatus>, limit: usize) -> View {
-        let all = self.names.range((past(after), Bound::Unbounded)).map(|(_, &slot)| slot);
-        let rest = all.filter(|&slot| status.is_none_or(|status| self.shard(slot).status == status));
+        let rest = self.shards.list(past(after), status);
         let (shards, more) = page(rest.map(|slot| self.view(slot)), limit);
         View::Shards { shards, more }
     }
 
     fn view(&self, slot: Slot) -> ShardView {
-        let Shard { name, root, parent, range, status, fence, lease, cursor, reason, pace, .. } = self.shard(slot);
+        let Shard { name, root, parent, range, status, fence, lease, cursor, reason, pace, .. } = &*self.shard(slot);
         ShardView {
             shard: name.clone(),
             parent: parent.map(|parent| self.shard(parent).name.clone()),

@@ -1,6 +1,6 @@
 //! One run: its shards, its op log, and the order in which a mutation of it is decided.
 
-use std::collections::BTreeMap;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use super::paged::PagedVec;
 use super::range::Range;
 use super::rules;
 use super::shard::{Root, Shard, Slot};
+use super::shards::Shards;
 use crate::consensus::Garbage;
 use crate::level::Level;
 use crate::mutants::Planted;
@@ -64,13 +65,9 @@ pub(super) struct Run {
     /// Children made by splits so far: the number of the next one.
     pub(super) children: u64,
     pub(super) roots: PagedVec<Root>,
-    pub(super) shards: PagedVec<Shard>,
+    pub(super) shards: Shards,
     pub(super) log: OpLog,
-    /// Derived from `shards`, like all that follows.
-    #[serde(skip)]
-    pub(super) names: BTreeMap<ShardId, Slot>,
-    #[serde(skip)]
-    pub(super) counts: ShardCounts,
+    /// Derived from `shards`.
     #[serde(skip)]
     pub(super) claims: Claims,
 }
@@ -85,14 +82,12 @@ impl Run {
             changed_at: index,
             children: 0,
             roots: PagedVec::default(),
-            shards: PagedVec::default(),
+            shards: Shards::default(),
             log: OpLog::default(),
-            names: BTreeMap::new(),
-            counts: ShardCounts::default(),
             claims: Claims::default(),
         };
         let entry = Entry::new(payload, index, None, run.mark(index));
-        run.log.record(op_id, entry, &mut run.shards);
+        run.log.record(op_id, entry, &mut run.shards.records);
         run
     }
 
@@ -102,9 +97,8 @@ impl Run {
             metadata: self.metadata.clone(),
             reason: self.reason.clone(),
             roots: self.roots.clone(),
-            shards: self.shards.clone(),
+            shards: self.shards.frozen(),
             log: self.log.clone(),
-            names: BTreeMap::new(),
             claims: Claims::default(),
             ..*self
         }
@@ -173,7 +167,7 @@ impl Run {
         Outcome::Run(Box::new(RunMark {
             status: self.status,
             roots: self.roots.len() as u64,
-            counts: self.counts,
+            counts: self.shards.counts(),
             changed_at: index,
         }))
     }
@@ -184,7 +178,7 @@ impl Run {
             _ => slot,
         };
         let entry = Entry::new(cx.payload, cx.index, owner, outcome);
-        self.log.record(command.op_id, entry, &mut self.shards);
+        self.log.record(command.op_id, entry, &mut self.shards.records);
     }
 
     /// The answer to a command that had this outcome, now or the first time. An outcome that cannot be this command's is a
@@ -241,42 +235,35 @@ impl Run {
     /// The run as it stands.
     pub(super) fn summary_now(&self, name: &RunId) -> RunSummary {
         let (status, roots) = (self.status, self.roots.len() as u64);
-        self.summary(name, &RunMark { status, roots, counts: self.counts, changed_at: self.changed_at })
+        self.summary(name, &RunMark { status, roots, counts: self.shards.counts(), changed_at: self.changed_at })
     }
 
     /// Where the shard of this name stands.
     pub(super) fn slot(&self, name: &ShardId) -> Result<Slot, Rejection> {
-        self.names.get(name).copied().ok_or(Rejection::ShardNotFound)
+        self.shards.find(name).ok_or(Rejection::ShardNotFound)
     }
 
-    pub(super) fn shard(&self, slot: Slot) -> &Shard {
-        &self.shards[slot as usize]
+    pub(super) fn shard(&self, slot: Slot) -> Cow<'_, Shard> {
+        self.shards.get(slot)
     }
 
-    /// Changes a shard's status, lease or range and keeps counts and index true. Other fields may be changed in place.
+    /// Changes a shard's status, fence, lease or range and keeps the indexes true. Other fields may be changed in place.
     pub(super) fn change(&mut self, slot: Slot, change: impl FnOnce(&mut Shard)) {
-        let shard = &mut self.shards[slot as usize];
-        self.claims.remove(slot, shard);
-        *self.counts.of(shard.status) -= 1;
-        change(shard);
-        *self.counts.of(shard.status) += 1;
-        self.claims.insert(slot, shard);
+        self.claims.remove(slot, &self.shards.get(slot));
+        self.shards.change(slot, change);
+        self.claims.insert(slot, &self.shards.get(slot));
     }
 
     /// Adds a shard and returns its slot.
     pub(super) fn add(&mut self, shard: Shard) -> Slot {
-        let slot = Slot::try_from(self.shards.len()).expect("the quota keeps shards below 2^32");
-        let taken = self.names.insert(shard.name.clone(), slot);
-        assert!(taken.is_none(), "two shards of one name: {}", shard.name);
-        *self.counts.of(shard.status) += 1;
-        self.claims.insert(slot, &shard);
-        self.shards.push(shard);
+        let slot = self.shards.push(shard);
+        self.claims.insert(slot, &self.shards.get(slot));
         slot
     }
 
     /// Adds a child of `parent` made by a split.
     pub(super) fn add_child(&mut self, cx: &Context, parent: Slot, range: Arc<Range>) -> Slot {
-        let Shard { name, root, .. } = self.shard(parent);
+        let Shard { name, root, .. } = &*self.shard(parent);
         let child = Shard::new(name.child(self.children), *root, Some(parent), range, cx.floor);
         self.children += 1;
         self.add(child)
@@ -284,21 +271,16 @@ impl Run {
 
     /// Makes anew all that is derived. The shards come out of a snapshot, without any of it.
     pub(super) fn reindex(&mut self) {
-        self.names.clear();
-        self.claims.clear();
-        self.counts = ShardCounts::default();
         // A snapshot holds each root's range twice.
-        for (root, shard) in self.roots.iter().zip(self.shards.iter_mut()) {
+        for (root, shard) in self.roots.iter().zip(self.shards.records.iter_mut()) {
             if shard.range == root.range {
                 shard.range = root.range.clone();
             }
         }
         for (slot, shard) in (0..).zip(self.shards.iter()) {
-            self.names.insert(shard.name.clone(), slot);
-            self.claims.insert(slot, shard);
-            *self.counts.of(shard.status) += 1;
+            self.claims.insert(slot, &shard);
         }
-        self.log.reindex(&mut self.shards);
+        self.log.reindex(&mut self.shards.records);
     }
 }
 

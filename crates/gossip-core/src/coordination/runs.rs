@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::answer::{RunStatus, ShardStatus};
+use super::answer::{RunStatus, ShardCounts};
 use super::command::{Op, ShardSpec};
 use super::error::Rejection;
 use super::limits::MAX_ROOTS;
@@ -30,7 +30,7 @@ impl Run {
     }
 
     fn admit_completion(&self, planted: Planted) -> Result<(), Rejection> {
-        let (active, parked) = (self.counts.active, self.counts.parked);
+        let ShardCounts { active, parked, .. } = self.shards.counts();
         if rules::is_finished(active + parked, planted) {
             return Ok(());
         }
@@ -45,13 +45,7 @@ impl Run {
             return;
         }
         (cx.discard)(Box::new(std::mem::take(&mut self.claims)));
-        for shard in self.shards.iter_mut().filter(|shard| !shard.status.is_terminal()) {
-            *self.counts.of(shard.status) -= 1;
-            shard.status = ShardStatus::Cancelled;
-            shard.lease = None;
-            shard.fence = shard.fence.next();
-            self.counts.cancelled += 1;
-        }
+        self.shards.cancel();
     }
 
     pub(super) fn register(&mut self, cx: &Context, specs: &[ShardSpec], start: bool) -> Result<(), Rejection> {
@@ -73,7 +67,7 @@ impl Run {
 
     fn check_names(&self, specs: &[ShardSpec]) -> Result<(), Rejection> {
         let mut seen = BTreeSet::new();
-        match specs.iter().find(|spec| self.names.contains_key(&spec.shard) || !seen.insert(&spec.shard)) {
+        match specs.iter().find(|spec| self.shards.find(&spec.shard).is_some() || !seen.insert(&spec.shard)) {
             Some(twice) => Err(Rejection::ShardExists { shard: twice.shard.to_string() }),
             None => Ok(()),
         }
@@ -85,7 +79,8 @@ impl Run {
         let mut ranges = Vec::with_capacity(specs.len());
         for spec in specs {
             let range = Arc::new(spec.range.clone());
-            let old = self.claims.neighbours(&range).into_iter().flatten().map(|slot| self.shard(slot));
+            let old =
+                self.claims.neighbours(&range).into_iter().flatten().map(|slot| &self.shards.records[slot as usize]);
             let old = old.map(|shard| (&shard.range, &shard.name));
             let before = new.range::<Range, _>(..&*range).next_back();
             let after = new.range::<Range, _>(&*range..).next();

@@ -71,7 +71,7 @@ fn encode(data: &Data, level: Level) -> Vec<u8> {
         return bytes;
     }
     let runs = data.tenants.values().flat_map(|tenant| tenant.runs.values());
-    let paces = runs.flat_map(|run| run.shards.iter()).map(|shard| &shard.pace).collect();
+    let paces = runs.flat_map(|run| run.shards.records.iter()).map(|shard| &shard.pace).collect();
     let deleted_at = data.tenants.values().flat_map(|tenant| &tenant.deleted_at).copied().collect();
     postcard::to_extend(&Added { paces, deleted_at }, bytes).expect(known)
 }
@@ -111,7 +111,7 @@ fn add(data: &mut Data, Added { paces, deleted_at }: Added) -> Result<(), Restor
     let (mut paces, mut deleted_at) = (paces.into_iter(), deleted_at.into_iter());
     for tenant in data.tenants.values_mut() {
         tenant.deleted_at = deleted_at.by_ref().take(tenant.deletions.len()).collect();
-        let shards = tenant.runs.values_mut().flat_map(|run| run.shards.iter_mut());
+        let shards = tenant.runs.values_mut().flat_map(|run| run.shards.records.iter_mut());
         shards.zip(paces.by_ref()).for_each(|(shard, pace)| shard.pace = pace);
     }
     Ok(())

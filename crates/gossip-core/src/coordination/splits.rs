@@ -13,7 +13,7 @@ use crate::mutants::Planted;
 
 impl Run {
     pub(super) fn split_replace(&mut self, cx: &Context, slot: Slot, cuts: &[Key]) -> Result<Outcome, Rejection> {
-        let parent = self.shard(slot);
+        let parent = &*self.shard(slot);
         let mut previous: Option<&Key> = None;
         for (i, cut) in cuts.iter().enumerate() {
             check_cut(parent, cut, cx.planted).map_err(|problem| refused(format!("cuts[{i}]"), problem))?;
@@ -34,13 +34,13 @@ impl Run {
         let mut children =
             ranges.iter().map(|range| self.add_child(cx, slot, range.clone())).collect::<Vec<_>>().into_iter();
         let first = children.next().expect("a split has two children at least");
-        let heir = &mut self.shards[first as usize];
+        let heir = &mut self.shards.records[first as usize];
         (heir.cursor, heir.pace.moved) = (cursor, moved);
         Ok(Outcome::Replaced { first, ranges })
     }
 
     pub(super) fn split_residual(&mut self, cx: &Context, slot: Slot, at: &Key) -> Result<Outcome, Rejection> {
-        let parent = self.shard(slot);
+        let parent = &*self.shard(slot);
         check_cut(parent, at, cx.planted).map_err(|problem| refused("at".into(), problem))?;
         cx.shards.admit(1)?;
 

@@ -124,7 +124,7 @@ impl State {
             totals.shards += tenant.shards;
             for run in tenant.runs.values() {
                 totals.op_log_entries += run.log.len() as u64;
-                totals.by_status.add(run.counts);
+                totals.by_status.add(run.shards.counts());
                 totals.leases += run.claims.live(self.data.clock);
             }
         }
@@ -232,8 +232,7 @@ impl State {
         if !rules::may_be_deleted(run.status, self.planted) {
             return Err(Rejection::RunNotEnded { status: run.status });
         }
-        let highest = run.shards.iter().map(|shard| shard.fence).max().unwrap_or_default();
-        tenant.floor = tenant.floor.max(highest);
+        tenant.floor = tenant.floor.max(run.shards.highest_fence());
         tenant.shards -= run.shards.len() as u64;
         (self.discard)(Box::new(tenant.runs.remove(&command.run)));
         tenant.deletions.push_back((command.op_id, payload));

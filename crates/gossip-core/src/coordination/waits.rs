@@ -1,6 +1,6 @@
 //! Who waits for what: acquires for their shard, claims for any shard of their run.
 
-use super::answer::{Answer, ShardStatus};
+use super::answer::Answer;
 use super::command::{Command, Op};
 use super::error::Rejection;
 use super::ids::{RunId, ShardId, Stamp, TenantId};
@@ -23,6 +23,11 @@ impl WaitKey {
     fn run(command: &Command) -> WaitKey {
         WaitKey::Run(command.tenant.clone(), command.run.clone())
     }
+
+    fn is_in_run_of(&self, command: &Command) -> bool {
+        let (WaitKey::Shard(tenant, run, _) | WaitKey::Run(tenant, run)) = self;
+        (tenant, run) == (&command.tenant, &command.run)
+    }
 }
 
 impl State {
@@ -31,8 +36,8 @@ impl State {
         let run = self.run(&command.tenant, &command.run).ok()?;
         match (&command.op, answer) {
             (Op::Acquire { shard, .. }, Err(Rejection::LeaseHeld { .. })) => {
-                let lease = run.shard(run.slot(shard).ok()?).lease.as_ref();
-                Some((WaitKey::shard(command, shard), lease.map_or(now, |lease| lease.deadline)))
+                let deadline = run.shard(run.slot(shard).ok()?).lease.as_ref().map(|lease| lease.deadline);
+                Some((WaitKey::shard(command, shard), deadline.unwrap_or(now)))
             }
             // Without an Active shard only an unpark or the run's end can change the answer: both wake.
             (Op::Claim { .. }, Err(Rejection::NoShardFree { .. })) => {
@@ -42,28 +47,25 @@ impl State {
             _ => None,
         }
     }
+}
 
-    /// Waiters are woken also for an answer that is final, such as that the shard is Done.
-    pub(super) fn woken_by(&self, command: &Command, answer: &Result<Answer, Rejection>) -> Vec<WaitKey> {
-        if answer.is_err() {
-            return Vec::new();
-        }
-        let run_key = || WaitKey::run(command);
-        match &command.op {
-            Op::Release { lease } | Op::SplitReplace { lease, .. } => {
-                vec![WaitKey::shard(command, &lease.shard), run_key()]
-            }
-            Op::Complete { lease, .. } | Op::Park { lease, .. } => vec![WaitKey::shard(command, &lease.shard)],
-            Op::Unpark { .. } | Op::SplitResidual { .. } | Op::CompleteRun => vec![run_key()],
-            Op::FailRun { .. } | Op::CancelRun { .. } => self.woken_by_end(command),
-            _ => Vec::new(),
-        }
+/// Waiters are woken also for an answer that is final, such as that the shard is Done.
+pub(super) fn woken_by<'a>(
+    command: &Command,
+    answer: &Result<Answer, Rejection>,
+    waiting: impl Iterator<Item = &'a WaitKey>,
+) -> Vec<WaitKey> {
+    if answer.is_err() {
+        return Vec::new();
     }
-
-    fn woken_by_end(&self, command: &Command) -> Vec<WaitKey> {
-        let shards = self.run(&command.tenant, &command.run).into_iter().flat_map(|run| run.shards.iter());
-        let cancelled = shards.filter(|shard| shard.status == ShardStatus::Cancelled);
-        let shard_keys = cancelled.map(|shard| WaitKey::shard(command, &shard.name));
-        shard_keys.chain([WaitKey::run(command)]).collect()
+    let run_key = || WaitKey::run(command);
+    match &command.op {
+        Op::Release { lease } | Op::SplitReplace { lease, .. } => {
+            vec![WaitKey::shard(command, &lease.shard), run_key()]
+        }
+        Op::Complete { lease, .. } | Op::Park { lease, .. } => vec![WaitKey::shard(command, &lease.shard)],
+        Op::Unpark { .. } | Op::SplitResidual { .. } | Op::CompleteRun => vec![run_key()],
+        Op::FailRun { .. } | Op::CancelRun { .. } => waiting.filter(|key| key.is_in_run_of(command)).cloned().collect(),
+        _ => Vec::new(),
     }
 }

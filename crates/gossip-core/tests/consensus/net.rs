@@ -43,7 +43,7 @@ impl StateMachine for List {
         answer.err().map(|stamp| ((), Stamp(stamp)))
     }
 
-    fn released_by(&self, command: &i64, _: &Self::Answer) -> Vec<()> {
+    fn released_by(&self, command: &i64, _: &Self::Answer, _: &mut dyn Iterator<Item = &()>) -> Vec<()> {
         if *command == 0 { vec![()] } else { vec![] }
     }
 

@@ -58,6 +58,35 @@ fn a_restored_state_goes_on_as_the_first() {
     }
 }
 
+/// Ending a run leaves its records as they are. Only a restored state has the cancellation on record.
+#[test]
+fn a_cancelled_run_reads_the_same_and_leaves_the_same_fences_after_a_restore() {
+    use ShardStatus::{Active, Cancelled, Done, Parked, Split};
+    // The shard with the highest fence is finished, or the cancellation raises its fence.
+    for (last, next_fence) in [(complete("a", "w", 2), 3), (park("a", "w", 2), 4)] {
+        let [kept, restored] = [false, true].map(|restore| {
+            let mut world = busy();
+            world.now += LEASE;
+            world.grant("a", "w");
+            world.ok("r", last.clone());
+            world.grant("b~1", "w");
+            world.ok("r", Op::CancelRun { reason: String::new() });
+            if restore {
+                world.state.restore(&world.state.snapshot()).unwrap();
+            }
+            let lists = [None, Some(Active), Some(Parked), Some(Done), Some(Split), Some(Cancelled)]
+                .map(|status| world.read(Query::Shards { run: run_id("r"), after: None, status, limit: 5 }));
+            let seen = (lists, world.run("r"), world.state.snapshot());
+            world.ok("r", Op::DeleteRun);
+            world.ok("r", Op::CreateRun { metadata: Vec::new() });
+            world.ok("r", register(vec![spec("a", "", "")], true));
+            assert_eq!(world.grant("a", "w").fence, Fence(next_fence));
+            seen
+        });
+        assert_eq!(kept, restored);
+    }
+}
+
 #[test]
 fn what_a_level_adds_is_not_written_before_it_and_comes_back_after() {
     let mut world = busy();

@@ -25,7 +25,9 @@ fn blocked(world: &mut World, op: Op) -> Option<(WaitKey, Stamp)> {
 fn woken(world: &mut World, op: Op) -> Vec<WaitKey> {
     let answer = world.call("r", op.clone());
     assert!(answer.is_ok(), "{answer:?}");
-    world.state.released_by(&command(op), &answer)
+    let other = |tenant, run| WaitKey::Shard(tenant_id(tenant), run_id(run), shard_id("b"));
+    let waiting = [on_shard("b"), other("t", "q"), other("u", "r"), on_run()];
+    world.state.released_by(&command(op), &answer, &mut waiting.iter())
 }
 
 #[test]
@@ -85,7 +87,7 @@ fn whatever_frees_or_finishes_a_shard_wakes_those_who_wait_for_it() {
 }
 
 #[test]
-fn an_ending_wakes_everyone() {
+fn an_ending_wakes_the_waiters_of_its_run() {
     let mut world = World::with_roots(vec![spec("a", "", "m"), spec("b", "m", "")]);
     world.grant("a", "w");
     world.ok("r", complete("a", "w", 1));
@@ -99,5 +101,5 @@ fn a_refusal_wakes_nobody() {
     let op = release("s", "w", 0);
     let answer = world.call("r", op.clone());
     assert_eq!(answer, Err(Rejection::LeaseExpired));
-    assert_eq!(world.state.released_by(&command(op), &answer), []);
+    assert_eq!(world.state.released_by(&command(op), &answer, &mut [on_shard("s")].iter()), []);
 }

@@ -64,10 +64,6 @@ impl StateMachine for Kv {
         None
     }
 
-    fn released_by(&self, _: &Command, _: &Answer) -> Vec<()> {
-        Vec::new()
-    }
-
     fn snapshot(&self) -> Vec<u8> {
         postcard::to_stdvec(&self.registers).expect("our own types can be encoded into memory")
     }

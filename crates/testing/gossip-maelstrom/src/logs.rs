@@ -100,10 +100,6 @@ impl StateMachine for Logs {
         None
     }
 
-    fn released_by(&self, _: &Command, _: &Answer) -> Vec<()> {
-        Vec::new()
-    }
-
     fn snapshot(&self) -> Vec<u8> {
         postcard::to_stdvec(self).expect("our own types can be encoded into memory")
     }

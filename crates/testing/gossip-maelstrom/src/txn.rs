@@ -57,10 +57,6 @@ impl StateMachine for Lists {
         None
     }
 
-    fn released_by(&self, _: &Vec<Op>, _: &Self::Answer) -> Vec<()> {
-        Vec::new()
-    }
-
     fn snapshot(&self) -> Vec<u8> {
         postcard::to_stdvec(&self.lists).expect("our own types can be encoded into memory")
     }

@@ -269,8 +269,13 @@ impl StateMachine for Watched {
         self.state.blocked_on(command, answer)
     }
 
-    fn released_by(&self, command: &Command, answer: &Outcome) -> Vec<WaitKey> {
-        self.state.released_by(command, answer)
+    fn released_by(
+        &self,
+        command: &Command,
+        answer: &Outcome,
+        waiting: &mut dyn Iterator<Item = &WaitKey>,
+    ) -> Vec<WaitKey> {
+        self.state.released_by(command, answer, waiting)
     }
 
     fn set_level(&mut self, level: Known) {

@@ -1,0 +1,151 @@
+//! The shards of one run. A run may have millions, so no call of a client visits them all.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::answer::{ShardCounts, ShardStatus};
+use super::ids::{Fence, ShardId};
+use super::paged::{self, PagedVec};
+use super::shard::{Shard, Slot};
+
+/// Encodes as the list that [`Shards::iter`] gives.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shards {
+    /// Read status, fence and lease through [`Shards::get`], and write them through [`Shards::change`].
+    pub(super) records: PagedVec<Shard>,
+    /// Every unfinished record counts as cancelled.
+    cancelled: bool,
+    /// By the status on record.
+    names: BTreeMap<ShardStatus, BTreeMap<ShardId, Slot>>,
+    highest: Highest,
+}
+
+/// The highest fence on record, and how many unfinished records have it. Fences never fall.
+#[derive(Clone, Copy, Debug, Default)]
+struct Highest {
+    fence: Fence,
+    unfinished: u64,
+}
+
+impl Highest {
+    fn insert(&mut self, shard: &Shard) {
+        if shard.fence > self.fence {
+            *self = Highest { fence: shard.fence, unfinished: 0 };
+        }
+        self.unfinished += self.share(shard);
+    }
+
+    fn remove(&mut self, shard: &Shard) {
+        self.unfinished -= self.share(shard);
+    }
+
+    fn share(self, shard: &Shard) -> u64 {
+        (shard.fence == self.fence && !shard.status.is_terminal()).into()
+    }
+}
+
+impl Shards {
+    pub(super) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(super) fn get(&self, slot: Slot) -> Cow<'_, Shard> {
+        self.current(&self.records[slot as usize])
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Cow<'_, Shard>> {
+        self.records.iter().map(|record| self.current(record))
+    }
+
+    fn current<'a>(&self, record: &'a Shard) -> Cow<'a, Shard> {
+        let status = self.status(record.status);
+        if status == record.status {
+            return Cow::Borrowed(record);
+        }
+        Cow::Owned(Shard { status, lease: None, fence: record.fence.next(), ..record.clone() })
+    }
+
+    fn status(&self, on_record: ShardStatus) -> ShardStatus {
+        if self.cancelled && !on_record.is_terminal() { ShardStatus::Cancelled } else { on_record }
+    }
+
+    pub(super) fn find(&self, name: &ShardId) -> Option<Slot> {
+        self.names.values().find_map(|names| names.get(name)).copied()
+    }
+
+    /// In the order of names. `None` lists every status.
+    pub(super) fn list(&self, from: Bound<&ShardId>, status: Option<ShardStatus>) -> impl Iterator<Item = Slot> {
+        let wanted = self.names.iter().filter(|(of, _)| status.is_none_or(|status| self.status(**of) == status));
+        let mut lists: Vec<_> = wanted.map(|(_, names)| names.range((from, Bound::Unbounded)).peekable()).collect();
+        std::iter::from_fn(move || {
+            let heads = lists.iter_mut().filter_map(|list| Some((list.peek()?.0, list)));
+            heads.min_by_key(|(name, _)| *name)?.1.next().map(|(_, slot)| *slot)
+        })
+    }
+
+    pub(super) fn counts(&self) -> ShardCounts {
+        let mut counts = ShardCounts::default();
+        for (status, names) in &self.names {
+            *counts.of(self.status(*status)) += names.len() as u64;
+        }
+        counts
+    }
+
+    pub(super) fn highest_fence(&self) -> Fence {
+        let Highest { fence, unfinished } = self.highest;
+        if self.cancelled && unfinished > 0 { fence.next() } else { fence }
+    }
+
+    pub(super) fn push(&mut self, shard: Shard) -> Slot {
+        let slot = Slot::try_from(self.len()).expect("the quota keeps shards below 2^32");
+        assert!(self.find(&shard.name).is_none(), "two shards of one name: {}", shard.name);
+        self.names.entry(shard.status).or_default().insert(shard.name.clone(), slot);
+        self.highest.insert(&shard);
+        self.records.push(shard);
+        slot
+    }
+
+    pub(super) fn change(&mut self, slot: Slot, change: impl FnOnce(&mut Shard)) {
+        let shard = &mut self.records[slot as usize];
+        let before = shard.status;
+        self.highest.remove(shard);
+        change(shard);
+        self.highest.insert(shard);
+        if shard.status != before {
+            self.names.entry(before).or_default().remove(&shard.name);
+            self.names.entry(shard.status).or_default().insert(shard.name.clone(), slot);
+        }
+    }
+
+    /// Cancels every unfinished shard: its lease ends, and its fence rises.
+    pub(super) fn cancel(&mut self) {
+        self.cancelled = true;
+    }
+
+    /// A cheap copy that is only good for encoding.
+    pub(super) fn frozen(&self) -> Self {
+        Shards { records: self.records.clone(), names: BTreeMap::new(), ..*self }
+    }
+}
+
+impl Serialize for Shards {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        paged::write(to, self.len(), self.iter())
+    }
+}
+
+impl<'de> Deserialize<'de> for Shards {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let records = PagedVec::<Shard>::deserialize(from)?;
+        let (mut names, mut highest) = (BTreeMap::<_, Vec<_>>::new(), Highest::default());
+        for (slot, shard) in (0..).zip(records.iter()) {
+            names.entry(shard.status).or_default().push((shard.name.clone(), slot));
+            highest.insert(shard);
+        }
+        let names = names.into_iter().map(|(status, names)| (status, names.into_iter().collect())).collect();
+        Ok(Shards { records, cancelled: false, names, highest })
+    }
+}
