@@ -25,14 +25,23 @@ fn number(n: u64) -> Value {
     Value::Int(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-/// The log position of an answer. A read has only an index.
-pub fn log(place: Decided) -> Value {
-    let log = Value::map([("index", number(place.index))]);
-    // The lease clock also reads 0 in a cluster's first millisecond.
-    if place.stamp == 0 && place.effect == 0 {
-        return log;
+/// Where in the log a call was answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// The newest entry that the read saw.
+    Read(u64),
+    /// The entry that decided the mutation.
+    Write(Decided),
+}
+
+/// A position as histories record it.
+pub fn log(position: Position) -> Value {
+    match position {
+        Position::Read(index) => Value::map([("index", number(index))]),
+        Position::Write(Decided { index, effect, stamp }) => {
+            Value::map([("index", number(index)), ("effect", number(effect)), ("clock", number(stamp))])
+        }
     }
-    log.with("effect", number(place.effect)).with("clock", number(place.stamp))
 }
 
 impl Recorder {

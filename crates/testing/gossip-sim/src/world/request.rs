@@ -4,6 +4,7 @@ use gossip_core::consensus::{Change, Decided, NodeId, Refusal};
 use gossip_core::coordination::{Answer, Command, Rejection, TenantQuery, View};
 
 use super::queue::Nanos;
+use crate::history::Position;
 
 /// A request as it travels.
 #[derive(Clone, Debug)]
@@ -44,7 +45,7 @@ pub(super) struct Failure {
     pub(super) elsewhere: bool,
     pub(super) leader: Option<NodeId>,
     /// Where in the log it was refused.
-    pub(super) place: Option<Decided>,
+    pub(super) place: Option<Position>,
 }
 
 impl Failure {
@@ -60,9 +61,11 @@ impl Reply {
             |reason, definite, elsewhere, leader| Failure { reason, definite, elsewhere, leader, place: None };
         Some(match self {
             Reply::Applied(Ok(_), _) | Reply::Read { view: Ok(_), .. } | Reply::Changed => return None,
-            Reply::Applied(Err(why), place) => Failure { place: *place, ..failure(why.reason(), true, false, None) },
+            Reply::Applied(Err(why), place) => {
+                Failure { place: place.map(Position::Write), ..failure(why.reason(), true, false, None) }
+            }
             Reply::Read { view: Err(why), applied } => {
-                let place = Some(Decided { index: *applied, ..Decided::default() });
+                let place = Some(Position::Read(*applied));
                 Failure { place, ..failure(why.reason(), true, false, None) }
             }
             Reply::Refused(why) => {

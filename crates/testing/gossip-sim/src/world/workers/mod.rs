@@ -442,7 +442,7 @@ impl World {
                 if let Some(value) = call.value {
                     let process = self.workers[place].process;
                     self.history.ok(now, process, f, history::completion(value, &answer, believed));
-                    self.history.at(at.map(history::log));
+                    self.history.at(at.map(history::Position::Write).map(history::log));
                 }
             }
             (Ask::Query { .. }, Reply::Read { applied, view: Ok(view) }) => {

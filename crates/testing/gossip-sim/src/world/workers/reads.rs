@@ -3,7 +3,6 @@
 //! A read of a run asks for its status first and for its shards then, and is one operation of the history: where it shows an ended
 //! run, its shards have ended too.
 
-use gossip_core::consensus::Decided;
 use gossip_core::coordination::limits::MAX_PAGE;
 use gossip_core::coordination::{Query, RunId, RunStatus, View};
 
@@ -60,7 +59,7 @@ impl World {
             (View::Shard(shard), _) => {
                 let answer = history::shard_read(&sent, shard, applied);
                 self.history.ok(now, process, call.f, answer);
-                self.history.at(Some(history::log(Decided { index: applied, ..Decided::default() })));
+                self.history.at(Some(history::log(history::Position::Read(applied))));
             }
             // Pages are read at different moments, so their shards together need not tile the range.
             (View::Shards { more: true, .. }, Some(_)) => {
