@@ -121,8 +121,9 @@ pub struct Driver<F> {
     ready: watch::Sender<bool>,
     members: watch::Sender<Members>,
     level: watch::Sender<Level>,
-    /// The leader that was logged last, and the term at that time.
-    leader: (Option<NodeId>, u64),
+    /// The leader that was logged last.
+    logged_leader: Option<NodeId>,
+    logged_term: u64,
 }
 
 impl<F: FnMut(Message, &[Member])> Driver<F> {
@@ -162,7 +163,8 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             ready,
             members,
             level,
-            leader: (None, 0),
+            logged_leader: None,
+            logged_term: 0,
         };
         Ok((driver, handle))
     }
@@ -352,11 +354,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             member.map_or_else(|| format!("node {id}"), |member| member.name.clone())
         };
         let term = status.term;
-        match (self.leader.0, status.leader) {
+        match (self.logged_leader, status.leader) {
             (_, Some(leader)) if leader == status.id => tracing::info!("leads in term {term}"),
             (_, Some(leader)) => tracing::info!("follows {} in term {term}", named(leader)),
             (Some(lost), None) if lost == status.id => {
-                let cause = if term > self.leader.1 {
+                let cause = if term > self.logged_term {
                     "another node began an election"
                 } else if self.group.is_removed() {
                     "this node was removed"
@@ -368,7 +370,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             (Some(lost), None) => tracing::warn!("lost the leader {}", named(lost)),
             (None, None) => {}
         }
-        self.leader = (status.leader, term);
+        (self.logged_leader, self.logged_term) = (status.leader, term);
     }
 
     /// Tells the async world what has moved.
@@ -384,7 +386,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             tracing::info!(level = status.level.0, "the cluster's level has risen");
         }
         let leads = status.role == Role::Leader;
-        if status.leader != self.leader.0 {
+        if status.leader != self.logged_leader {
             self.log_leader(&status);
         }
         metrics::gauge!("gossip_level").set(f64::from(status.level.0));

@@ -29,7 +29,7 @@ const MAX_LIVES: usize = 256;
 /// Who a data folder belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The layout of everything in the folder: [`VERSION`] and the cluster's level.
+    /// The layout of everything in the folder: `VERSION` and the cluster's level.
     pub format: u32,
     /// Of the whole cluster, drawn from its founding record.
     pub cluster: String,
