@@ -134,9 +134,9 @@ impl Client {
         Client { options: Arc::new(options), ..self.clone() }
     }
 
-    /// Returns a new random op id, timestamped by this client's clock.
+    /// Returns a new op id, timestamped by this client's clock. It begins with the time, and its other 96 bits are random.
     pub fn op_id(&self) -> OpId {
-        OpId::fresh(OpId::random().get(), self.now())
+        OpId::rising(self.now())
     }
 
     /// The client's options.

@@ -1,6 +1,7 @@
 //! Idempotency keys.
 
 use std::fmt;
+use std::time::UNIX_EPOCH;
 
 use crate::clock::Moment;
 
@@ -18,6 +19,13 @@ impl OpId {
     /// Creates a random id, timestamped by the system clock. If the client has a custom clock, use [`crate::Client::op_id`].
     pub fn random() -> Self {
         OpId::fresh(rand::random(), Moment::now())
+    }
+
+    /// 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so rising ids touch far less of their memory.
+    pub(crate) fn rising(now: Moment) -> Self {
+        // In steps of 16 ms. The count wraps every two years, which does no harm.
+        let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / 16;
+        OpId::fresh(time << 96 | rand::random::<u128>() >> 32, now)
     }
 
     /// Wraps your own id. It must not have been sent before `now`.

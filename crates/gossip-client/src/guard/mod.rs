@@ -127,7 +127,7 @@ impl LeaseGuard {
             let run = run.clone();
             move |now| {
                 let (client, run, lease) = (renewing.clone(), run.clone(), lease.clone());
-                let op = OpId::fresh(OpId::random().get(), now);
+                let op = OpId::rising(now);
                 async move { Ok(client.renew(op, &run, &lease, options.lease).await?.believed_until) }
             }
         };
