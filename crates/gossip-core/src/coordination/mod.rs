@@ -28,6 +28,7 @@ mod snapshot;
 mod splits;
 mod state;
 mod succession;
+mod tree;
 mod waits;
 
 pub use answer::{Answer, Grant, Query, RunStatus, ShardStatus, ShardView, TenantQuery, View};

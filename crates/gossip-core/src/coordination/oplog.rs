@@ -21,10 +21,11 @@ use super::command::{Command, Cursor};
 use super::error::Rejection;
 use super::ids::{Fence, OpId, Stamp};
 use super::limits::{OP_LOG_BYTES_PER_SHARD, OP_LOG_PER_SHARD};
-use super::paged::{PagedMap, PagedVec};
+use super::paged::PagedVec;
 use super::range::Range;
 use super::rules;
 use super::shard::{Shard, Slot};
+use super::tree::Tree;
 use crate::mutants::Planted;
 
 /// A hash of all of a command but its op id, the same on every platform and in every build.
@@ -142,7 +143,7 @@ impl Entry {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct OpLog {
-    entries: PagedMap<OpId, Entry>,
+    entries: Tree<OpId, Entry>,
 }
 
 impl OpLog {
@@ -166,12 +167,13 @@ impl OpLog {
         if let Some(owner) = entry.owner {
             let shard = &mut shards[owner as usize];
             shard.recent_bytes += entry.outcome.bytes();
-            shard.recent.push_back(op_id);
-            while shard.recent.len() > OP_LOG_PER_SHARD || shard.recent_bytes > OP_LOG_BYTES_PER_SHARD {
+            // The oldest goes first, so that the full list does not double its capacity.
+            while shard.recent.len() >= OP_LOG_PER_SHARD || shard.recent_bytes > OP_LOG_BYTES_PER_SHARD {
                 let Some(oldest) = shard.recent.pop_front() else { break };
                 let gone = self.entries.remove(&oldest);
                 shard.recent_bytes -= gone.map_or(0, |entry| entry.outcome.bytes());
             }
+            shard.recent.push_back(op_id);
         }
         self.entries.insert(op_id, entry);
     }
@@ -209,6 +211,6 @@ impl OpLog {
     }
 
     pub(super) fn clear(&mut self) {
-        self.entries = PagedMap::default();
+        self.entries = Tree::default();
     }
 }

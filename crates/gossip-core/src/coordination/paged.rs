@@ -1,8 +1,7 @@
-//! A list and a map whose clones share their pages. A change copies only the page that it touches.
+//! A list whose clones share their pages. A change copies only the page that it touches.
 //!
-//! A snapshot clones the state and encodes the clone on another thread. Both types encode as `Vec` and `BTreeMap` do.
+//! A snapshot clones the state and encodes the clone on another thread. The list encodes as a `Vec` does.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::ops::{Index, IndexMut};
@@ -64,76 +63,6 @@ impl<T: Clone> IndexMut<usize> for PagedVec<T> {
     }
 }
 
-/// An ordered map.
-#[derive(Clone, Debug)]
-pub(super) struct PagedMap<K, V> {
-    /// Sorted pages, each under the lowest key that it may hold. The first page is under `None`, and only that one may be empty.
-    pages: BTreeMap<Option<K>, Page<K, V>>,
-    len: usize,
-}
-
-type Page<K, V> = Arc<Vec<(K, V)>>;
-
-impl<K: Ord, V> Default for PagedMap<K, V> {
-    fn default() -> Self {
-        PagedMap { pages: [(None, Arc::default())].into(), len: 0 }
-    }
-}
-
-fn search<K: Ord, V>(page: &[(K, V)], key: &K) -> Result<usize, usize> {
-    page.binary_search_by(|(other, _)| other.cmp(key))
-}
-
-impl<K: Copy + Ord, V: Clone> PagedMap<K, V> {
-    pub(super) fn len(&self) -> usize {
-        self.len
-    }
-
-    pub(super) fn get(&self, key: &K) -> Option<&V> {
-        let (_, page) = self.pages.range(..=Some(*key)).next_back()?;
-        search(page, key).ok().map(|at| &page[at].1)
-    }
-
-    pub(super) fn insert(&mut self, key: K, value: V) {
-        let (_, page) = self.pages.range_mut(..=Some(key)).next_back().expect("the first page stays");
-        let page = Arc::make_mut(page);
-        match search(page, &key) {
-            Ok(at) => page[at].1 = value,
-            Err(at) => {
-                page.insert(at, (key, value));
-                self.len += 1;
-            }
-        }
-        if page.len() == PAGE {
-            let upper = page.split_off(PAGE / 2);
-            page.shrink_to_fit();
-            self.pages.insert(Some(upper[0].0), Arc::new(upper));
-        }
-    }
-
-    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
-        let (&lowest, page) = self.pages.range_mut(..=Some(*key)).next_back()?;
-        let at = search(page, key).ok()?;
-        let page = Arc::make_mut(page);
-        let (_, value) = page.remove(at);
-        self.len -= 1;
-        if page.is_empty() && lowest.is_some() {
-            self.pages.remove(&lowest);
-        } else if page.len() * 4 <= page.capacity() {
-            page.shrink_to(page.len() * 2);
-        }
-        Some(value)
-    }
-
-    pub(super) fn iter(&self) -> impl Iterator<Item = &(K, V)> {
-        self.pages.values().flat_map(|page| page.iter())
-    }
-
-    pub(super) fn values(&self) -> impl Iterator<Item = &V> {
-        self.iter().map(|(_, value)| value)
-    }
-}
-
 /// Writes `len` items as one sequence. In `postcard` a map is a sequence of pairs.
 pub(super) fn write<S: Serializer>(
     to: S,
@@ -146,6 +75,13 @@ pub(super) fn write<S: Serializer>(
 }
 
 /// Hands each item of a sequence to a function, without a second copy of all of them.
+pub(super) fn read<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    from: D,
+    each: impl FnMut(T),
+) -> Result<(), D::Error> {
+    from.deserialize_seq(Each(each, PhantomData))
+}
+
 struct Each<T, F>(F, PhantomData<T>);
 
 impl<'de, T: Deserialize<'de>, F: FnMut(T)> Visitor<'de> for Each<T, F> {
@@ -172,58 +108,29 @@ impl<T: Clone + Serialize> Serialize for PagedVec<T> {
 impl<'de, T: Clone + Deserialize<'de>> Deserialize<'de> for PagedVec<T> {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut list = PagedVec::default();
-        from.deserialize_seq(Each(|item: T| list.push(item), PhantomData))?;
+        read(from, |item| list.push(item))?;
         Ok(list)
-    }
-}
-
-impl<K: Copy + Ord + Serialize, V: Clone + Serialize> Serialize for PagedMap<K, V> {
-    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        write(to, self.len, self.iter())
-    }
-}
-
-impl<'de, K: Copy + Ord + Deserialize<'de>, V: Clone + Deserialize<'de>> Deserialize<'de> for PagedMap<K, V> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let mut map = PagedMap::default();
-        from.deserialize_seq(Each(|(key, value): (K, V)| map.insert(key, value), PhantomData))?;
-        Ok(map)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use postcard::{from_bytes, to_stdvec};
-    use rand::{RngExt, SeedableRng};
 
     use super::*;
 
     #[test]
-    fn both_encode_as_the_standard_collections_and_clones_keep_their_contents() {
-        type Both = (PagedVec<u32>, PagedMap<u16, u32>);
-        let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(7);
-        let (mut paged, mut plain, mut clones) = (Both::default(), (Vec::new(), BTreeMap::new()), Vec::new());
-        for step in 0..40_000 {
-            let key = random.random_range(0..1_000);
-            // The map fills and empties by turns, so that pages split and vanish.
-            if step / 5_000 % 2 == 0 {
-                paged.1.insert(key, step);
-                plain.1.insert(key, step);
-                paged.0.push(step);
-                plain.0.push(step);
-            } else {
-                assert_eq!(paged.1.remove(&key), plain.1.remove(&key));
-                (paged.0[key.into()], plain.0[usize::from(key)]) = (step, step);
-            }
-            assert_eq!(paged.1.get(&(key / 2)), plain.1.get(&(key / 2)));
-            if step % 333 == 0 {
-                clones.push((paged.clone(), to_stdvec(&plain).unwrap()));
-            }
+    fn it_encodes_as_a_vector_and_clones_keep_their_contents() {
+        let (mut paged, mut plain, mut clones) = (PagedVec::default(), Vec::new(), Vec::new());
+        for step in 0..5 * PAGE {
+            clones.push((paged.clone(), to_stdvec(&plain).unwrap()));
+            paged.push(step);
+            plain.push(step);
+            (paged[step / 2], plain[step / 2]) = (step, step);
         }
-        assert!(paged.1.pages.len() <= paged.1.len() + 1, "empty pages stay");
         for (clone, bytes) in clones {
             assert_eq!(to_stdvec(&clone).unwrap(), bytes);
-            assert_eq!(to_stdvec(&from_bytes::<Both>(&bytes).unwrap()).unwrap(), bytes);
+            assert_eq!(to_stdvec(&from_bytes::<PagedVec<usize>>(&bytes).unwrap()).unwrap(), bytes);
         }
     }
 }
