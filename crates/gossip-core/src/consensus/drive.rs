@@ -7,6 +7,7 @@ use super::api::{Decided, Output, Persist, Ticket};
 use super::batch;
 use super::clock::LeaseClock;
 use super::codec::{LogCommand, Logged, decode_entry, decode_snapshot};
+use super::entries::size_of;
 use super::group::Group;
 use super::log::{self};
 use super::machine::StateMachine;
@@ -172,7 +173,7 @@ impl<M: StateMachine> Group<M> {
     fn apply(&mut self, entry: Entry) {
         assert!(entry.index == self.applied + 1, "entry {} applied after {}", entry.index, self.applied);
         self.applied = entry.index;
-        self.grown += log::size_of(&entry);
+        self.grown += size_of(&entry);
         match entry.get_entry_type() {
             EntryType::EntryNormal if entry.data.is_empty() => self.apply_empty(&entry),
             EntryType::EntryNormal => match decode_entry(&entry.data, self.config.knows) {

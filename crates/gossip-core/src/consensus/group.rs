@@ -438,7 +438,8 @@ fn raft_config(id: NodeId, config: &Config, applied: u64, planted: Planted) -> r
         election_tick: config.election_ticks,
         heartbeat_tick: config.heartbeat_ticks,
         applied,
-        max_size_per_msg: config.max_message_bytes,
+        // Raft fills all messages in flight at once for a follower that is behind. Callers wait meanwhile.
+        max_size_per_msg: config.max_message_bytes.min(16 << 10),
         max_inflight_msgs: config.max_inflight_messages,
         check_quorum: rules::checks_quorum(planted),
         batch_append: !rules::joins_entries_itself(planted),

@@ -1,12 +1,12 @@
 //! The log in memory: what is on disk, or is on its way there.
 
 use std::cell::Cell;
-use std::collections::VecDeque;
 
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::api::{Recovered, SnapshotRecord};
+use super::entries::{Entries, size_of};
 
 /// Why a node cannot start from what its disk gave it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -19,9 +19,7 @@ pub(super) struct Log {
     hard_state: HardState,
     /// Index and term of the entry before the first one kept.
     before: (u64, u64),
-    entries: VecDeque<Entry>,
-    /// Of all entries.
-    bytes: u64,
+    entries: Entries,
     snapshot: Option<SnapshotRecord>,
     /// A follower asked for entries that are in a snapshot only.
     wanted: Cell<bool>,
@@ -37,8 +35,7 @@ impl Log {
                 let (found, expected) = (entry.index, log.last() + 1);
                 return Err(StartError(format!("entry {found} stands where {expected} belongs")));
             }
-            log.bytes += size_of(&entry);
-            log.entries.push_back(entry);
+            log.entries.push(entry);
         }
         if log.hard_state.commit > log.last() {
             let (commit, last) = (log.hard_state.commit, log.last());
@@ -51,7 +48,7 @@ impl Log {
     }
 
     pub(super) fn last(&self) -> u64 {
-        self.before.0 + self.entries.len() as u64
+        self.entries.last().map_or(self.before.0, |last| last.index)
     }
 
     pub(super) fn first(&self) -> u64 {
@@ -60,7 +57,7 @@ impl Log {
 
     /// Entries held, and their bytes.
     pub(super) fn size(&self) -> (u64, u64) {
-        (self.entries.len() as u64, self.bytes)
+        (self.last() - self.before.0, self.entries.bytes())
     }
 
     /// The last entry to drop so that of those up to `end` at most `count` stay, with at most `bytes` together.
@@ -68,7 +65,7 @@ impl Log {
         let (lowest, mut left) = (end.saturating_sub(count).max(self.before.0), bytes);
         let mut at = end;
         while at > lowest {
-            let size = self.entries.get((at - self.first()) as usize).map_or(0, size_of);
+            let size = self.entries.get(at).map_or(0, size_of);
             if size > left {
                 break;
             }
@@ -105,18 +102,16 @@ impl Log {
             self.first(),
             self.last()
         );
-        let kept = (first.index - self.first()) as usize;
-        self.bytes -= self.entries.range(kept..).map(size_of).sum::<u64>();
-        self.bytes += entries.iter().map(size_of).sum::<u64>();
-        self.entries.truncate(kept);
-        self.entries.extend(entries.iter().cloned());
+        if first.index <= self.last() {
+            self.entries.split_off(first.index);
+        }
+        entries.iter().for_each(|entry| self.entries.push(entry.clone()));
     }
 
     /// Replaces everything by a leader's snapshot.
     pub(super) fn install(&mut self, record: SnapshotRecord) {
         self.before = (record.index, record.term);
-        self.entries.clear();
-        self.bytes = 0;
+        self.entries = Entries::default();
         self.hard_state.commit = self.hard_state.commit.max(record.index);
         self.hard_state.term = self.hard_state.term.max(record.term);
         self.snapshot = Some(record);
@@ -129,13 +124,12 @@ impl Log {
         self.snapshot.replace(record)
     }
 
-    /// Removes and returns the entries up to `index`, which the snapshot must hold. The time grows only with the entries that stay.
-    pub(super) fn compact(&mut self, index: u64) -> VecDeque<Entry> {
+    /// Removes and returns the entries up to `index`, which the snapshot must hold.
+    pub(super) fn compact(&mut self, index: u64) -> Entries {
         assert!(index <= self.snapshot_index(), "entries up to {index} dropped that no snapshot holds");
-        let kept = self.entries.split_off(self.entries.partition_point(|entry| entry.index <= index));
+        let kept = self.entries.split_off(index + 1);
         let gone = std::mem::replace(&mut self.entries, kept);
-        self.bytes = self.entries.iter().map(size_of).sum();
-        self.before = gone.back().map_or(self.before, |last| (last.index, last.term));
+        self.before = gone.last().map_or(self.before, |last| (last.index, last.term));
         gone
     }
 
@@ -164,10 +158,9 @@ impl Storage for Log {
         if high > self.last() + 1 {
             return Err(Error::Store(StorageError::Unavailable));
         }
-        let (from, to) = ((low - self.first()) as usize, (high - self.first()) as usize);
         let mut budget = max_size.into().unwrap_or(u64::MAX);
         let mut taken = Vec::new();
-        for entry in self.entries.range(from..to) {
+        for entry in (low..high).map_while(|index| self.entries.get(index)) {
             let size = size_of(entry);
             if !taken.is_empty() && size > budget {
                 break;
@@ -188,7 +181,7 @@ impl Storage for Log {
         if index < self.before.0 {
             return Err(Error::Store(StorageError::Compacted));
         }
-        match self.entries.get((index - self.first()) as usize) {
+        match self.entries.get(index) {
             Some(entry) => Ok(entry.term),
             None => Err(Error::Store(StorageError::Unavailable)),
         }
@@ -213,11 +206,6 @@ impl Storage for Log {
             }
         }
     }
-}
-
-/// Bytes of an entry: its own and a few for the numbers.
-pub(super) fn size_of(entry: &Entry) -> u64 {
-    (entry.data.len() + entry.context.len() + 24) as u64
 }
 
 /// As raft carries it.

@@ -9,6 +9,7 @@ mod clock;
 mod codec;
 mod done;
 mod drive;
+mod entries;
 mod group;
 mod image;
 mod incoming;

@@ -9,9 +9,9 @@ use super::Damaged;
 pub(super) struct EntryRecord<'a> {
     term: u64,
     kind: u8,
-    #[serde(borrow)]
+    #[serde(borrow, serialize_with = "crate::bytes::serialize")]
     data: &'a [u8],
-    #[serde(borrow)]
+    #[serde(borrow, serialize_with = "crate::bytes::serialize")]
     context: &'a [u8],
 }
 

@@ -1,0 +1,87 @@
+//! Consecutive entries of the log, in pages. A log may hold millions, so growing or cutting it never moves them all.
+
+use raft::eraftpb::Entry;
+
+/// Small in this crate's tests, so that they cross many pages.
+const PAGE: usize = if cfg!(test) { 4 } else { 512 };
+
+/// Bytes of an entry: its own and a few for the numbers.
+pub(super) fn size_of(entry: &Entry) -> u64 {
+    (entry.data.len() + entry.context.len() + 24) as u64
+}
+
+#[derive(Debug)]
+struct Held {
+    entry: Entry,
+    /// Bytes of the entries before it, removed ones included.
+    offset: u64,
+}
+
+/// No page is empty.
+#[derive(Debug, Default)]
+pub(super) struct Entries(Vec<Vec<Held>>);
+
+impl Entries {
+    fn ends(&self) -> Option<(&Held, &Held)> {
+        self.0.first()?.first().zip(self.0.last()?.last())
+    }
+
+    pub(super) fn last(&self) -> Option<&Entry> {
+        self.ends().map(|(_, last)| &last.entry)
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.ends().map_or(0, |(first, last)| last.offset + size_of(&last.entry) - first.offset)
+    }
+
+    pub(super) fn get(&self, index: u64) -> Option<&Entry> {
+        let holds = |page: &&Vec<Held>| page[0].entry.index <= index;
+        // Raft asks for the newest entries most of the time.
+        let search = || self.0[..self.0.partition_point(|page| holds(&page))].last();
+        let page = self.0.last().filter(holds).or_else(search)?;
+        page.get((index - page[0].entry.index) as usize).map(|held| &held.entry)
+    }
+
+    pub(super) fn push(&mut self, entry: Entry) {
+        assert!(self.last().is_none_or(|last| last.index + 1 == entry.index), "a gap before entry {}", entry.index);
+        let held = Held { entry, offset: self.ends().map_or(0, |(_, last)| last.offset + size_of(&last.entry)) };
+        match self.0.last_mut().filter(|page| page.len() < PAGE) {
+            Some(page) => page.push(held),
+            None => self.0.push(vec![held]),
+        }
+    }
+
+    /// Removes and returns the entries from `index` on.
+    pub(super) fn split_off(&mut self, index: u64) -> Entries {
+        let mut later = self.0.split_off(self.0.partition_point(|page| page[0].entry.index < index));
+        if let Some(page) = self.0.last_mut() {
+            let tail = page.split_off(page.partition_point(|held| held.entry.index < index));
+            if !tail.is_empty() {
+                later.insert(0, tail);
+            }
+        }
+        Entries(later)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_two_cuts_leave_the_entries_between_them_and_appends_follow() {
+        let entry = |index| Entry { index, data: vec![0; index as usize].into(), ..Entry::default() };
+        for (from, to) in (1..=14).flat_map(|from| (from..=14).map(move |to| (from, to))) {
+            let mut all = Entries::default();
+            (1..14).map(entry).for_each(|entry| all.push(entry));
+            let mut kept = all.split_off(from);
+            kept.split_off(to);
+            for end in to..20 {
+                let expected = |index| (from..end).contains(&index).then(|| entry(index));
+                assert!((0..22).all(|index| kept.get(index).cloned() == expected(index)), "{from}..{end}");
+                assert_eq!(kept.bytes(), (from..end).map(|index| size_of(&entry(index))).sum());
+                kept.push(entry(end));
+            }
+        }
+    }
+}
