@@ -44,8 +44,9 @@ impl<M: StateMachine> Group<M> {
             (self.applied, self.conf_state.clone(), rules::form(self.level(), self.planted));
         let (members, stamp, done, machine) =
             (self.members.clone(), self.stamp.0, self.done.clone(), self.machine.freeze());
+        let capacity = (self.raft.store().snapshot_size() + 2 * self.raft.store().size().1) as usize;
         Ok(Frozen(Box::new(move || {
-            let data = encode_snapshot(form, SnapshotData { members, stamp, machine: machine(), done }).into();
+            let data = encode_snapshot(form, SnapshotData { members, stamp, machine: machine(capacity), done }).into();
             SnapshotRecord { index, term, conf_state, data }
         })))
     }

@@ -54,7 +54,7 @@ impl StateMachine for State {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        self.encoder()()
+        self.encoder()(0)
     }
 
     fn freeze(&self) -> Encoder {

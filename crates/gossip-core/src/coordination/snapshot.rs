@@ -44,7 +44,7 @@ impl State {
         if !rules::snapshots_op_log(self.planted) {
             data.tenants.values_mut().flat_map(|tenant| tenant.runs.values_mut()).for_each(|run| run.log.clear());
         }
-        Box::new(move || encode(&data, level))
+        Box::new(move |capacity| encode(&data, level, capacity))
     }
 
     /// Leaves the state as it is when the bytes are refused.
@@ -63,10 +63,10 @@ impl State {
     }
 }
 
-fn encode(data: &Data, level: Level) -> Vec<u8> {
+fn encode(data: &Data, level: Level, capacity: usize) -> Vec<u8> {
     let known = "the state has sequences of known length only";
     let format = if level.keeps_pace() { ADDED } else { PLAIN };
-    let bytes = postcard::to_extend(data, vec![format]).expect(known);
+    let bytes = postcard::to_extend(&(format, data), Vec::with_capacity(capacity)).expect(known);
     if format == PLAIN {
         return bytes;
     }

@@ -150,7 +150,12 @@ fn read_snapshot<V: Values>(values: &V, head: &SnapshotHead, planted: Planted) -
             let what = format!("part {part} of the snapshot at {} is missing ({})", head.index, PARTS.escape_ascii());
             Damaged(what)
         })?;
-        data.extend_from_slice(open_bytes(&key, value.as_ref(), planted)?);
+        let bytes = open_bytes(&key, value.as_ref(), planted)?;
+        if part == 0 {
+            // Without this room the buffer grows as needed.
+            let _ = data.try_reserve_exact(bytes.len().saturating_mul(head.parts as usize));
+        }
+        data.extend_from_slice(bytes);
     }
     Ok(SnapshotRecord { index: head.index, term: head.term, conf_state: head.conf_state(), data: data.into() })
 }

@@ -11,6 +11,10 @@ use gossip_worker::node::{self, Exit};
 use gossip_worker::store::is_opening;
 use gossip_worker::{dev, logs, offline, telemetry};
 
+/// When another thread frees a large value, glibc's allocator stalls the core's thread for up to 100 ms.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let cli = match gossip_flags::parse::<Cli>(std::env::args_os()) {
         Ok(cli) => cli,

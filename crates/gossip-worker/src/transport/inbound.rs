@@ -289,7 +289,7 @@ impl Inbound {
     }
 }
 
-/// A snapshot on its way in. It grows as it comes, and never beyond what was announced.
+/// A snapshot on its way in. It never grows beyond what was announced.
 #[derive(Debug, Default)]
 struct Snapshot {
     expected: u64,
@@ -299,7 +299,7 @@ struct Snapshot {
 impl Snapshot {
     fn announce(&mut self, bytes: u64) -> bool {
         *self = Snapshot { expected: bytes, data: Vec::new() };
-        bytes <= MAX_SNAPSHOT
+        bytes <= MAX_SNAPSHOT && self.data.try_reserve_exact(bytes as usize).is_ok()
     }
 
     fn extend(&mut self, part: &[u8]) -> bool {

@@ -298,8 +298,8 @@ impl StateMachine for Watched {
 
     fn freeze(&self) -> Encoder {
         let (bytes, later) = (self.snapshot(), self.state.freeze());
-        Box::new(move || {
-            assert!(later() == bytes[size_of::<u64>()..], "a later entry changed a frozen state");
+        Box::new(move |capacity| {
+            assert!(later(capacity) == bytes[size_of::<u64>()..], "a later entry changed a frozen state");
             bytes
         })
     }
