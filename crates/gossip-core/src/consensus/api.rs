@@ -11,6 +11,7 @@ use raft::eraftpb;
 use serde::{Deserialize, Serialize};
 
 use super::done::Done;
+use super::frozen::Frozen;
 use super::incoming::BadMessage;
 use super::machine::StateMachine;
 use crate::coordination::ids::OpId;
@@ -204,7 +205,7 @@ pub struct Persist {
 }
 
 /// A snapshot on disk or on the wire.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct SnapshotRecord {
     /// The last index it contains.
     pub index: u64,
@@ -212,24 +213,19 @@ pub struct SnapshotRecord {
     pub term: u64,
     /// Raft's configuration at that index.
     pub conf_state: eraftpb::ConfState,
-    /// [`SnapshotData`] with `postcard`. Log, disk and messages share it: it can be as large as all else that the node holds.
+    /// [`SnapshotData`] with `postcard`. Log, disk and messages share it. Empty if it is `stored`.
     pub data: Bytes,
+    /// Only the driver's store has the data. The driver adds it to each message that carries this snapshot.
+    pub stored: Option<Stored>,
 }
 
-/// A group's state at one entry, not encoded yet.
-pub struct Frozen(pub(super) Box<dyn FnOnce() -> SnapshotRecord + Send>);
-
-impl Frozen {
-    /// Takes time in proportion to the state.
-    pub fn encode(self) -> SnapshotRecord {
-        self.0()
-    }
-}
-
-impl std::fmt::Debug for Frozen {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Frozen")
-    }
+/// The size of a snapshot's data in the store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Stored {
+    /// Bytes of all parts.
+    pub bytes: u64,
+    /// The number of parts.
+    pub parts: u32,
 }
 
 /// The payload of a snapshot. A reader borrows the machine's bytes.

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::api::SnapshotData;
+use super::api::{Members, SnapshotData};
+use super::done::Done;
 use crate::coordination::ids::Stamp;
 use crate::level::Level;
 
@@ -41,12 +42,15 @@ pub(super) fn encode_raise(level: Level) -> Vec<u8> {
     in_form(LEVELLED, &level)
 }
 
-/// The fields of [`SnapshotData`] in their order. The machine's bytes can be very many, so the rest goes into their buffer.
-pub(super) fn encode_snapshot(level: Level, data: SnapshotData) -> Vec<u8> {
-    let SnapshotData { members, stamp, machine: mut bytes, done } = data;
-    let head = (members, stamp, bytes.len());
-    bytes.splice(..0, if level.is_named() { in_form(LEVELLED, &(level, head)) } else { encode(&head) });
-    if level.is_named() { append(bytes, &done) } else { bytes }
+/// The fields of [`SnapshotData`] that stand before the machine's `size` bytes.
+pub(super) fn snapshot_head(level: Level, members: &Members, stamp: u64, size: usize) -> Vec<u8> {
+    let head = (members, stamp, size);
+    if level.is_named() { in_form(LEVELLED, &(level, head)) } else { encode(&head) }
+}
+
+/// The fields that stand after them.
+pub(super) fn snapshot_tail(level: Level, done: &Done) -> Vec<u8> {
+    if level.is_named() { append(Vec::new(), done) } else { Vec::new() }
 }
 
 fn parts(bytes: &[u8]) -> Result<(u8, &[u8]), String> {

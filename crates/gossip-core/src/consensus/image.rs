@@ -3,8 +3,10 @@
 
 use raft::eraftpb::ConfState;
 
-use super::api::{Config, Frozen, Members, NodeId, Output, Recovered, SnapshotData, SnapshotRecord};
-use super::codec::{decode_snapshot, encode_snapshot};
+use super::api::{Config, Members, NodeId, Output, Recovered, SnapshotData, SnapshotRecord};
+use super::codec::decode_snapshot;
+use super::done::Done;
+use super::frozen::Frozen;
 use super::group::Group;
 use super::log::StartError;
 use super::machine::StateMachine;
@@ -20,9 +22,9 @@ impl<M: StateMachine> Group<M> {
     /// The first record on the disk of every founding node: a snapshot at index 1 that names the members, around an empty
     /// `machine`. A node that joins later has none and gets the leader's.
     pub fn bootstrap_record(members: &Members, machine: &M) -> SnapshotRecord {
-        let data = SnapshotData { members: members.clone(), machine: machine.snapshot(), ..SnapshotData::default() };
-        let data = encode_snapshot(Level::default(), data);
-        SnapshotRecord { index: 1, term: 1, conf_state: founders(members), data: data.into() }
+        let state =
+            SnapshotData { members: members.clone(), stamp: 0, machine: machine.freeze(), done: Done::default() };
+        Frozen { record: record(1, 1, founders(members)), form: Level::default(), state, capacity: 0 }.encode()
     }
 
     /// All that this node has applied.
@@ -40,15 +42,13 @@ impl<M: StateMachine> Group<M> {
     pub fn freeze(&self) -> Result<Frozen, String> {
         let term = self.raft.raft.raft_log.term(self.applied);
         let term = term.map_err(|e| format!("the term of entry {} is gone: {e}", self.applied))?;
-        let (index, conf_state, form) =
-            (self.applied, self.conf_state.clone(), rules::form(self.level(), self.planted));
-        let (members, stamp, done, machine) =
-            (self.members.clone(), self.stamp.0, self.done.clone(), self.machine.freeze());
-        let capacity = (self.raft.store().snapshot_size() + 2 * self.raft.store().size().1) as usize;
-        Ok(Frozen(Box::new(move || {
-            let data = encode_snapshot(form, SnapshotData { members, stamp, machine: machine(capacity), done }).into();
-            SnapshotRecord { index, term, conf_state, data }
-        })))
+        let (members, done, log) = (self.members.clone(), self.done.clone(), self.raft.store());
+        Ok(Frozen {
+            record: record(self.applied, term, self.conf_state.clone()),
+            form: rules::form(self.level(), self.planted),
+            state: SnapshotData { members, stamp: self.stamp.0, machine: self.machine.freeze(), done },
+            capacity: (log.snapshot_size() + 2 * log.size().1) as usize,
+        })
     }
 
     /// A group that only reads what a stopped node has left, `machine` being empty. It applies every entry, also those that are not known to
@@ -89,15 +89,15 @@ impl<M: StateMachine> Group<M> {
         machine.set_level(level);
         machine.restore(data.machine).map_err(|e| e.to_string())?;
         machine.take_over(rise);
-        let data =
-            SnapshotData { members: members.clone(), machine: machine.snapshot(), stamp: data.stamp, done: data.done };
-        Ok(SnapshotRecord {
-            index: image.index.saturating_add(rise),
-            term: image.term,
-            conf_state: founders(members),
-            data: encode_snapshot(level, data).into(),
-        })
+        let state =
+            SnapshotData { members: members.clone(), machine: machine.freeze(), stamp: data.stamp, done: data.done };
+        let record = record(image.index.saturating_add(rise), image.term, founders(members));
+        Ok(Frozen { record, form: level, state, capacity: 2 * image.data.len() }.encode())
     }
+}
+
+fn record(index: u64, term: u64, conf_state: ConfState) -> SnapshotRecord {
+    SnapshotRecord { index, term, conf_state, ..SnapshotRecord::default() }
 }
 
 fn founders(members: &Members) -> ConfState {

@@ -77,7 +77,7 @@ impl Log {
 
     /// Bytes of the newest snapshot.
     pub(super) fn snapshot_size(&self) -> u64 {
-        self.snapshot.as_ref().map_or(0, |s| s.data.len() as u64)
+        self.snapshot.as_ref().map_or(0, |s| s.stored.map_or(s.data.len() as u64, |stored| stored.bytes))
     }
 
     pub(super) fn snapshot_index(&self) -> u64 {
@@ -226,5 +226,6 @@ pub(super) fn from_raft(snapshot: &Snapshot) -> SnapshotRecord {
         term: metadata.term,
         conf_state: metadata.get_conf_state().clone(),
         data: snapshot.data.clone(),
+        stored: None,
     }
 }

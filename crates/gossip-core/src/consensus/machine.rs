@@ -63,7 +63,7 @@ pub trait StateMachine: Debug {
     /// [`StateMachine::snapshot`] of the present state, to be encoded later and on any thread. A large machine makes a cheap copy here.
     fn freeze(&self) -> Encoder {
         let bytes = self.snapshot();
-        Box::new(move |_| bytes)
+        Box::new(move |sink| sink(&bytes))
     }
 
     /// Replaces the state by a snapshot's.
@@ -82,8 +82,11 @@ pub trait StateMachine: Debug {
 /// A value that is no longer needed and takes long to free.
 pub type Garbage = Box<dyn Send>;
 
-/// Encodes a state that was copied before. It takes a guess of the size, because a buffer that grows holds its bytes twice.
-pub type Encoder = Box<dyn FnOnce(usize) -> Vec<u8> + Send>;
+/// Encodes a state that was copied before.
+pub type Encoder = Box<dyn FnOnce(Sink<'_>) + Send>;
+
+/// Takes encoded bytes, piece by piece.
+pub type Sink<'a> = &'a mut dyn FnMut(&[u8]);
 
 /// A snapshot that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

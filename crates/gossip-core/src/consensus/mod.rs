@@ -10,6 +10,7 @@ mod codec;
 mod done;
 mod drive;
 mod entries;
+mod frozen;
 mod group;
 mod image;
 mod incoming;
@@ -26,10 +27,11 @@ mod stall;
 mod waiters;
 
 pub use api::{
-    Change, Config, Consistency, Decided, Frozen, Input, Member, Members, NodeId, Output, Persist, Recovered, Refusal,
-    Role, SnapshotData, SnapshotRecord, Status, Ticket, Token,
+    Change, Config, Consistency, Decided, Input, Member, Members, NodeId, Output, Persist, Recovered, Refusal, Role,
+    SnapshotData, SnapshotRecord, Status, Stored, Ticket, Token,
 };
+pub use frozen::Frozen;
 pub use group::Group;
 pub use incoming::BadMessage;
 pub use log::StartError;
-pub use machine::{Encoder, Garbage, RestoreError, StateMachine};
+pub use machine::{Encoder, Garbage, RestoreError, Sink, StateMachine};

@@ -54,7 +54,9 @@ impl StateMachine for State {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        self.encoder()(0)
+        let mut bytes = Vec::new();
+        self.encoder()(&mut |piece| bytes.extend_from_slice(piece));
+        bytes
     }
 
     fn freeze(&self) -> Encoder {

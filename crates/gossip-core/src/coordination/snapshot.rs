@@ -5,13 +5,14 @@
 //! All of it lies in vectors and ordered maps, so that nodes which applied the same entries write the same bytes. Indexes and
 //! counts are left out and made anew.
 
+use postcard::ser_flavors::Flavor;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::rules;
 use super::shard::Pace;
 use super::state::{Data, State, Tenant};
-use crate::consensus::{Encoder, RestoreError};
+use crate::consensus::{Encoder, RestoreError, Sink};
 use crate::level::Level;
 use crate::mutants::Planted;
 
@@ -44,7 +45,7 @@ impl State {
         if !rules::snapshots_op_log(self.planted) {
             data.tenants.values_mut().flat_map(|tenant| tenant.runs.values_mut()).for_each(|run| run.log.clear());
         }
-        Box::new(move |capacity| encode(&data, level, capacity))
+        Box::new(move |sink| encode(&data, level, sink))
     }
 
     /// Leaves the state as it is when the bytes are refused.
@@ -63,17 +64,49 @@ impl State {
     }
 }
 
-fn encode(data: &Data, level: Level, capacity: usize) -> Vec<u8> {
-    let known = "the state has sequences of known length only";
+fn encode(data: &Data, level: Level, sink: Sink<'_>) {
     let format = if level.keeps_pace() { ADDED } else { PLAIN };
-    let bytes = postcard::to_extend(&(format, data), Vec::with_capacity(capacity)).expect(known);
+    write(&(format, data), sink);
     if format == PLAIN {
-        return bytes;
+        return;
     }
     let runs = data.tenants.values().flat_map(|tenant| tenant.runs.values());
     let paces = runs.flat_map(|run| run.shards.records.iter()).map(|shard| &shard.pace).collect();
     let deleted_at = data.tenants.values().flat_map(|tenant| &tenant.deleted_at).copied().collect();
-    postcard::to_extend(&Added { paces, deleted_at }, bytes).expect(known)
+    write(&Added { paces, deleted_at }, sink);
+}
+
+fn write(value: &impl Serialize, sink: Sink<'_>) {
+    let buffered = Buffered { buffer: Vec::new(), sink };
+    postcard::serialize_with_flavor(value, buffered).expect("the state has sequences of known length only");
+}
+
+struct Buffered<'a> {
+    buffer: Vec<u8>,
+    sink: Sink<'a>,
+}
+
+impl Flavor for Buffered<'_> {
+    type Output = ();
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.buffer.push(byte);
+        Ok(())
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        if self.buffer.len() >= 16 << 10 {
+            (self.sink)(&self.buffer);
+            self.buffer.clear();
+        }
+        self.buffer.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        (self.sink)(&self.buffer);
+        Ok(())
+    }
 }
 
 fn decode(bytes: &[u8]) -> Result<Data, RestoreError> {

@@ -32,13 +32,29 @@ pub fn part_keys(indexes: Range<u64>) -> Range<Vec<u8>> {
     part_key(indexes.start, 0)..part_key(indexes.end, 0)
 }
 
-/// A snapshot's data as keys and values, in parts of `size` bytes. A reader takes parts of any size.
-pub fn parts(record: &SnapshotRecord, size: usize) -> impl Iterator<Item = (Vec<u8>, Vec<u8>)> {
-    (0..).zip(record.data.chunks(size)).map(|(number, bytes)| {
-        let key = part_key(record.index, number);
-        let value = seal_bytes(&key, bytes);
-        (key, value)
-    })
+/// The key and value of one part of the snapshot at `index`. Parts may have any size.
+pub fn part(index: u64, number: u32, bytes: &[u8]) -> (Vec<u8>, Vec<u8>) {
+    let key = part_key(index, number);
+    let value = seal_bytes(&key, bytes);
+    (key, value)
+}
+
+/// Appends one part of the snapshot at `index` to `data`.
+///
+/// # Errors
+/// The part is damaged or missing, or the database failed.
+pub fn read_part<V: Values>(
+    values: &V,
+    index: u64,
+    number: u32,
+    planted: Planted,
+    data: &mut Vec<u8>,
+) -> Result<(), V::Error> {
+    let key = part_key(index, number);
+    let missing = || format!("part {number} of the snapshot at {index} is missing ({})", PARTS.escape_ascii());
+    let value = values.get(&key)?.ok_or_else(|| Damaged(missing()))?;
+    data.extend_from_slice(open_bytes(&key, value.as_ref(), planted)?);
+    Ok(())
 }
 
 /// What is on one node's disk, without the contents.
@@ -79,7 +95,7 @@ impl Book {
         Ok((recovered, Book { chunks, snapshot, ..Book::default() }))
     }
 
-    /// For a store that writes a snapshot's [`parts`] itself. They must be durable before the snapshot is put, and stay until the next one is.
+    /// For a store that writes each [`part`] of a snapshot itself. They must be durable before the snapshot is put, and stay until the next one is.
     #[must_use]
     pub fn without_parts(self, size: usize) -> Self {
         Book { without_parts: Some(size), ..self }
@@ -132,10 +148,12 @@ impl Book {
         if self.without_parts.is_none() {
             let (index, old) = self.snapshot.unwrap_or_default();
             changes.extend((0..old).map(|part| Change { key: part_key(index, part), value: None }));
-            changes.extend(parts(record, PIECE).map(|(key, value)| Change { key, value: Some(value) }));
+            let parts = (0..).zip(record.data.chunks(PIECE)).map(|(number, bytes)| part(record.index, number, bytes));
+            changes.extend(parts.map(|(key, value)| Change { key, value: Some(value) }));
         }
         let parts = record.data.len().div_ceil(self.without_parts.unwrap_or(PIECE));
         let parts = u32::try_from(parts).expect("a snapshot of less than 16 TiB");
+        let parts = record.stored.map_or(parts, |stored| stored.parts);
         let head = SnapshotHead::new(record.index, record.term, parts, &record.conf_state);
         changes.push(Change { key: SNAPSHOT.to_vec(), value: Some(seal(SNAPSHOT, &head)) });
         self.snapshot = Some((record.index, parts));
@@ -145,19 +163,19 @@ impl Book {
 fn read_snapshot<V: Values>(values: &V, head: &SnapshotHead, planted: Planted) -> Result<SnapshotRecord, V::Error> {
     let mut data = Vec::new();
     for part in 0..head.parts {
-        let key = part_key(head.index, part);
-        let value = values.get(&key)?.ok_or_else(|| {
-            let what = format!("part {part} of the snapshot at {} is missing ({})", head.index, PARTS.escape_ascii());
-            Damaged(what)
-        })?;
-        let bytes = open_bytes(&key, value.as_ref(), planted)?;
+        read_part(values, head.index, part, planted, &mut data)?;
         if part == 0 {
             // Without this room the buffer grows as needed.
-            let _ = data.try_reserve_exact(bytes.len().saturating_mul(head.parts as usize));
+            let _ = data.try_reserve_exact(data.len().saturating_mul(head.parts as usize));
         }
-        data.extend_from_slice(bytes);
     }
-    Ok(SnapshotRecord { index: head.index, term: head.term, conf_state: head.conf_state(), data: data.into() })
+    Ok(SnapshotRecord {
+        index: head.index,
+        term: head.term,
+        conf_state: head.conf_state(),
+        data: data.into(),
+        stored: None,
+    })
 }
 
 #[cfg(test)]
@@ -200,7 +218,7 @@ mod tests {
     }
 
     fn snapshot(index: u64) -> SnapshotRecord {
-        SnapshotRecord { index, term: 1, conf_state: Default::default(), data: vec![7; PIECE + 3].into() }
+        SnapshotRecord { index, term: 1, conf_state: Default::default(), data: vec![7; PIECE + 3].into(), stored: None }
     }
 
     fn write(memory: &mut Memory, book: &mut Book, writes: &[Persist]) {

@@ -150,7 +150,7 @@ impl Backup {
     /// The state as the group's core takes it.
     pub fn record(self) -> SnapshotRecord {
         let Head { index, term, .. } = self.head;
-        SnapshotRecord { index, term, conf_state: Default::default(), data: self.state }
+        SnapshotRecord { index, term, data: self.state, ..SnapshotRecord::default() }
     }
 
     /// Works out the checksum, which takes its time.

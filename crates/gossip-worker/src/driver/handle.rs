@@ -17,6 +17,8 @@ use super::budget::{Budget, Place};
 use super::pump::Event;
 use crate::backup::Draft;
 use crate::memory::Reserved;
+use crate::store::thread::Report;
+use crate::store::{Snapshots, StoreError};
 
 /// Why a request failed.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -220,6 +222,18 @@ impl Handle {
     /// A snapshot for `node` left whole, or was lost.
     pub fn snapshot_sent(&self, node: NodeId, arrived: bool) {
         self.send(Event::SnapshotSent(node, arrived));
+    }
+
+    /// The data of this node's snapshots. `None`: the core has ended.
+    pub async fn snapshots(&self) -> Option<Snapshots> {
+        let (reply, answer) = oneshot::channel();
+        self.send(Event::Snapshots(reply));
+        answer.await.ok()
+    }
+
+    /// Ends the core, because its store cannot be read.
+    pub fn store_failed(&self, error: StoreError) {
+        self.send(Event::Stored(Report::Failed(error)));
     }
 
     /// Ends the core.

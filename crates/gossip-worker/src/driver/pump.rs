@@ -24,7 +24,7 @@ use crate::backup::Draft;
 use crate::clock::Clock;
 use crate::memory::Reserved;
 use crate::store::thread::{Report, Writer};
-use crate::store::{self, StoreError};
+use crate::store::{self, Snapshots, StoreError};
 
 /// Events taken together: they share one write and one message to each follower.
 const BATCH: usize = 512;
@@ -56,6 +56,7 @@ pub(super) enum Event {
     Status(oneshot::Sender<StatusPage>),
     Standing(oneshot::Sender<Option<u64>>),
     Backup(String, oneshot::Sender<Result<Draft, String>>),
+    Snapshots(oneshot::Sender<Snapshots>),
     Peer(Box<Message>, #[expect(dead_code, reason = "held for its end")] Bytes),
     Unreachable(NodeId),
     SnapshotSent(NodeId, bool),
@@ -107,6 +108,7 @@ pub struct Driver<F> {
     clock: Clock,
     events: UnboundedReceiver<Event>,
     writer: Writer,
+    snapshots: Snapshots,
     encoder: std::sync::mpsc::Sender<Frozen>,
     send: F,
     /// Who waits, with the bytes of the request.
@@ -134,8 +136,9 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     pub fn new(group: ServiceGroup, parts: Parts<F>) -> std::io::Result<(Self, Handle)> {
         let (sender, events) = unbounded_channel();
         let (reports, encoded) = (sender.clone(), sender.clone());
+        let snapshots = parts.storage.snapshots();
         let encoder =
-            parts.storage.snapshots().start(move |record| drop(encoded.send(Event::Encoded(record.map(Box::new)))))?;
+            snapshots.clone().start(move |record| drop(encoded.send(Event::Encoded(record.map(Box::new)))))?;
         let writer = Writer::start(parts.storage, parts.planted, move |report| {
             // The core may have ended first: then nobody waits for this.
             let _ = reports.send(Event::Stored(report));
@@ -151,6 +154,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             clock: parts.clock,
             events,
             writer,
+            snapshots,
             encoder,
             send: parts.send,
             waiting: BTreeMap::new(),
@@ -241,6 +245,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             }
             Event::Standing(reply) => drop(reply.send(self.group.machine().longest_standing())),
             Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
+            Event::Snapshots(reply) => drop(reply.send(self.snapshots.clone())),
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),
             Event::Unreachable(node) => inputs.push(ServiceInput::Unreachable(node)),
             Event::SnapshotSent(node, arrived) => inputs.push(ServiceInput::SnapshotSent(node, arrived)),

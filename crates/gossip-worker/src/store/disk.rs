@@ -22,8 +22,9 @@ use super::error::{StoreError, io, one_line};
 use super::folder::{check_room, lock, make, sync_folder};
 use super::identity::{Card, Identity, look_past_failure};
 use super::journal::{self, Journal};
+use super::parts::PART;
 use super::record::{Database, FORMAT, JOURNALED, OWNER, Records, SEGMENT, VERSION, WRITES, batch};
-use super::snapshots::{PART, Snapshots};
+use super::snapshots::Snapshots;
 use super::witness::Witness;
 
 /// Stores that are being opened.

@@ -10,6 +10,7 @@ mod folder;
 mod frame;
 mod identity;
 mod journal;
+mod parts;
 mod plain;
 mod record;
 mod size;

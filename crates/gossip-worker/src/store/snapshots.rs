@@ -1,28 +1,24 @@
 //! The data of snapshots. It goes into the database part by part, and counts only once a later write of the log names it.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use gossip_core::consensus::{Frozen, SnapshotRecord};
-use gossip_core::record::{part_keys, parts};
+use gossip_core::consensus::{Frozen, SnapshotRecord, Stored};
+use gossip_core::mutants::Planted;
+use gossip_core::record::{part_keys, read_part};
 use sled::Db;
 
 use super::error::StoreError;
 use super::folder::check_room;
-use super::record::Database;
-
-/// Bytes of one part. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
-pub(super) const PART: usize = 4 << 10;
-
-/// Parts between two syncs. A sync of the log may have to wait for all that is unsynced on the same disk.
-const UNSYNCED: usize = (512 << 10) / PART;
+use super::parts::{PART, PartWriter};
+use super::record::Records;
 
 /// The thread that encodes gives way to those that serve callers.
 const NICE: i32 = 10;
 
-/// Writes the data of snapshots. Clones share what is known of them.
+/// Writes and reads the data of snapshots. Clones share what is known of them.
 #[derive(Clone, Debug)]
 pub struct Snapshots {
     db: Db,
@@ -34,8 +30,8 @@ pub struct Snapshots {
 struct Indexes {
     /// A start would read this snapshot or a newer one.
     current: u64,
-    /// These are whole and durable.
-    staged: BTreeSet<u64>,
+    /// The snapshots from that one on whose data is only in the database.
+    encoded: BTreeMap<u64, Stored>,
 }
 
 impl Snapshots {
@@ -44,7 +40,7 @@ impl Snapshots {
         for key in db.range(part_keys(current.saturating_add(1)..u64::MAX)).keys() {
             db.remove(key?)?;
         }
-        let indexes = Arc::new(Mutex::new(Indexes { current, staged: BTreeSet::new() }));
+        let indexes = Arc::new(Mutex::new(Indexes { current, encoded: BTreeMap::new() }));
         Ok(Snapshots { db, folder: folder.into(), indexes })
     }
 
@@ -64,37 +60,58 @@ impl Snapshots {
         std::thread::Builder::new().name("snapshot".into()).spawn(move || {
             // On Linux this concerns the calling thread alone. The work is the same at any priority.
             let _ = rustix::process::nice(NICE);
-            for record in states.iter().map(Frozen::encode) {
-                done(self.stage(&record).map(|()| record));
-            }
+            states.iter().for_each(|state| done(self.encode(state)));
         })?;
         Ok(sender)
     }
 
-    /// Makes a snapshot's data durable, unless it is already. The data of snapshots before the current one makes room for it.
+    fn writer(&self, index: u64) -> Result<PartWriter<'_>, StoreError> {
+        let current = self.indexes().current;
+        PartWriter::new(&self.db, &self.folder, index, current)
+    }
+
+    /// Encodes a state straight into the database, durably. The record holds no data.
+    pub(super) fn encode(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
+        let (mut writer, mut written) = (self.writer(state.index())?, Ok(()));
+        let (record, head) = state.stream(&mut |bytes| {
+            if written.is_ok() {
+                written = writer.write(bytes);
+            }
+        });
+        let stored = written.and_then(|()| writer.finish(&head))?;
+        self.indexes().encoded.insert(record.index, stored);
+        Ok(SnapshotRecord { stored: Some(stored), ..record })
+    }
+
+    /// Makes a snapshot's data durable, unless it is already.
     pub(super) fn stage(&self, record: &SnapshotRecord) -> Result<(), StoreError> {
-        if self.indexes().staged.contains(&record.index) {
+        if record.stored.is_some() {
             return Ok(());
         }
-        let (database, current) = (Database::new(self.db.clone(), &self.folder)?, self.indexes().current);
         check_room(&self.folder, record.data.len() as u64)?;
-        let removals = self.db.range(part_keys(0..current)).keys().map(|key| self.db.remove(key?));
-        let insertions = parts(record, PART).map(|(key, value)| self.db.insert(key, value));
-        for (count, changed) in (1..).zip(removals.chain(insertions)) {
-            changed?;
-            if count % UNSYNCED == 0 {
-                database.sync()?;
-            }
-        }
-        database.sync()?;
-        self.indexes().staged.insert(record.index);
-        Ok(())
+        let mut writer = self.writer(record.index)?;
+        writer.write(&record.data)?;
+        writer.finish(&[]).map(drop)
+    }
+
+    /// The size and the data of the snapshot that this process encoded at `index`, in pieces of about `piece` bytes. If a newer snapshot
+    /// replaces it, the answer is `None` or the pieces end early.
+    pub fn read(&self, index: u64, piece: usize) -> Option<(u64, impl Iterator<Item = Result<Vec<u8>, StoreError>>)> {
+        let (Stored { bytes, parts }, step) = (*self.indexes().encoded.get(&index)?, piece.div_ceil(PART));
+        let pieces = (0..parts).step_by(step).map_while(move |first| {
+            let (records, mut data) = (Records(&self.db, None), Vec::with_capacity(piece));
+            let read = (first..parts)
+                .take(step)
+                .try_for_each(|number| read_part(&records, index, number, Planted::NONE, &mut data));
+            (read.is_ok() || index >= self.indexes().current).then(|| read.map(|()| data))
+        });
+        Some((bytes, pieces))
     }
 
     /// The log names this snapshot, durably.
     pub(super) fn set_current(&self, index: u64) {
         let mut indexes = self.indexes();
         indexes.current = index;
-        indexes.staged.retain(|staged| *staged > index);
+        indexes.encoded.retain(|encoded, _| *encoded >= index);
     }
 }

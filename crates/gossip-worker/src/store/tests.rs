@@ -4,7 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use gossip_core::consensus::{Persist, SnapshotRecord, Ticket};
+use gossip_core::consensus::{Group, Members, Persist, Recovered, SnapshotRecord, StateMachine, Ticket};
+use gossip_core::coordination::{Command, Op, OpId, RunId, Stamp, State, TenantId};
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use raft::eraftpb::{Entry, HardState};
@@ -74,7 +75,7 @@ fn round(disk: &mut Disk, number: u64) {
     }
     let index = first + ENTRIES - 1;
     let data = entry(index, 4 << 20).data;
-    let snapshot = SnapshotRecord { index, term: 1, conf_state: Default::default(), data };
+    let snapshot = SnapshotRecord { index, term: 1, data, ..SnapshotRecord::default() };
     let write = Persist {
         ticket: index,
         snapshot: Some(snapshot),
@@ -207,7 +208,7 @@ fn a_snapshot_that_the_log_never_named_does_not_count_and_is_removed() {
         let mut disk = new_disk(folder.path(), level);
         round(&mut disk, 0);
         for index in [9, 10] {
-            let orphan = SnapshotRecord { index, term: 1, conf_state: Default::default(), data: vec![1].into() };
+            let orphan = SnapshotRecord { index, term: 1, data: vec![1].into(), ..SnapshotRecord::default() };
             disk.snapshots().stage(&orphan).unwrap();
         }
         drop(disk);
@@ -217,6 +218,52 @@ fn a_snapshot_that_the_log_never_named_does_not_count_and_is_removed() {
         (1..=2).for_each(|number| round(&mut disk, number));
         assert_eq!(disk.database.db.range(gossip_core::record::part_keys(0..16)).count(), 0);
     }
+}
+
+/// A group at entry 1 with so many runs of 10 KiB.
+fn group(runs: u64) -> Group<State> {
+    let empty = State::new(Default::default(), Planted::NONE);
+    let mut state = empty.clone();
+    for number in 0..runs {
+        let (tenant, run) = (TenantId::parse("", "t").unwrap(), RunId::parse("", &format!("r{number}")).unwrap());
+        let op = Op::CreateRun { metadata: entry(number, 10 << 10).data.to_vec() };
+        state.apply(1, Stamp(0), &Command { tenant, run, op_id: OpId(1), op }).unwrap();
+    }
+    let snapshot = Some(Group::bootstrap_record(&Members::default(), &state));
+    Group::read_through(Recovered { snapshot, ..Recovered::default() }, empty).unwrap()
+}
+
+fn store_snapshot(disk: &mut Disk, group: &Group<State>) {
+    let record = disk.snapshots().encode(group.freeze().unwrap()).unwrap();
+    assert!(record.data.is_empty());
+    disk.write(&[Persist { snapshot: Some(record), keeps_log: true, ..Persist::default() }]).unwrap();
+}
+
+#[test]
+fn a_state_that_is_encoded_into_the_store_comes_back_for_a_peer_and_after_a_restart() {
+    for (level, runs) in LEVELS.into_iter().flat_map(|level| [(level, 0), (level, 100)]) {
+        let (folder, group) = (tempfile::tempdir().unwrap(), group(runs));
+        let (mut disk, whole) = (new_disk(folder.path(), level), group.image().unwrap());
+        store_snapshot(&mut disk, &group);
+        let snapshots = disk.snapshots();
+        let read = snapshots.read(1, 30_000).map(|(size, pieces)| (size, pieces.flat_map(Result::unwrap).collect()));
+        assert!(read == Some((whole.data.len() as u64, whole.data.to_vec())));
+        drop((disk, snapshots));
+        assert!(opened_again(folder.path()).recovered.snapshot == Some(whole));
+    }
+}
+
+#[test]
+fn a_missing_part_is_damage_unless_a_newer_snapshot_has_replaced_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut disk = new_disk(folder.path(), Level::NEWEST);
+    store_snapshot(&mut disk, &group(3));
+    let snapshots = disk.snapshots();
+    let (_, mut pieces) = snapshots.read(1, 1).unwrap();
+    disk.database.db.remove(gossip_core::record::part(1, 0, &[]).0).unwrap();
+    assert!(matches!(pieces.next(), Some(Err(StoreError::Damaged(_)))));
+    (0..2).for_each(|number| round(&mut disk, number));
+    assert!(pieces.next().is_none() && snapshots.read(1, 1).is_none());
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
-use super::{Addresses, LIFE, Local, PART, Refused, SET_BACK, codec, connect, greet};
+use super::{Addresses, LIFE, Local, Refused, SET_BACK, codec, connect, greet, snapshot};
 use crate::driver::{Handle, Verdict};
 use crate::store::Card;
 use gossip_proto::errors::{ErrorDetail, reason};
@@ -171,7 +171,7 @@ async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Wa
     let call = client.messages(request);
     tokio::select! {
         outcome = call => closed(outcome),
-        end = forward_raft(&mut queue.raft, &frames, core, peer.id) => end,
+        end = forward_raft(&mut queue.raft, &frames, core) => end,
         () = forward_gossip(&mut queue.gossip, &packets) => End::Lost("the stream broke".into()),
     }
 }
@@ -193,7 +193,7 @@ fn closed(outcome: Result<tonic::Response<v1::PeerClosed>, tonic::Status>) -> En
     }
 }
 
-fn frame(message: Frame) -> v1::PeerMessage {
+pub(super) fn frame(message: Frame) -> v1::PeerMessage {
     v1::PeerMessage { message: Some(message) }
 }
 
@@ -201,10 +201,9 @@ async fn forward_raft(
     waiting: &mut mpsc::Receiver<Box<Message>>,
     frames: &mpsc::Sender<v1::PeerMessage>,
     core: &Handle,
-    peer: u64,
 ) -> End {
     while let Some(message) = waiting.recv().await {
-        if !put(message, frames, core, peer).await {
+        if !put(message, frames, core).await {
             return End::Lost("the stream broke".into());
         }
     }
@@ -223,35 +222,11 @@ async fn forward_gossip(waiting: &mut mpsc::Receiver<Vec<u8>>, frames: &mpsc::Se
     }
 }
 
-async fn put(message: Box<Message>, frames: &mpsc::Sender<v1::PeerMessage>, core: &Handle, peer: u64) -> bool {
+async fn put(message: Box<Message>, frames: &mpsc::Sender<v1::PeerMessage>, core: &Handle) -> bool {
     if message.get_msg_type() != MessageType::MsgSnapshot {
         return frames.send(frame(Frame::Raft(codec::encode(*message)))).await.is_ok();
     }
-    let mut sending = Sending { core, peer, arrived: false };
-    let data = &message.get_snapshot().data;
-    if frames.send(frame(Frame::SnapshotBytes(data.len() as u64))).await.is_err() {
-        return false;
-    }
-    for part in data.chunks(PART) {
-        if frames.send(frame(Frame::SnapshotPart(part.to_vec()))).await.is_err() {
-            return false;
-        }
-    }
-    sending.arrived = frames.send(frame(Frame::Raft(codec::encode(*message)))).await.is_ok();
-    sending.arrived
-}
-
-/// Tells the group what became of a snapshot, also when the call that carried it ended first.
-struct Sending<'a> {
-    core: &'a Handle,
-    peer: u64,
-    arrived: bool,
-}
-
-impl Drop for Sending<'_> {
-    fn drop(&mut self) {
-        self.core.snapshot_sent(self.peer, self.arrived);
-    }
+    snapshot::send(*message, frames, core).await
 }
 
 /// Waits before the next try. What is asked to be sent meanwhile is dropped: Raft has something newer by then. `false` when the

@@ -11,6 +11,7 @@ mod link;
 mod outbound;
 mod presence;
 mod queue;
+mod snapshot;
 
 pub use addresses::{Addresses, who_is_at};
 pub use inbound::{Inbound, Roster};

@@ -3,6 +3,7 @@
 use std::io::{Read, Result, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::spawn;
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,23 @@ pub(crate) fn replicated_write() -> Result<Duration> {
         follower.read_exact(&mut [0])
     })?;
     median(|| leader.write_all(&[0]).and_then(|()| leader.read_exact(&mut [0])))
+}
+
+/// Syncs a file now and then while `task` runs, and returns the slowest sync. No durable call is faster while the disk stalls.
+pub(crate) async fn slowest_sync<T>(task: impl Future<Output = T>) -> Result<(T, Duration)> {
+    let ((running, ended), mut sync) = (channel::<()>(), syncer()?);
+    let probe = spawn(move || {
+        let mut slowest = Duration::ZERO;
+        while ended.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
+            let begun = Instant::now();
+            sync()?;
+            slowest = slowest.max(begun.elapsed());
+        }
+        Ok(slowest)
+    });
+    let outcome = task.await;
+    drop(running);
+    probe.join().expect("syncing does not panic").map(|slowest| (outcome, slowest))
 }
 
 /// Connects to a thread that answers each byte after `work`. The thread ends with the connection.

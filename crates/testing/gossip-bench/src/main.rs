@@ -17,7 +17,6 @@ mod scale;
 mod scan;
 mod services;
 mod simulation;
-mod state_memory;
 mod throughput;
 #[cfg(feature = "peers")]
 mod zookeeper;
@@ -102,7 +101,7 @@ fn main() -> ExitCode {
 
 fn measure_all(options: &Options) -> Result<()> {
     if options.load_backup {
-        return state_memory::load_backup();
+        return scale::load_backup();
     }
     let wanted = |part| options.only.contains(&part);
     if wanted(Part::Judge) {

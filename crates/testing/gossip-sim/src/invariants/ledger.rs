@@ -298,9 +298,11 @@ impl StateMachine for Watched {
 
     fn freeze(&self) -> Encoder {
         let (bytes, later) = (self.snapshot(), self.state.freeze());
-        Box::new(move |capacity| {
-            assert!(later(capacity) == bytes[size_of::<u64>()..], "a later entry changed a frozen state");
-            bytes
+        Box::new(move |sink| {
+            let mut state = Vec::new();
+            later(&mut |piece| state.extend_from_slice(piece));
+            assert!(state == bytes[size_of::<u64>()..], "a later entry changed a frozen state");
+            sink(&bytes);
         })
     }
 

@@ -12,12 +12,18 @@ use gossip_core::mutants::Planted;
 
 use crate::processes::mib;
 
-/// In MiB. A new process loads a backup, because this one would reuse memory that it has freed.
-pub(crate) async fn measure(client: &Client) -> Result<u64> {
-    let (mut backup, mut file) = (client.backup(Consistency::Linearizable).await?, tempfile::tempfile()?);
+pub(super) async fn back_up(client: &Client, mut to: impl Write) -> Result<()> {
+    let mut backup = client.backup(Consistency::Linearizable).await?;
     while let Some(piece) = backup.next().await? {
-        file.write_all(&piece)?;
+        to.write_all(&piece)?;
     }
+    Ok(())
+}
+
+/// In MiB. A new process loads a backup, because this one would reuse memory that it has freed.
+pub(super) async fn measure(client: &Client) -> Result<u64> {
+    let mut file = tempfile::tempfile()?;
+    back_up(client, &file).await?;
     file.rewind()?;
     let loaded = Command::new(std::env::current_exe()?).arg("--load-backup").stdin(file).output()?;
     ensure!(loaded.status.success(), "loading a backup: {}", String::from_utf8_lossy(&loaded.stderr));
@@ -30,7 +36,7 @@ pub(crate) fn load_backup() -> Result<()> {
     let head: serde_json::Value = serde_json::from_str(&std::io::stdin().lines().nth(1).context("no backup")??)?;
     let mut data = vec![0; head["bytes"].as_u64().context("the backup names no size")?.try_into()?];
     stdin.read_exact(&mut data)?;
-    let snapshot = Some(SnapshotRecord { index: 1, term: 1, conf_state: Default::default(), data: data.into() });
+    let snapshot = Some(SnapshotRecord { index: 1, term: 1, data: data.into(), ..SnapshotRecord::default() });
     let (before, empty) = (mib(std::process::id(), "VmRSS")?, State::new(Quotas::default(), Planted::NONE));
     let _loaded = Group::read_through(Recovered { snapshot, ..Recovered::default() }, empty)?;
     println!("{}", mib(std::process::id(), "VmRSS")?.saturating_sub(before));

@@ -1,0 +1,59 @@
+//! Sends a snapshot to a peer: its size, its data in parts, and then Raft's message.
+
+use gossip_proto::v1::PeerMessage;
+use gossip_proto::v1::peer_message::Message as Frame;
+use raft::eraftpb::Message;
+use tokio::sync::mpsc::Sender;
+
+use super::link::frame;
+use super::{PART, codec};
+use crate::driver::Handle;
+use crate::store::StoreError;
+
+/// `false`: the snapshot did not leave whole. The stream must end, so that the peer frees what it has got.
+pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &Handle) -> bool {
+    let mut sending = Sending { core, peer: message.to, arrived: false };
+    let Some(store) = core.snapshots().await else { return false };
+    let (snapshot, out) = (message.get_snapshot().clone(), frames.clone());
+    let data = tokio::task::spawn_blocking(move || match snapshot.data.len() as u64 {
+        0 => store
+            .read(snapshot.get_metadata().index, PART)
+            .map_or(Ok(false), |(size, parts)| send_data(size, parts, &out)),
+        size => send_data(size, snapshot.data.chunks(PART).map(|part| Ok(part.to_vec())), &out),
+    });
+    match data.await {
+        Ok(Ok(true)) => sending.arrived = frames.send(frame(Frame::Raft(codec::encode(message)))).await.is_ok(),
+        Ok(Err(error)) => core.store_failed(error),
+        Ok(Ok(false)) | Err(_) => {}
+    }
+    sending.arrived
+}
+
+/// Whether all `size` bytes left.
+fn send_data(
+    size: u64,
+    parts: impl Iterator<Item = Result<Vec<u8>, StoreError>>,
+    out: &Sender<PeerMessage>,
+) -> Result<bool, StoreError> {
+    let mut sent = 0;
+    let parts = parts.map(|part| part.inspect(|part| sent += part.len() as u64).map(Frame::SnapshotPart));
+    for next in std::iter::once(Ok(Frame::SnapshotBytes(size))).chain(parts) {
+        if out.blocking_send(frame(next?)).is_err() {
+            return Ok(false);
+        }
+    }
+    Ok(sent == size)
+}
+
+/// Tells the group what became of a snapshot, also when the call that carried it ended first.
+struct Sending<'a> {
+    core: &'a Handle,
+    peer: u64,
+    arrived: bool,
+}
+
+impl Drop for Sending<'_> {
+    fn drop(&mut self) {
+        self.core.snapshot_sent(self.peer, self.arrived);
+    }
+}

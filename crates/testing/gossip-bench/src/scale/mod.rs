@@ -1,0 +1,181 @@
+//! The same work on a small state and on a large one.
+
+mod state_memory;
+mod workers;
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use gossip_client::{Client, Consistency, ShardStatus};
+use gossip_core::consensus::Config;
+use gossip_core::coordination::limits::{MAX_CHILDREN, MAX_ROOTS};
+use nix::sys::signal::Signal;
+use tokio::time::sleep;
+
+pub(crate) use self::state_memory::load_backup;
+use self::workers::{CROWD, Times, WORKERS, cycles, during};
+use crate::floor::slowest_sync;
+use crate::gossip::{Gossip, LEASE, shard};
+use crate::services::Service;
+
+const PER_CALL: usize = 100;
+const METADATA: usize = 100;
+const TIME: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(100);
+
+pub(crate) async fn print(shards: usize) -> Result<()> {
+    println!("Size: shards with {METADATA} bytes of metadata on three nodes.");
+    println!("disk ms: the slowest sync of another file on the same disk. MiB: the peak of any node so far.");
+    let runs = shards.div_ceil(MAX_ROOTS).max(1);
+    let (small, large) = (measure(1, runs).await?, measure(runs, runs).await?);
+    one_large_run(shards).await?;
+    println!("\np99, ms         small    large    ratio");
+    for call in ["register", "claim", "checkpoint", "split", "release"] {
+        let (small, large) = (small.p99_ms(call), large.p99_ms(call));
+        println!("  {call:10} {small:8.2} {large:8.2} {:7.1}x", large / small);
+    }
+    println!();
+    Ok(())
+}
+
+/// Starts a cluster, and a table for its phases.
+async fn start(title: &str) -> Result<(Gossip<false>, Client)> {
+    println!("\n{title:42}  seconds     calls  slowest ms  disk ms  elections    MiB");
+    settle().await?;
+    let service = Gossip::start(1).await?;
+    let client = service.client(vec![service.leader().await?])?;
+    Ok((service, client))
+}
+
+/// Waits up to a minute for a calm disk. A virtual machine's disk may stall while the host takes back the last cluster's memory.
+async fn settle() -> Result<()> {
+    for _ in 0..12 {
+        if slowest_sync(sleep(Duration::from_secs(5))).await?.1 < Duration::from_millis(10) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Prints one row of the table.
+async fn phase(service: &Gossip<false>, name: &str, load: impl Future<Output = Result<Times>>) -> Result<Times> {
+    let term = async || anyhow::Ok(service.connect(&service.leader().await?).await?.status().await?.term);
+    let (before, begun) = (term().await?, Instant::now());
+    let (times, sync) = slowest_sync(load).await?;
+    let (times, sync) = (times?, sync.as_millis());
+    let (seconds, elections) = (begun.elapsed().as_secs_f64(), term().await? - before);
+    let (calls, slowest) = (times.calls(), times.slowest_ms());
+    println!("  {name:40} {seconds:8.1} {calls:9} {slowest:11} {sync:8} {elections:10} {:6}", peak_mib(service)?);
+    Ok(times)
+}
+
+fn peak_mib(service: &Gossip<false>) -> Result<u64> {
+    service.servers().iter().try_fold(0, |peak, server| Ok(peak.max(server.mib("VmHWM")?)))
+}
+
+/// Returns the times of the registration and of the steady load.
+async fn measure(runs: usize, registered: usize) -> Result<Times> {
+    let shards = runs * MAX_ROOTS;
+    let (mut service, client) = start(&format!("{shards} shards in runs of {MAX_ROOTS}")).await?;
+    let mut times = phase(&service, "register", register(&client, runs, registered)).await?;
+    phase(&service, &format!("one cycle for each shard, {CROWD} workers"), cycles(&client, runs, shards)).await?;
+    times.add(phase(&service, &format!("{WORKERS} workers"), during(&client, runs, rest(TIME))).await?);
+    catch_up(&service, runs).await?;
+    let (peak, state) = (peak_mib(&service)?, state_memory::measure(&client).await?);
+    println!("  The state alone takes {state} MiB. The peak is {:.1}x that.", peak as f64 / state as f64);
+    let (start, fresh) = service.restart_one().await?;
+    println!("  A node restarts in {start:.1?} and then holds {fresh} MiB.");
+    Ok(times)
+}
+
+async fn rest(time: Duration) -> Result<()> {
+    sleep(time).await;
+    Ok(())
+}
+
+/// Registers `all` runs and keeps the last `kept`, so that both states are judged by equally many calls.
+async fn register(client: &Client, kept: usize, all: usize) -> Result<Times> {
+    let mut times = Times::default();
+    for number in (0..all).rev() {
+        let run = format!("r{number}");
+        client.create_run(client.op_id(), &run, Vec::new()).await?;
+        for first in (0..MAX_ROOTS).step_by(PER_CALL) {
+            let shards = (first..first + PER_CALL).map(|number| shard(number, METADATA)).collect();
+            let last = first + PER_CALL == MAX_ROOTS;
+            times.of("register", client.register_shards(client.op_id(), &run, shards, last)).await?;
+        }
+        if number >= kept {
+            client.cancel_run(client.op_id(), &run, "").await?;
+            client.delete_run(client.op_id(), &run).await?;
+        }
+    }
+    Ok(times)
+}
+
+/// Pauses a follower until the leader has dropped the entries that it needs.
+async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
+    let leader = service.leader().await?;
+    let follower = service.servers().iter().find(|server| server.endpoint != leader).context("no follower")?;
+    let (client, behind) = (service.client(vec![leader])?, service.connect(&follower.endpoint).await?);
+    let pause = async {
+        let needed = client.status().await?.last_index;
+        follower.signal(Signal::SIGSTOP)?;
+        while client.status().await?.snapshot_index < needed + 2 * Config::default().keep_entries {
+            sleep(POLL).await;
+        }
+        follower.signal(Signal::SIGCONT)
+    };
+    phase(service, "  while a follower is paused", during(&client, runs, pause)).await?;
+    let caught_up = async {
+        loop {
+            let committed = client.status().await?.commit_index;
+            sleep(POLL).await;
+            if behind.status().await.is_ok_and(|status| status.applied_index >= committed) {
+                return Ok(());
+            }
+        }
+    };
+    phase(service, "  while it catches up by a snapshot", during(&client, runs, caught_up)).await
+}
+
+/// Splits one run into `shards`, and makes the calls that concern all of them. The workers use another run.
+async fn one_large_run(shards: usize) -> Result<()> {
+    const RUN: &str = "large";
+    /// Nodes free memory after they have answered.
+    const AFTERMATH: Duration = Duration::from_secs(3);
+    let roots = shards.div_ceil(MAX_CHILDREN).min(MAX_ROOTS);
+    let (service, client) = start(&format!("{} shards in one run, {WORKERS} workers", roots * MAX_CHILDREN)).await?;
+    register(&client, 1, 1).await?;
+    client.create_run(client.op_id(), RUN, Vec::new()).await?;
+    client
+        .register_shards(client.op_id(), RUN, (0..roots).map(|number| shard(number, METADATA)).collect(), true)
+        .await?;
+    let split = async {
+        for root in 0..roots {
+            let grant = client.acquire(client.op_id(), RUN, &format!("s{root}"), "w", LEASE, Duration::ZERO).await?;
+            let cuts = (1..MAX_CHILDREN).map(|cut| format!("{root:06}/{cut:03}").into_bytes()).collect();
+            client.split_replace(client.op_id(), RUN, &grant.lease, cuts).await?;
+        }
+        Ok(())
+    };
+    phase(&service, "while splits create the shards", during(&client, 1, split)).await?;
+    let list = async {
+        for _ in 0..100 {
+            client.list_shards(RUN, Some(ShardStatus::Parked), None, 100, Consistency::Linearizable).await?;
+        }
+        Ok(())
+    };
+    phase(&service, "during 100 searches for parked shards", during(&client, 1, list)).await?;
+    let backup = state_memory::back_up(&client, std::io::sink());
+    phase(&service, "during a backup", during(&client, 1, backup)).await?;
+    let cancel = async {
+        client.cancel_run(client.op_id(), RUN, "").await?;
+        rest(AFTERMATH).await
+    };
+    phase(&service, "while the run is cancelled", during(&client, 1, cancel)).await?;
+    let delete = async {
+        client.delete_run(client.op_id(), RUN).await?;
+        rest(AFTERMATH).await
+    };
+    phase(&service, "while the run is deleted", during(&client, 1, delete)).await.map(drop)
+}
