@@ -8,7 +8,7 @@ use crate::level::Level;
 /// A group's state at one entry, not encoded yet.
 pub struct Frozen {
     /// Without data.
-    pub(super) record: SnapshotRecord,
+    pub(super) record: Box<SnapshotRecord>,
     pub(super) form: Level,
     pub(super) state: SnapshotData<Encoder>,
     /// A guess of the size. A buffer that has to grow holds its bytes twice.
@@ -38,7 +38,7 @@ impl Frozen {
             sink(bytes);
         });
         sink(&snapshot_tail(self.form, &done));
-        (self.record, snapshot_head(self.form, &members, stamp, size))
+        (*self.record, snapshot_head(self.form, &members, stamp, size))
     }
 }
 

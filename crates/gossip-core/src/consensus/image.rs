@@ -96,8 +96,8 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-fn record(index: u64, term: u64, conf_state: ConfState) -> SnapshotRecord {
-    SnapshotRecord { index, term, conf_state, ..SnapshotRecord::default() }
+fn record(index: u64, term: u64, conf_state: ConfState) -> Box<SnapshotRecord> {
+    Box::new(SnapshotRecord { index, term, conf_state, ..SnapshotRecord::default() })
 }
 
 fn founders(members: &Members) -> ConfState {

@@ -39,7 +39,7 @@ fn child_for<K: Ord, V>(children: &[Child<K, V>], key: &K) -> usize {
     children[1..].partition_point(|(lowest, _)| lowest <= key)
 }
 
-fn split<K: Copy, T, V>(items: &mut Vec<(K, T)>, node: fn(Vec<(K, T)>) -> Node<K, V>) -> Option<Child<K, V>> {
+fn split<K: Copy, T, V>(items: &mut Vec<(K, T)>, node: impl Fn(Vec<(K, T)>) -> Node<K, V>) -> Option<Child<K, V>> {
     (items.len() >= FULL).then(|| {
         let upper = take_exact(items, FULL / 2);
         *items = take_exact(items, 0);

@@ -5,6 +5,10 @@ use bytes::Bytes;
 use gossip_proto::v1;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
+pub(super) fn frame(message: v1::peer_message::Message) -> v1::PeerMessage {
+    v1::PeerMessage { message: Some(message) }
+}
+
 /// A message as it is sent. The snapshot's data is left out: it goes ahead in parts.
 pub(super) fn encode(message: Message) -> v1::RaftMessage {
     let snapshot = message.snapshot.as_ref().filter(|_| message.get_msg_type() == MessageType::MsgSnapshot);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use super::codec::frame;
 use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
 use super::{Addresses, LIFE, Local, Refused, SET_BACK, codec, connect, greet, snapshot};
@@ -191,10 +192,6 @@ fn closed(outcome: Result<tonic::Response<v1::PeerClosed>, tonic::Status>) -> En
             }
         }
     }
-}
-
-pub(super) fn frame(message: Frame) -> v1::PeerMessage {
-    v1::PeerMessage { message: Some(message) }
 }
 
 async fn forward_raft(

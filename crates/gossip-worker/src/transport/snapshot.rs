@@ -5,7 +5,7 @@ use gossip_proto::v1::peer_message::Message as Frame;
 use raft::eraftpb::Message;
 use tokio::sync::mpsc::Sender;
 
-use super::link::frame;
+use super::codec::frame;
 use super::{PART, codec};
 use crate::driver::Handle;
 use crate::store::StoreError;
