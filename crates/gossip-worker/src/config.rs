@@ -144,10 +144,10 @@ pub struct NodeArgs {
     /// Keep the cluster from rising above this level, so that you can roll back
     #[arg(long, env = "GOSSIP_HOLD_LEVEL", value_name = "LEVEL")]
     pub hold_level: Option<u32>,
-    /// Live shards that one tenant may have. Fixed at founding; must match on all founders
+    /// Shards that one tenant may have, finished ones included. Fixed at founding; must match on all founders
     #[arg(long, env = "GOSSIP_SHARDS_PER_TENANT", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub shards_per_tenant: u64,
-    /// Live runs that one tenant may have. Fixed at founding; must match on all founders
+    /// Runs that one tenant may have, ended ones included. Fixed at founding; must match on all founders
     #[arg(long, env = "GOSSIP_RUNS_PER_TENANT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs_per_tenant: u64,
     /// Allow what only tests need

@@ -190,6 +190,9 @@ fn bind(listen: SocketAddr) -> Result<TcpSocket, Exit> {
 /// Opens the folder, and founds in it what was not founded yet.
 fn open(settings: &Settings, known: &Bootstrap) -> Result<Opened, Exit> {
     let mut opened = Disk::open(&settings.data, known.identity.clone(), settings.planted)?;
+    if let Some(snapshot) = opened.recovered.snapshot.as_ref().filter(|snapshot| snapshot.index > 1) {
+        tracing::info!(index = snapshot.index, bytes = snapshot.data.len(), "loading a snapshot");
+    }
     if known.identity.restored {
         if opened.recovered.snapshot.is_none() {
             let folder = settings.data.display();

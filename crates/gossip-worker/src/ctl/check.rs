@@ -62,7 +62,8 @@ impl Figures {
         });
         let verdict = verdict.unwrap_or_else(|why| why);
         let text = format!(
-            "{} writes by {WORKERS} workers, {a_second:.0} a second\nhalf took up to {half:.1} ms, 99 % up to {most:.1} ms, the slowest {all:.1} ms\n{verdict}",
+            "{} writes by {WORKERS} workers, {a_second:.0} a second\nhalf took up to {half:.1} ms, 99 % up to {most:.1} ms, the slowest {all:.1} ms\n\
+             if the nodes set --election-timeout-ms, pass the same value here\n{verdict}",
             self.took.len()
         );
         (Report { json, text }, is_fast)

@@ -79,6 +79,7 @@ impl Snapshots {
             }
         });
         let stored = written.and_then(|()| writer.finish(&head))?;
+        tracing::debug!(index = record.index, bytes = stored.bytes, "wrote a snapshot");
         self.indexes().encoded.insert(record.index, stored);
         Ok(SnapshotRecord { stored: Some(stored), ..record })
     }

@@ -299,7 +299,17 @@ struct Snapshot {
 impl Snapshot {
     fn announce(&mut self, bytes: u64) -> bool {
         *self = Snapshot { expected: bytes, data: Vec::new() };
-        bytes <= MAX_SNAPSHOT && self.data.try_reserve_exact(bytes as usize).is_ok()
+        let fits = bytes <= MAX_SNAPSHOT && self.data.try_reserve_exact(bytes as usize).is_ok();
+        if fits {
+            tracing::info!(bytes, "receiving a snapshot; this node does not answer while it loads it");
+        } else {
+            tracing::warn!(
+                bytes,
+                limit = MAX_SNAPSHOT,
+                "the leader's snapshot exceeds the limit or this node's memory"
+            );
+        }
+        fits
     }
 
     fn extend(&mut self, part: &[u8]) -> bool {
@@ -355,7 +365,7 @@ impl PeerService for Inbound {
             };
             speaks.heard(Instant::now());
             if !self.take(hello.from, frame, &mut snapshot).await {
-                return Err(ErrorDetail::new("INVALID_ARGUMENT", "a snapshot's parts are not what was announced")
+                return Err(ErrorDetail::new("INVALID_ARGUMENT", "a snapshot is too large, or not the announced size")
                     .with("field", "snapshot_part")
                     .into_status());
             }

@@ -15,10 +15,10 @@ pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &
     let mut sending = Sending { core, peer: message.to, arrived: false };
     let Some(store) = core.snapshots().await else { return false };
     let (snapshot, out) = (message.get_snapshot().clone(), frames.clone());
+    let index = snapshot.get_metadata().index;
+    tracing::info!(peer = message.to, index, "sending a snapshot");
     let data = tokio::task::spawn_blocking(move || match snapshot.data.len() as u64 {
-        0 => store
-            .read(snapshot.get_metadata().index, PART)
-            .map_or(Ok(false), |(size, parts)| send_data(size, parts, &out)),
+        0 => store.read(index, PART).map_or(Ok(false), |(size, parts)| send_data(size, parts, &out)),
         size => send_data(size, snapshot.data.chunks(PART).map(|part| Ok(part.to_vec())), &out),
     });
     match data.await {

@@ -56,9 +56,9 @@ struct Options {
     /// A gitleaks.toml for all scanners; without it each has its own rules
     #[arg(long, value_name = "FILE")]
     rules: Option<PathBuf>,
-    /// Shards of the large state
-    #[arg(long, default_value_t = 1_000_000)]
-    shards: usize,
+    /// Shards of the large state; a million need 14 GiB
+    #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(10_000..=10_000_000))]
+    shards: u32,
     /// Leave the other services out
     #[arg(long)]
     alone: bool,
@@ -125,7 +125,7 @@ fn measure_all(options: &Options) -> Result<()> {
         runtime.block_on(failover::print(options.failovers, options.alone))?;
     }
     if wanted(Part::Size) {
-        runtime.block_on(scale::print(options.shards))?;
+        runtime.block_on(scale::print(options.shards as usize))?;
     }
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(crate) async fn print(shards: usize) -> Result<()> {
     let runs = shards.div_ceil(MAX_ROOTS).max(1);
     let (small, large) = (measure(1, runs).await?, measure(runs, runs).await?);
     one_large_run(shards).await?;
-    println!("\np99, ms         small    large    ratio");
+    println!("\np99, ms      {MAX_ROOTS:8} {:8}    ratio", runs * MAX_ROOTS);
     for call in ["register", "claim", "checkpoint", "split", "release"] {
         let (small, large) = (small.p99_ms(call), large.p99_ms(call));
         println!("  {call:10} {small:8.2} {large:8.2} {:7.1}x", large / small);
@@ -82,7 +82,10 @@ async fn measure(runs: usize, registered: usize) -> Result<Times> {
     times.add(phase(&service, &format!("{WORKERS} workers"), during(&client, runs, rest(TIME))).await?);
     catch_up(&service, runs).await?;
     let (peak, state) = (peak_mib(&service)?, state_memory::measure(&client).await?);
-    println!("  The state alone takes {state} MiB. The peak is {:.1}x that.", peak as f64 / state as f64);
+    println!(
+        "  After these calls, the state alone takes {state} MiB. The peak is {:.1}x that.",
+        peak as f64 / state as f64
+    );
     let (start, fresh) = service.restart_one().await?;
     println!("  A node restarts in {start:.1?} and then holds {fresh} MiB.");
     Ok(times)
