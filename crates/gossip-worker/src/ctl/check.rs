@@ -78,7 +78,14 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
     // Clean up even if the measurement failed, because only this command knows the run.
     client.cancel_run(client.op_id(), &run, "the check is over").await?;
     client.delete_run(client.op_id(), &run).await?;
-    Ok(measured?.report(Duration::from_millis(command.election_timeout_ms)))
+    let (mut report, is_fast) = measured?.report(Duration::from_millis(command.election_timeout_ms));
+    let silent: Vec<_> =
+        statuses(client).await.into_iter().filter_map(|(endpoint, node)| node.is_err().then_some(endpoint)).collect();
+    if !silent.is_empty() {
+        report.text = format!("not tested, no answer from: {}\n{}", silent.join(", "), report.text);
+    }
+    report.json["not_tested"] = json!(silent);
+    Ok((report, is_fast))
 }
 
 async fn measure(client: &Client, run: &str, time: Duration) -> Result<Figures, Error> {

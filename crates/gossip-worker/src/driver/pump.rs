@@ -276,7 +276,12 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     fn take_outputs(&mut self) -> Option<Stopped> {
         while let Some(output) = self.group.poll() {
             match output {
-                Output::Persist(write) => self.writes.push(*write),
+                Output::Persist(write) => {
+                    if let Some(snapshot) = write.snapshot.as_ref().filter(|_| !write.keeps_log) {
+                        tracing::info!(index = snapshot.index, "loaded the leader's snapshot");
+                    }
+                    self.writes.push(*write);
+                }
                 // The thread ends only with this driver.
                 Output::Encode(frozen) => drop(self.encoder.send(frozen)),
                 Output::Send { message, after: Some(ticket) } if ticket > self.durable => {

@@ -231,6 +231,8 @@ fn a_check_says_whether_the_machines_are_fast_enough_and_leaves_nothing_behind()
     assert!(figures["writes"].as_u64().unwrap() > 16, "{figures}");
     let slow = node.ctl("check --for 200ms --election-timeout-ms 0");
     assert_eq!((slow.code, slow.out.contains("too slow")), (4, true), "{slow:?}");
+    let partly = node.ctl(&format!("--endpoints {},127.0.0.1:1 --json check --for 200ms", node.address)).json();
+    assert_eq!((&figures["not_tested"], &partly["not_tested"]), (&json!([]), &json!(["127.0.0.1:1"])));
     let mut long = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
     let long = long.args(["--endpoints", &node.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
     work::until("the load", || {
