@@ -97,11 +97,11 @@
   [command {:keys [plans] :as options}]
   (case command
     "test"     (let [options (with-ssh options)]
-                 (or (first (remove true? (map #(:valid? (:results (jepsen/run! (run-one! options %)))) plans))) true))
+                 (nth (remove true? (map #(:valid? (:results (jepsen/run! (run-one! options %)))) plans)) 0 true))
     ; A violation stays one, whatever became of the others.
     "test-all" (let [options (with-ssh options)
                      results (cli/test-all-print-summary! (cli/test-all-run-tests! (map #(run-one! options %) plans)))]
-                 (or (first (filter #(contains? results %) [false :crashed :unknown])) true))
+                 (nth (filter #(contains? results %) [false :crashed :unknown]) 0 true))
     "analyze"  (judge-again! (:test options))
     "serve"    ((get-in (cli/serve-cmd) ["serve" :run]) {:options (assoc options :ip (:host options))})))
 
