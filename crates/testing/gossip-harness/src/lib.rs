@@ -12,6 +12,7 @@ pub mod nemesis;
 pub mod proxy;
 pub mod rate_limiter;
 pub mod recorder;
+pub mod result;
 pub mod rng;
 pub mod runner;
 pub mod scan;

@@ -23,6 +23,7 @@ use crate::machine::is_lack;
 use crate::nemesis::Nemesis;
 use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
+use crate::result::RunResult;
 use crate::scan::{self, Scanning};
 use crate::schedule::{self, Schedule};
 use crate::store::Folder;
@@ -50,6 +51,8 @@ pub struct Outcome {
     pub validity: Validity,
     /// The judge's, with what went wrong beside the history.
     pub verdict: Verdict,
+    /// The summary that `result.json` holds.
+    pub result: RunResult,
     /// Where everything is.
     pub folder: PathBuf,
     /// What of it could not be written, and why.

@@ -15,6 +15,7 @@ use crate::cli::options::{self, Spec};
 use crate::history_file::HistoryFile;
 use crate::logs;
 use crate::recorder::Recorder;
+use crate::result::{self, RunResult};
 use crate::schedule::node_name;
 use crate::store::Folder;
 use crate::verdict;
@@ -197,8 +198,10 @@ impl Store {
         self.put("report.txt", Ok(report.clone()));
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
         self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
+        let result = RunResult::new(&info, &verdict);
+        self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
         let (validity, folder) = (verdict.validity, self.folder.path().to_owned());
-        Ok(Outcome { validity, verdict, folder, unwritten: self.unwritten, report })
+        Ok(Outcome { validity, verdict, result, folder, unwritten: self.unwritten, report })
     }
 
     /// A log that is not there any more leaves a line that says so.

@@ -1,0 +1,112 @@
+//! `result.json`: the outcome of one run, for programs. The local tier and the Jepsen tier both write it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use gossip_check::judge::{Validity, Verdict};
+use gossip_check::report::RunInfo;
+use serde::{Deserialize, Serialize};
+
+/// The file's name in a run's folder.
+pub const FILE: &str = "result.json";
+
+/// A verdict, ordered from best to worst.
+#[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum Status {
+    /// Every required check ran and found nothing.
+    Pass,
+    /// The run proves nothing.
+    Unknown,
+    /// The service is wrong.
+    Fail,
+}
+
+impl From<Validity> for Status {
+    fn from(validity: Validity) -> Self {
+        match validity {
+            Validity::True => Status::Pass,
+            Validity::Unknown => Status::Unknown,
+            Validity::False => Status::Fail,
+        }
+    }
+}
+
+/// The outcome of one run.
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
+pub struct RunResult {
+    /// The overall verdict.
+    pub verdict: Status,
+    /// The workload's name.
+    pub workload: String,
+    /// The nemesis's name.
+    pub nemesis: String,
+    /// The number of nodes.
+    pub nodes: usize,
+    /// The run's seed.
+    pub seed: u64,
+    /// The command that repeats the run.
+    pub reproduction: String,
+    /// The ids of the violated guarantees, sorted. `L` is linearizability, and `node` a node that crashed or logged an error.
+    pub violated: Vec<String>,
+    /// The number of comparisons that each check made, by id.
+    pub checks: BTreeMap<String, u64>,
+    /// Why the verdict is not PASS, one line for each reason.
+    pub reasons: Vec<String>,
+    /// The harness failed before a verdict, and nothing points at the service. Only such a run may be repeated.
+    pub retryable: bool,
+    /// The run's folder. Set only in the copy that `--result-file` writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<PathBuf>,
+}
+
+impl RunResult {
+    /// The result of a run that was checked.
+    pub fn new(run: &RunInfo, verdict: &Verdict) -> Self {
+        let violated = violated(verdict);
+        RunResult {
+            verdict: verdict.validity.into(),
+            workload: run.workload.clone(),
+            nemesis: run.nemesis.clone(),
+            nodes: run.nodes.len(),
+            seed: run.seed,
+            reproduction: run.repro.clone(),
+            checks: verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count)).collect(),
+            reasons: reasons(verdict, &violated),
+            violated,
+            retryable: false,
+            folder: None,
+        }
+    }
+
+    /// The file's content.
+    ///
+    /// # Errors
+    /// The folder's name is not UTF-8.
+    pub fn to_json(&self) -> serde_json::Result<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+}
+
+fn violated(verdict: &Verdict) -> Vec<String> {
+    let mut ids: Vec<String> = verdict.violations().map(|(id, _)| id.to_owned()).collect();
+    if !verdict.troubles.system.is_empty() {
+        ids.push("node".into());
+    }
+    ids.sort_unstable();
+    ids.dedup();
+    ids
+}
+
+fn reasons(verdict: &Verdict, violated: &[String]) -> Vec<String> {
+    let mut reasons = violated.to_vec();
+    for check in verdict.checks.iter().filter(|check| check.required && check.validity == Validity::Unknown) {
+        reasons.push(format!("{} unknown: {}", check.id.id(), check.note.as_deref().unwrap_or("nothing to check")));
+    }
+    let search = verdict.linearizability.as_ref().filter(|search| search.validity == Validity::Unknown);
+    reasons.extend(search.and_then(|search| search.note.as_ref()).map(|note| format!("L unknown: {note}")));
+    reasons.extend(verdict.reason.clone());
+    reasons.extend(verdict.troubles.system.iter().take(1).cloned());
+    reasons.extend(verdict.troubles.harness.iter().take(1).map(|line| format!("harness: {line}")));
+    reasons
+}
