@@ -18,7 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::Service;
 
 use crate::rules::explain;
-use crate::{Credentials, NODE, Way};
+use crate::{Credentials, MaybeTlsStream, NODE};
 
 /// Connects to nodes: in TLS where it was given certificates. The addresses stay `http://…`.
 #[derive(Clone, Debug, Default)]
@@ -90,18 +90,18 @@ impl Connector {
         Connector { tcp, secure: secure.clone() }
     }
 
-    async fn dial(mut self, to: Uri) -> Result<Way, Failure> {
+    async fn dial(mut self, to: Uri) -> Result<MaybeTlsStream, Failure> {
         let tcp = self.tcp.call(to.clone()).await?.into_inner();
         let node = ServerName::try_from(NODE)?;
         match TlsConnector::from(Arc::clone(&self.secure.credentials.fresh().client)).connect(node, tcp).await {
-            Ok(tls) => Ok(Way::Tls(Box::new(tls.into()))),
+            Ok(tls) => Ok(MaybeTlsStream::Tls(Box::new(tls.into()))),
             // It takes the first bytes for no HTTP/2 and hangs up.
             Err(error) if is_hung_up(&error) => {
                 if !self.secure.plain {
                     let text = "it hung up on the TLS handshake: does the node run without certificates?";
                     return Err(io::Error::new(error.kind(), text).into());
                 }
-                Ok(Way::Plain(self.tcp.call(to).await?.into_inner()))
+                Ok(MaybeTlsStream::Plain(self.tcp.call(to).await?.into_inner()))
             }
             Err(error) => Err(in_words(error).into()),
         }
@@ -121,9 +121,9 @@ fn in_words(error: io::Error) -> io::Error {
 }
 
 impl Service<Uri> for Connector {
-    type Response = TokioIo<Way>;
+    type Response = TokioIo<MaybeTlsStream>;
     type Error = Failure;
-    type Future = Pin<Box<dyn Future<Output = Result<TokioIo<Way>, Failure>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<TokioIo<MaybeTlsStream>, Failure>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Failure>> {
         Poll::Ready(Ok(()))

@@ -7,12 +7,12 @@ mod dial;
 mod files;
 mod rules;
 mod serve;
-mod way;
+mod stream;
 
 pub use dial::Dialer;
 pub use files::{Credentials, Files, Papers, Problem};
 pub use serve::{accept, names};
-pub use way::{Way, move_here};
+pub use stream::{MaybeTlsStream, move_here};
 
 /// The DNS name in every node's certificate.
 pub const NODE: &str = "node.gossip";

@@ -14,14 +14,14 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use gossip_tls::Way;
+use gossip_tls::MaybeTlsStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{sleep, timeout};
 use tonic::transport::server::Connected;
 
-use crate::doors::{Caller, Doors, HANDSHAKE, PREFACE};
+use crate::auth::{Auth, Caller, HANDSHAKE, PREFACE};
 
 /// For the first bytes. A connection that goes silent later is found by its pings.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -100,8 +100,8 @@ pub(crate) struct Guest {
 struct Counted(&'static str);
 
 impl Counted {
-    fn new(way: &Way) -> Self {
-        let tls = if matches!(way, Way::Tls(_)) { "yes" } else { "no" };
+    fn new(way: &MaybeTlsStream) -> Self {
+        let tls = if matches!(way, MaybeTlsStream::Tls(_)) { "yes" } else { "no" };
         metrics::gauge!("gossip_connections", "tls" => tls).increment(1.0);
         Counted(tls)
     }
@@ -115,7 +115,7 @@ impl Drop for Counted {
 
 /// A connection that ends by itself if it may not stay.
 pub(crate) struct Connection {
-    way: Way,
+    way: MaybeTlsStream,
     /// What was read of it already and is still to be handed on.
     first: &'static [u8],
     guest: Guest,
@@ -185,7 +185,7 @@ fn for_callers(files: usize) -> usize {
 }
 
 /// Connections that have said what they are, of which `files` may be open. Ends when nobody takes them any more.
-pub(crate) fn connections(listener: TcpListener, files: usize, doors: Doors) -> mpsc::Receiver<io::Result<Connection>> {
+pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mpsc::Receiver<io::Result<Connection>> {
     let (connections, incoming) = mpsc::channel(64);
     let (room, callers) = (Arc::new(Room::default()), for_callers(files));
     let (mut said, mut crowd) = (None::<Instant>, VecDeque::new());
@@ -205,7 +205,7 @@ pub(crate) fn connections(listener: TcpListener, files: usize, doors: Doors) -> 
                             tracing::warn!(open = callers, "too many connections: only other nodes are let in");
                         }
                     }
-                    tokio::spawn(welcome((connection, from), seat, doors.clone(), connections.clone()));
+                    tokio::spawn(welcome((connection, from), seat, auth.clone(), connections.clone()));
                 }
                 // Out of file descriptors, most likely: others close theirs in time.
                 Err(error) => {
@@ -235,12 +235,12 @@ async fn make_way(crowd: &mut VecDeque<(Instant, Weak<Taken>)>, seat: &Seat) {
 async fn welcome(
     (connection, from): (TcpStream, SocketAddr),
     seat: Seat,
-    doors: Doors,
+    auth: Auth,
     connections: mpsc::Sender<io::Result<Connection>>,
 ) {
     // Latency counts for more than packets.
     let _ = connection.set_nodelay(true);
-    let comes_in = come_in(connection, from, &doors);
+    let comes_in = come_in(connection, from, &auth);
     let came = if seat.stays() {
         timeout(PATIENCE, comes_in).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     } else {
@@ -261,18 +261,22 @@ async fn welcome(
 }
 
 /// The connection once it speaks HTTP/2, what was read of it, and who it is.
-async fn come_in(connection: TcpStream, from: SocketAddr, doors: &Doors) -> io::Result<(Way, &'static [u8], Caller)> {
-    if doors.have_locks() {
+async fn come_in(
+    connection: TcpStream,
+    from: SocketAddr,
+    auth: &Auth,
+) -> io::Result<(MaybeTlsStream, &'static [u8], Caller)> {
+    if auth.have_locks() {
         let mut seen = [0];
         if connection.peek(&mut seen).await? == 1 && seen == [HANDSHAKE] {
-            let (way, caller) = doors.shake_hands(from, connection).await?;
+            let (way, caller) = auth.shake_hands(from, connection).await?;
             return Ok((way, PREFACE, caller));
         }
     }
     if !speaks_http2(&connection).await {
         return Err(io::Error::other("these are other words"));
     }
-    Ok((Way::Plain(connection), &[], doors.plain_caller(from)))
+    Ok((MaybeTlsStream::Plain(connection), &[], auth.plain_caller(from)))
 }
 
 /// Whether the preface came; what was read of it stays to be read.

@@ -30,11 +30,7 @@ fn plain_form(address: &str) -> String {
 /// # Errors
 /// What is wrong with `field`.
 pub fn check_node_name(field: &str, name: &str) -> Result<(), Invalid> {
-    let shaped = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-    if (1..=64).contains(&name.len()) && shaped {
-        return Ok(());
-    }
-    Err(Invalid::new(field, format!("{name:?} must be 1 to 64 ASCII letters, digits and ._-")))
+    gossip_common::names::check_node(name).map_err(|problem| Invalid::new(field, problem))
 }
 
 /// Reads `ADDR:PORT`, at which this node is to listen.

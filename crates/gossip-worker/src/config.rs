@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 use gossip_core::consensus::{Config, Member, Members};
 use gossip_core::coordination::Invalid;
 use gossip_core::coordination::limits::Quotas;
@@ -14,8 +15,7 @@ use gossip_core::mutants::Planted;
 
 use crate::address::listen_address;
 pub use crate::address::{check_address, check_node_name, same_address};
-use crate::ctl::args::ELECTION_TIMEOUT_MS;
-use crate::doors::{DoorArgs, Doors};
+use crate::auth::{Auth, AuthArgs};
 
 const EXAMPLES: &str = "Examples:
   # One node in a temporary folder, to try things
@@ -53,7 +53,7 @@ pub enum Command {
     /// Start one node in a temporary folder and print what to type first
     Dev {
         /// Where to serve; port 0: a free one
-        #[arg(long, env = "GOSSIP_LISTEN", default_value = crate::ctl::DEFAULT_ENDPOINT, value_parser = listen_address)]
+        #[arg(long, env = "GOSSIP_LISTEN", default_value = DEFAULT_ENDPOINT, value_parser = listen_address)]
         listen: SocketAddr,
     },
     /// Write a backup from a stopped node's data folder
@@ -119,7 +119,7 @@ pub struct NodeArgs {
     #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
     #[command(flatten)]
-    pub doors: DoorArgs,
+    pub auth: AuthArgs,
     /// Serve Prometheus metrics here, at /metrics
     #[arg(long, env = "GOSSIP_METRICS_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub metrics_listen: Option<SocketAddr>,
@@ -190,7 +190,7 @@ pub struct Settings {
     /// Its folder.
     pub data: PathBuf,
     /// Whom it lets in, and how.
-    pub doors: Doors,
+    pub auth: Auth,
     /// Where to serve metrics.
     pub metrics_listen: Option<SocketAddr>,
     /// The group's settings; the seed is not drawn yet.
@@ -278,7 +278,7 @@ impl NodeArgs {
             join: None,
             advertise: None,
             data: Some(data.into()),
-            doors: DoorArgs::default(),
+            auth: AuthArgs::default(),
             metrics_listen: None,
             log_format: LogFormat::Text,
             log: "info".into(),
@@ -352,7 +352,7 @@ impl NodeArgs {
         let planted = planted(self.mutant.as_deref(), self.unsafe_testing)?;
         #[cfg(not(feature = "mutants"))]
         let planted = Planted::NONE;
-        let doors = self.doors.doors(&id, planted)?;
+        let auth = self.auth.build(&id, planted)?;
         let defaults = Config::default();
         let election_ticks = u32::try_from(defaults.election_ticks).unwrap_or(10);
         Ok(Settings {
@@ -362,7 +362,7 @@ impl NodeArgs {
             advertised,
             cluster,
             data,
-            doors,
+            auth,
             metrics_listen: self.metrics_listen,
             group: Config {
                 tick: Duration::from_millis(self.election_timeout_ms) / election_ticks,

@@ -3,8 +3,9 @@
 use std::io::Write;
 use std::net::SocketAddr;
 
+use gossip_common::DEFAULT_ENDPOINT;
+
 use crate::config::{LogFormat, NodeArgs};
-use crate::ctl::DEFAULT_ENDPOINT;
 use crate::node::{self, Exit};
 use crate::telemetry;
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::clock::Clock;
 use crate::driver::{Handle, StatusPage};
-use crate::transport::{Local, Outbound};
+use crate::transport::{Local, Outbound, Packets};
 
 /// Between two looks at what there is to publish.
 const PUBLISH: Duration = Duration::from_millis(250);
@@ -54,9 +54,6 @@ impl GossipView {
         knowledge.view.leader(if just_lost { term + 1 } else { term }).map(|hint| hint.leader)
     }
 }
-
-/// Packets of other nodes on their way in.
-pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
 
 /// Gossip that waits here beyond this is lost, which it allows for.
 const QUEUE: usize = 256;

@@ -16,9 +16,9 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use tonic::transport::Endpoint;
 
 use crate::config::Settings;
+use crate::exit::Exit;
 use crate::founding::Founding;
-use crate::node::Exit;
-use crate::said::Said;
+use crate::log_throttle::LogThrottle;
 use crate::store::{Card, Identity, clear, look};
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
@@ -158,12 +158,12 @@ pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
         founding: identity.founding.clone(),
         raise_to: settings.group.raise_to,
         start,
-        doors: settings.doors.clone(),
+        auth: settings.auth.clone(),
     }
 }
 
 async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, looking: bool) -> Result<(), Refused> {
-    greet(connect(&addresses.of(member), &local.doors.dialer()).await?, local.hello(member.id), looking).await.map(drop)
+    greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), looking).await.map(drop)
 }
 
 /// Asks the others, before anything is written, whether this founder with an empty folder has lived before. No answer is no objection:
@@ -205,7 +205,7 @@ pub async fn meet(settings: &Settings, addresses: &Addresses, card: &Card, membe
     let identity = card.identity();
     let local = local(settings, &identity, card.start());
     let mut left: Vec<&Member> = members.iter().filter(|member| member.id != identity.id).collect();
-    let (mut pause, mut said) = (MEET_AGAIN, Said::every(SAY_AGAIN));
+    let (mut pause, mut said) = (MEET_AGAIN, LogThrottle::every(SAY_AGAIN));
     let mut waiting = Instant::now();
     while !left.is_empty() {
         let mut still = Vec::new();
@@ -241,7 +241,7 @@ pub async fn meet(settings: &Settings, addresses: &Addresses, card: &Card, membe
 }
 
 async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
-    let mut said = Said::every(SAY_AGAIN);
+    let mut said = LogThrottle::every(SAY_AGAIN);
     loop {
         for seed in &settings.cluster.seeds {
             match ask_one(settings, seed).await {
@@ -273,7 +273,7 @@ async fn ask_one(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (S
     let later = |problem: String| (problem, false);
     let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| later(e.to_string()))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(1)).timeout(Duration::from_secs(2));
-    let channel = settings.doors.dialer().connect(&endpoint).await.map_err(|e| later(root_cause(&e).0))?;
+    let channel = settings.auth.dialer().connect(&endpoint).await.map_err(|e| later(root_cause(&e).0))?;
     let (node, address, level) = (settings.id.clone(), settings.address.clone(), Level::NEWEST.0);
     let request = v1::JoinRequest { node, address, level };
     let answer = ClusterServiceClient::new(channel).join(request).await;

@@ -27,6 +27,7 @@ use crate::accept;
 use crate::clock::Clock;
 use crate::config::Settings;
 use crate::driver::{Driver, Handle, Parts, Stopped, Verdict, discard};
+pub use crate::exit::Exit;
 use crate::founding;
 use crate::gauges;
 use crate::gossip::{Gossip, GossipView};
@@ -36,42 +37,12 @@ use crate::memory::{MemoryBudget, SMALL};
 use crate::moves;
 use crate::server::{Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, RequestMemory, Runs, Shards, finished};
 use crate::signals::Signals;
-use crate::store::{Card, Disk, Opened, StoreError, watch_size};
+use crate::store::{Card, Disk, Opened, watch_size};
 use crate::telemetry;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
 /// How long a stop waits for leadership to be handed over and for answers to leave.
 const DRAIN: Duration = Duration::from_secs(3);
-
-/// Why a node did not start, or stopped without being asked.
-#[derive(Debug, thiserror::Error)]
-pub enum Exit {
-    /// Flags, port or folder: nothing was changed.
-    #[error("{0}")]
-    Config(String),
-    /// The node cannot go on.
-    #[error("{0}")]
-    Fatal(String),
-}
-
-impl Exit {
-    /// The process's exit code.
-    pub fn code(&self) -> u8 {
-        match self {
-            Exit::Config(_) => 2,
-            Exit::Fatal(_) => 3,
-        }
-    }
-}
-
-impl From<StoreError> for Exit {
-    fn from(error: StoreError) -> Self {
-        match error {
-            StoreError::InUse(_) | StoreError::Foreign(_) => Exit::Config(error.to_string()),
-            _ => Exit::Fatal(error.to_string()),
-        }
-    }
-}
 
 /// What turns as the node goes down.
 #[derive(Debug)]
@@ -104,8 +75,8 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
         telemetry::start_metrics(listen).map_err(|e| Exit::Config(e.to_string()))?;
     }
     let files = raise_file_limit();
-    settings.doors.open().map_err(|e| Exit::Fatal(format!("the system gives no thread: {e}")))?;
-    settings.doors.warn_if_open(settings.listen);
+    settings.auth.open().map_err(|e| Exit::Fatal(format!("the system gives no thread: {e}")))?;
+    settings.auth.warn_if_open(settings.listen);
     let known = tokio::select! {
         known = join::settle(&settings) => known?,
         () = signals.asked() => return Ok(()),
@@ -151,9 +122,9 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&card));
     let inbound = Inbound::new(roster, packets, addresses.clone(), switches.closing.subscribe());
     let routes = services(inbound, &local, &core, store_bytes, hearsay, &switches).await;
-    let dialer = settings.doors.dialer();
+    let dialer = settings.auth.dialer();
     let forwarder = Forwarder::new(core.clone(), addresses.clone(), dialer, switches.draining.subscribe());
-    let connections = accept::connections(listener, files, settings.doors.clone());
+    let connections = accept::connections(listener, files, settings.auth.clone());
     let server = tokio::spawn(serve(connections, routes, RequestMemory::new(arriving), forwarder.clone()));
     started(serving);
     let outcome = tokio::select! {

@@ -3,12 +3,13 @@
 use std::io::Write;
 use std::path::Path;
 
+use gossip_common::atomic_file::AtomicFile;
 use gossip_core::consensus::Group;
 use gossip_core::coordination::State;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::mutants::Planted;
 
-use crate::backup::{Backup, Draft, Fresh};
+use crate::backup::{Backup, Draft};
 use crate::config::{Restore, check_node_name, founders};
 use crate::founding::Founding;
 use crate::node::Exit;
@@ -34,7 +35,7 @@ pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
     }
     let words = backup.head.to_string();
     let write = || {
-        let mut fresh = Fresh::create(file)?;
+        let mut fresh = AtomicFile::create(file)?;
         backup.seal().pieces().try_for_each(|piece| fresh.write_all(piece))?;
         fresh.keep()
     };

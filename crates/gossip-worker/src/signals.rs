@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use nix::sys::signal::Signal as Stop;
+use gossip_common::signals::is_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// What asks a process to stop.
@@ -20,7 +20,7 @@ impl Signals {
         // A log or a store that may not grow any more: the write fails instead of the process.
         let _ = signal(SignalKind::from_raw(nix::libc::SIGXFSZ))?;
         // First: who listens to a signal no longer ignores it.
-        let has_terminal = io::stdin().is_terminal() && !is_ignored(Stop::SIGHUP);
+        let has_terminal = io::stdin().is_terminal() && !is_ignored(nix::libc::SIGHUP);
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -44,12 +44,4 @@ impl Signals {
             }
         }
     }
-}
-
-/// Whether this process was started so, as `nohup` does.
-pub(crate) fn is_ignored(signal: Stop) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or_default();
-    (mask >> (signal as i32 - 1)) & 1 == 1
 }

@@ -1,82 +1,19 @@
-//! A backup: the state of a whole cluster at one entry of its log, as a file.
-//!
-//! ```text
-//! gossip-rs backup 1                the format
-//! {"cluster":"…","index":…}         what it holds, on one line
-//! …                                 the state, as a snapshot of the group has it
-//! 32 bytes                          SHA-256 of all before
-//! ```
+//! Takes and reads backups. [`gossip_common::backup`] describes the format.
 
-mod fresh;
+pub use gossip_common::backup::{Check, Head, Member};
 
-pub use fresh::Fresh;
-
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
+use gossip_common::backup::{FORMAT, LONGEST_HEAD, MARK, SUM, head};
 use gossip_core::consensus::{Frozen, Group, SnapshotRecord};
 use gossip_core::coordination::State;
-use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-
-/// The first word of each file.
-const MARK: &str = "gossip-rs backup ";
-
-/// The format that this build writes, and the only one there is.
-const FORMAT: &str = "1";
-
-/// Bytes of the checksum.
-const SUM: usize = 32;
 
 /// Bytes of a piece on its way.
 const PIECE: usize = 512 << 10;
-
-/// The two lines at the head are never longer: they name some members.
-const LONGEST_HEAD: usize = 1 << 20;
-
-/// What a backup holds, for people, for scripts, and to find its end.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
-    /// The id of the cluster that it was taken from.
-    pub cluster: String,
-    /// The newest entry of the log that is in it.
-    pub index: u64,
-    /// That entry's term.
-    pub term: u64,
-    /// The cluster's level.
-    pub level: u32,
-    /// The lease clock at that entry.
-    pub lease_clock_ms: u64,
-    /// Who was in the cluster.
-    pub members: Vec<Place>,
-    /// Runs, ended ones counted.
-    pub runs: u64,
-    /// Shards, ended ones counted.
-    pub shards: u64,
-    /// Bytes of the state.
-    pub bytes: u64,
-    /// Who wrote it.
-    pub build: String,
-}
-
-impl fmt::Display for Head {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Head { cluster, index, term, runs, shards, .. } = self;
-        write!(f, "{runs} runs with {shards} shards, as of entry {index} in term {term} of cluster {cluster}")
-    }
-}
-
-/// A member and where it was.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
-    /// Its name.
-    pub node: String,
-    /// Where it was reached.
-    pub address: String,
-}
 
 /// A backup in memory.
 #[derive(Clone, Debug, PartialEq)]
@@ -109,7 +46,7 @@ impl Draft {
             term: 0,
             level: group.level().0,
             lease_clock_ms: group.status().stamp,
-            members: members.map(|m| Place { node: m.name.clone(), address: m.address.clone() }).collect(),
+            members: members.map(|m| Member { node: m.name.clone(), address: m.address.clone() }).collect(),
             runs: totals.runs,
             shards: totals.shards,
             bytes: 0,
@@ -177,68 +114,6 @@ impl Sealed {
     }
 }
 
-/// Holds a file against its checksum as it comes.
-#[derive(Debug, Default)]
-pub struct Check {
-    /// Its first bytes.
-    head: Vec<u8>,
-    length: u64,
-    sum: Sha256,
-    /// The last bytes, which may be the checksum.
-    last: Vec<u8>,
-}
-
-impl Check {
-    /// Takes the next bytes.
-    pub fn feed(&mut self, piece: &[u8]) {
-        let room = LONGEST_HEAD.saturating_sub(self.head.len()).min(piece.len());
-        self.head.extend_from_slice(&piece[..room]);
-        self.length += piece.len() as u64;
-        self.last.extend_from_slice(piece);
-        let summed = self.last.len().saturating_sub(SUM);
-        self.sum.update(&self.last[..summed]);
-        self.last.drain(..summed);
-    }
-
-    /// What the file holds, if it is whole.
-    ///
-    /// # Errors
-    /// What is wrong with it.
-    pub fn end(self) -> Result<Head, String> {
-        let (head, whole) = head(&self.head)?;
-        if self.length != whole {
-            let how = if self.length < whole { "cut short" } else { "too long" };
-            return Err(format!("it is {how}: {} bytes of {whole}", self.length));
-        }
-        if self.sum.finalize()[..] != self.last[..] {
-            return Err("it is damaged: its checksum does not match".into());
-        }
-        Ok(head)
-    }
-}
-
-/// What the first bytes of a file say, and how long it has to be.
-fn head(start: &[u8]) -> Result<(Head, u64), String> {
-    let Some(rest) = start.strip_prefix(MARK.as_bytes()) else {
-        let packed = start.starts_with(&[0x1f, 0x8b]);
-        return Err(
-            if packed { "it is packed with gzip: unpack it first" } else { "it is no backup of gossip-rs" }.into()
-        );
-    };
-    let mut lines = rest.splitn(3, |byte| *byte == b'\n');
-    let (Some(format), Some(head), Some(_)) = (lines.next(), lines.next(), lines.next()) else {
-        return Err("it is cut short".into());
-    };
-    if format != FORMAT.as_bytes() {
-        let format = String::from_utf8_lossy(format);
-        return Err(format!("it has format {format}, this build reads format {FORMAT}: use the build that wrote it"));
-    }
-    let before = (MARK.len() + format.len() + head.len() + 2 + SUM) as u64;
-    let head: Head = serde_json::from_slice(head).map_err(|_| "it is damaged: its head cannot be read")?;
-    let whole = before.saturating_add(head.bytes);
-    Ok((head, whole))
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
@@ -246,7 +121,7 @@ mod tests {
     use super::*;
 
     fn backup() -> Backup {
-        let members = vec![Place { node: "n1".into(), address: "a:1".into() }];
+        let members = vec![Member { node: "n1".into(), address: "a:1".into() }];
         let head = Head {
             cluster: "c".into(),
             index: 7,

@@ -17,9 +17,9 @@ use gossip_proto::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
 use super::backup::{self, Backups, Pieces};
-use super::{Fresh, Gate, convert, error, hinted, opened, read_response, response_memory, surprised_view};
+use super::{Freshness, Gate, convert, error, hinted, opened, read_response, response_memory, surprised_view};
+use crate::auth::{Pass, audit};
 use crate::config::{check_address, check_node_name, same_address};
-use crate::doors::{Pass, audit};
 use crate::driver::StatusPage;
 use crate::levels;
 use crate::transport::Local;
@@ -158,7 +158,7 @@ impl ClusterService for Cluster {
             level: status.level.0,
             levels: named(&members.nodes, &levels),
             lease_clock_now_ms: status.clock.unwrap_or_default(),
-            certificate_expires_s: self.local.doors.expire_in().map(|left| left.as_secs()),
+            certificate_expires_s: self.local.auth.expire_in().map(|left| left.as_secs()),
         }))
     }
 
@@ -219,7 +219,7 @@ impl ClusterService for Cluster {
             let after = after.map(|after| TenantId::parse("after", after)).transpose()?;
             Ok(Query::Tenants { after, limit: convert::page_size(page_size)? })
         };
-        let read = self.gate.read((&pass, ANYBODY), Fresh { consistency, at_least }, query()).await?;
+        let read = self.gate.read((&pass, ANYBODY), Freshness { consistency, at_least }, query()).await?;
         let info = convert::read_info(&read, consistency);
         match read.view {
             View::Tenants { tenants, more } => {

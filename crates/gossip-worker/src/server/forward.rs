@@ -23,7 +23,7 @@ use tower::{Service, ServiceExt};
 
 use super::error::refused;
 use crate::accept::Guest;
-use crate::doors::{Pass, enter};
+use crate::auth::{Pass, enter};
 use crate::driver::{Handle, RETRY_AFTER};
 use crate::transport::{Addresses, connect};
 

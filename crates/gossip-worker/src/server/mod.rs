@@ -3,7 +3,7 @@
 /// How fresh the read of this request must be.
 macro_rules! fresh {
     ($request:ident) => {
-        $crate::server::Fresh { consistency: $request.consistency, at_least: $request.at_least }
+        $crate::server::Freshness { consistency: $request.consistency, at_least: $request.at_least }
     };
 }
 
@@ -38,7 +38,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Request, Response, Status};
 
-use crate::doors::{Pass, audit};
+use crate::auth::{Pass, audit};
 use crate::driver::{Failure, Handle, ReadAnswer};
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
@@ -64,7 +64,7 @@ struct Target<'a> {
 }
 
 /// What a mutation did, and where in the log.
-type Told = (Answer, Option<v1::WriteInfo>);
+type MutationResult = (Answer, Option<v1::WriteInfo>);
 
 impl Gate {
     /// The way to `core`, closed to mutations when `draining` turns true. `known` helps callers to a leader.
@@ -72,7 +72,12 @@ impl Gate {
         Gate { core, known, draining }
     }
 
-    async fn mutate(&self, target: Target<'_>, wait_ms: u64, op: Result<Op, Invalid>) -> Result<Told, Status> {
+    async fn mutate(
+        &self,
+        target: Target<'_>,
+        wait_ms: u64,
+        op: Result<Op, Invalid>,
+    ) -> Result<MutationResult, Status> {
         let (started, name) = (Instant::now(), op.as_ref().map_or("malformed", Op::name));
         let outcome = self.carry_out(target, wait_ms, op).await;
         count(name, started, outcome.as_ref().err());
@@ -126,7 +131,7 @@ impl Gate {
     async fn read(
         &self,
         (pass, tenant): (&Pass, &str),
-        fresh: Fresh,
+        fresh: Freshness,
         query: Result<Query, Invalid>,
     ) -> Result<ReadAnswer, Status> {
         let (started, name) = (Instant::now(), query.as_ref().map_or("malformed", read_name));
@@ -138,7 +143,7 @@ impl Gate {
         outcome
     }
 
-    async fn look(&self, tenant: &str, fresh: Fresh, query: Result<Query, Invalid>) -> Result<ReadAnswer, Status> {
+    async fn look(&self, tenant: &str, fresh: Freshness, query: Result<Query, Invalid>) -> Result<ReadAnswer, Status> {
         let tenant = TenantId::parse("tenant", tenant).map_err(error::invalid)?;
         let query = TenantQuery { tenant, query: query.map_err(error::invalid)? };
         let consistency = convert::consistency(fresh.consistency).map_err(error::invalid)?;
@@ -157,7 +162,7 @@ fn opened<M>(request: Request<M>) -> (Pass, M) {
 
 /// How fresh a read must be, as it came.
 #[derive(Clone, Copy, Debug)]
-struct Fresh {
+struct Freshness {
     consistency: i32,
     at_least: u64,
 }

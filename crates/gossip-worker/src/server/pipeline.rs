@@ -19,7 +19,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{Shards, error, opened};
-use crate::doors::Pass;
+use crate::auth::Pass;
 
 /// Calls of one stream that were read and whose answers have not left. Further ones wait in the connection.
 const UNANSWERED: usize = 1_024;

@@ -14,8 +14,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, wire_run};
-use super::{Fresh, Gate, Target, error, opened, read_response, surprise, surprised_view};
-use crate::doors::Pass;
+use super::{Freshness, Gate, Target, error, opened, read_response, surprise, surprised_view};
+use crate::auth::Pass;
 use crate::memory::Reserved;
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -50,7 +50,7 @@ impl Runs {
         &self,
         asked: (&Pass, &str),
         run: &str,
-        fresh: Fresh,
+        fresh: Freshness,
     ) -> Result<(v1::Run, v1::ReadInfo, Reserved), Status> {
         let query = RunId::parse("run", run).map(|run| Query::Run { run });
         let read = self.0.read(asked, fresh, query).await?;
@@ -74,7 +74,7 @@ impl Runs {
         let mut seen = None;
         loop {
             applied.mark_unchanged();
-            match self.look((&pass, &request.tenant), &request.run, Fresh { consistency, at_least: 0 }).await {
+            match self.look((&pass, &request.tenant), &request.run, Freshness { consistency, at_least: 0 }).await {
                 Ok((run, read, _)) => {
                     // Later looks are at this node's own state: the stream follows what it applies.
                     consistency = v1::Consistency::Stale as i32;

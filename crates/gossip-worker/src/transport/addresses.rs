@@ -83,7 +83,7 @@ impl Addresses {
 /// Why there is none.
 pub async fn who_is_at(address: &str, local: &Local) -> Result<NodeId, String> {
     let ask = async {
-        let channel = connect(address, &local.doors.dialer()).await.map_err(|refused: Refused| refused.to_string())?;
+        let channel = connect(address, &local.auth.dialer()).await.map_err(|refused: Refused| refused.to_string())?;
         let answer = ClusterServiceClient::new(channel).status(v1::StatusRequest {}).await;
         answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
     };

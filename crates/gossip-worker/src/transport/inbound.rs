@@ -11,18 +11,20 @@ use gossip_proto::errors::{ErrorDetail, broken};
 use gossip_proto::v1;
 use gossip_proto::v1::peer_message::Message as Frame;
 use gossip_proto::v1::peer_service_server::PeerService;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::alive::{Alive, Heir};
 use super::presence::{Entry, Places, Presence, write_token};
 use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, who_is_at};
-use crate::doors::Pass;
+use crate::auth::Pass;
 use crate::driver::Handle;
 use crate::founding::is_restored;
-use crate::gossip::Packets;
 use crate::levels;
 use crate::store::{Card, Stranger};
+
+/// The queue of incoming gossip packets, each with its sender's id.
+pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
 
 /// Who may send messages to this node.
 ///

@@ -152,7 +152,7 @@ enum End {
 
 async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Waiting, core: &Handle) -> End {
     let opened = async {
-        let channel = connect(&peer.address, &local.doors.dialer()).await?;
+        let channel = connect(&peer.address, &local.auth.dialer()).await?;
         let knows = greet(channel.clone(), local.hello(peer.id), false).await?;
         let level = *core.level().borrow();
         if knows < level.0 { Err(Refused::Behind(level, knows)) } else { Ok(channel) }

@@ -14,7 +14,7 @@ mod queue;
 mod snapshot;
 
 pub use addresses::{Addresses, who_is_at};
-pub use inbound::{Inbound, Roster};
+pub use inbound::{Inbound, Packets, Roster};
 pub use outbound::Outbound;
 
 use std::error::Error as _;
@@ -28,7 +28,7 @@ use gossip_proto::v1::peer_service_client::PeerServiceClient;
 use gossip_tls::Dialer;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::doors::Doors;
+use crate::auth::Auth;
 
 /// The largest message taken from another node: one entry beyond the group's own bound still passes.
 pub const MAX_MESSAGE: usize = 16 << 20;
@@ -66,7 +66,7 @@ pub struct Local {
     /// Which start of its folder this is.
     pub start: Start,
     /// How it shows who it is.
-    pub doors: Doors,
+    pub auth: Auth,
 }
 
 impl Local {

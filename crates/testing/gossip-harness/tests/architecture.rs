@@ -43,6 +43,14 @@ fn the_dependency_rules_hold() {
     assert!(!ours("gossip-worker").contains(&"gossip-sim"), "simulator and service never see each other");
     assert!(!ours("gossip-worker").contains(&"gossip-check"), "the service does not link its judge");
     assert!(!ours("gossip-client").contains(&"gossip-core"), "users of the client do not link the state machine");
+    for light in ["gossip-ctl", "gossip-common"] {
+        for heavy in ["gossip-core", "gossip-worker", "raft", "sled"] {
+            assert!(
+                !all[light].iter().any(|d| d == heavy),
+                "gossipctl must build without {heavy}, yet {light} links it"
+            );
+        }
+    }
     for banned in ["tokio", "tonic", "sled", "tracing", "getrandom", "nix"] {
         assert!(!all["gossip-core"].iter().any(|d| d == banned), "the core is sans-IO, yet links {banned}");
     }
@@ -52,7 +60,11 @@ fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder of the checkout").map(|e| e.expect("an entry").path()) {
         let name = entry.file_name().and_then(|n| n.to_str()).unwrap_or_default();
         if entry.is_dir() {
-            if !matches!(name, "target" | "store" | ".git" | "secret") {
+            // Test runs write their results to `store`, but under `src` and `tests` it is a module.
+            let is_in_crate_sources = folder.ancestors().any(|parent| {
+                (parent.ends_with("src") || parent.ends_with("tests")) && parent.with_file_name("Cargo.toml").exists()
+            });
+            if is_in_crate_sources || !matches!(name, "target" | "store" | ".git" | "secret") {
                 sources(&entry, endings, found);
             }
         } else if endings.iter().any(|ending| name.ends_with(ending)) {
@@ -123,7 +135,7 @@ fn circles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>
 fn no_new_circle_ties_modules_together() {
     let known: &[(&str, &[&[&str]])] = &[
         ("gossip-core", &[&["consensus", "coordination"]]),
-        ("gossip-worker", &[&["gossip", "transport"], &["join", "node"]]),
+        ("gossip-worker", &[]),
         ("testing/gossip-harness", &[&["cli", "runner"]]),
     ];
     let crates = ["", "testing"].map(|folder| root().join("crates").join(folder));
@@ -146,6 +158,10 @@ fn no_source_file_is_longer_than_500_lines() {
     let mut files = Vec::new();
     sources(&root(), &[".rs", ".clj", ".proto", ".sh"], &mut files);
     assert!(files.len() > 50, "found only {} sources", files.len());
+    assert!(
+        files.iter().any(|file| file.ends_with("gossip-worker/src/store/mod.rs")),
+        "the storage engine was skipped"
+    );
     let long: Vec<_> = files
         .iter()
         .map(|file| (fs::read_to_string(file).expect("source is text").lines().count(), file))

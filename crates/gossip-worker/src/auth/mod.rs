@@ -16,14 +16,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::mutants::Planted;
-use gossip_tls::{Credentials, Dialer, Way, accept, move_here};
+use gossip_tls::{Credentials, Dialer, MaybeTlsStream, accept, move_here};
 use names::Names;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
 use tokio::task::JoinSet;
 
-pub use args::{DoorArgs, Plain};
+pub use args::{AuthArgs, Plain};
 pub use rights::{Caller, Pass, enter, explain};
 
 /// What every client of HTTP/2 says first (RFC 9113, section 3.4).
@@ -34,7 +34,7 @@ pub const HANDSHAKE: u8 = 0x16;
 
 /// How a node lets callers in, and how it shows who it is. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub struct Doors {
+pub struct Auth {
     locks: Option<Locks>,
     /// The thread that shakes hands, once there is one.
     hands: Option<Handle>,
@@ -51,7 +51,7 @@ struct Locks {
     plain: bool,
 }
 
-impl Doors {
+impl Auth {
     /// Starts the thread that shakes hands and looks after the certificates, if there are any.
     ///
     /// # Errors
@@ -106,7 +106,7 @@ impl Doors {
     ///
     /// # Errors
     /// They are others, or the caller does not get that far.
-    pub async fn shake_hands(&self, from: SocketAddr, mut tcp: TcpStream) -> io::Result<(Way, Caller)> {
+    pub async fn shake_hands(&self, from: SocketAddr, mut tcp: TcpStream) -> io::Result<(MaybeTlsStream, Caller)> {
         let (Some(locks), Some(hands)) = (&self.locks, &self.hands) else {
             return Err(io::Error::other("no TLS here"));
         };
@@ -127,7 +127,7 @@ impl Doors {
         shaking.spawn_on(shake, hands);
         let shaken = shaking.join_next().await.ok_or_else(|| io::Error::other("nobody shook hands"))?;
         let (tls, uris) = shaken.map_err(io::Error::other)??;
-        let mut way = Way::Tls(Box::new(tls.into()));
+        let mut way = MaybeTlsStream::Tls(Box::new(tls.into()));
         way.move_here()?;
         Ok((way, Caller::shown(from, uris, locks.plain, locks.names.clone(), self.planted)))
     }

@@ -8,7 +8,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::names::Names;
-use crate::said::Said;
+use crate::log_throttle::LogThrottle;
 
 /// Between two looks at the files.
 const LOOK: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ const SAY_AGAIN: Duration = Duration::from_secs(10 * 60);
 pub(super) async fn keep(credentials: Credentials, names: Names) {
     let mut look = interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut said, mut warned) = (Said::every(SAY_AGAIN), None::<Instant>);
+    let (mut said, mut warned) = (LogThrottle::every(SAY_AGAIN), None::<Instant>);
     loop {
         look.tick().await;
         // A folder on a network may hang: hands are shaken meanwhile.

@@ -22,7 +22,7 @@ const HEAD: [&str; 13] = [
 ];
 
 /// One block for each endpoint: the nodes that its node knows, as that node sees them.
-pub(in crate::ctl) fn views(views: &[(String, Result<ClusterView, Error>)]) -> Report {
+pub(crate) fn views(views: &[(String, Result<ClusterView, Error>)]) -> Report {
     let text = views.iter().map(|(endpoint, view)| match view {
         Ok(view) => format!("{} at {endpoint} sees\n{}", view.node, table(&HEAD, &rows(view))),
         Err(error) => format!("{endpoint}: {}", error.reason),

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use gossip_client::clock::Moment;
 use gossip_client::{Client, Cursor, LeaseGuard, Lost};
+use gossip_common::logs;
+use gossip_common::signals::is_ignored;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use tokio::net::UnixStream;
@@ -19,8 +21,6 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::messages::{News, Order, incoming, send};
 use super::supervisor::Deadline;
 use super::{environment, supervisor};
-use crate::logs;
-use crate::signals::is_ignored;
 
 /// What became of the command.
 #[derive(Debug)]
@@ -187,7 +187,7 @@ impl Signals {
             (Signal::SIGHUP, SignalKind::hangup()),
         ];
         // `nohup` asks for the work to go on.
-        let heard = all.into_iter().filter(|(signal, _)| *signal != Signal::SIGHUP || !is_ignored(*signal));
+        let heard = all.into_iter().filter(|(signal, _)| *signal != Signal::SIGHUP || !is_ignored(*signal as i32));
         heard.map(|(signal, kind)| Ok((signal, unix::signal(kind)?))).collect::<io::Result<_>>().map(Signals)
     }
 

@@ -6,7 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use gossip_core::coordination::TenantId;
+use gossip_common::atomic_file::AtomicFile;
+use gossip_common::names;
+use gossip_common::roles::Role;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
@@ -16,12 +18,9 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::pem::Pem;
 use x509_parser::time::ASN1Time;
 
-use super::args::{CertsCommand, Global, Life};
+use super::args::{CertsCommand, Global, IssueArgs};
 use super::show::{self, Report};
 use super::{Failure, print};
-use crate::address::check_node_name;
-use crate::backup::Fresh;
-use crate::doors::explain;
 
 const DAY: i64 = 24 * 60 * 60;
 /// Certificates are backdated by this many seconds, because clocks differ.
@@ -30,15 +29,15 @@ const CA_DAYS: u32 = 3_650;
 
 pub(super) fn certs(global: &Global, command: &CertsCommand, out: &mut dyn Write) -> Result<(), Failure> {
     let report = match command {
-        CertsCommand::Init { place } => init(&place.dir)?,
-        CertsCommand::Node { names, life } => {
+        CertsCommand::Init { directory } => init(&directory.dir)?,
+        CertsCommand::Node { names, issue: life } => {
             for name in names.iter().filter(|name| *name != "*") {
-                check_node_name("NAME", name).map_err(|e| Failure::Line(e.to_string()))?;
+                names::check_node(name).map_err(|e| Failure::Line(format!("NAME: {e}")))?;
             }
             let each = names.iter().map(|name| vec![format!("node/{name}")]);
             issue(life, each)?
         }
-        CertsCommand::Client { roles, life } => {
+        CertsCommand::Client { roles, issue: life } => {
             roles.iter().try_for_each(|role| check_role(role))?;
             issue(life, [roles.clone()].into_iter())?
         }
@@ -48,15 +47,7 @@ pub(super) fn certs(global: &Global, command: &CertsCommand, out: &mut dyn Write
 }
 
 fn check_role(role: &str) -> Result<(), Failure> {
-    let tenant = role.split_once('/').map_or("*", |(_, tenant)| tenant);
-    if tenant != "*" {
-        TenantId::parse("ROLE", tenant).map_err(|e| Failure::Line(e.to_string()))?;
-    }
-    if role.starts_with("node/") || explain(&format!("gossip:{role}")).is_none() {
-        let forms = "operator, operator/TENANT, worker/TENANT or reader/TENANT";
-        return Err(Failure::Line(format!("ROLE: {role:?} must be {forms}")));
-    }
-    Ok(())
+    Role::parse_client(role).map(drop).map_err(|e| Failure::Line(format!("ROLE: {e}")))
 }
 
 fn own(error: rcgen::Error) -> Failure {
@@ -102,8 +93,8 @@ fn init(dir: &Path) -> Result<Report, Failure> {
 }
 
 /// One certificate for each of these lists of names.
-fn issue(life: &Life, each: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
-    let dir = &life.place.dir;
+fn issue(life: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
+    let dir = &life.directory.dir;
     let read = |name: &str| {
         let file = dir.join(name);
         fs::read_to_string(&file)
@@ -140,7 +131,7 @@ fn issue(life: &Life, each: impl Iterator<Item = Vec<String>>) -> Result<Report,
 /// Writes a certificate and its key, each atomically. A reader that comes between the two sees a mismatch and waits.
 fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) -> Result<(), Failure> {
     for (file, text, mode) in [(key_file, key, 0o600), (cert_file, cert, 0o644)] {
-        let written = Fresh::create(file).and_then(|mut fresh| {
+        let written = AtomicFile::create(file).and_then(|mut fresh| {
             fresh.write_all(text.as_bytes())?;
             fresh.keep()?;
             fs::set_permissions(file, Permissions::from_mode(mode))
@@ -168,7 +159,7 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
                 .iter()
                 .filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
                 .collect();
-            let allows: Vec<String> = uris.iter().filter_map(|uri| explain(uri)).collect();
+            let allows: Vec<String> = uris.iter().filter_map(|uri| Some(Role::from_uri(uri)?.describe())).collect();
             let allows = match allows.join(", ") {
                 _ if cert.is_ca() => "signs certificates".into(),
                 none if none.is_empty() => "nothing here: it names no role".into(),

@@ -6,14 +6,9 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossip_client::ShardStatus;
+use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 
 use super::parse;
-
-/// Where `gossip-worker dev` and the first node of every example serve.
-pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:7001";
-
-/// How long followers wait for a silent leader, if the flags do not say.
-pub(crate) const ELECTION_TIMEOUT_MS: u64 = 200;
 
 const AFTER_HELP: &str = "\
 Keys are given as text, or as hexadecimal digits after 0x. A range START..END excludes END; both are optional.
@@ -185,7 +180,7 @@ pub enum CertsCommand {
     /// Create a CA, valid for ten years. Distribute ca.crt, and keep ca.key private
     Init {
         #[command(flatten)]
-        place: Place,
+        directory: CertsDir,
     },
     /// Make or renew the certificates of nodes: NAME.crt and NAME.key
     Node {
@@ -193,7 +188,7 @@ pub enum CertsCommand {
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
-        life: Life,
+        issue: IssueArgs,
     },
     /// Make or renew a client's certificate, for example worker-search.crt and worker-search.key
     Client {
@@ -201,7 +196,7 @@ pub enum CertsCommand {
         #[arg(required = true, value_name = "ROLE")]
         roles: Vec<String>,
         #[command(flatten)]
-        life: Life,
+        issue: IssueArgs,
     },
     /// Show the subject, roles and expiry of certificates
     Show {
@@ -211,16 +206,16 @@ pub enum CertsCommand {
 }
 
 #[derive(Args, Debug)]
-pub struct Place {
+pub struct CertsDir {
     /// Where ca.crt and ca.key are, and where new files go
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub dir: PathBuf,
 }
 
 #[derive(Args, Debug)]
-pub struct Life {
+pub struct IssueArgs {
     #[command(flatten)]
-    pub place: Place,
+    pub directory: CertsDir,
     /// How long they are valid
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub days: u32,

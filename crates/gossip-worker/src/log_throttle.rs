@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 #[derive(Debug)]
-pub(crate) struct Said {
+pub(crate) struct LogThrottle {
     /// Between two equal lines about one subject.
     pause: Duration,
     last: BTreeMap<String, (String, Instant)>,
 }
 
-impl Said {
+impl LogThrottle {
     pub(crate) fn every(pause: Duration) -> Self {
-        Said { pause, last: BTreeMap::new() }
+        LogThrottle { pause, last: BTreeMap::new() }
     }
 
     /// Whether `text` is worth a line about `subject` now. It counts as said from then on.
@@ -37,13 +37,13 @@ mod tests {
 
     #[test]
     fn a_line_is_repeated_once_it_is_old_or_after_another_one() {
-        let mut said = Said::every(Duration::from_secs(60));
+        let mut said = LogThrottle::every(Duration::from_secs(60));
         assert!(said.is_new("n1", "refused") && said.is_new("n2", "refused"));
         assert!(!said.is_new("n1", "refused"));
         assert!(said.is_new("n1", "gone") && said.is_new("n1", "refused"));
         said.forget("n1");
         assert!(said.is_new("n1", "refused") && !said.is_new("n2", "refused"));
-        let mut said = Said::every(Duration::ZERO);
+        let mut said = LogThrottle::every(Duration::ZERO);
         assert!(said.is_new("n1", "refused") && said.is_new("n1", "refused"));
     }
 }

@@ -11,27 +11,27 @@ use tokio_rustls::TlsStream;
 
 /// A connection that is ready for HTTP/2.
 #[derive(Debug)]
-pub enum Way {
+pub enum MaybeTlsStream {
     /// As it is.
     Plain(TcpStream),
     /// In TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
-impl Way {
+impl MaybeTlsStream {
     /// Hands the connection to the runtime of the caller, whose thread then waits for it.
     ///
     /// # Errors
     /// The system has no room for it.
     pub fn move_here(&mut self) -> io::Result<()> {
         match self {
-            Way::Plain(tcp) => move_here(tcp),
-            Way::Tls(tls) => move_here(tls.get_mut().0),
+            MaybeTlsStream::Plain(tcp) => move_here(tcp),
+            MaybeTlsStream::Tls(tls) => move_here(tls.get_mut().0),
         }
     }
 }
 
-/// As [`Way::move_here`].
+/// As [`MaybeTlsStream::move_here`].
 ///
 /// # Errors
 /// The system has no room for it.
@@ -44,11 +44,11 @@ pub fn move_here(tcp: &mut TcpStream) -> io::Result<()> {
 macro_rules! each {
     ($way:expr, $inner:ident => $call:expr) => {
         match $way.get_mut() {
-            Way::Plain($inner) => {
+            MaybeTlsStream::Plain($inner) => {
                 let $inner = Pin::new($inner);
                 $call
             }
-            Way::Tls($inner) => {
+            MaybeTlsStream::Tls($inner) => {
                 let $inner = Pin::new($inner.as_mut());
                 $call
             }
@@ -56,13 +56,13 @@ macro_rules! each {
     };
 }
 
-impl AsyncRead for Way {
+impl AsyncRead for MaybeTlsStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         each!(self, way => way.poll_read(cx, buf))
     }
 }
 
-impl AsyncWrite for Way {
+impl AsyncWrite for MaybeTlsStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         each!(self, way => way.poll_write(cx, buf))
     }
@@ -77,8 +77,8 @@ impl AsyncWrite for Way {
 
     fn is_write_vectored(&self) -> bool {
         match self {
-            Way::Plain(tcp) => tcp.is_write_vectored(),
-            Way::Tls(tls) => tls.is_write_vectored(),
+            MaybeTlsStream::Plain(tcp) => tcp.is_write_vectored(),
+            MaybeTlsStream::Tls(tls) => tls.is_write_vectored(),
         }
     }
 

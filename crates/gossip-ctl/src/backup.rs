@@ -4,30 +4,31 @@ use std::io::Write;
 use std::path::Path;
 
 use gossip_client::{Client, Consistency};
+use gossip_common::atomic_file::AtomicFile;
+use gossip_common::backup::Check;
 use serde_json::json;
 
 use super::args::Global;
 use super::{Failure, print, show};
-use crate::backup::{Check, Fresh};
 
 /// Writes a backup to `file`, or to `out` where that is `-`.
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let unwritable = |e: std::io::Error| Failure::Own(format!("cannot write {}: {e}", file.display()));
     // First: a path that is wrong costs the cluster nothing.
-    let mut fresh = if file == Path::new("-") { None } else { Some(Fresh::create(file).map_err(unwritable)?) };
+    let mut target = if file == Path::new("-") { None } else { Some(AtomicFile::create(file).map_err(unwritable)?) };
     let consistency = if global.stale { Consistency::Stale } else { Consistency::Linearizable };
     let (mut stream, mut check, mut size) = (client.backup(consistency).await?, Check::default(), 0);
     while let Some(piece) = stream.next().await? {
         check.feed(&piece);
         size += piece.len();
-        match &mut fresh {
-            Some(fresh) => fresh.write_all(&piece).map_err(unwritable)?,
+        match &mut target {
+            Some(target) => target.write_all(&piece).map_err(unwritable)?,
             None => out.write_all(&piece)?,
         }
     }
     let head = check.end().map_err(|problem| Failure::Own(format!("the backup is incomplete: {problem}")))?;
-    let Some(fresh) = fresh else { return Ok(out.flush()?) };
-    fresh.keep().map_err(unwritable)?;
+    let Some(target) = target else { return Ok(out.flush()?) };
+    target.keep().map_err(unwritable)?;
     let text = format!("{}: {head}", file.display());
     let json = json!({
         "file": file.display().to_string(), "bytes": size, "cluster_id": head.cluster, "index": head.index,

@@ -17,13 +17,13 @@ use std::process;
 use std::time::Duration;
 
 use gossip_client::{Client, Consistency, Finish, LeaseGuard, LeaseOptions, RunInfo};
+use gossip_common::logs;
 use serde_json::json;
 use tokio::time::sleep;
 
 use super::Failure;
 use super::args::{Global, Work};
 use super::show::{self, Report};
-use crate::logs;
 use command::{Ended, Signals};
 
 /// The exit code that releases the shard: `EX_TEMPFAIL` in `sysexits.h`.

@@ -1,6 +1,6 @@
-//! `gossipctl`: the cluster by hand and from scripts.
+//! `gossipctl`, the command-line client.
 //!
-//! The way of a command: `args` and `parse` read the line, `call` asks the cluster, `show` gives the answer its two forms.
+//! `args` and `parse` read the command line, `call` sends the requests, and `show` formats the result as text or JSON.
 
 pub mod args;
 mod backup;
@@ -14,17 +14,16 @@ mod work;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use gossip_client::{Client, DEADLINE, Error, OpId, Options, TRANSPORT, Tls, UNREACHABLE};
+use gossip_common::logs;
 use nix::sys::signal::Signal;
 
-pub use args::DEFAULT_ENDPOINT;
 use args::{Cli, Command, Global, RunCommand};
 use call::{Answers, Call};
 use show::Report;
-
-use crate::logs;
 
 /// How a command ended, as the process's exit code. `--help` says the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,8 +97,15 @@ const USAGE: &str = "USAGE";
 /// Not the cluster's doing either: this program could not do its part.
 const BROKEN: &str = "BROKEN";
 
-/// Carries out a command line, program name first; answers go to `out`, what went wrong to `err`.
-pub fn main(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) -> Exit {
+/// Runs `gossipctl` with the arguments of this process.
+pub fn main() -> ExitCode {
+    // The streams are not locked, because `work` writes its command's output from other threads.
+    let exit = run(std::env::args_os().collect(), &mut io::stdout(), &mut io::stderr());
+    ExitCode::from(exit as u8)
+}
+
+/// Runs a command line, which starts with the program name. Results go to `out`, and errors to `err`.
+fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) -> Exit {
     if let Some(outcome) = work::supervisor::carry_out(&line) {
         return outcome
             .map_or_else(|error| own_failure(BROKEN, &error.to_string(), false, Exit::Broken, err), |()| Exit::Done);

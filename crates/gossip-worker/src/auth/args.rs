@@ -8,11 +8,11 @@ use gossip_core::mutants::Planted;
 use gossip_tls::{Credentials, Files};
 
 use super::names::Names;
-use super::{Doors, Locks};
+use super::{Auth, Locks};
 
 /// Who is let in, and how.
 #[derive(Args, Clone, Debug, Default)]
-pub struct DoorArgs {
+pub struct AuthArgs {
     /// Use TLS with this certificate (PEM), from `gossipctl certs node`. TLS files are reloaded when they change
     #[arg(long, env = "GOSSIP_TLS_CERT", value_name = "FILE")]
     pub tls_cert: Option<PathBuf>,
@@ -47,13 +47,13 @@ pub enum Plain {
     Allow,
 }
 
-impl DoorArgs {
+impl AuthArgs {
     /// The doors of the node of this name. Nothing is started yet.
     ///
     /// # Errors
     /// The flag that is at fault, and why.
-    pub fn doors(self, id: &str, planted: Planted) -> Result<Doors, Invalid> {
-        let DoorArgs { tls_cert, tls_key, tls_ca, token_keys, token_audience, grants, plain, insecure } = self;
+    pub fn build(self, id: &str, planted: Planted) -> Result<Auth, Invalid> {
+        let AuthArgs { tls_cert, tls_key, tls_ca, token_keys, token_audience, grants, plain, insecure } = self;
         let beside = [
             ("--plain", plain.is_some()),
             ("--token-keys", token_keys.is_some()),
@@ -84,6 +84,6 @@ impl DoorArgs {
         if insecure && locks.is_some() {
             return Err(Invalid::new("--insecure", "contradicts --tls-cert: give one of them"));
         }
-        Ok(Doors { locks, hands: None, insecure, planted })
+        Ok(Auth { locks, hands: None, insecure, planted })
     }
 }

@@ -27,7 +27,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::last_line::LastLine;
 use super::messages::{Incoming, News, Order, incoming, send};
-use crate::ctl::parse;
+use crate::parse;
 
 /// The first word of the supervisor's command line.
 pub(super) const WORD: &str = "supervise-command";
@@ -284,7 +284,7 @@ fn read(line: &[u8]) -> News {
 }
 
 /// Carries out a command line that `gossipctl work` made for one of its own processes; `None` if this is no such line.
-pub(in crate::ctl) fn carry_out(line: &[OsString]) -> Option<io::Result<()>> {
+pub(crate) fn carry_out(line: &[OsString]) -> Option<io::Result<()>> {
     let (word, rest) = line.get(1..)?.split_first()?;
     match word.to_str()? {
         WORD => Some(supervise(rest)),

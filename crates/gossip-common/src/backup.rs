@@ -1,0 +1,131 @@
+//! The backup file format. A backup is the state of a cluster at one log entry.
+//!
+//! ```text
+//! gossip-rs backup 1                the format version
+//! {"cluster":"…","index":…}         the header, on one line
+//! …                                 the state, encoded like a snapshot
+//! 32 bytes                          SHA-256 of everything before
+//! ```
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+/// The start of every backup.
+pub const MARK: &str = "gossip-rs backup ";
+
+/// The only format version so far.
+pub const FORMAT: &str = "1";
+
+/// The length of the checksum.
+pub const SUM: usize = 32;
+
+/// The size limit for the first two lines.
+pub const LONGEST_HEAD: usize = 1 << 20;
+
+/// The header of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    /// The id of the cluster that it was taken from.
+    pub cluster: String,
+    /// The newest entry of the log that is in it.
+    pub index: u64,
+    /// That entry's term.
+    pub term: u64,
+    /// The cluster's level.
+    pub level: u32,
+    /// The lease clock at that entry.
+    pub lease_clock_ms: u64,
+    /// The cluster's members.
+    pub members: Vec<Member>,
+    /// The number of runs, including ended ones.
+    pub runs: u64,
+    /// The number of shards, including finished ones.
+    pub shards: u64,
+    /// Bytes of the state.
+    pub bytes: u64,
+    /// The build that wrote the backup.
+    pub build: String,
+}
+
+impl fmt::Display for Head {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Head { cluster, index, term, runs, shards, .. } = self;
+        write!(f, "{runs} runs with {shards} shards, as of entry {index} in term {term} of cluster {cluster}")
+    }
+}
+
+/// A member at the time of the backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// Its name.
+    pub node: String,
+    /// Its address.
+    pub address: String,
+}
+
+/// Verifies a backup's length and checksum while it is streamed.
+#[derive(Debug, Default)]
+pub struct Check {
+    /// Its first bytes.
+    head: Vec<u8>,
+    length: u64,
+    sum: Sha256,
+    /// The last bytes, which may be the checksum.
+    last: Vec<u8>,
+}
+
+impl Check {
+    /// Takes the next bytes.
+    pub fn feed(&mut self, piece: &[u8]) {
+        let room = LONGEST_HEAD.saturating_sub(self.head.len()).min(piece.len());
+        self.head.extend_from_slice(&piece[..room]);
+        self.length += piece.len() as u64;
+        self.last.extend_from_slice(piece);
+        let summed = self.last.len().saturating_sub(SUM);
+        self.sum.update(&self.last[..summed]);
+        self.last.drain(..summed);
+    }
+
+    /// Returns the header if the backup is complete and intact.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub fn end(self) -> Result<Head, String> {
+        let (head, whole) = head(&self.head)?;
+        if self.length != whole {
+            let how = if self.length < whole { "cut short" } else { "too long" };
+            return Err(format!("it is {how}: {} bytes of {whole}", self.length));
+        }
+        if self.sum.finalize()[..] != self.last[..] {
+            return Err("it is damaged: its checksum does not match".into());
+        }
+        Ok(head)
+    }
+}
+
+/// Parses the header from the first bytes of a file. Also returns the file's expected length.
+///
+/// # Errors
+/// The bytes are not the start of a backup that this build can read.
+pub fn head(start: &[u8]) -> Result<(Head, u64), String> {
+    let Some(rest) = start.strip_prefix(MARK.as_bytes()) else {
+        let packed = start.starts_with(&[0x1f, 0x8b]);
+        return Err(
+            if packed { "it is packed with gzip: unpack it first" } else { "it is no backup of gossip-rs" }.into()
+        );
+    };
+    let mut lines = rest.splitn(3, |byte| *byte == b'\n');
+    let (Some(format), Some(head), Some(_)) = (lines.next(), lines.next(), lines.next()) else {
+        return Err("it is cut short".into());
+    };
+    if format != FORMAT.as_bytes() {
+        let format = String::from_utf8_lossy(format);
+        return Err(format!("it has format {format}, this build reads format {FORMAT}: use the build that wrote it"));
+    }
+    let before = (MARK.len() + format.len() + head.len() + 2 + SUM) as u64;
+    let head: Head = serde_json::from_slice(head).map_err(|_| "it is damaged: its head cannot be read")?;
+    let whole = before.saturating_add(head.bytes);
+    Ok((head, whole))
+}

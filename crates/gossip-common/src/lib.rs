@@ -1,0 +1,15 @@
+//! Code that the server and `gossipctl` share. It depends on neither Raft nor sled.
+
+pub mod atomic_file;
+pub mod backup;
+pub mod logs;
+pub mod memory;
+pub mod names;
+pub mod roles;
+pub mod signals;
+
+/// The address of `gossip-worker dev`, and the default for `gossipctl --endpoints`.
+pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:7001";
+
+/// The default for `--election-timeout-ms`.
+pub const ELECTION_TIMEOUT_MS: u64 = 200;
