@@ -15,11 +15,11 @@ use crate::clock::Moment;
 use crate::error::{DEADLINE, Error, UNREACHABLE};
 use crate::opid::OpId;
 use crate::options::Options;
-use crate::pipeline::Piped;
 use crate::place::{self, Answer, LogPlace};
 use crate::pool::{Choice, Connection, Direction, Pool};
 use crate::reason::Reason;
 use crate::retry::{Attempt, Kind, Policy, with_retries};
+use crate::rpc::Pipelined;
 use crate::tls::Tls;
 use crate::token::Token;
 use crate::types::Consistency;
@@ -184,7 +184,7 @@ impl Client {
         kind: Kind,
         wait: Duration,
         request: Q,
-        piped: Option<Piped<Q, R>>,
+        piped: Option<Pipelined<'_, R>>,
         send: impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<R, Error> {
         // A queued call must leave the queue when its caller gives up, and pipelined calls cannot be cancelled.
@@ -203,7 +203,7 @@ impl Client {
         &self,
         Attempt { direction, time }: Attempt,
         request: &Q,
-        piped: Option<&Piped<Q, R>>,
+        piped: Option<&Pipelined<'_, R>>,
         send: &impl Fn(Channel, Request<Q>) -> F,
     ) -> Result<R, (Error, String)>
     where
@@ -215,10 +215,11 @@ impl Client {
         let connection = self.pool.connection(&address).map_err(|error| (error, address.clone()))?;
         let Connection { channel, pipeline } = &*connection;
         let answer = async {
-            if let Some(Piped { wrap, unwrap }) = piped.filter(|_| !forward)
-                && let Some(answer) = pipeline.call(channel, self.token.as_ref(), wrap(request.clone())).await
+            if let Some(Pipelined { rpc, response }) = piped.filter(|_| !forward)
+                && let Some(call) = rpc.to_pipelined()
+                && let Some(answer) = pipeline.call(channel, self.token.as_ref(), call).await
             {
-                return unwrap(answer?).ok_or_else(|| Status::internal("the node answered another call"));
+                return response(*rpc, answer?).ok_or_else(|| Status::internal("the node answered another call"));
             }
             let mut request = Request::new(request.clone());
             // The service uses the timeout to drop overdue requests.

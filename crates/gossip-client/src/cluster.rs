@@ -41,27 +41,13 @@ impl Backup {
     }
 }
 
-/// One call of a method of the service.
-macro_rules! call {
-    ($client:expr, $kind:ident, $wait:expr, $method:ident, $request:expr) => {
-        $client
-            .call(
-                Kind::$kind,
-                $wait,
-                $request,
-                |channel, request| async move { service(channel).$method(request).await },
-            )
-            .await
-    };
-}
-
 impl Client {
     /// Returns the status of the responding node. To choose the node, use `client.pinned("host:port").status()`.
     ///
     /// # Errors
     /// No node answers.
     pub async fn status(&self) -> Result<NodeStatus, Error> {
-        call!(self, Read, Duration::ZERO, status, v1::StatusRequest {})
+        self.unary(Kind::Read, v1::StatusRequest {}).await
     }
 
     /// Returns the cluster's members, as the responding node knows them.
@@ -78,7 +64,7 @@ impl Client {
     /// # Errors
     /// No node answers.
     pub async fn view(&self) -> Result<ClusterView, Error> {
-        call!(self, Read, Duration::ZERO, members, v1::MembersRequest {})
+        self.unary(Kind::Read, v1::MembersRequest {}).await
     }
 
     /// Returns up to `size` tenants that have runs, sorted by name and starting after `after`. A `size` of 0 selects the default.
@@ -94,7 +80,7 @@ impl Client {
         let (consistency, at_least) = self.fresh(consistency);
         let request =
             v1::ListTenantsRequest { consistency, page_size: size, after: after.unwrap_or_default().into(), at_least };
-        let answer: v1::ListTenantsResponse = call!(self, Read, Duration::ZERO, list_tenants, request)?;
+        let answer = self.unary(Kind::Read, request).await?;
         let next = Some(answer.next).filter(|next| !next.is_empty());
         convert::read(Page { items: answer.tenants, next }, answer.read)
     }
@@ -114,8 +100,7 @@ impl Client {
     /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`, `TIMEOUT`.
     pub async fn transfer_leader(&self, to: Option<&str>) -> Result<String, Error> {
         let request = v1::TransferLeaderRequest { to: to.unwrap_or_default().into() };
-        let answer: v1::TransferLeaderResponse =
-            call!(self.awake().await?, Once, Duration::ZERO, transfer_leader, request)?;
+        let answer = self.awake().await?.unary(Kind::Once, request).await?;
         Ok(answer.leader)
     }
 
@@ -133,7 +118,7 @@ impl Client {
     /// As for [`Client::add_node`], and `OP_ID_CONFLICT`.
     pub async fn add_node_under(&self, op: OpId, node: &str, address: &str) -> Result<u64, Error> {
         let request = v1::AddNodeRequest { node: node.into(), address: address.into(), op_id: op.to_string() };
-        let answer: v1::AddNodeResponse = call!(self.awake().await?, Mutation, Duration::ZERO, add_node, request)?;
+        let answer = self.awake().await?.unary(Kind::Mutation, request).await?;
         Ok(answer.node_id)
     }
 
@@ -151,7 +136,7 @@ impl Client {
     /// As for [`Client::remove_node`], and `OP_ID_CONFLICT`.
     pub async fn remove_node_under(&self, op: OpId, node: &str) -> Result<(), Error> {
         let request = v1::RemoveNodeRequest { node: node.into(), op_id: op.to_string() };
-        let _: v1::RemoveNodeResponse = call!(self.awake().await?, Mutation, Duration::ZERO, remove_node, request)?;
+        self.awake().await?.unary(Kind::Mutation, request).await?;
         Ok(())
     }
 
@@ -180,6 +165,6 @@ impl Client {
     pub async fn join(&self, node: &str, address: &str) -> Result<JoinResponse, Error> {
         // This is only a query. A node reports its real level when it joins.
         let request = v1::JoinRequest { node: node.into(), address: address.into(), level: u32::MAX };
-        call!(self, Read, Duration::ZERO, join, request)
+        self.unary(Kind::Read, request).await
     }
 }

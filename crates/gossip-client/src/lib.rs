@@ -38,11 +38,13 @@ mod place;
 mod pool;
 mod reason;
 mod retry;
+mod rpc;
 mod runs;
 mod shards;
 mod tls;
 mod token;
 mod types;
+mod unary;
 mod watch;
 mod work;
 

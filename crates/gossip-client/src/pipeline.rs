@@ -30,12 +30,6 @@ const USED_FOR: Duration = Duration::from_secs(4);
 /// Calls that wait for the connection. Further ones go as requests of their own.
 const QUEUE: usize = 1_024;
 
-/// How one method's request and answer travel in a stream.
-pub(crate) struct Piped<Q, R> {
-    pub(crate) wrap: fn(Q) -> Call,
-    pub(crate) unwrap: fn(Answer) -> Option<R>,
-}
-
 /// The stream of one connection, as it is replaced over time.
 #[derive(Debug, Default)]
 pub(crate) struct Pipeline(Mutex<State>);

@@ -1,7 +1,5 @@
 //! Calls of the run service.
 
-use std::time::Duration;
-
 use gossip_proto::v1;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use tonic::transport::Channel;
@@ -17,17 +15,6 @@ pub(crate) fn service(channel: Channel) -> RunServiceClient<Channel> {
     RunServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER)
 }
 
-/// One call of a method of the service.
-macro_rules! call {
-    ($client:expr, $kind:ident, $method:ident, $request:expr) => {
-        $client
-            .call(Kind::$kind, Duration::ZERO, $request, |channel, request| async move {
-                service(channel).$method(request).await
-            })
-            .await
-    };
-}
-
 impl Client {
     /// Creates a run. You can register shards until you start it.
     ///
@@ -36,7 +23,7 @@ impl Client {
     pub async fn create_run(&self, op: OpId, run: &str, metadata: Vec<u8>) -> Result<RunInfo, Error> {
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::CreateRunRequest { tenant, run: run.into(), op_id, metadata };
-        let answer: v1::RunResponse = call!(self, Mutation, create_run, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::run(answer.run)
     }
 
@@ -54,7 +41,7 @@ impl Client {
         let shards = shards.into_iter().map(v1::ShardSpec::from).collect();
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::RegisterShardsRequest { tenant, run: run.into(), op_id, shards, start };
-        let answer: v1::RunResponse = call!(self, Mutation, register_shards, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::run(answer.run)
     }
 
@@ -64,7 +51,7 @@ impl Client {
     /// `RUN_NOT_OPEN`.
     pub async fn start_run(&self, op: OpId, run: &str) -> Result<RunInfo, Error> {
         let request = v1::StartRunRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string() };
-        let answer: v1::RunResponse = call!(self, Mutation, start_run, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::run(answer.run)
     }
 
@@ -74,7 +61,7 @@ impl Client {
     /// `RUN_UNFINISHED` while a shard is active or parked.
     pub async fn complete_run(&self, op: OpId, run: &str) -> Result<RunInfo, Error> {
         let request = v1::CompleteRunRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string() };
-        let answer: v1::RunResponse = call!(self, Mutation, complete_run, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::run(answer.run)
     }
 
@@ -85,7 +72,7 @@ impl Client {
     pub async fn fail_run(&self, op: OpId, run: &str, reason: &str) -> Result<RunInfo, Error> {
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::FailRunRequest { tenant, run: run.into(), op_id, reason: reason.into() };
-        let answer: v1::RunResponse = call!(self, Mutation, fail_run, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::run(answer.run)
     }
 
@@ -96,7 +83,7 @@ impl Client {
     pub async fn cancel_run(&self, op: OpId, run: &str, reason: &str) -> Result<RunInfo, Error> {
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::CancelRunRequest { tenant, run: run.into(), op_id, reason: reason.into() };
-        let answer: v1::RunResponse = call!(self, Mutation, cancel_run, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::run(answer.run)
     }
 
@@ -106,7 +93,7 @@ impl Client {
     /// `RUN_NOT_ENDED`, `RUN_NOT_FOUND`.
     pub async fn delete_run(&self, op: OpId, run: &str) -> Result<(), Error> {
         let request = v1::DeleteRunRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string() };
-        let outcome: Result<v1::DeleteRunResponse, Error> = call!(self, Mutation, delete_run, request);
+        let outcome = self.unary(Kind::Mutation, request).await;
         match outcome {
             Ok(_) => Ok(()),
             Err(error) if error.reason == "RUN_NOT_FOUND" && !error.definite => Ok(()),
@@ -121,7 +108,7 @@ impl Client {
     pub async fn get_run(&self, run: &str, consistency: Consistency) -> Result<Read<RunInfo>, Error> {
         let (consistency, at_least) = self.fresh(consistency);
         let request = v1::GetRunRequest { tenant: self.tenant(), run: run.into(), consistency, at_least };
-        let answer: v1::GetRunResponse = call!(self, Read, get_run, request)?;
+        let answer = self.unary(Kind::Read, request).await?;
         convert::read(convert::run(answer.run)?, answer.read)
     }
 
@@ -143,7 +130,7 @@ impl Client {
             after: after.unwrap_or_default().into(),
             at_least,
         };
-        let answer: v1::ListRunsResponse = call!(self, Read, list_runs, request)?;
+        let answer = self.unary(Kind::Read, request).await?;
         let items = answer.runs.into_iter().map(|run| convert::run(Some(run))).collect::<Result<_, _>>()?;
         let next = Some(answer.next).filter(|next| !next.is_empty());
         convert::read(Page { items, next }, answer.read)

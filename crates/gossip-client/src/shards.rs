@@ -3,38 +3,17 @@
 use std::time::Duration;
 
 use gossip_proto::v1;
-use gossip_proto::v1::pipeline_request::Call;
-use gossip_proto::v1::pipeline_response::Answer;
-use gossip_proto::v1::shard_service_client::ShardServiceClient;
 use tokio::time::{Instant, sleep};
-use tonic::transport::Channel;
 
-use crate::client::{Client, LARGEST_ANSWER};
+use crate::client::Client;
 use crate::clock::believed_until;
 use crate::convert::{self, need};
 use crate::error::Error;
 use crate::opid::OpId;
-use crate::pipeline::Piped;
 use crate::retry::Kind;
 use crate::types::{
     Child, Consistency, Cursor, Grant, LeaseRef, Page, Read, Renewal, ShardInfo, ShardProgress, ShardStatus,
 };
-
-fn service(channel: Channel) -> ShardServiceClient<Channel> {
-    ShardServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER)
-}
-
-/// One call of a method of the service. `as` gives its name in a pipeline.
-macro_rules! call {
-    ($client:expr, $kind:ident, $wait:expr, $method:ident $(as $name:ident)?, $request:expr) => {{
-        let piped = None$(.or(Some(Piped {
-            wrap: Call::$name,
-            unwrap: |answer| if let Answer::$name(answer) = answer { Some(answer) } else { None },
-        })))?;
-        let send = |channel, request| async move { service(channel).$method(request).await };
-        $client.call_piped(Kind::$kind, $wait, $request, piped, send).await
-    }};
-}
 
 /// Milliseconds, rounded up so that a short time does not become zero.
 fn millis(duration: Duration) -> u64 {
@@ -65,7 +44,7 @@ impl Client {
                 lease_ms: millis(lease),
                 wait_ms: millis(wait),
             };
-            async move { call!(self, Mutation, wait, acquire as Acquire, request) }
+            self.unary_waiting(Kind::Mutation, wait, request)
         });
         self.grant(op, lease, answer.await?)
     }
@@ -91,7 +70,7 @@ impl Client {
                 lease_ms: millis(lease),
                 wait_ms: millis(wait),
             };
-            async move { call!(self, Mutation, wait, claim as Claim, request) }
+            self.unary_waiting(Kind::Mutation, wait, request)
         });
         self.grant(op, lease, answer.await?)
     }
@@ -141,7 +120,7 @@ impl Client {
             lease: Some(lease.into()),
             lease_ms: millis(length),
         };
-        let answer: v1::RenewResponse = call!(self, Mutation, Duration::ZERO, renew as Renew, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         Ok(Renewal {
             granted_ms: answer.granted_ms,
             deadline_ms: answer.deadline_ms,
@@ -161,7 +140,7 @@ impl Client {
             lease: Some(lease.into()),
             cursor: Some(cursor.into()),
         };
-        let answer: v1::CheckpointResponse = call!(self, Mutation, Duration::ZERO, checkpoint as Checkpoint, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         Ok(need(answer.cursor, "cursor")?.into())
     }
 
@@ -176,7 +155,7 @@ impl Client {
             op_id: op.to_string(),
             lease: Some(lease.into()),
         };
-        let _: v1::ReleaseResponse = call!(self, Mutation, Duration::ZERO, release as Release, request)?;
+        self.unary(Kind::Mutation, request).await?;
         Ok(())
     }
 
@@ -192,7 +171,7 @@ impl Client {
             lease: Some(lease.into()),
             cursor: cursor.map(v1::Cursor::from),
         };
-        let _: v1::CompleteResponse = call!(self, Mutation, Duration::ZERO, complete as Complete, request)?;
+        self.unary(Kind::Mutation, request).await?;
         Ok(())
     }
 
@@ -208,7 +187,7 @@ impl Client {
             lease: Some(lease.into()),
             reason: reason.into(),
         };
-        let _: v1::ParkResponse = call!(self, Mutation, Duration::ZERO, park as Park, request)?;
+        self.unary(Kind::Mutation, request).await?;
         Ok(())
     }
 
@@ -219,7 +198,7 @@ impl Client {
     pub async fn unpark(&self, op: OpId, run: &str, shard: &str) -> Result<u64, Error> {
         let request =
             v1::UnparkRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string(), shard: shard.into() };
-        let answer: v1::UnparkResponse = call!(self, Mutation, Duration::ZERO, unpark, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         Ok(answer.fence)
     }
 
@@ -241,8 +220,7 @@ impl Client {
             lease: Some(lease.into()),
             cuts,
         };
-        let answer: v1::SplitReplaceResponse =
-            call!(self, Mutation, Duration::ZERO, split_replace as SplitReplace, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         answer.children.into_iter().map(convert::child).collect()
     }
 
@@ -258,8 +236,7 @@ impl Client {
             lease: Some(lease.into()),
             at,
         };
-        let answer: v1::SplitResidualResponse =
-            call!(self, Mutation, Duration::ZERO, split_residual as SplitResidual, request)?;
+        let answer = self.unary(Kind::Mutation, request).await?;
         convert::child(need(answer.residual, "residual")?)
     }
 
@@ -284,7 +261,7 @@ impl Client {
         let (consistency, at_least) = self.fresh(consistency);
         let request =
             v1::GetShardRequest { tenant: self.tenant(), run: run.into(), shard: shard.into(), consistency, at_least };
-        let answer: v1::GetShardResponse = call!(self, Read, Duration::ZERO, get_shard, request)?;
+        let answer = self.unary(Kind::Read, request).await?;
         convert::read(convert::progress(answer.shard)?, answer.read)
     }
 
@@ -327,7 +304,7 @@ impl Client {
             status: status.map_or(v1::ShardStatus::Unspecified, v1::ShardStatus::from).into(),
             at_least,
         };
-        let answer: v1::ListShardsResponse = call!(self, Read, Duration::ZERO, list_shards, request)?;
+        let answer = self.unary(Kind::Read, request).await?;
         let items = answer.shards.into_iter().map(|shard| convert::progress(Some(shard))).collect::<Result<_, _>>()?;
         let next = Some(answer.next).filter(|next| !next.is_empty());
         convert::read(Page { items, next }, answer.read)

@@ -1,0 +1,146 @@
+//! The unary RPCs, behind one object-safe interface.
+
+use std::any::Any;
+
+use gossip_proto::v1;
+use gossip_proto::v1::pipeline_request::Call;
+use gossip_proto::v1::pipeline_response::Answer as PipelineAnswer;
+use prost::bytes::Bytes;
+use prost::{DecodeError, Message};
+
+use crate::place::{Answer, LogPlace};
+
+/// The request message of a unary RPC.
+pub(crate) trait Rpc: DynRpc {
+    type Response: 'static;
+}
+
+/// An [`Rpc`] without its response type.
+pub(crate) trait DynRpc: Sync {
+    fn path(&self) -> &'static str;
+
+    fn to_bytes(&self) -> Vec<u8>;
+
+    fn decode_response(&self, bytes: Bytes) -> Result<AnyResponse, DecodeError>;
+
+    /// The request as a pipelined call, if the RPC has that form.
+    fn to_pipelined(&self) -> Option<Call> {
+        None
+    }
+
+    /// The response to a pipelined call. `None` if it is another RPC's.
+    fn pipelined_response(&self, _: PipelineAnswer) -> Option<AnyResponse> {
+        None
+    }
+}
+
+/// The response of any RPC.
+pub(crate) struct AnyResponse {
+    place: Option<LogPlace>,
+    pub(crate) message: Box<dyn Any + Send>,
+}
+
+impl AnyResponse {
+    fn new(message: impl Answer + Send + 'static) -> Self {
+        AnyResponse { place: message.place(), message: Box::new(message) }
+    }
+}
+
+impl Answer for AnyResponse {
+    fn place(&self) -> Option<LogPlace> {
+        self.place
+    }
+}
+
+macro_rules! rpcs {
+    ($($service:ident . $method:ident ($request:ident) -> $response:ident $(as $variant:ident)?;)*) => {
+        $(
+            impl Rpc for v1::$request {
+                type Response = v1::$response;
+            }
+
+            impl DynRpc for v1::$request {
+                fn path(&self) -> &'static str {
+                    concat!("/gossip.v1.", stringify!($service), "/", stringify!($method))
+                }
+
+                fn to_bytes(&self) -> Vec<u8> {
+                    self.encode_to_vec()
+                }
+
+                fn decode_response(&self, bytes: Bytes) -> Result<AnyResponse, DecodeError> {
+                    v1::$response::decode(bytes).map(AnyResponse::new)
+                }
+
+                $(
+                    fn to_pipelined(&self) -> Option<Call> {
+                        Some(Call::$variant(self.clone()))
+                    }
+
+                    fn pipelined_response(&self, answer: PipelineAnswer) -> Option<AnyResponse> {
+                        let PipelineAnswer::$variant(response) = answer else { return None };
+                        Some(AnyResponse::new(response as v1::$response))
+                    }
+                )?
+            }
+        )*
+
+        #[cfg(test)]
+        const SIGNATURES: &[[&str; 4]] =
+            &[$([stringify!($service), stringify!($method), stringify!($request), stringify!($response)]),*];
+    };
+}
+
+// `as` gives the RPC's name in a pipeline.
+rpcs! {
+    ClusterService.Status(StatusRequest) -> StatusResponse;
+    ClusterService.Members(MembersRequest) -> MembersResponse;
+    ClusterService.ListTenants(ListTenantsRequest) -> ListTenantsResponse;
+    ClusterService.TransferLeader(TransferLeaderRequest) -> TransferLeaderResponse;
+    ClusterService.AddNode(AddNodeRequest) -> AddNodeResponse;
+    ClusterService.RemoveNode(RemoveNodeRequest) -> RemoveNodeResponse;
+    ClusterService.Join(JoinRequest) -> JoinResponse;
+    RunService.CreateRun(CreateRunRequest) -> RunResponse;
+    RunService.RegisterShards(RegisterShardsRequest) -> RunResponse;
+    RunService.StartRun(StartRunRequest) -> RunResponse;
+    RunService.CompleteRun(CompleteRunRequest) -> RunResponse;
+    RunService.FailRun(FailRunRequest) -> RunResponse;
+    RunService.CancelRun(CancelRunRequest) -> RunResponse;
+    RunService.DeleteRun(DeleteRunRequest) -> DeleteRunResponse;
+    RunService.GetRun(GetRunRequest) -> GetRunResponse;
+    RunService.ListRuns(ListRunsRequest) -> ListRunsResponse;
+    ShardService.Acquire(AcquireRequest) -> GrantResponse as Acquire;
+    ShardService.Claim(ClaimRequest) -> GrantResponse as Claim;
+    ShardService.Renew(RenewRequest) -> RenewResponse as Renew;
+    ShardService.Checkpoint(CheckpointRequest) -> CheckpointResponse as Checkpoint;
+    ShardService.Release(ReleaseRequest) -> ReleaseResponse as Release;
+    ShardService.Complete(CompleteRequest) -> CompleteResponse as Complete;
+    ShardService.Park(ParkRequest) -> ParkResponse as Park;
+    ShardService.SplitReplace(SplitReplaceRequest) -> SplitReplaceResponse as SplitReplace;
+    ShardService.SplitResidual(SplitResidualRequest) -> SplitResidualResponse as SplitResidual;
+    ShardService.Unpark(UnparkRequest) -> UnparkResponse;
+    ShardService.GetShard(GetShardRequest) -> GetShardResponse;
+    ShardService.ListShards(ListShardsRequest) -> ListShardsResponse;
+}
+
+/// A request that may use the connection's pipeline stream.
+pub(crate) struct Pipelined<'a, R> {
+    pub(crate) rpc: &'a dyn DynRpc,
+    pub(crate) response: fn(&dyn DynRpc, PipelineAnswer) -> Option<R>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_matches_the_contract() {
+        let files = prost_types::FileDescriptorSet::decode(gossip_proto::FILE_DESCRIPTOR_SET).unwrap().file;
+        for [service, method, request, response] in SIGNATURES {
+            let service = files.iter().flat_map(|file| &file.service).find(|known| known.name() == *service).unwrap();
+            let method = service.method.iter().find(|known| known.name() == *method).unwrap();
+            assert_eq!(method.input_type(), format!(".gossip.v1.{request}"));
+            assert_eq!(method.output_type(), format!(".gossip.v1.{response}"));
+        }
+    }
+}
