@@ -1,5 +1,6 @@
 //! The command line of `maelstrom_gossip`: a node on stdin and stdout with its log on stderr, or the report of a run.
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -55,6 +56,9 @@ enum Command {
         /// The line that repeats the run, printed if it failed.
         #[arg(long)]
         command: Option<String>,
+        /// Also write the result to this file, as JSON.
+        #[arg(long, value_name = "FILE")]
+        result_file: Option<PathBuf>,
     },
 }
 
@@ -74,10 +78,15 @@ pub fn main() -> ExitCode {
             median_ms,
             max_ms,
             command,
+            result_file,
         }) => {
             let bounds = Bounds { messages, messages_below, median_ms, max_ms };
             let latency = latency_ms.map(Duration::from_millis);
-            report(&folder, Circumstances { bounds, name, nemesis, partition, latency, batch, command })
+            report(
+                &folder,
+                Circumstances { bounds, name, nemesis, partition, latency, batch, command },
+                result_file.as_deref(),
+            )
         }
         None => run(batch.unwrap_or(Duration::from_millis(300))),
     }
@@ -95,10 +104,17 @@ fn run(batch: Duration) -> ExitCode {
     }
 }
 
-fn report(folder: &Path, circumstances: Circumstances) -> ExitCode {
+fn report(folder: &Path, circumstances: Circumstances, result_file: Option<&Path>) -> ExitCode {
     match Report::read(folder, circumstances) {
         Ok(report) => {
-            print!("{report}");
+            // A closed pipe does not change the verdict.
+            let _ = write!(std::io::stdout(), "{report}");
+            if let Some(file) = result_file
+                && let Err(error) = std::fs::write(file, format!("{:#}\n", report.to_json()))
+            {
+                eprintln!("maelstrom_gossip: --result-file {}: {error}", file.display());
+                return ExitCode::from(if report.verdict == Verdict::Fail { 1 } else { 255 });
+            }
             match report.verdict {
                 Verdict::Pass => ExitCode::SUCCESS,
                 Verdict::Fail => ExitCode::from(1),

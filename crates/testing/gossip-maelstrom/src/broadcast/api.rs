@@ -110,6 +110,12 @@ impl Default for Config {
 }
 
 impl Config {
+    /// The longest time after a partition heals until a node tries again to reach another one: at its next probe, or when a
+    /// message that the partition dropped times out.
+    pub fn reconnect_time(&self) -> Duration {
+        self.max_probe.max(self.min_failover + self.batch + self.ack_delay)
+    }
+
     pub(super) fn leaf_window(&self) -> Duration {
         self.batch / 5
     }

@@ -169,18 +169,100 @@ fn a_bound_without_a_figure_and_a_checker_that_cannot_tell_are_unknown() {
     assert!(report.to_string().contains("Anomalies found: :workload :cause :timeout"), "{report}");
 }
 
+/// The two lines of an operation that takes no time.
+fn operation(ms: u64, process: &str, f: &str, request: &str, result: &str) -> String {
+    let kinds = if process == ":nemesis" { [":info", ":info"] } else { [":invoke", ":ok"] };
+    let line =
+        |(kind, value)| format!("{{:time {ms}000000, :type {kind}, :process {process}, :f :{f}, :value {value}}}\n");
+    kinds.into_iter().zip([request, result]).map(line).collect()
+}
+
+fn cut(ms: u64) -> String {
+    operation(ms, ":nemesis", "start-partition", ":one", "[:isolated {\"n1\" #{\"n2\"}}]")
+}
+
+fn heal(ms: u64) -> String {
+    operation(ms, ":nemesis", "stop-partition", "nil", ":network-healed")
+}
+
+fn broadcast(ms: u64, value: &str) -> String {
+    operation(ms, "0", "broadcast", value, value)
+}
+
+fn reading(ms: u64, values: &str) -> String {
+    operation(ms, "1", "read", "nil", values)
+}
+
+/// Maelstrom's own latencies include the partitions.
+fn partitioned(history: &[String]) -> Report {
+    read(&folder(&RESULTS.replace("1 571", "1 9999"), &history.concat()), Bounds::default()).expect("a report")
+}
+
 #[test]
-fn convergence_is_not_judged_under_faults() {
-    let cut = format!("{HISTORY}{CUT}");
-    let slow = RESULTS.replace("1 571", "1 9999");
-    let report = read(&folder(&slow, &cut), Bounds::default()).expect("a report");
+fn convergence_after_a_partition_is_counted_from_the_heal() {
+    // The nodes get 3300 ms to reconnect, and then 5 windows of 340 ms.
+    let missing_until = |ms, values| {
+        let during = [cut(1000), broadcast(2000, "7"), reading(19_000, "[]"), heal(20_000)];
+        partitioned(&[during.concat(), reading(ms, values), reading(30_000, "[7]")])
+    };
+    let within = missing_until(25_000, "[]");
+    assert_eq!(within.verdict, Verdict::Pass, "{within}");
+    let text = within.to_string();
+    assert!(
+        text.contains("Nemesis: partition\n") && text.contains("5 windows of 340 ms   Bound: 5   Status: WITHIN"),
+        "{text}"
+    );
+    assert!(text.contains("heal + 3300 ms to reconnect   Reads after a heal: 2, the earliest after 5000 ms"), "{text}");
+    for values in ["[]", "[8]", "#{}", "()", "nil"] {
+        let beyond = missing_until(25_001, values);
+        assert_eq!(beyond.verdict, Verdict::Fail, "{beyond}");
+        assert!(beyond.to_string().contains("windows until stable after a heal: 6.00 is above 5"), "{beyond}");
+    }
+    for values in ["[7]", "#{7}", "(8 7)"] {
+        assert_eq!(missing_until(25_001, values).verdict, Verdict::Pass, "{values}");
+    }
+}
+
+#[test]
+fn every_period_without_a_partition_is_held_to_the_bound() {
+    let end = [cut(50_000), heal(60_000), reading(70_000, "[7]")].concat();
+    for (start, verdict) in [
+        (vec![broadcast(0, "7"), reading(1700, "[]")], Verdict::Pass),
+        (vec![broadcast(0, "7"), reading(1701, "[]")], Verdict::Fail),
+        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_700, "[]")], Verdict::Pass),
+        (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_701, "[]")], Verdict::Fail),
+        // A second heal gives no extra time, but a second partition does.
+        (vec![cut(0), broadcast(1, "7"), heal(1000), heal(9000), reading(9001, "[]")], Verdict::Fail),
+        (vec![cut(0), broadcast(1, "7"), heal(1000), cut(2000), heal(9000), reading(9001, "[]")], Verdict::Pass),
+    ] {
+        let report = partitioned(&[start.concat(), end.clone()]);
+        assert_eq!(report.verdict, verdict, "{}{report}", start.concat());
+    }
+}
+
+#[test]
+fn a_partition_run_without_a_read_after_a_heal_is_unknown() {
+    for end in [reading(9000, "[7]"), heal(9000)] {
+        let report = partitioned(&[broadcast(0, "7"), reading(1, "[7]"), cut(1000), end]);
+        assert_eq!(report.verdict, Verdict::Unknown, "{report}");
+        assert!(report.to_string().contains("after a heal: the run has no such figure"), "{report}");
+    }
+}
+
+#[test]
+fn convergence_is_not_judged_after_a_fault_from_outside() {
+    let history = [cut(0), broadcast(1, "7"), heal(1000), reading(9000, "[]"), reading(20_000, "[7]")].concat();
+    let root = folder(RESULTS, &history);
+    let circumstances = Circumstances {
+        nemesis: Some("hub-pause".into()),
+        latency: Some(Duration::ZERO),
+        batch: Some(Duration::from_millis(300)),
+        ..Circumstances::default()
+    };
+    let report = Report::read(&root.path().join("broadcast/20260101T000000.000Z"), circumstances).expect("a report");
     assert_eq!(report.verdict, Verdict::Pass);
     let text = report.to_string();
-    assert!(text.contains("Nemesis: partition\n") && text.contains("Status: NOT JUDGED (faults)"), "{text}");
-    let root = folder(RESULTS, &cut);
-    let circumstances = Circumstances { nemesis: Some("hub-pause".into()), ..Circumstances::default() };
-    let report = Report::read(&root.path().join("broadcast/20260101T000000.000Z"), circumstances).expect("a report");
-    assert!(report.to_string().contains("Nemesis: partition, hub-pause\n"), "{report}");
+    assert!(text.contains("Nemesis: partition, hub-pause\n") && text.contains("Status: NOT JUDGED (faults)"), "{text}");
 }
 
 #[test]

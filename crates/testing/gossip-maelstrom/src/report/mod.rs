@@ -1,6 +1,9 @@
 //! The MAELSTROM REPORT: what a run's results folder says, on one screen.
 
-use std::collections::BTreeMap;
+mod convergence;
+mod edn;
+mod history;
+
 use std::fmt::{self, Write as _};
 use std::fs;
 use std::io;
@@ -9,9 +12,13 @@ use std::time::Duration;
 
 use clojure_reader::edn::Edn;
 
+use self::convergence::Convergence;
+use self::edn::{get, is_key, number};
+use self::history::{History, Quantiles};
+use crate::broadcast::Config;
 use crate::launcher::option;
 
-/// Figures that a run must stay within to pass, besides that of windows in a run without faults.
+/// Limits that a run must stay within to pass, in addition to the bound on convergence.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bounds {
     /// Most messages between servers for each operation.
@@ -70,6 +77,16 @@ pub enum Verdict {
     Unknown,
 }
 
+impl Verdict {
+    fn word(self) -> &'static str {
+        match self {
+            Verdict::Pass => "PASS",
+            Verdict::Fail => "FAIL",
+            Verdict::Unknown => "UNKNOWN",
+        }
+    }
+}
+
 /// Why there is no report.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
@@ -90,9 +107,6 @@ pub enum ReportError {
         problem: String,
     },
 }
-
-/// Milliseconds: median, 95th and 99th percentile, maximum.
-type Quantiles = [f64; 4];
 
 /// The figures of one run.
 #[derive(Clone, Debug)]
@@ -115,6 +129,9 @@ pub struct Report {
     silent: Vec<String>,
     /// What a value waits at the hub at most, and one hop.
     window: Option<Duration>,
+    /// How long the nodes may take to find each other after a heal.
+    reconnect: Duration,
+    convergence: Convergence,
     requests: Option<Quantiles>,
     messages_per_operation: Option<f64>,
     anomalies: Vec<String>,
@@ -136,12 +153,13 @@ impl Report {
     /// The folder lacks `results.edn` or `history.edn`, or they are not Maelstrom's.
     pub fn read(folder: &Path, circumstances: Circumstances) -> Result<Self, ReportError> {
         let path = folder.join("results.edn");
-        let text = text(&path)?;
+        let results = text(&path)?;
         let malformed = |problem: String| ReportError::Malformed { path: path.clone(), problem };
-        let results = clojure_reader::edn::read_string(&text).map_err(|e| malformed(e.to_string()))?;
+        let results = clojure_reader::edn::read_string(&results).map_err(|e| malformed(e.to_string()))?;
         let verdict = get(&results, &["valid?"]).and_then(verdict);
         let verdict = verdict.ok_or_else(|| malformed(":valid? is missing".into()))?;
-        let history = History::read(&folder.join("history.edn"))?;
+        let path = folder.join("history.edn");
+        let history = History::parse(&text(&path)?).map_err(|problem| ReportError::Malformed { path, problem })?;
         let title = circumstances.name.clone().or_else(|| workload(folder)).unwrap_or_default();
         let latency = latency(folder).or(circumstances.latency);
         let batch = batch(folder).or(circumstances.batch);
@@ -158,6 +176,8 @@ impl Report {
             answered: history.answered,
             silent: history.silent(nodes(folder)),
             window,
+            reconnect: Config { batch: batch.unwrap_or_default(), ..Config::default() }.reconnect_time(),
+            convergence: history.convergence,
             requests: history.quantiles,
             messages_per_operation: get(&results, &["net", "servers", "msgs-per-op"]).and_then(number),
             anomalies: anomalies(&results),
@@ -166,6 +186,14 @@ impl Report {
         report.hold_to_bounds();
         report.doubt();
         Ok(report)
+    }
+
+    /// The result for programs.
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
+            "verdict": self.verdict.word(), "name": self.title, "nodes": self.nodes, "nemesis": self.nemesis(),
+            "seconds": self.seconds, "operations": self.operations, "anomalies": self.anomalies,
+        })
     }
 
     /// The bounds that the run was given.
@@ -182,13 +210,16 @@ impl Report {
         bounds.into_iter().filter_map(bound).collect()
     }
 
-    /// The bound by which runs without faults are judged: what is cut off converges when the cut heals.
+    /// The bound on convergence, in windows: the logarithm of the number of nodes. It does not apply after a fault from outside
+    /// Maelstrom, because the history does not say when that fault ended.
     fn windows_bound(&self) -> Option<Bound> {
-        let (windows, limit) = self.windows().filter(|_| self.faults().is_empty())?;
-        Some(Bound { name: "windows until stable", limit: limit as f64, strict: false, figure: Some(windows as f64) })
+        let applies = self.circumstances.nemesis.is_none() && self.values.is_some() && self.window().is_some();
+        let name = if self.partitioned { "windows until stable after a heal" } else { "windows until stable" };
+        let figure = self.windows().map(|windows| windows as f64);
+        applies.then_some(Bound { name, limit: self.most_windows() as f64, strict: false, figure })
     }
 
-    /// A run that shows nothing of what it is for is unknown, and no pass.
+    /// A run that did not test what it is meant to test is unknown.
     fn doubt(&mut self) {
         let spreads = ["broadcast", "g-set"].iter().any(|kind| self.title.starts_with(kind));
         let silent = format!("{} did not answer at the end", self.silent.join(", "));
@@ -226,18 +257,54 @@ impl Report {
         }
     }
 
-    /// What was done to the nodes, by Maelstrom and from outside.
-    fn faults(&self) -> Vec<&str> {
+    /// The faults, from Maelstrom and from outside.
+    fn nemesis(&self) -> String {
         let by_maelstrom = self.partitioned.then_some("partition");
-        by_maelstrom.into_iter().chain(self.circumstances.nemesis.as_deref()).collect()
+        let faults: Vec<&str> = by_maelstrom.into_iter().chain(self.circumstances.nemesis.as_deref()).collect();
+        if faults.is_empty() { "none".into() } else { faults.join(", ") }
     }
 
-    /// How many windows the slowest value took until all nodes showed it, and how many it may take: the logarithm of the nodes.
-    fn windows(&self) -> Option<(u64, u64)> {
-        let slowest = self.values.as_ref()?.latency?[3];
-        let window = self.window.filter(|window| !window.is_zero())?;
-        let limit = (self.nodes.max(2) as f64).log2().ceil() as u64;
-        Some(((slowest / 1e3 / window.as_secs_f64()).ceil() as u64, limit))
+    fn window(&self) -> Option<Duration> {
+        self.window.filter(|window| !window.is_zero())
+    }
+
+    fn most_windows(&self) -> u64 {
+        (self.nodes.max(2) as f64).log2().ceil() as u64
+    }
+
+    /// How many windows the slowest value took until every read returned it. Partitions, and the reconnection after them, do not count.
+    fn windows(&self) -> Option<u64> {
+        let values = self.values.as_ref()?;
+        let slowest = if self.partitioned {
+            self.convergence.slowest(self.reconnect)?
+        } else {
+            Duration::try_from_secs_f64(values.latency?[3] / 1e3).ok()?
+        };
+        u64::try_from(slowest.as_micros().div_ceil(self.window()?.as_micros().max(1))).ok()
+    }
+
+    fn write_convergence(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Some(windows), Some(window)) = (self.windows(), self.window()) else { return Ok(()) };
+        let status = match self.windows_bound().map(|bound| bound.held()) {
+            None => "NOT JUDGED (faults)",
+            Some(true) => "WITHIN BOUND",
+            Some(false) => "BEYOND BOUND",
+        };
+        writeln!(
+            f,
+            "Convergence:   slowest value: {windows} windows of {} ms   Bound: {}   Status: {status}",
+            window.as_millis(),
+            self.most_windows()
+        )?;
+        // A value can be late unnoticed until the first read.
+        let Some(first) = self.convergence.reads_after_heals().min() else { return Ok(()) };
+        writeln!(
+            f,
+            "               counted from each heal + {} ms to reconnect   Reads after a heal: {}, the earliest after {} ms",
+            self.reconnect.as_millis(),
+            self.convergence.reads_after_heals().count(),
+            first.as_millis()
+        )
     }
 }
 
@@ -263,20 +330,18 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let title = format!("MAELSTROM REPORT — {}", self.title);
         writeln!(f, "{title}\n{}", "═".repeat(title.chars().count()))?;
-        let faults = self.faults();
-        let nemesis = if faults.is_empty() { "none".into() } else { faults.join(", ") };
+        let nemesis = self.nemesis();
         writeln!(
             f,
             "Nodes: {}   Duration: {:.0}s   Operations: {}   Nemesis: {nemesis}",
             self.nodes, self.seconds, self.operations
         )?;
-        let words = |verdict| match verdict {
-            Verdict::Pass => ("PASS", "yes"),
-            Verdict::Fail => ("FAIL", "no"),
-            Verdict::Unknown => ("UNKNOWN", "unknown"),
+        writeln!(f, "Result: {}", self.verdict.word())?;
+        let valid = match self.valid {
+            Verdict::Pass => "yes",
+            Verdict::Fail => "no",
+            Verdict::Unknown => "unknown",
         };
-        let ((result, _), (_, valid)) = (words(self.verdict), words(self.valid));
-        writeln!(f, "Result: {result}")?;
         write!(f, "Consistency:   Valid: {valid}")?;
         if let Some(Values { attempted, lost, stable, .. }) = &self.values {
             let percent = |part: &i64| 100.0 * *part as f64 / (*attempted).max(1) as f64;
@@ -293,18 +358,7 @@ impl fmt::Display for Report {
         if let Some(messages) = self.messages_per_operation {
             writeln!(f, "Messages:      per op: {messages:.2} (servers)")?;
         }
-        if let (Some((windows, limit)), Some(window)) = (self.windows(), self.window) {
-            let status = match self.windows_bound().map(|bound| bound.held()) {
-                None => "NOT JUDGED (faults)",
-                Some(true) => "WITHIN BOUND",
-                Some(false) => "BEYOND BOUND",
-            };
-            let window = window.as_millis();
-            writeln!(
-                f,
-                "Convergence:   slowest value: {windows} windows of {window} ms   Bound: {limit}   Status: {status}"
-            )?;
-        }
+        self.write_convergence(f)?;
         let bounds = self.bounds();
         if !bounds.is_empty() {
             let line = |bound: &Bound| {
@@ -321,79 +375,6 @@ impl fmt::Display for Report {
         }
         Ok(())
     }
-}
-
-/// What the report takes from `history.edn`.
-#[derive(Debug, Default)]
-struct History {
-    operations: u64,
-    answered: u64,
-    /// Whether the last operation that each client process completed was answered.
-    last: BTreeMap<i64, bool>,
-    nanos: i64,
-    partitioned: bool,
-    quantiles: Option<Quantiles>,
-}
-
-impl History {
-    fn read(path: &Path) -> Result<Self, ReportError> {
-        let (mut history, mut open, mut delays) = (History::default(), BTreeMap::new(), Vec::new());
-        for (line, op) in text(path)?.lines().enumerate().filter(|(_, op)| !op.trim().is_empty()) {
-            let malformed = |problem: String| ReportError::Malformed {
-                path: path.to_owned(),
-                problem: format!("line {}: {problem}", line + 1),
-            };
-            let op = clojure_reader::edn::read_string(op).map_err(|e| malformed(e.to_string()))?;
-            let field = |name| get(&op, &[name]).ok_or_else(|| malformed(format!(":{name} is missing")));
-            let (time, kind) = (field("time")?, field("type")?);
-            let &Edn::Int(time) = time else { return Err(malformed(":time is not a whole number".into())) };
-            history.nanos = history.nanos.max(time);
-            match field("process")? {
-                Edn::Int(process) if is_key(kind, "invoke") => {
-                    history.operations += 1;
-                    open.insert(*process, time);
-                }
-                Edn::Int(process) => {
-                    let began = open.remove(process);
-                    let answered = is_key(kind, "ok") || (is_key(kind, "fail") && is_answer(&op));
-                    history.answered += u64::from(answered);
-                    history.last.insert(*process, answered);
-                    delays.extend(began.filter(|_| is_key(kind, "ok")).map(|began| (time - began) as f64 / 1e6));
-                }
-                // A cut is told twice: as it is asked for, with what kind, and as it was done, with who is cut from whom.
-                _ => {
-                    let cut = get(&op, &["f"]).is_some_and(|f| is_key(f, "start-partition"));
-                    history.partitioned |= cut && matches!(get(&op, &["value"]), Some(Edn::Vector(_)));
-                }
-            }
-        }
-        history.quantiles = quantiles(delays);
-        Ok(history)
-    }
-}
-
-/// Whether a failed operation was refused as its workload asks: a `cas` whose value is another one, a key that is not there.
-fn is_answer(op: &Edn<'_>) -> bool {
-    let Some(Edn::Vector(error)) = get(op, &["error"]) else { return false };
-    let answers = ["precondition-failed", "key-does-not-exist"];
-    error.first().is_some_and(|name| answers.iter().any(|answer| is_key(name, answer)))
-}
-
-impl History {
-    /// Client processes are dealt to the nodes in turn, and a process that crashed is followed by one of the same node.
-    fn silent(&self, nodes: usize) -> Vec<String> {
-        let mut last = BTreeMap::new();
-        for (process, answered) in &self.last {
-            last.insert(process.rem_euclid(nodes.max(1) as i64), answered);
-        }
-        last.into_iter().filter(|(_, answered)| !**answered).map(|(node, _)| format!("n{node}")).collect()
-    }
-}
-
-fn quantiles(mut all: Vec<f64>) -> Option<Quantiles> {
-    all.sort_by(f64::total_cmp);
-    let last = all.len().checked_sub(1)?;
-    Some([0.5, 0.95, 0.99, 1.0].map(|q| all[(last as f64 * q).round() as usize]))
 }
 
 /// Each checker that did not say yes, with what it counted or found.
@@ -449,26 +430,6 @@ fn latency(folder: &Path) -> Option<Duration> {
 fn workload(folder: &Path) -> Option<String> {
     let folder = folder.canonicalize().ok()?;
     Some(folder.parent()?.file_name()?.to_string_lossy().into_owned())
-}
-
-fn is_key(edn: &Edn<'_>, name: &str) -> bool {
-    matches!(edn, Edn::Key(key) if key.trim_start_matches(':') == name)
-}
-
-fn get<'a, 'e>(edn: &'a Edn<'e>, path: &[&str]) -> Option<&'a Edn<'e>> {
-    path.iter().try_fold(edn, |at, name| {
-        let Edn::Map(map) = at else { return None };
-        map.iter().find(|(key, _)| is_key(key, name)).map(|(_, value)| value)
-    })
-}
-
-fn number(edn: &Edn<'_>) -> Option<f64> {
-    match edn {
-        Edn::Int(n) => Some(*n as f64),
-        Edn::Double(n) => Some(n.0),
-        Edn::Rational((n, d)) => Some(*n as f64 / *d as f64),
-        _ => None,
-    }
 }
 
 fn verdict(edn: &Edn<'_>) -> Option<Verdict> {
