@@ -1,8 +1,8 @@
-//! Many runs: the whole matrix, and every planted bug.
+//! The commands that make many runs: `test-all` and `mutants`.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::fmt::{Display, Write as _};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -18,6 +18,7 @@ use super::progress::Progress;
 use super::signals::stop_signal;
 use super::{one, refuse};
 use crate::mutants::{self, Planted};
+use crate::result::Status;
 use crate::rng::{Stream, fresh_seed};
 use crate::runner::Outcome;
 use crate::schedule::Nemesis;
@@ -35,7 +36,7 @@ pub struct AllArgs {
     nemesis: Vec<String>,
     #[command(flatten)]
     common: CommonArgs,
-    /// From which each run's seed is drawn [default: a fresh one, printed]
+    /// The seed from which each run's seed is derived [default: random, and printed]
     #[arg(long)]
     test_seed: Option<u64>,
     /// Runs of each pair
@@ -44,6 +45,9 @@ pub struct AllArgs {
     /// Runs at the same time
     #[arg(long, default_value_t = 1)]
     jobs: usize,
+    /// Also write the summary to this file, as JSON
+    #[arg(long, value_name = "FILE")]
+    result_file: Option<PathBuf>,
 }
 
 /// What `mutants` runs.
@@ -52,21 +56,22 @@ pub struct MutantArgs {
     /// Only these bugs
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Only those that every `make test` shows to be caught
+    /// Only the bugs that `make test` looks for
     #[arg(long)]
     quick: bool,
     /// Seeds tried before a bug counts as missed
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     tries: u32,
+    /// Also write the table to this file, as JSON
+    #[arg(long, value_name = "FILE")]
+    result_file: Option<PathBuf>,
     #[command(flatten)]
     common: CommonArgs,
 }
 
 /// One line of a summary.
 struct Row {
-    workload: Kind,
-    nemesis: Nemesis,
-    seed: u64,
+    spec: Spec,
     /// `Err`: the harness could not run it.
     end: Result<Outcome, String>,
     seconds: f64,
@@ -86,21 +91,13 @@ impl Row {
     }
 }
 
-/// Ids of what was violated, unknown parts, and troubles.
+/// The run's reasons, and the first file that could not be stored.
 fn reasons(outcome: &Outcome) -> Vec<String> {
-    let mut reasons: Vec<String> = ids(outcome).into_iter().map(str::to_owned).collect();
-    let unknown = outcome.verdict.checks.iter().filter(|c| c.required && c.validity == Validity::Unknown);
-    reasons.extend(unknown.map(|c| format!("{} unknown: {}", c.id.id(), c.note.clone().unwrap_or_default())));
-    let search = outcome.verdict.linearizability.as_ref().filter(|l| l.validity == Validity::Unknown);
-    reasons.extend(search.map(|l| format!("L unknown: {}", l.note.clone().unwrap_or_default())));
-    let troubles = &outcome.verdict.troubles;
-    reasons.extend(troubles.system.iter().take(1).cloned());
-    reasons.extend(troubles.harness.iter().take(1).map(|line| format!("harness: {line}")));
-    reasons.extend(outcome.unwritten.iter().take(1).map(|line| format!("not stored: {line}")));
-    reasons
+    let unwritten = outcome.unwritten.first().map(|line| format!("not stored: {line}"));
+    outcome.result.reasons.iter().cloned().chain(unwritten).collect()
 }
 
-/// What was violated; `node` for a node that died or logged an error.
+/// The ids of the violated guarantees. `node` stands for a node that crashed or logged an error.
 pub(super) fn ids(outcome: &Outcome) -> Vec<&'static str> {
     let mut ids: Vec<&'static str> = outcome.verdict.violations().map(|(id, _)| id).collect();
     if !outcome.verdict.troubles.system.is_empty() {
@@ -109,6 +106,17 @@ pub(super) fn ids(outcome: &Outcome) -> Vec<&'static str> {
     ids.sort_unstable();
     ids.dedup();
     ids
+}
+
+/// Writes the file of `--result-file`, if there is one.
+fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), String> {
+    let Some(file) = file else { return Ok(()) };
+    std::fs::write(file, format!("{result:#}\n")).map_err(|error| format!("--result-file {}: {error}", file.display()))
+}
+
+/// A file that cannot be written does not change the verdict.
+fn warn_if_not_stored(written: Result<(), impl Display>) {
+    written.unwrap_or_else(|error| stderr::line(format_args!("gossip-verify: not stored: {error:#}")));
 }
 
 fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
@@ -148,16 +156,20 @@ pub(super) async fn all(args: &AllArgs) -> anyhow::Result<u8> {
         Ok(specs) => specs,
         Err(line) => return Ok(refuse(&line)),
     };
+    let empty = json!({ "master_seed": master, "planned": specs.len(), "runs": [] });
+    if let Err(line) = write_result(args.result_file.as_deref(), &empty) {
+        return Ok(refuse(&line));
+    }
     let folder = Folder::create(&args.common.store, "test-all")?;
     let stop = stop_signal()?;
     stdout::line(format_args!("{} runs, master seed {master}", specs.len()));
-    let summary = Summary { folder, master, total: specs.len() };
+    let summary = Summary { folder, master, total: specs.len(), result_file: args.result_file.clone() };
     let rows = run_all(specs, args.jobs, stop, &summary).await;
     stdout::text(format_args!("\n{}\nResults: {}\n", summary.markdown(&rows), summary.folder.path().display()));
     Ok(Validity::merge(rows.values().map(Row::validity)).exit_code())
 }
 
-/// Runs all, and brings the summary up to date after each: a night that is cut short leaves what it found.
+/// Updates the summary after each run, so that an interrupted command keeps its results.
 async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, summary: &Summary) -> Rows {
     let (permits, total) = (Arc::new(Semaphore::new(jobs)), specs.len());
     let mut tasks = JoinSet::new();
@@ -180,18 +192,18 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
     while let Some(done) = tasks.join_next_with_id().await {
         let (id, end, seconds) = match done {
             Ok((id, (end, seconds))) => (id, end, seconds),
-            // A panic is the harness's own, and must not make a run vanish from the table.
+            // A run in which the harness panicked still gets a row.
             Err(error) => (error.id(), Err(format!("the run panicked: {error}")), 0.0),
         };
         let Some((number, spec)) = planned.remove(&id) else { continue };
-        let row = Row { workload: spec.workload, nemesis: spec.nemesis, seed: spec.seed, end, seconds };
+        let row = Row { spec, end, seconds };
         stdout::line(format_args!(
             "{:3}/{total} {:7} {:22} {:24} seed {:10} {:4.0} s  {}",
             rows.len() + 1,
             row.validity().word(),
-            row.workload.name(),
-            row.nemesis.name(),
-            row.seed,
+            row.spec.workload.name(),
+            row.spec.nemesis.name(),
+            row.spec.seed,
             row.seconds,
             row.why()
         ));
@@ -210,16 +222,15 @@ struct Summary {
     folder: Folder,
     master: u64,
     total: usize,
+    result_file: Option<PathBuf>,
 }
 
 impl Summary {
     fn write(&self, rows: &Rows) {
-        let json = format!("{:#}\n", self.json(rows));
-        for unwritten in
-            [self.folder.write("summary.md", &self.markdown(rows)), self.folder.write("summary.json", &json)]
-        {
-            unwritten.unwrap_or_else(|error| stderr::line(format_args!("gossip-verify: not stored: {error:#}")));
-        }
+        let json = self.json(rows);
+        warn_if_not_stored(self.folder.write("summary.md", &self.markdown(rows)));
+        warn_if_not_stored(self.folder.write("summary.json", &format!("{json:#}\n")));
+        warn_if_not_stored(write_result(self.result_file.as_deref(), &json));
     }
 
     fn markdown(&self, rows: &Rows) -> String {
@@ -242,9 +253,9 @@ impl Summary {
             let _ = writeln!(
                 text,
                 "| {} | {} | {} | {} | {:.0} | {why}{} |",
-                row.workload.name(),
-                row.nemesis.name(),
-                row.seed,
+                row.spec.workload.name(),
+                row.spec.nemesis.name(),
+                row.spec.seed,
                 row.validity().word(),
                 row.seconds,
                 folder.display()
@@ -257,9 +268,11 @@ impl Summary {
         let runs = rows.values().map(|row| {
             let outcome = row.end.as_ref().ok();
             json!({
-                "workload": row.workload.name(), "nemesis": row.nemesis.name(), "seed": row.seed,
+                "workload": row.spec.workload.name(), "nemesis": row.spec.nemesis.name(), "seed": row.spec.seed,
                 "verdict": row.validity().word(), "seconds": row.seconds, "why": row.why(),
                 "results": outcome.map(|outcome| outcome.folder.display().to_string()),
+                "nodes": row.spec.nodes, "reproduction": row.spec.command(),
+                "result": outcome.map(|outcome| &outcome.result),
             })
         });
         json!({ "master_seed": self.master, "planned": self.total, "runs": runs.collect::<Vec<_>>() })
@@ -275,46 +288,52 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     let wanted = |row: &&Planted| {
         (args.only.is_empty() || args.only.iter().any(|name| name == row.name)) && (!args.quick || row.always)
     };
-    for row in mutants::ALL.iter().filter(wanted) {
-        if let Err(line) = spec(row, args, 0).and_then(|spec| spec.probe()) {
-            return Ok(refuse(&line));
-        }
+    let bugs: Vec<&Planted> = mutants::ALL.iter().filter(wanted).collect();
+    if bugs.is_empty() {
+        return Ok(refuse("--quick: it excludes every bug of --only"));
+    }
+    let mut results = Vec::new();
+    let write = |results: &[serde_json::Value]| {
+        write_result(args.result_file.as_deref(), &json!({ "planned": bugs.len(), "mutants": results }))
+    };
+    if let Err(line) = bugs.iter().try_for_each(|bug| spec(bug, args, 0)?.probe()).and_then(|()| write(&results)) {
+        return Ok(refuse(&line));
     }
     let stop = stop_signal()?;
     stdout::line("| mutant | workload | nemesis | caught by | seed | seconds |\n|---|---|---|---|---|---|");
     let mut worst = Validity::True;
-    for row in mutants::ALL.iter().filter(wanted) {
+    for bug in &bugs {
         let begun = Instant::now();
-        let (hunted, seed) = hunt(row, args, &stop).await;
-        let result = match hunted {
-            Hunted::Caught(ids) => ids.join(" "),
-            Hunted::Missed => {
-                worst = Validity::merge([worst, Validity::False]);
-                "**missed**".into()
-            }
-            Hunted::Unknown(why) => {
-                worst = Validity::merge([worst, Validity::Unknown]);
-                format!("unknown: {why}")
-            }
+        let (search, seed) = search(bug, args, &stop).await;
+        let seconds = begun.elapsed().as_secs_f64();
+        let (validity, cell, violated, reason) = match search {
+            Search::Caught(ids) => (Validity::True, ids.join(" "), ids, String::new()),
+            Search::Missed => (Validity::False, "**missed**".into(), Vec::new(), String::new()),
+            Search::Unknown(why) => (Validity::Unknown, format!("unknown: {why}"), Vec::new(), why),
         };
+        worst = worst.max(validity);
+        let Planted { name, workload, nemesis, .. } = bug;
         stdout::line(format_args!(
-            "| {} | {} | {} | {result} | {seed} | {:.0} |",
-            row.name,
-            row.workload.name(),
-            row.nemesis.name(),
-            begun.elapsed().as_secs_f64()
+            "| {name} | {} | {} | {cell} | {seed} | {seconds:.0} |",
+            workload.name(),
+            nemesis.name()
         ));
+        results.push(json!({
+            "name": name, "workload": workload.name(), "nemesis": nemesis.name(), "verdict": Status::from(validity),
+            "violated": violated, "reason": reason, "seed": seed, "seconds": seconds,
+        }));
+        warn_if_not_stored(write(&results));
     }
     Ok(worst.exit_code())
 }
 
-/// What came of looking for a planted bug.
-enum Hunted {
-    /// What it violated.
+/// The result of looking for a planted bug.
+enum Search {
+    /// With the guarantees that it violated.
     Caught(Vec<&'static str>),
     /// Every seed was run, and none showed it.
     Missed,
-    /// Not every seed could be run.
+    /// Some seed could not be run, or no run had a verdict.
     Unknown(String),
 }
 
@@ -323,15 +342,14 @@ fn spec(row: &Planted, args: &MutantArgs, seed: u64) -> Result<Spec, String> {
     Ok(Spec { mutant: Some(row.name.into()), ..spec })
 }
 
-/// Runs seeds until one shows what the bug violates.
-async fn hunt(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) -> (Hunted, u64) {
+/// Tries seeds until a run violates a guarantee that the bug is known to break.
+async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) -> (Search, u64) {
     let mut seeds = Stream::new(1, row.name);
-    let (mut seed, mut trouble) = (0, None);
-    for _ in 0..args.tries {
+    let mut seed = 0;
+    let mut harness_error = None;
+    let mut unknown_runs = Vec::new();
+    for _ in (0..args.tries).take_while(|_| !*stop.borrow()) {
         seed = seeds.below(1 << 31);
-        if *stop.borrow() {
-            return (Hunted::Unknown("interrupted".into()), seed);
-        }
         let outcome = match spec(row, args, seed) {
             Ok(spec) => one(spec, stop.clone(), &Progress::quiet()).await.map_err(|error| format!("{error:#}")),
             Err(line) => Err(line),
@@ -340,12 +358,17 @@ async fn hunt(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) ->
             Ok(outcome) => {
                 let found = ids(&outcome);
                 if row.violates.iter().any(|id| found.contains(id)) {
-                    return (Hunted::Caught(found), seed);
+                    return (Search::Caught(found), seed);
+                }
+                if outcome.validity == Validity::Unknown {
+                    unknown_runs.push(reasons(&outcome).join("; "));
                 }
             }
-            // A cluster that cannot even start shows that something is wrong, but not what.
-            Err(problem) => trouble = Some(problem),
+            // A cluster that cannot start shows that something is wrong, but not what.
+            Err(problem) => harness_error = Some(problem),
         }
     }
-    (trouble.map_or(Hunted::Missed, Hunted::Unknown), seed)
+    let interrupted = stop.borrow().then(|| "interrupted".to_owned());
+    let undecided = if unknown_runs.len() == args.tries as usize { unknown_runs.pop() } else { None };
+    (interrupted.or(harness_error).or(undecided).map_or(Search::Missed, Search::Unknown), seed)
 }
