@@ -13,18 +13,18 @@ help: ## List the commands
 build: ## Build the release binaries
 	$(CARGO) build --release --locked --workspace --bins
 
-# Scanners take a quarter of the time, and one workload alone needs them. With --tls gossipctl makes the certificates.
+# The scanner takes a quarter of the build time, and only one workload needs it. With --tls, gossipctl creates the certificates.
 BESIDE = $(if $(findstring scan,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS)),--bin gossipctl)
 
 # The default run is light, and optimizing takes most of a first build. So it uses the release build only if there is one.
 VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,quick)
 
-verify: ## The main job: 3 real nodes, lease-exclusivity under pause-random-node unless ARGS= names others, one report
+verify: ## Test 3 local nodes under faults and print a report (lease-exclusivity under pause-random-node, or ARGS=)
 	$(CARGO) build --profile $(VERIFY_PROFILE) --locked --workspace --bin gossip-worker --bin gossip-verify $(BESIDE)
 	target/$(VERIFY_PROFILE)/gossip-verify test $(ARGS)
 
-test: ## All tests; what CI calls
-	tools/test
+test: ## All tests, built in target/test (ARGS=--strict fails if a step is skipped)
+	tools/test $(ARGS)
 
 sim: ## Simulator: sweep the three levels for about a minute, print the coverage
 	$(CARGO) run --release --locked -p gossip-sim -- sweep --levels 1,2,3 $(ARGS)
@@ -32,23 +32,23 @@ sim: ## Simulator: sweep the three levels for about a minute, print the coverage
 maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs maelstrom on PATH or in MAELSTROM
 	CARGO="$(CARGO)" tools/maelstrom $(ARGS)
 
-jepsen: build ## The same with the full-Jepsen tier, in containers: up, run, results in jepsen/gossip-rs/store (ARGS= likewise)
+jepsen: build ## Start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
 	jepsen/gossip-rs/bin/run test $(ARGS)
 
 jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to fix it
 	@docker/doctor
 
-jepsen-mutants: ## Every planted bug with the full-Jepsen tier, as a table (ARGS= names of mutants)
+jepsen-mutants: ## Check that the Jepsen tier catches every planted bug (ARGS= names of mutants)
 	tools/jepsen-mutants $(ARGS)
 
-mutants: ## Every planted bug of the local tier: which run catches it, after how long
+mutants: ## Check that the local tier catches every planted bug
 	tools/mutants $(ARGS)
 
 bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and clojure-reader as ratios, fail-over times, the simulator, the gossip's table
 	$(CARGO) build --release --locked --workspace --bins --features peers
 	$(BIN)/gossip-bench $(ARGS)
 
-nightly: ## The long sweeps of every tier, all seeds from one that is printed (ARGS= tiers and what narrows them)
+nightly: ## The long tests of every tier, from one printed master seed (ARGS= tiers and filters)
 	tools/nightly $(ARGS)
 
 signoff: ## Before a release: every tier and make test, one document with each seed and verdict (VERSION=...)

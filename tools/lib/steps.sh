@@ -1,18 +1,33 @@
 # shellcheck shell=bash
-# Steps of a long test: each is timed and counted, and a failing one does not keep the next from running.
+# The steps of a long test. Each is timed and listed at the end, and a failure does not stop the following steps.
 
-steps=() passed=0 failed=0 skipped=0
+# Each item is result|seconds|name|detail.
+steps=() passed=0 failed=0 skipped=0 strict=no result_file='' blocked=''
+
+# read_options ARGUMENTS...: --strict and --result-file FILE.
+read_options() {
+    while [[ $# -gt 0 ]]; do
+        case $1:${2+value} in
+            --strict:*) strict=yes && shift ;;
+            --result-file:value) result_file=$2 && shift 2 ;;
+            *) echo "$0: $1: the options are --strict and --result-file FILE" >&2 && exit 254 ;;
+        esac
+    done
+    # Fails early, and replaces an earlier result.
+    [[ -z $result_file ]] || : >"$result_file" || exit 254
+}
 
 # step NAME COMMAND...
 step() {
     local name=$1 begun=$SECONDS code=0
     shift
+    [[ -z $blocked ]] || { skip "$name" "$blocked" && return 1; }
     printf '\n== %s: %s\n' "$name" "$*"
     "$@" || code=$?
     if [[ $code == 0 ]]; then
-        passed=$((passed + 1)) && steps+=("passed|$((SECONDS - begun))|$name")
+        passed=$((passed + 1)) && steps+=("passed|$((SECONDS - begun))|$name|")
     else
-        failed=$((failed + 1)) && steps+=("FAILED|$((SECONDS - begun))|$name (exit $code)")
+        failed=$((failed + 1)) && steps+=("failed|$((SECONDS - begun))|$name|exit $code")
     fi
     return "$code"
 }
@@ -20,18 +35,29 @@ step() {
 # skip NAME WHY
 skip() {
     printf '\nskipped: %s (%s)\n' "$1" "$2"
-    skipped=$((skipped + 1)) && steps+=("skipped|0|$1 ($2)")
+    skipped=$((skipped + 1)) && steps+=("skipped|0|$1|$2")
 }
 
-# Prints what each step came to and ends the program.
+# skip_the_rest WHY: every later step is listed as skipped.
+skip_the_rest() { blocked=$1; }
+
+json_string() { printf '"%s"' "$(tr '[:cntrl:]' ' ' < <(printf %s "$1") | sed 's/["\\]/\\&/g')"; }
+
+# Lists the steps, writes the result file, and exits.
 finish() {
-    local line result seconds name
+    local line result seconds name detail json=''
     printf '\n'
     for line in "${steps[@]}"; do
-        IFS='|' read -r result seconds name <<<"$line"
-        printf '%-8s %5d s  %s\n' "$result" "$seconds" "$name"
+        IFS='|' read -r result seconds name detail <<<"$line"
+        printf '%-8s %5d s  %s\n' "${result/failed/FAILED}" "$seconds" "$name${detail:+ ($detail)}"
+        json+="${json:+,}"$'\n'"  {\"name\": $(json_string "$name"), \"result\": \"$result\", \"detail\": $(json_string "$detail"), \"seconds\": $seconds}"
     done
     printf '%-8s %5d s\n\n%d passed, %d failed, %d skipped\n' total "$SECONDS" "$passed" "$failed" "$skipped"
-    [[ $failed == 0 ]]
-    exit
+    [[ -z $result_file ]] || printf '{"steps": [%s\n]}\n' "$json" >"$result_file" || exit 1
+    [[ $failed == 0 ]] || exit 1
+    if [[ $strict == yes && $skipped != 0 ]]; then
+        echo "$0: --strict does not allow skipped steps" >&2
+        exit 1
+    fi
+    exit 0
 }

@@ -1,4 +1,6 @@
 //! `gossip-sim`: plays seeds in a simulated world.
+//!
+//! `sweep` also writes its result as JSON if the environment variable `SIM_RESULT_FILE` names a file.
 
 mod args;
 
@@ -16,6 +18,7 @@ use gossip_sim::reach::JUDGED;
 use gossip_sim::run::{Outcome, Plan, commit, run};
 use gossip_sim::shrink::shrink;
 use gossip_sim::sweep::{Demands, Swept, Until, Verdict, mixed, sweep, table, verdict as verdict_on};
+use serde_json::json;
 
 /// A sweep spends a fifth of its time on short-lived messages and records: this one is faster at it than the system's.
 #[global_allocator]
@@ -85,10 +88,19 @@ fn play(plan: &Plan, one: &One) -> anyhow::Result<u8> {
         stats.simulated as f64 / 1e9 / took.as_secs_f64()
     );
     let code = verdict(plan, &outcome);
-    if let Some(file) = file {
-        gossip_check::history::write(file, &outcome.history)?;
+    let written = file.map(|file| gossip_check::history::write(file, &outcome.history)).transpose();
+    keep_violation(code, written.map(drop).context("cannot write the history"))
+}
+
+/// A violation keeps its exit code even if a file could not be written.
+fn keep_violation(code: u8, written: anyhow::Result<()>) -> anyhow::Result<u8> {
+    match written {
+        Err(error) if code == VIOLATION => {
+            eprintln!("gossip-sim: {error:#}");
+            Ok(code)
+        }
+        written => written.map(|()| code),
     }
-    Ok(code)
 }
 
 fn verdict(plan: &Plan, outcome: &Outcome) -> u8 {
@@ -119,6 +131,9 @@ fn sweep_all(many: &Many) -> anyhow::Result<u8> {
     let share = Duration::from_secs(many.seconds) / u32::try_from(levels.len().max(1))?;
     let until = many.seeds.map_or(Until::Time(share), Until::Seeds);
     let (mut swept, planted) = (Vec::new(), many.planted()?);
+    let demands = Demands { coverage: !many.any_coverage, judged: !many.unjudged };
+    // Fails early, and replaces the result of an earlier sweep.
+    write_result(&swept, many.seed, demands)?;
     for level in levels {
         let done = sweep(level, many.seed, until, |seed| {
             let length = if let Mix::All(length) = many.length { length } else { mixed(seed) };
@@ -135,7 +150,28 @@ fn sweep_all(many: &Many) -> anyhow::Result<u8> {
         swept.push(done);
     }
     stdout::line(table(&swept));
-    Ok(judge_sweep(&swept, many))
+    keep_violation(judge_sweep(&swept, demands), write_result(&swept, many.seed, demands))
+}
+
+/// Writes the file that `SIM_RESULT_FILE` names, if any.
+fn write_result(swept: &[Swept], first_seed: u64, demands: Demands) -> anyhow::Result<()> {
+    let Some(file) = std::env::var_os("SIM_RESULT_FILE").filter(|file| !file.is_empty()) else { return Ok(()) };
+    let level = |level: &Swept| {
+        let (verdict, messages) = verdict_on(std::slice::from_ref(level), demands);
+        let verdict = match verdict {
+            Verdict::Pass => "PASS",
+            Verdict::Unknown => "UNKNOWN",
+            Verdict::Violation => "FAIL",
+        };
+        let failures = level.failures.iter().map(|(plan, violation)| format!("seed {}: {violation}", plan.seed));
+        json!({
+            "level": level.level.to_string(), "verdict": verdict, "first_seed": first_seed, "seeds": level.seeds,
+            "applies": level.applies, "seconds": level.took.as_secs_f64(), "unreached": level.coverage.missing(level.level),
+            "reasons": failures.chain(messages).collect::<Vec<_>>(),
+        })
+    };
+    let result = json!({ "levels": swept.iter().map(level).collect::<Vec<_>>() });
+    fs::write(&file, format!("{result:#}\n")).with_context(|| format!("SIM_RESULT_FILE={}", file.display()))
 }
 
 fn line(swept: &Swept, first: u64) -> String {
@@ -153,8 +189,7 @@ fn line(swept: &Swept, first: u64) -> String {
     )
 }
 
-fn judge_sweep(swept: &[Swept], many: &Many) -> u8 {
-    let demands = Demands { coverage: !many.any_coverage, judged: !many.unjudged };
+fn judge_sweep(swept: &[Swept], demands: Demands) -> u8 {
     let (verdict, messages) = verdict_on(swept, demands);
     messages.iter().for_each(stdout::line);
     match verdict {

@@ -1,0 +1,122 @@
+//! The commit and the tool versions of a nightly run: `environment.tsv`.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use anyhow::{Context, Result};
+use sha2::{Digest, Sha256};
+
+use crate::process::{command, output};
+use crate::settings::variable;
+
+/// The file with one fact on each line: its name, a tab and its value.
+pub(crate) const FILE: &str = "environment.tsv";
+
+/// The fact that names the commit.
+pub(crate) const COMMIT: &str = "commit";
+/// The fact that names the master seed.
+pub(crate) const MASTER_SEED: &str = "master seed";
+/// The fact that only a completed run has.
+pub(crate) const ENDED: &str = "ended";
+
+/// Names and values, in order.
+#[derive(Debug, Default)]
+pub(crate) struct Facts(pub(crate) Vec<(String, String)>);
+
+impl Facts {
+    pub(crate) fn of_this_machine() -> Result<Facts> {
+        let mut facts = Facts::default();
+        facts.add(COMMIT, Checkout::read()?.describe());
+        facts.add_version("rustc", &["rustc", "--version"]);
+        facts.add_version("cargo", &["cargo", "--version"]);
+        facts.add_version("java", &["java", "-version"]);
+        facts.add_version("leiningen", &["lein", "version"]);
+        facts.add_version("docker", &["docker", "version", "--format", "{{.Server.Version}}"]);
+        facts.add_version("gnuplot", &["gnuplot", "--version"]);
+        facts.add("Jepsen", jepsen_version().unwrap_or_else(|| "unknown".into()));
+        facts.add("Maelstrom", maelstrom_digest().unwrap_or_else(|| "not found".into()));
+        facts.add("system", system());
+        Ok(facts)
+    }
+
+    pub(crate) fn add(&mut self, name: &str, value: impl Into<String>) {
+        self.0.push((name.into(), value.into()));
+    }
+
+    /// Adds the first line of the command's output that contains a version number.
+    pub(crate) fn add_version(&mut self, name: &str, words: &[&str]) {
+        let text = output(command("timeout").arg("60").args(words)).unwrap_or_default();
+        let is_version = |bytes: &[u8]| bytes[0].is_ascii_digit() && bytes[1] == b'.' && bytes[2].is_ascii_digit();
+        let line = text.lines().find(|line| line.as_bytes().windows(3).any(is_version));
+        self.add(name, line.unwrap_or("not found"));
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(crate) fn to_tsv(&self) -> String {
+        self.0.iter().map(|(name, value)| format!("{name}\t{value}\n")).collect()
+    }
+
+    pub(crate) fn parse(text: &str) -> Facts {
+        let facts = text.lines().filter_map(|line| line.split_once('\t'));
+        Facts(facts.map(|(name, value)| (name.into(), value.into())).collect())
+    }
+}
+
+/// The state of the git checkout.
+#[derive(Debug)]
+pub(crate) struct Checkout {
+    pub(crate) commit: String,
+    /// Tracked files differ from the commit.
+    pub(crate) has_changes: bool,
+}
+
+impl Checkout {
+    pub(crate) fn read() -> Result<Checkout> {
+        let git = |arguments: &[&str]| {
+            let output = command("git").args(arguments).output().ok().filter(|output| output.status.success());
+            output.map(|output| output.stdout).with_context(|| format!("`git {}` failed", arguments.join(" ")))
+        };
+        Ok(Checkout {
+            commit: String::from_utf8_lossy(&git(&["rev-parse", "HEAD"])?).trim().into(),
+            has_changes: !git(&["status", "--porcelain", "--untracked-files=no"])?.is_empty(),
+        })
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        format!("{}{}", self.commit, if self.has_changes { " with changes" } else { "" })
+    }
+}
+
+/// The time in UTC: `2026-11-23T10:15:30Z`.
+pub(crate) fn now() -> String {
+    humantime::format_rfc3339_seconds(SystemTime::now()).to_string()
+}
+
+/// The text between `before` and the next double quote in a file.
+fn quoted_after(file: &str, before: &str) -> Option<String> {
+    Some(fs::read_to_string(file).ok()?.split_once(before)?.1.split_once('"')?.0.into())
+}
+
+fn jepsen_version() -> Option<String> {
+    quoted_after("jepsen/gossip-rs/project.clj", "[jepsen \"")
+}
+
+/// Maelstrom has no version command, so the digest of its jar identifies it.
+fn maelstrom_digest() -> Option<String> {
+    let on_path =
+        || std::env::split_paths(&variable("PATH")?).map(|dir| dir.join("maelstrom")).find(|file| file.is_file());
+    let program = variable("MAELSTROM").map(PathBuf::from).or_else(on_path)?.canonicalize().ok()?;
+    let Ok(jar) = fs::read(program.with_file_name("lib/maelstrom.jar")) else { return Some("unknown version".into()) };
+    Some(format!("maelstrom.jar, SHA-256 {:.16}…", format!("{:x}", Sha256::digest(jar))))
+}
+
+fn system() -> String {
+    let distribution = quoted_after("/etc/os-release", "PRETTY_NAME=\"");
+    let kernel = output(command("uname").arg("-srm")).map(|text| text.trim().to_owned());
+    let processors = std::thread::available_parallelism().ok().map(|count| format!("{count} processors"));
+    [distribution, kernel, processors].into_iter().flatten().collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,235 @@
+//! Checks that the Jepsen tier catches each planted bug.
+//!
+//! A bug is caught by a run that violates a guarantee which the bug is known to break. Each pair of workload and nemesis first has
+//! a control run without a bug. If the control does not pass, a failure with a bug proves nothing.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use gossip_check::report::stdout;
+use gossip_harness::mutants::Planted;
+use gossip_harness::result::Status;
+use serde::{Deserialize, Serialize};
+
+use crate::jepsen::{self, Outcome, Runner};
+use crate::plan::{self, Run};
+use crate::process;
+use crate::rows::Verdict;
+use crate::settings::{self, BadInput};
+
+/// The name of a run without a bug.
+pub(crate) const CONTROL: &str = "control";
+
+const HEADER: &str =
+    "| mutant | workload | nemesis | caught by | seed | seconds |\n| --- | --- | --- | --- | --- | --- |\n";
+
+/// The result file of a search for planted bugs. `gossip-verify mutants` writes the same format.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Searches {
+    /// The number of bugs to look for.
+    pub(crate) planned: usize,
+    pub(crate) mutants: Vec<Search>,
+}
+
+impl Searches {
+    pub(crate) fn table(&self) -> String {
+        HEADER.to_owned() + &self.mutants.iter().map(Search::table_row).collect::<String>()
+    }
+}
+
+/// The search for one bug, or a control.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Search {
+    pub(crate) name: String,
+    pub(crate) workload: String,
+    pub(crate) nemesis: String,
+    /// For a bug, PASS means caught and FAIL means missed.
+    pub(crate) verdict: Status,
+    /// The guarantees that a run violated.
+    pub(crate) violated: Vec<String>,
+    /// Why the verdict is UNKNOWN.
+    pub(crate) reason: String,
+    /// Of the last run.
+    pub(crate) seed: Option<u64>,
+    pub(crate) seconds: f64,
+}
+
+impl Search {
+    /// Adds a run to the search, and returns the run's verdict.
+    fn note(&mut self, Try { seed, outcome, seconds }: Try) -> Status {
+        self.seed = Some(seed.into());
+        self.seconds += seconds;
+        self.reason = outcome.notes.join("; ");
+        if let Some(result) = outcome.result.filter(|result| !result.violated.is_empty()) {
+            self.violated = result.violated;
+        }
+        outcome.status
+    }
+
+    /// The cell "caught by".
+    pub(crate) fn describe(&self) -> String {
+        let violated = self.violated.join(" ");
+        match (self.name == CONTROL, self.verdict) {
+            (true, Status::Pass) => "PASS".into(),
+            (true, Status::Fail) => format!("**FAIL** {violated}"),
+            (true, Status::Unknown) => format!("**UNKNOWN** {}", self.reason),
+            (false, Status::Pass) => violated,
+            (false, Status::Fail) if violated.is_empty() => "**missed**".into(),
+            (false, Status::Fail) => format!("**missed** (violated: {violated})"),
+            (false, Status::Unknown) => format!("**unproven**: {}", self.reason),
+        }
+    }
+
+    fn table_row(&self) -> String {
+        let Search { name, workload, nemesis, seconds, .. } = self;
+        let seed = self.seed.map_or("-".into(), |seed| seed.to_string());
+        let caught_by = self.describe().replace('\n', " ").replace('|', "/");
+        format!("| {name} | {workload} | {nemesis} | {caught_by} | {seed} | {seconds:.0} |\n")
+    }
+}
+
+/// `tools/jepsen-mutants`.
+pub(crate) fn command(names: &[String]) -> Result<Status> {
+    let known: Vec<String> = plan::jepsen_mutants().map(|bug| bug.name.into()).collect();
+    for name in names {
+        settings::one_of("mutant", name, &known).map_err(BadInput)?;
+    }
+    let searcher = Searcher::new(settings::seed("JEPSEN_MUTANT_SEED"), names)?;
+    let searches = searcher.run()?;
+    Ok(searches.mutants.iter().map(|search| search.verdict).max().unwrap_or(Status::Unknown))
+}
+
+/// Looks for planted bugs.
+#[derive(Debug)]
+pub(crate) struct Searcher {
+    master_seed: String,
+    bugs: Vec<&'static Planted>,
+    /// Some bugs show only if a particular node becomes the leader, so each gets several seeds.
+    tries: u64,
+    seconds: u64,
+    runner: Runner,
+    /// The folder for the table, the result file and each run.
+    pub(crate) out: PathBuf,
+}
+
+impl Searcher {
+    /// For the bugs with these names, or for all if there are none.
+    pub(crate) fn new(master_seed: String, names: &[String]) -> Result<Searcher> {
+        let is_wanted = |bug: &&Planted| names.is_empty() || names.iter().any(|name| name == bug.name);
+        Ok(Searcher {
+            master_seed,
+            bugs: plan::jepsen_mutants().filter(is_wanted).collect(),
+            tries: settings::number("JEPSEN_MUTANT_TRIES", 4)?,
+            seconds: settings::number("JEPSEN_MUTANT_SECONDS", 30)?,
+            runner: Runner::from_environment()?,
+            // A search for some bugs must not replace the table of all.
+            out: if names.is_empty() { "target/jepsen-mutants" } else { "target/jepsen-mutants-some" }.into(),
+        })
+    }
+
+    pub(crate) fn run(&self) -> Result<Searches> {
+        process::remove(&self.out)?;
+        process::create_folder(&self.out)?;
+        let built = process::command("tools/build-mutants").status().context("starting tools/build-mutants")?;
+        ensure!(built.success(), "the build with planted bugs failed");
+        stdout::text(format_args!("master seed {}\n{HEADER}", self.master_seed));
+
+        let mut searches = Searches { planned: self.bugs.len(), mutants: Vec::new() };
+        let mut controls = HashMap::new();
+        for bug in self.bugs.iter().take_while(|_| !process::is_interrupted()) {
+            let pair = (bug.workload.name(), bug.nemesis);
+            let control = match controls.get(&pair) {
+                Some(&status) => status,
+                None => self.record(&mut searches, self.control(bug))?,
+            };
+            controls.insert(pair, control);
+            let search = if control == Status::Pass {
+                self.search(bug)
+            } else {
+                Search {
+                    reason: format!("the control is {}", Verdict::Test(control).word()),
+                    ..undecided(bug.name, bug)
+                }
+            };
+            self.record(&mut searches, search)?;
+        }
+        Ok(searches)
+    }
+
+    fn record(&self, searches: &mut Searches, search: Search) -> Result<Status> {
+        let verdict = search.verdict;
+        stdout::text(search.table_row());
+        searches.mutants.push(search);
+        process::write(&self.out.join("table.md"), &searches.table())?;
+        process::write(&self.out.join("result.json"), &serde_json::to_string_pretty(searches)?)?;
+        Ok(verdict)
+    }
+
+    /// Tries seeds until one has a verdict.
+    fn control(&self, bug: &Planted) -> Search {
+        let mut search = undecided(CONTROL, bug);
+        for outcome in self.tries(CONTROL, bug) {
+            let status = search.note(outcome);
+            if status != Status::Unknown {
+                return Search { verdict: status, ..search };
+            }
+        }
+        search
+    }
+
+    /// Tries seeds until one catches the bug. It is missed only if some run had a verdict.
+    fn search(&self, bug: &Planted) -> Search {
+        let mut search = undecided(bug.name, bug);
+        let mut decided = false;
+        for outcome in self.tries(bug.name, bug) {
+            let status = search.note(outcome);
+            if status == Status::Fail && search.violated.iter().any(|id| bug.violates.contains(&id.as_str())) {
+                return Search { verdict: Status::Pass, ..search };
+            }
+            decided |= status != Status::Unknown;
+        }
+        if decided && !process::is_interrupted() { Search { verdict: Status::Fail, ..search } } else { search }
+    }
+
+    /// Makes one run for each item that is taken.
+    fn tries<'a>(&'a self, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
+        let run = Run::new(bug.workload.name(), &bug.nemesis.name(), self.seconds);
+        (1..=self.tries).take_while(|_| !process::is_interrupted()).map(move |number| {
+            let started = Instant::now();
+            let seed = plan::seed_for(&self.master_seed, [name, &run.workload, &run.nemesis, &number.to_string()]);
+            let worker = format!("{}target/mutants/release/gossip-worker", jepsen::ROOT);
+            let mut options = run.options(jepsen::ROOT);
+            options.extend(["--rate", "100", "--test-seed", &seed.to_string(), "--bin", &worker].map(str::to_owned));
+            if name != CONTROL {
+                options.extend(["--mutant", name].map(str::to_owned));
+            }
+            let file_name = format!("{name}-{}-{}-{seed}", run.workload, run.nemesis);
+            let outcome = self.runner.run(&self.out, &file_name, self.seconds, &options).unwrap_or_else(|error| {
+                Outcome { status: Status::Unknown, result: None, notes: vec![format!("{error:#}")] }
+            });
+            Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }
+        })
+    }
+}
+
+/// One run of a search.
+struct Try {
+    seed: u32,
+    outcome: Outcome,
+    seconds: f64,
+}
+
+fn undecided(name: &str, bug: &Planted) -> Search {
+    Search {
+        name: name.into(),
+        workload: bug.workload.name().into(),
+        nemesis: bug.nemesis.name().into(),
+        verdict: Status::Unknown,
+        violated: Vec::new(),
+        reason: "interrupted".into(),
+        seed: None,
+        seconds: 0.0,
+    }
+}

@@ -1,0 +1,71 @@
+//! `tools/nightly`: runs the selected tiers, and exits with the worst verdict.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use gossip_check::report::stdout;
+use gossip_harness::result::Status;
+
+use crate::environment::{self, Checkout, Facts};
+use crate::process;
+use crate::rows::Row;
+use crate::settings::{self, Selection, Settings, Tier};
+use crate::tiers::{self, Record};
+
+pub(crate) fn command(selection: Selection) -> Result<Status> {
+    let timestamp = environment::now().replace(['-', ':'], "");
+    let out = settings::variable("NIGHTLY_OUT").unwrap_or_else(|| format!("target/nightly/{timestamp}"));
+    run(&Settings::read(selection, PathBuf::from(out), 120)?)
+}
+
+pub(crate) fn run(settings: &Settings) -> Result<Status> {
+    let Settings { master_seed, simulation_seconds, time_limit, long_limit, out, .. } = settings;
+    let mut tiers = settings.selection.tiers.clone();
+    if tiers.is_empty() {
+        tiers.extend(Tier::ALL.into_iter().filter(|tier| *tier != Tier::Test));
+    }
+    let mut facts = Facts::of_this_machine()?;
+    facts.add(environment::MASTER_SEED, master_seed);
+    let long_limit = long_limit.unwrap_or(0);
+    facts.add(
+        "sizes",
+        format!("simulation {simulation_seconds} s, runs {time_limit} s, long runs of Jepsen {long_limit} s"),
+    );
+    facts.add("begun", environment::now());
+    let mut record = Record::create(settings, facts)?;
+    stdout::line(format_args!("nightly: master seed {master_seed}, results in {}", out.display()));
+    process::catch_signals()?;
+
+    let mut interrupted = false;
+    for tier in tiers {
+        stdout::line(format_args!("\n== {}", tier.name()));
+        run_tier(tier, &mut record)?;
+        interrupted = process::is_interrupted();
+        if interrupted {
+            record.add(Row::unknown(tier, "the rest", "ended by a signal"))?;
+            break;
+        }
+    }
+    if !interrupted {
+        record.facts.add(environment::ENDED, environment::now());
+    }
+    record.finish()?;
+    stdout::text(format_args!("\n{}", record.summary()));
+    Ok(record.status())
+}
+
+/// A tier that breaks down has an unknown row, and the next tier still runs.
+fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
+    let before = record.rows().len();
+    if let Err(error) = tiers::run(tier, record) {
+        record.add(Row::unknown(tier, "as a whole", format!("{error:#}")))?;
+    } else if record.rows().len() == before {
+        record.add(Row::unknown(tier, "", "nothing was run"))?;
+    }
+    // Some tiers build, so they would have tested other code than the recorded commit.
+    let now = Checkout::read().map_or_else(|error| format!("{error:#}"), |checkout| checkout.describe());
+    if record.facts.get(environment::COMMIT) != Some(&now) {
+        record.add(Row::unknown(tier, "as a whole", format!("the checkout changed during the run: {now}")))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! The runs that nightly makes and a sign-off requires, and their seeds.
+
+use gossip_harness::mutants::{self, Planted};
+use gossip_harness::scan;
+use gossip_harness::schedule::Nemesis;
+use gossip_harness::workload::Kind;
+use sha2::{Digest, Sha256};
+
+/// The simulator's levels.
+pub(crate) const LEVELS: [&str; 3] = ["1", "2", "3"];
+
+/// The checks of `tools/lint` that compare this commit with the last release.
+pub(crate) const COMPATIBILITY_CHECKS: [&str; 2] = ["contract", "api"];
+
+/// Where `tools/build-released` puts the last release's node.
+pub(crate) const RELEASED_WORKER: &str = "target/released/gossip-worker";
+
+/// The least seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
+const UPGRADE_SECONDS: u64 = 60;
+
+/// One run of the local tier or the Jepsen tier.
+#[derive(Clone, Debug)]
+pub(crate) struct Run {
+    pub(crate) workload: String,
+    pub(crate) nemesis: String,
+    pub(crate) nodes: usize,
+    /// Seconds of load.
+    pub(crate) seconds: u64,
+    pub(crate) tls: bool,
+}
+
+impl Run {
+    /// A run on three nodes, without TLS.
+    pub(crate) fn new(workload: &str, nemesis: &str, seconds: u64) -> Run {
+        Run { workload: workload.into(), nemesis: nemesis.into(), nodes: 3, seconds, tls: false }
+    }
+
+    /// Whether the nodes start on the last release.
+    pub(crate) fn is_upgrade(&self) -> bool {
+        self.nemesis == Nemesis::Upgrade.name()
+    }
+
+    /// The options that both tiers accept. `root` is the path to the checkout from the tier's working directory.
+    pub(crate) fn options(&self, root: &str) -> Vec<String> {
+        let Run { workload, nemesis, nodes, seconds, tls } = self;
+        let mut options = format!("--workload {workload} --nemesis {nemesis} --nodes {nodes} --time-limit {seconds}");
+        if *tls {
+            options += " --tls";
+        }
+        if self.is_upgrade() {
+            options += &format!(" --old-bin {root}{RELEASED_WORKER}");
+        }
+        options.split(' ').map(str::to_owned).collect()
+    }
+
+    /// What distinguishes it from the other runs of a tier, for its seed and its file names.
+    pub(crate) fn key(&self) -> Vec<String> {
+        let key = [self.workload.clone(), self.nemesis.clone(), self.nodes.to_string(), self.seconds.to_string()];
+        key.into_iter().chain(self.tls.then(|| "tls".into())).collect()
+    }
+}
+
+pub(crate) fn workloads() -> Vec<String> {
+    Kind::ALL.iter().map(|kind| kind.name().into()).collect()
+}
+
+pub(crate) fn nemeses() -> Vec<String> {
+    Nemesis::ALL.iter().map(|nemesis| nemesis.name().into()).collect()
+}
+
+/// Each of these workloads under each of these nemeses. An empty list means all.
+pub(crate) fn matrix(only_workloads: &[String], only_nemeses: &[String], seconds: u64) -> Vec<Run> {
+    let workloads = if only_workloads.is_empty() { workloads() } else { only_workloads.to_vec() };
+    let nemeses = if only_nemeses.is_empty() { nemeses() } else { only_nemeses.to_vec() };
+    workloads.iter().flat_map(|workload| nemeses.iter().map(|nemesis| Run::new(workload, nemesis, seconds))).collect()
+}
+
+/// Jepsen's long runs, with the seconds of load that a sign-off requires.
+pub(crate) fn long_runs() -> [Run; 2] {
+    [
+        Run { nodes: 5, ..Run::new("full-lifecycle", "combined", 300) },
+        Run::new("lease-exclusivity", "pause-random-node", 120),
+    ]
+}
+
+/// The runs that both tiers make in addition to the matrix: with TLS, and an upgrade from the last release.
+pub(crate) fn feature_runs(seconds: u64) -> [Run; 2] {
+    [
+        Run { tls: true, ..Run::new("full-lifecycle", "combined", seconds) },
+        Run::new("full-lifecycle", &Nemesis::Upgrade.name(), seconds.max(UPGRADE_SECONDS)),
+    ]
+}
+
+/// The bugs that the Jepsen tier can plant: those of the node, but not those of the scanner.
+pub(crate) fn jepsen_mutants() -> impl Iterator<Item = &'static Planted> {
+    mutants::ALL.iter().filter(|bug| !scan::is_of_scanner(bug.name))
+}
+
+/// Derives a seed from the master seed and a run's key alone, so a part of the matrix has the same seeds as the whole.
+pub(crate) fn seed_for<'a>(master: &'a str, key: impl IntoIterator<Item = &'a str>) -> u32 {
+    let mut hash = Sha256::new();
+    for word in std::iter::once(master).chain(key) {
+        hash.update(word);
+        hash.update("/");
+    }
+    let hash = hash.finalize();
+    u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]) & 0x7fff_ffff
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_master_seed_gives_the_seeds_of_earlier_releases() {
+        assert_eq!(seed_for("7", ["simulation", "2"]), 1188045027);
+        assert_eq!(seed_for("007", ["jepsen", "full-lifecycle", "combined", "5", "300"]), 1350640291);
+    }
+}

@@ -1,0 +1,136 @@
+//! Runs other programs, and reads their exit codes and result files.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use anyhow::{Context, Result};
+use gossip_harness::result::Status;
+use serde::de::DeserializeOwned;
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Variables that would make a tier test other binaries than those of this commit.
+const BINARY_OVERRIDES: [&str; 3] = ["BIN", "GOSSIP_BIN_DIR", "GOSSIP_WORKER"];
+
+static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// A program's exit code, or `None` if a signal ended it.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct Exit(pub(crate) Option<i32>);
+
+impl Exit {
+    /// The verdict that it stands for. Bad arguments and crashes say nothing about the service.
+    pub(crate) fn status(self) -> Status {
+        match self.0 {
+            Some(0) => Status::Pass,
+            Some(1) => Status::Fail,
+            _ => Status::Unknown,
+        }
+    }
+}
+
+impl fmt::Display for Exit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            Some(code) => write!(f, "exit {code}"),
+            None => f.write_str("ended by a signal"),
+        }
+    }
+}
+
+/// A command without input, which cannot be redirected to other binaries.
+pub(crate) fn command(program: &str) -> Command {
+    let mut command = Command::new(program);
+    command.stdin(Stdio::null());
+    for name in BINARY_OVERRIDES {
+        command.env_remove(name);
+    }
+    command
+}
+
+/// Runs the command to its end, and copies its output to both `log` and stdout.
+pub(crate) fn run_logged(mut command: Command, log: &Path) -> Result<Exit> {
+    let mut file = create(log)?;
+    let (mut reader, writer) = io::pipe()?;
+    let child = command.stdout(writer.try_clone()?).stderr(writer).spawn();
+    let mut child = child.with_context(|| format!("starting {}", command.get_program().display()))?;
+    // The command holds the pipe's write end open.
+    drop(command);
+    let mut buffer = [0; 8192];
+    loop {
+        match reader.read(&mut buffer) {
+            Ok(0) => break,
+            Ok(length) => {
+                // A full disk or a closed terminal must not block the program: its verdict is not in the log.
+                let _ = file.write_all(&buffer[..length]);
+                let _ = io::stdout().write_all(&buffer[..length]);
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(Exit(child.wait()?.code()))
+}
+
+/// The output of a command that succeeds: stdout, then stderr.
+pub(crate) fn output(command: &mut Command) -> Option<String> {
+    let output = command.output().ok().filter(|output| output.status.success())?;
+    Some(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+pub(crate) fn create(path: &Path) -> Result<File> {
+    File::create(path).with_context(|| format!("writing {}", path.display()))
+}
+
+pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
+    fs::write(path, text).with_context(|| format!("writing {}", path.display()))
+}
+
+pub(crate) fn create_folder(path: &Path) -> Result<()> {
+    fs::create_dir_all(path).with_context(|| format!("creating {}", path.display()))
+}
+
+/// Removes a file or folder of an earlier run, so that it cannot be mistaken for a new result.
+pub(crate) fn remove(path: &Path) -> Result<()> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("removing {}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Copies a run's folder.
+pub(crate) fn copy_folder(from: &Path, to: &Path) -> Result<()> {
+    remove(to)?;
+    let copied = output(command("cp").args(["-r", "--"]).arg(from).arg(to));
+    copied.map(drop).with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))
+}
+
+/// Reads a result file.
+pub(crate) fn read_result<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    let context = || format!("no result in {}", path.display());
+    serde_json::from_slice(&fs::read(path).with_context(context)?).with_context(context)
+}
+
+/// From now on SIGINT and SIGTERM only set [`is_interrupted`], so the running program's result is still recorded.
+pub(crate) fn catch_signals() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+        let _context = runtime.enter();
+        let mut signals = signal(kind)?;
+        runtime.spawn(async move {
+            signals.recv().await;
+            INTERRUPTED.store(true, Ordering::Relaxed);
+        });
+    }
+    std::thread::spawn(move || runtime.block_on(std::future::pending::<()>()));
+    Ok(())
+}
+
+pub(crate) fn is_interrupted() -> bool {
+    INTERRUPTED.load(Ordering::Relaxed)
+}

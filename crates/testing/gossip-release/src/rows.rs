@@ -1,0 +1,183 @@
+//! What was run and with which verdict: `rows.tsv`, and the Markdown tables made from it.
+
+use std::fmt::Write as _;
+
+use gossip_harness::result::{RunResult, Status};
+
+use crate::settings::Tier;
+
+/// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` stands for an empty one.
+pub(crate) const FILE: &str = "rows.tsv";
+
+/// The verdict of a row.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) enum Verdict {
+    /// Of a test.
+    Test(Status),
+    /// Of the search for a planted bug, which passes if the bug is caught.
+    Mutant(Status),
+    /// It cannot run on this machine.
+    Skipped,
+}
+
+impl Verdict {
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Verdict::Test(Status::Pass) => "valid",
+            Verdict::Test(Status::Unknown) => "unknown",
+            Verdict::Test(Status::Fail) => "INVALID",
+            Verdict::Mutant(Status::Pass) => "caught",
+            Verdict::Mutant(Status::Unknown) => "unproven",
+            Verdict::Mutant(Status::Fail) => "MISSED",
+            Verdict::Skipped => "skipped",
+        }
+    }
+
+    /// Any other word is unknown.
+    fn parse(word: &str) -> Verdict {
+        let statuses = [Status::Pass, Status::Unknown, Status::Fail];
+        let mut all =
+            statuses.map(Verdict::Test).into_iter().chain(statuses.map(Verdict::Mutant)).chain([Verdict::Skipped]);
+        all.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Test(Status::Unknown))
+    }
+
+    pub(crate) fn status(self) -> Option<Status> {
+        match self {
+            Verdict::Test(status) | Verdict::Mutant(status) => Some(status),
+            Verdict::Skipped => None,
+        }
+    }
+}
+
+/// One run, one planted bug or one skipped step.
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    pub(crate) tier: Tier,
+    /// A workload, a level of the simulator, a Maelstrom run, a planted bug or a step.
+    pub(crate) what: String,
+    pub(crate) nemesis: String,
+    pub(crate) nodes: String,
+    pub(crate) seed: String,
+    pub(crate) verdict: Verdict,
+    pub(crate) seconds: Option<u64>,
+    /// How much was checked.
+    pub(crate) checks: String,
+    pub(crate) note: String,
+    /// The command that repeats it.
+    pub(crate) command: String,
+}
+
+impl Row {
+    /// A row whose command repeats the whole tier.
+    pub(crate) fn new(tier: Tier, what: &str, verdict: Verdict, note: impl Into<String>) -> Row {
+        Row {
+            tier,
+            what: what.into(),
+            nemesis: String::new(),
+            nodes: String::new(),
+            seed: String::new(),
+            verdict,
+            seconds: None,
+            checks: String::new(),
+            note: note.into(),
+            command: format!("make nightly ARGS={}", tier.name()),
+        }
+    }
+
+    pub(crate) fn unknown(tier: Tier, what: &str, note: impl Into<String>) -> Row {
+        Row::new(tier, what, Verdict::Test(Status::Unknown), note)
+    }
+
+    /// The fields after the tier, without the characters that would end a cell in TSV or Markdown.
+    pub(crate) fn cells(&self) -> [String; 9] {
+        let seconds = self.seconds.map(|seconds| seconds.to_string()).unwrap_or_default();
+        let Row { what, nemesis, nodes, seed, checks, note, command, .. } = self;
+        let cells: [&str; 9] = [what, nemesis, nodes, seed, self.verdict.word(), &seconds, checks, note, command];
+        cells.map(
+            |cell| if cell.is_empty() { "-".into() } else { cell.replace(['\t', '\n', '\r'], " ").replace('|', "/") },
+        )
+    }
+
+    pub(crate) fn parse(line: &str) -> Result<Row, String> {
+        let fields: Vec<&str> = line.split('\t').map(|field| if field == "-" { "" } else { field }).collect();
+        let [tier, what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = fields[..] else {
+            return Err(format!("{} fields instead of 10", fields.len()));
+        };
+        Ok(Row {
+            nemesis: nemesis.into(),
+            nodes: nodes.into(),
+            seed: seed.into(),
+            seconds: seconds.parse().ok(),
+            checks: checks.into(),
+            command: command.into(),
+            ..Row::new(Tier::parse(tier)?, what, Verdict::parse(verdict), note)
+        })
+    }
+}
+
+/// The number of comparisons of each check that made any: `S1 12, S2 40`.
+pub(crate) fn check_counts(result: &RunResult) -> String {
+    let counts = result.checks.iter().filter(|(_, count)| **count > 0);
+    counts.map(|(id, count)| format!("{id} {count}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Why a run did not pass, in a few words.
+pub(crate) fn reason(result: &RunResult) -> String {
+    match result.verdict {
+        Status::Pass => String::new(),
+        _ if !result.violated.is_empty() => format!("violated: {}", result.violated.join(" ")),
+        _ => result.reasons.first().cloned().unwrap_or_default(),
+    }
+}
+
+/// The worst verdict. It is unknown if nothing was run.
+pub(crate) fn worst<'a>(rows: impl IntoIterator<Item = &'a Row>) -> Status {
+    rows.into_iter().filter_map(|row| row.verdict.status()).max().unwrap_or(Status::Unknown)
+}
+
+pub(crate) fn to_tsv(rows: &[Row]) -> String {
+    rows.iter().map(|row| format!("{}\t{}\n", row.tier.name(), row.cells().join("\t"))).collect()
+}
+
+/// The distinct items, in the order of their first appearance.
+pub(crate) fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut seen = Vec::new();
+    for item in items {
+        if !seen.contains(&item) {
+            seen.push(item);
+        }
+    }
+    seen
+}
+
+/// Each tier that has rows, with its rows.
+pub(crate) fn by_tier(rows: &[Row]) -> Vec<(Tier, Vec<&Row>)> {
+    let tiers = distinct(rows.iter().map(|row| row.tier));
+    tiers.into_iter().map(|tier| (tier, rows.iter().filter(|row| row.tier == tier).collect())).collect()
+}
+
+/// How often each verdict occurs: `118 valid, 3 unknown`.
+pub(crate) fn tally(rows: &[&Row]) -> String {
+    let count = |verdict| format!("{} {}", rows.iter().filter(|row| row.verdict == verdict).count(), verdict.word());
+    distinct(rows.iter().map(|row| row.verdict)).into_iter().map(count).collect::<Vec<_>>().join(", ")
+}
+
+/// A Markdown section for each tier, with a table of its rows.
+pub(crate) fn sections(rows: &[Row]) -> String {
+    let mut text = String::new();
+    for (tier, rows) in by_tier(rows) {
+        let _ = write!(text, "\n## {}\n\n{}\n\n", tier.name(), tally(&rows));
+        text += "| run | nemesis | nodes | seed | verdict | seconds | checks | note | command |\n";
+        text += "|---|---|---|---|---|---|---|---|---|\n";
+        for row in rows {
+            let [what, nemesis, nodes, seed, verdict, seconds, checks, note, command] = row.cells();
+            let verdict = if row.verdict.status() == Some(Status::Pass) { verdict } else { format!("**{verdict}**") };
+            let command = if row.command.is_empty() { command } else { format!("`{command}`") };
+            let _ = writeln!(
+                text,
+                "| {what} | {nemesis} | {nodes} | {seed} | {verdict} | {seconds} | {checks} | {note} | {command} |"
+            );
+        }
+    }
+    text
+}

@@ -1,0 +1,98 @@
+//! `tools/signoff`: merges nightly results of one commit into the document that approves a release.
+
+mod document;
+mod gaps;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use gossip_check::report::stdout;
+use gossip_harness::result::Status;
+
+use self::document::Document;
+use crate::environment::{self, Checkout, Facts};
+use crate::rows::{self, Row, Verdict};
+use crate::settings::{BadInput, Selection, Settings, Tier};
+use crate::{nightly, process};
+
+/// The command line of a sign-off.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Args {
+    /// The version to release, such as 1.2.3
+    #[arg(id = "release", value_name = "VERSION", value_parser = parse_version)]
+    version: String,
+    /// Run nothing, and use the nightly results in these folders
+    #[arg(long, num_args = 1.., value_name = "FOLDER", conflicts_with = "Selection")]
+    from: Vec<PathBuf>,
+    #[command(flatten)]
+    selection: Selection,
+}
+
+fn parse_version(text: &str) -> Result<String, &'static str> {
+    let is_valid = text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || ".+-".contains(c));
+    if is_valid { Ok(text.into()) } else { Err("usage: make signoff VERSION=1.2.3") }
+}
+
+pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Status> {
+    let checkout = Checkout::read()?;
+    ensure!(!checkout.has_changes, BadInput("the checkout has changes that are not committed".into()));
+    let work = Path::new("target/signoff").join(&version);
+    if from.is_empty() {
+        from.push(run_nightly(selection, work.join("nightly"))?);
+    }
+
+    let mut rows = Vec::new();
+    let mut facts = Facts::default();
+    let mut gaps = Vec::new();
+    for folder in &from {
+        let (its_rows, its_facts) = read_folder(folder, &checkout.commit).map_err(BadInput)?;
+        if its_facts.get(environment::ENDED).is_none() {
+            gaps.push(format!("{}: nightly did not finish there", folder.display()));
+        }
+        rows.extend(its_rows);
+        facts.0.extend(its_facts.0);
+    }
+    gaps.extend(gaps::find(&rows));
+
+    // Only now, so that a refused command leaves the previous document and its rows unchanged.
+    let document = Document { version: &version, rows: &rows, facts: &facts, gaps: &gaps };
+    let file = format!("signoff-{version}.md");
+    process::create_folder(&work)?;
+    process::write(&work.join(rows::FILE), &rows::to_tsv(&rows))?;
+    process::write(file.as_ref(), &document.to_string())?;
+    stdout::line(format_args!("\n{file} says: {}", Verdict::Test(document.status()).word()));
+    Ok(document.status())
+}
+
+/// Returns the folder of the results.
+fn run_nightly(mut selection: Selection, out: PathBuf) -> Result<PathBuf> {
+    let shown = out.display();
+    ensure!(
+        !out.exists(),
+        BadInput(format!("{shown} holds earlier results: write their document with --from {shown}, or remove it"))
+    );
+    if selection.tiers.is_empty() {
+        selection.tiers = Tier::ALL.to_vec();
+    }
+    let settings = Settings::read(selection, out, 300)?;
+    nightly::run(&settings)?;
+    Ok(settings.out)
+}
+
+fn read_folder(folder: &Path, commit: &str) -> Result<(Vec<Row>, Facts), String> {
+    let shown = folder.display();
+    let read = |name| {
+        fs::read_to_string(folder.join(name))
+            .map_err(|error| format!("{shown}: no results of nightly: {name}: {error}"))
+    };
+    let parse = |(line, number)| Row::parse(line).map_err(|error| format!("{shown}/{}:{number}: {error}", rows::FILE));
+    let rows = read(rows::FILE)?.lines().zip(1..).map(parse).collect::<Result<_, _>>()?;
+    let facts = Facts::parse(&read(environment::FILE)?);
+    let tested = facts.get(environment::COMMIT).unwrap_or("unknown");
+    if tested != commit {
+        return Err(format!("{shown} has results of commit {tested}, but this is {commit}"));
+    }
+    Ok((rows, facts))
+}

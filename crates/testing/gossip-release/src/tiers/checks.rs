@@ -1,0 +1,95 @@
+//! The tiers `test` and `compatibility`.
+
+use std::time::Instant;
+
+use anyhow::Result;
+use gossip_harness::result::Status;
+use serde::Deserialize;
+
+use super::record::Record;
+use crate::plan;
+use crate::process;
+use crate::rows::{Row, Verdict};
+use crate::settings::Tier;
+
+/// The result file of `tools/test`.
+#[derive(Debug, Deserialize)]
+struct Steps {
+    steps: Vec<Step>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Step {
+    name: String,
+    result: StepResult,
+    /// The exit code, or why it was skipped.
+    detail: String,
+    seconds: u64,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq)]
+#[serde(rename_all = "lowercase")]
+enum StepResult {
+    Passed,
+    Failed,
+    Skipped,
+}
+
+pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
+    let file = record.new_path("test.json")?;
+    // Not through make, which has one exit code for every failure.
+    let mut command = process::command("tools/test");
+    command.arg("--result-file").arg(&file);
+    let exit = process::run_logged(command, &record.new_path("test.log")?)?;
+    let rows = process::read_result(&file).map(|Steps { steps }| step_rows(&steps));
+    record.add_result(Tier::Test, exit, "test.log", rows)
+}
+
+/// One row for the steps that ran, and one for each that was skipped.
+fn step_rows(steps: &[Step]) -> Vec<Row> {
+    let with = |result| steps.iter().filter(move |step| step.result == result);
+    let [passed, failed, skipped] =
+        [StepResult::Passed, StepResult::Failed, StepResult::Skipped].map(|result| with(result).count());
+    let status = match (failed, passed) {
+        (0, 0) => Status::Unknown,
+        (0, _) => Status::Pass,
+        _ => Status::Fail,
+    };
+    let failures: Vec<String> =
+        with(StepResult::Failed).map(|step| format!("failed: {} ({})", step.name, step.detail)).collect();
+    let row = |what: &str, verdict, note: &str| Row {
+        command: "make test".into(),
+        ..Row::new(Tier::Test, what, verdict, note)
+    };
+    let total = Row {
+        seconds: Some(steps.iter().map(|step| step.seconds).sum()),
+        checks: format!("{passed} passed, {failed} failed, {skipped} skipped"),
+        ..row("make test", Verdict::Test(status), &failures.join("; "))
+    };
+    let skips = with(StepResult::Skipped).map(|step| row(&step.name, Verdict::Skipped, &step.detail));
+    std::iter::once(total).chain(skips).collect()
+}
+
+/// Compares the protobuf contract and the client's API with the last release.
+pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
+    for check in plan::COMPATIBILITY_CHECKS.into_iter().take_while(|_| !process::is_interrupted()) {
+        let started = Instant::now();
+        let log = format!("compatibility-{check}.log");
+        let mut command = process::command("tools/lint");
+        command.arg(check);
+        let exit = process::run_logged(command, &record.new_path(&log)?)?;
+        let (verdict, note) = match exit.0 {
+            Some(0) => (Verdict::Test(Status::Pass), String::new()),
+            Some(127) => (Verdict::Skipped, format!("its tool or the last release's commit is missing; see {log}")),
+            // The linters' code for a breaking change.
+            Some(100) => (Verdict::Test(Status::Fail), format!("{exit}; see {log}")),
+            _ => (Verdict::Test(exit.status()), format!("{exit}; see {log}")),
+        };
+        record.add(Row {
+            seconds: Some(started.elapsed().as_secs()),
+            command: format!("tools/lint {check}"),
+            ..Row::new(Tier::Compatibility, check, verdict, note)
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,75 @@
+//! The tier `maelstrom`.
+
+use std::path::Path;
+
+use anyhow::Result;
+use gossip_harness::result::Status;
+use serde::Deserialize;
+
+use super::record::{Record, missing_runs};
+use crate::process::{self, Exit};
+use crate::rows::{Row, Verdict};
+use crate::settings::Tier;
+
+/// The exit code of `tools/maelstrom` if Maelstrom is not installed.
+const NOT_INSTALLED: Exit = Exit(Some(3));
+
+/// The result file of `tools/maelstrom`.
+#[derive(Debug, Deserialize)]
+struct Table {
+    planned: usize,
+    runs: Vec<Run>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Run {
+    name: String,
+    /// Worse than the report's if Maelstrom crashed, or if the hub was not paused as planned.
+    exit: i32,
+}
+
+/// The result file of `maelstrom_gossip report`.
+#[derive(Debug, Deserialize)]
+struct Report {
+    verdict: Status,
+    nodes: usize,
+    nemesis: String,
+    seconds: f64,
+    operations: u64,
+    anomalies: Vec<String>,
+}
+
+pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
+    let store = record.new_path("maelstrom")?;
+    let mut command = process::command("tools/maelstrom");
+    command.env("MAELSTROM_STORE", &store);
+    let exit = process::run_logged(command, &record.new_path("maelstrom.log")?)?;
+    if exit == NOT_INSTALLED {
+        return record.add(Row::new(Tier::Maelstrom, "", Verdict::Skipped, "no maelstrom on PATH or in MAELSTROM"));
+    }
+    let rows = process::read_result(&store.join("result.json")).map(|Table { planned, runs }| {
+        runs.iter().map(|run| row(&store, run)).chain(missing_runs(Tier::Maelstrom, planned, runs.len())).collect()
+    });
+    record.add_result(Tier::Maelstrom, exit, "maelstrom.log", rows)
+}
+
+fn row(store: &Path, Run { name, exit }: &Run) -> Row {
+    let exit = Exit(Some(*exit));
+    let row = |status: Status, note: String| Row {
+        command: format!("make maelstrom ARGS={name}"),
+        ..Row::new(Tier::Maelstrom, name, Verdict::Test(status.max(exit.status())), note)
+    };
+    let Ok(mut report) = process::read_result::<Report>(&store.join(name).join("result.json")) else {
+        return row(Status::Unknown, "no report; see maelstrom.log".into());
+    };
+    if exit.status() != report.verdict {
+        report.anomalies.push(format!("{exit}; see maelstrom.log"));
+    }
+    Row {
+        nemesis: report.nemesis,
+        nodes: report.nodes.to_string(),
+        seconds: Some(report.seconds.round() as u64),
+        checks: format!("{} operations", report.operations),
+        ..row(report.verdict, report.anomalies.join("; "))
+    }
+}

@@ -1,0 +1,54 @@
+//! The tiers `mutants` and `jepsen-mutants`.
+
+use anyhow::Result;
+use gossip_harness::result::Status;
+
+use super::record::{Record, missing_runs};
+use crate::jepsen_mutants::{CONTROL, Search, Searcher, Searches};
+use crate::process;
+use crate::rows::{Row, Verdict};
+use crate::settings::Tier;
+
+const LOCAL_OPTIONS: [&str; 4] = ["--time-limit", "15", "--tries", "6"];
+
+pub(super) fn local(record: &mut Record<'_>) -> Result<()> {
+    let file = record.new_path("mutants.json")?;
+    let mut command = process::command("tools/mutants");
+    command.args(LOCAL_OPTIONS).arg("--result-file").arg(&file);
+    let exit = process::run_logged(command, &record.new_path("mutants.log")?)?;
+    let repeat = format!("tools/mutants {} --only", LOCAL_OPTIONS.join(" "));
+    let rows = process::read_result(&file).map(|searches| rows(Tier::Mutants, &searches, &repeat));
+    record.add_result(Tier::Mutants, exit, "mutants.log", rows)
+}
+
+pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
+    let master_seed = &record.settings.master_seed;
+    let searcher = Searcher::new(master_seed.clone(), &[])?;
+    let searches = searcher.run()?;
+    let repeat = format!("JEPSEN_MUTANT_SEED={master_seed} tools/jepsen-mutants");
+    rows(Tier::JepsenMutants, &searches, &repeat).into_iter().try_for_each(|row| record.add(row))?;
+    process::write(&record.new_path("jepsen-mutants.log")?, &searches.table())?;
+    process::copy_folder(&searcher.out, &record.new_path("jepsen-mutants")?)
+}
+
+/// `repeat`, followed by a bug's name, repeats the search for that bug.
+fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
+    let row = |search: &Search| {
+        let (what, verdict, command) = match search.name.as_str() {
+            CONTROL => ("no bug (control)", Verdict::Test(search.verdict), String::new()),
+            name => (name, Verdict::Mutant(search.verdict), format!("{repeat} {name}")),
+        };
+        let prefix = if verdict == Verdict::Mutant(Status::Pass) { "caught by " } else { "" };
+        let note = format!("{}: {prefix}{}", search.workload, search.describe().replace("**", ""));
+        Row {
+            nemesis: search.nemesis.clone(),
+            nodes: "3".into(),
+            seed: search.seed.map(|seed| seed.to_string()).unwrap_or_default(),
+            seconds: Some(search.seconds.round() as u64),
+            command,
+            ..Row::new(tier, what, verdict, note)
+        }
+    };
+    let finished = searches.mutants.iter().filter(|search| search.name != CONTROL).count();
+    searches.mutants.iter().map(row).chain(missing_runs(tier, searches.planned, finished)).collect()
+}

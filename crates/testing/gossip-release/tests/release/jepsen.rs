@@ -1,0 +1,231 @@
+//! The tiers `jepsen` and `jepsen-mutants`.
+
+use gossip_harness::result::{RunResult, Status};
+
+use crate::checkout::{Checkout, assert_line};
+use crate::jepsen_stub::{answer, calls, checkout, harness_failure, pass, prepare, result, unknown, violation};
+use crate::local::{CRASHES, DISK_FULL, real_result};
+
+const ONE_RUN: &str = "tools/nightly --workload crash-recovery --nemesis none jepsen";
+const THREE_RUNS: &str = "tools/nightly --workload crash-recovery --nemesis none,membership,combined jepsen";
+
+/// Checks the exit code of a nightly with one run, and how often the run was tried.
+#[track_caller]
+fn one_run(answers: &[String], code: i32, tries: usize) -> Checkout {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.none.", answers);
+    checkout.expect(code, ONE_RUN);
+    assert_eq!(calls(&checkout, "crash-recovery"), tries);
+    checkout
+}
+
+#[test]
+fn a_violation_is_not_hidden_by_other_runs() {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.none.", &[violation(&["L", "S2"]), pass()]);
+    prepare(&checkout, "crash-recovery.membership.", &[unknown("no fault | took\teffect", 2), pass()]);
+    assert_line(&checkout.expect(1, THREE_RUNS), "nightly: master seed 7, results in out");
+    checkout.assert_row(
+        "jepsen|crash-recovery|none|3|1361063881|INVALID|#|S1 12|violated: L S2|jepsen/gossip-rs/bin/run test \
+         --workload crash-recovery --nemesis none --nodes 3 --time-limit 30 --test-seed 1361063881",
+    );
+    checkout.assert_row("jepsen|crash-recovery|membership|3|*|unknown|#|S1 12|no fault / took effect|*");
+    checkout.assert_row("jepsen|crash-recovery|combined|3|*|valid|*");
+    assert_line(&checkout.read("out/summary.md"), "Result: **INVALID**");
+    assert_eq!(checkout.read("out/jepsen/crash-recovery-none-3-30/report.txt"), "a report");
+    assert_eq!(calls(&checkout, "crash-recovery"), 3);
+}
+
+#[test]
+fn results_of_the_real_checker_decide_the_row() {
+    one_run(&[answer(&real_result(CRASHES), 1), pass()], 1, 1).assert_row("*|INVALID|#|*|violated: node|*");
+    one_run(&[answer(&real_result(DISK_FULL), 2), pass()], 2, 1).assert_row("*|unknown|*");
+}
+
+#[test]
+fn the_worse_of_result_and_exit_code_counts() {
+    for (verdict, exit, code) in [
+        (Status::Pass, 0, 0),
+        (Status::Fail, 0, 1),
+        (Status::Fail, 255, 1),
+        (Status::Unknown, 0, 2),
+        (Status::Pass, 1, 1),
+        (Status::Pass, 2, 2),
+        (Status::Pass, 255, 2),
+    ] {
+        let checkout = one_run(&[answer(&result(verdict), exit), pass()], code, 1);
+        assert_eq!(checkout.read("out/rows.tsv").contains("does not match the result"), code != 0);
+    }
+}
+
+#[test]
+fn a_harness_failure_is_retried_once_and_both_tries_are_kept() {
+    let checkout = one_run(&[harness_failure(), pass()], 0, 2);
+    checkout.assert_row("*|valid|#|S1 12|retried after a harness failure (SSH timed out)|*");
+    for ending in ["/report.txt", ".first/report.txt", ".log", ".log.first"] {
+        assert!(checkout.path(&format!("out/jepsen/crash-recovery-none-3-30{ending}")).exists(), "{ending}");
+    }
+    one_run(&[harness_failure(), harness_failure(), pass()], 2, 2);
+    one_run(&[harness_failure(), violation(&["node"])], 1, 2);
+    one_run(&[answer(&RunResult { retryable: true, ..result(Status::Fail) }, 255), pass()], 1, 1);
+}
+
+#[test]
+fn a_cluster_that_never_served_is_not_excused_by_a_retry() {
+    let checkout = one_run(&[unknown("n1 did not serve within 30 s", 255), pass()], 2, 1);
+    checkout.assert_row("*|unknown|#|*|n1 did not serve within 30 s|*");
+}
+
+#[test]
+fn a_run_without_a_readable_result_is_unknown_and_not_retried() {
+    for broken in ["exit 0", "exit 1", "exit 255", "echo '{\"verdict\": \"PASS\"' >$result"] {
+        one_run(&[broken.into(), pass()], 2, 1).assert_row("*|unknown|#|-|no result, exit *");
+    }
+}
+
+#[test]
+fn a_run_that_hangs_times_out_and_the_next_one_runs() {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.membership.", &["exec sleep 300".into()]);
+    checkout.expect(2, &format!("JEPSEN_MARGIN=1 JEPSEN_GRACE=1 NIGHTLY_TIME_LIMIT=1 {THREE_RUNS}"));
+    checkout.assert_row("*|membership|*|unknown|#|-|no result, it did not end within 2 s*");
+    checkout.assert_row("*|combined|*");
+}
+
+#[test]
+fn a_signal_ends_nightly_and_keeps_earlier_verdicts() {
+    for (first, code) in [(violation(&["S1"]), 1), (pass(), 2)] {
+        let checkout = checkout();
+        prepare(&checkout, "crash-recovery.none.", &[first]);
+        prepare(&checkout, "crash-recovery.membership.", &[format!("kill -TERM $(<pid); {}", pass())]);
+        checkout.expect(code, "echo $$ >pid; exec tools/nightly --workload crash-recovery jepsen");
+        checkout.assert_row("jepsen|the rest|-|-|-|unknown|#|-|ended by a signal|*");
+        assert!(!checkout.read("out/environment.tsv").contains("ended"));
+    }
+}
+
+#[test]
+fn a_nightly_that_is_killed_does_not_leave_a_valid_summary() {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.membership.", &["kill -KILL $(<pid)".into()]);
+    checkout.expect(137, &format!("(echo $BASHPID >pid; exec {THREE_RUNS}); exit $?"));
+    checkout.assert_row("jepsen|crash-recovery|none|*|valid|*");
+    assert_line(&checkout.read("out/summary.md"), "Result: **unknown**");
+}
+
+#[test]
+fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
+    let checkout = checkout();
+    checkout.expect(0, "tools/nightly jepsen");
+    checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 120 *");
+    checkout.assert_row("jepsen|full-lifecycle|combined|3|* --tls *");
+    checkout.assert_row("jepsen|full-lifecycle|upgrade|3|* --old-bin ../../target/released/gossip-worker *");
+    let mut whole = checkout.rows_in("out");
+    let mut parts = Vec::new();
+    for part in 1..=3 {
+        checkout.expect(0, &format!("tools/nightly jepsen --part {part}/3"));
+        parts.extend(checkout.rows_in("out"));
+    }
+    whole.sort();
+    parts.sort();
+    assert_eq!(whole, parts);
+    checkout.expect(2, "tools/nightly jepsen --part 999/999");
+    checkout.assert_row("jepsen|*|unknown|#|-|nothing was run|*");
+}
+
+#[test]
+fn variables_cannot_redirect_a_tier_to_other_binaries() {
+    let checkout = checkout();
+    prepare(&checkout, "crash-recovery.none.", &[format!("[[ -z $BIN$GOSSIP_BIN_DIR$GOSSIP_WORKER ]] && {}", pass())]);
+    checkout.expect(0, &format!("BIN=a GOSSIP_BIN_DIR=b GOSSIP_WORKER=c {ONE_RUN}"));
+    checkout.assert_row("*|valid|*");
+}
+
+#[test]
+fn a_checkout_that_changes_during_the_run_is_unknown() {
+    one_run(&[format!("echo edit >tracked; {}", pass())], 2, 1).assert_row("*|the checkout changed during the run: *");
+}
+
+#[test]
+fn bad_arguments_exit_with_254_and_a_failed_build_with_255() {
+    let checkout = checkout();
+    for (command, message) in [
+        ("tools/nightly jepzen", "no such tier"),
+        ("tools/nightly --workload three jepsen", "no workload is called three; there are: "),
+        ("tools/nightly --nemesis '' jepsen", "no nemesis is called"),
+        ("tools/nightly --part 4/3 jepsen", "must be K/N"),
+        ("NIGHTLY_SIM_SECONDS=0 tools/nightly simulation", "NIGHTLY_SIM_SECONDS=0: must be"),
+        ("NIGHTLY_SEED=-1 tools/nightly simulation", "NIGHTLY_SEED=-1: must be"),
+        ("tools/jepsen-mutants fourth", "no mutant is called fourth"),
+        ("JEPSEN_MUTANT_TRIES=0 tools/jepsen-mutants", "JEPSEN_MUTANT_TRIES=0: must be"),
+        ("tools/signoff ''", "make signoff VERSION="),
+        ("tools/signoff ../1", "make signoff VERSION="),
+        ("tools/signoff 1 --from", "--from"),
+        ("tools/signoff 1 jepsen --from out", "--from"),
+    ] {
+        let output = checkout.expect(254, command);
+        assert!(output.contains(message), "{command}: {output}");
+    }
+    assert!(!checkout.path("out").exists());
+    checkout.script("path/cargo", "exit 101");
+    for command in ["tools/nightly", "tools/signoff 1", "tools/jepsen-mutants", "tools/mutants"] {
+        checkout.expect(255, command);
+    }
+}
+
+#[test]
+fn make_jepsen_passes_its_arguments_on_and_fails_unless_the_run_passes() {
+    let checkout = checkout();
+    prepare(&checkout, "one..", &["exit 1".into(), "exit 2".into(), "exit 0".into()]);
+    for code in [2, 2, 0] {
+        checkout.expect(code, "make jepsen ARGS='--workload one'");
+    }
+    assert_eq!(checkout.read("calls"), "test --workload one\n".repeat(3));
+}
+
+const TABLE: &str = "target/jepsen-mutants-some/table.md";
+const CONTROL: &str = "lease-exclusivity.pause-random-node.";
+
+#[test]
+fn a_bug_is_caught_only_by_a_guarantee_that_it_breaks() {
+    let checkout = checkout();
+    prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[violation(&["S6"]), violation(&["L"])]);
+    prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[violation(&["node"]), pass()]);
+    checkout.expect(1, "tools/jepsen-mutants acquire-ignores-live-lease fence-unchecked");
+    let table = checkout.read(TABLE);
+    assert_line(&table, "| control | lease-exclusivity | pause-random-node | PASS | *");
+    assert_line(&table, "| acquire-ignores-live-lease | lease-exclusivity | pause-random-node | L | 778121558 | *");
+    assert_line(&table, "| fence-unchecked | * | **missed** (violated: node) | *");
+    assert_eq!((calls(&checkout, "test"), calls(&checkout, "--mutant")), (7, 6), "one control serves both bugs");
+    checkout.expect(0, "tools/jepsen-mutants acquire-ignores-live-lease");
+}
+
+#[test]
+fn a_bug_is_unproven_without_a_passing_control_or_without_a_verdict() {
+    for (control, with_bug, code, cell) in [
+        (violation(&["S1"]), violation(&["S2"]), 1, "**unproven**: the control is INVALID"),
+        (unknown("too slow", 2), violation(&["S2"]), 2, "**unproven**: the control is unknown"),
+        (pass(), harness_failure(), 2, "**unproven**: retried after a harness failure *"),
+        (pass(), unknown("too slow", 2), 2, "**unproven**: too slow"),
+    ] {
+        let checkout = checkout();
+        let control_passes = control == pass();
+        prepare(&checkout, CONTROL, &[control]);
+        prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[with_bug]);
+        checkout.expect(code, "tools/jepsen-mutants fence-unchecked");
+        assert_line(&checkout.read(TABLE), &format!("| fence-unchecked | * | {cell} | *"));
+        assert_eq!(calls(&checkout, "--mutant") > 0, control_passes);
+    }
+}
+
+#[test]
+fn nightly_fails_for_a_missed_bug_and_is_unknown_without_a_build() {
+    let checkout = checkout();
+    checkout.expect(1, "JEPSEN_MUTANT_TRIES=1 tools/nightly jepsen-mutants");
+    checkout.assert_row("jepsen-mutants|stale-read|*|MISSED|*|JEPSEN_MUTANT_SEED=7 tools/jepsen-mutants stale-read");
+    assert!(checkout.path("out/jepsen-mutants/table.md").exists());
+    checkout.script("tools/build-mutants", "exit 101");
+    checkout.expect(2, "tools/nightly jepsen-mutants");
+    checkout.assert_row("jepsen-mutants|as a whole|*|unknown|#|-|the build with planted bugs failed|*");
+    checkout.expect(255, "tools/jepsen-mutants");
+}

@@ -1,0 +1,81 @@
+//! Replaces `jepsen/gossip-rs/bin/run`, which needs containers. It returns prepared result files and exit codes.
+
+use gossip_harness::result::{RunResult, Status};
+
+use crate::checkout::Checkout;
+
+/// Runs the next prepared script for `WORKLOAD.NEMESIS.MUTANT`, and logs its arguments in `calls`.
+const RUN: &str = r#"
+echo "$*" >>calls
+while [[ $# -gt 0 ]]; do
+    case $1 in
+        --workload) workload=$2 ;;
+        --nemesis) nemesis=$2 ;;
+        --mutant) mutant=$2 ;;
+        --result-file) result=jepsen/gossip-rs/$2 ;;
+    esac
+    shift
+done
+shopt -s nullglob
+answers=(answers/"$workload.$nemesis.$mutant"/* answers/default/*)
+answer=$(<"${answers[0]}")
+[[ ${answers[1]%/*} != "${answers[0]%/*}" ]] || rm "${answers[0]}"
+eval "$answer"
+"#;
+
+pub(crate) fn checkout() -> Checkout {
+    let checkout = Checkout::new();
+    checkout.script("jepsen/gossip-rs/bin/run", RUN);
+    checkout.script("docker/compose", "echo openjdk 21.0");
+    checkout.write("jepsen/gossip-rs/store/run/report.txt", "a report");
+    checkout.write("answers/default/0", &answer(&result(Status::Pass), 0));
+    checkout
+}
+
+/// The answers to consecutive runs of `WORKLOAD.NEMESIS.MUTANT`. The last one repeats.
+pub(crate) fn prepare(checkout: &Checkout, run: &str, answers: &[String]) {
+    for (number, answer) in answers.iter().enumerate() {
+        checkout.write(&format!("answers/{run}/{number}"), answer);
+    }
+}
+
+/// How many runs had this text in their arguments.
+pub(crate) fn calls(checkout: &Checkout, text: &str) -> usize {
+    checkout.read("calls").lines().filter(|line| line.contains(text)).count()
+}
+
+pub(crate) fn result(verdict: Status) -> RunResult {
+    RunResult {
+        verdict,
+        workload: String::new(),
+        nemesis: String::new(),
+        nodes: 3,
+        seed: 1,
+        reproduction: String::new(),
+        violated: Vec::new(),
+        checks: [("S1".into(), 12), ("G1".into(), 0)].into(),
+        reasons: Vec::new(),
+        retryable: false,
+        folder: Some("store/run".into()),
+    }
+}
+
+pub(crate) fn answer(result: &RunResult, exit: u8) -> String {
+    format!("printf %s '{}' >\"$result\"; exit {exit}", result.to_json().expect("JSON").replace('\'', r"'\''"))
+}
+
+pub(crate) fn pass() -> String {
+    answer(&result(Status::Pass), 0)
+}
+
+pub(crate) fn violation(ids: &[&str]) -> String {
+    answer(&RunResult { violated: ids.iter().map(|&id| id.into()).collect(), ..result(Status::Fail) }, 1)
+}
+
+pub(crate) fn unknown(reason: &str, exit: u8) -> String {
+    answer(&RunResult { reasons: vec![reason.into()], ..result(Status::Unknown) }, exit)
+}
+
+pub(crate) fn harness_failure() -> String {
+    answer(&RunResult { reasons: vec!["SSH timed out".into()], retryable: true, ..result(Status::Unknown) }, 255)
+}

@@ -1,0 +1,120 @@
+//! `make verify`, `test-all`, `mutants` and their tiers, with the real `gossip-verify` and nodes that cannot start.
+
+use gossip_harness::result::RunResult;
+
+use crate::checkout::{Checkout, assert_line, program};
+
+/// A node whose run fails.
+pub(crate) const CRASHES: &str = "echo 'the disk is damaged' >&2; exit 3";
+/// A node whose run is unknown.
+pub(crate) const DISK_FULL: &str = "echo 'gossip-worker: No space left on device (os error 28)' >&2; exit 3";
+
+const PAIR: &str = "--workload crash-recovery --nemesis none";
+
+/// Replaces every build of the node.
+fn set_node(checkout: &Checkout, script: &str) {
+    for folder in ["release", "released", "mutants/release"] {
+        let script = format!("[[ $* == --version || $* == *--help ]] && exit 0\n{script}");
+        checkout.script(&format!("target/{folder}/gossip-worker"), &script);
+    }
+    wrap_verify(checkout, "");
+}
+
+/// Runs `before`, and then the real `gossip-verify` with the checkout's node.
+fn wrap_verify(checkout: &Checkout, before: &str) {
+    let verify = program("gossip-verify");
+    let script =
+        format!("{before}\nGOSSIP_WORKER=$PWD/target/release/gossip-worker exec '{}' \"$@\"", verify.display());
+    checkout.script("target/release/gossip-verify", &script);
+}
+
+fn checkout(node: &str) -> Checkout {
+    let checkout = Checkout::new();
+    set_node(&checkout, node);
+    checkout
+}
+
+/// What `gossip-verify` writes about such a node.
+pub(crate) fn real_result(node: &str) -> RunResult {
+    let checkout = checkout(node);
+    checkout.expect(2, &format!("make verify ARGS='{PAIR}'"));
+    serde_json::from_str(&checkout.read("store/latest/result.json")).expect("a result")
+}
+
+#[test]
+fn make_verify_and_test_all_report_a_failure_and_an_unknown_run() {
+    for (node, code, word) in [(CRASHES, 1, "FAIL"), (DISK_FULL, 2, "UNKNOWN")] {
+        let checkout = checkout(node);
+        let output = checkout.expect(2, &format!("make verify ARGS='{PAIR}'"));
+        assert_line(&output, &format!("target/release/gossip-verify test {PAIR}"));
+        assert_line(&output, &format!("*Result: {word}*"));
+        assert_line(&output, &format!("make: * Error {code}"));
+        checkout.expect(code, &format!("target/release/gossip-verify test-all {PAIR} --result-file all.json"));
+        let summary: serde_json::Value = serde_json::from_str(&checkout.read("all.json")).expect("JSON");
+        assert_eq!(summary["runs"][0]["result"]["verdict"], word);
+        checkout.expect(254, &format!("target/release/gossip-verify test-all {PAIR} --result-file missing/all.json"));
+    }
+}
+
+#[test]
+fn the_local_tier_has_the_verdict_of_each_run() {
+    for (node, code, rest) in [(CRASHES, 1, "INVALID|#|*|node; *"), (DISK_FULL, 2, "unknown|#|*harness: *")] {
+        let checkout = checkout(node);
+        checkout.expect(code, &format!("tools/nightly {PAIR} local"));
+        checkout.assert_row(&format!("local|crash-recovery|none|3|*|{rest}|gossip-verify test --nodes 3 {PAIR} *"));
+        assert_eq!(checkout.rows_in("out").len(), 1);
+        checkout.expect(code, "tools/signoff 1 --from out");
+    }
+}
+
+#[test]
+fn the_local_tier_includes_tls_and_an_upgrade() {
+    let checkout = checkout(CRASHES);
+    wrap_verify(&checkout, &format!("[[ $* == *--workload* ]] || set -- \"$@\" {PAIR}"));
+    checkout.expect(1, "tools/signoff 1 local");
+    let rows = checkout.rows_in("target/signoff/1").join("\n");
+    assert_line(&rows, "local|full-lifecycle|combined|3|* --tls*");
+    assert_line(&rows, "local|full-lifecycle|upgrade|3|*|INVALID|* --old-bin target/released/gossip-worker*");
+    let document = checkout.read("signoff-1.md");
+    assert!(!document.contains("tests of TLS and upgrade"), "{document}");
+    assert!(!document.contains("crash-recovery none,"), "{document}");
+    assert_line(&document, "- tier local: * pairs of workload and nemesis without a run: *full-lifecycle combined*");
+
+    checkout.script("tools/build-released", "exit 101");
+    checkout.expect(1, "tools/nightly local");
+    checkout.assert_row("local|full-lifecycle|upgrade|-|-|unknown|#|-|the last release was not built, exit 101*");
+}
+
+#[test]
+fn the_result_of_an_earlier_nightly_is_not_used_again() {
+    let checkout = checkout(CRASHES);
+    checkout.expect(1, &format!("tools/nightly {PAIR} local"));
+    wrap_verify(&checkout, "exit 0");
+    checkout.expect(2, &format!("tools/nightly {PAIR} local"));
+    checkout.assert_row("local|as a whole|-|-|-|unknown|#|-|exit 0, no result in *");
+}
+
+#[test]
+fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
+    // Only the first bug is known to make a node stop.
+    for (node, bug, code, rest) in [
+        (CRASHES, "restart-drops-tail", 0, "caught|#|-|crash-recovery: caught by node"),
+        (CRASHES, "fence-unchecked", 1, "MISSED|#|-|lease-exclusivity: missed"),
+        (DISK_FULL, "fence-unchecked", 2, "unproven|#|-|lease-exclusivity: unproven: *"),
+    ] {
+        let checkout = checkout(node);
+        checkout.expect(code, &format!("tools/mutants --tries 1 --only {bug}"));
+        wrap_verify(&checkout, &format!("set -- \"$@\" --only {bug}"));
+        checkout.expect(code, "tools/nightly mutants");
+        checkout.assert_row(&format!("mutants|{bug}|*|{rest}|tools/mutants --time-limit 15 --tries 6 --only {bug}"));
+        checkout.expect(if code == 1 { 1 } else { 2 }, "tools/signoff 1 --from out");
+        let caught = format!("| planted bugs caught, local tier | {} of 1 |", u8::from(code == 0));
+        assert_line(&checkout.read("signoff-1.md"), &caught);
+    }
+}
+
+#[test]
+fn mutants_refuses_an_empty_selection() {
+    let output = checkout(CRASHES).expect(254, "tools/mutants --quick --only stale-read");
+    assert!(output.contains("excludes every bug"), "{output}");
+}

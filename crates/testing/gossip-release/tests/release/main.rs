@@ -1,0 +1,13 @@
+//! Every path from a verdict to an exit code, a nightly row or a sign-off.
+//!
+//! The tests run the real scripts and programs in a temporary checkout. They need the other crates' binaries, so run them with
+//! `tools/selftest`. Only what needs containers, a JVM or a build is replaced by a stub.
+
+mod checkout;
+mod jepsen;
+mod jepsen_stub;
+mod local;
+mod maelstrom;
+mod signoff;
+mod simulation;
+mod steps;

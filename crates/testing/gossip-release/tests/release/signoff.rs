@@ -1,0 +1,138 @@
+//! What makes a sign-off valid, and what does not.
+
+use gossip_harness::{mutants, scan};
+
+use crate::checkout::{Checkout, assert_line};
+use crate::jepsen_stub::{self, prepare, violation};
+
+/// A checkout whose folder `all` has passing rows of every tier.
+///
+/// The two Jepsen tiers come from nightly. The other tiers would take hours, so their rows are written here.
+fn passed() -> Checkout {
+    let checkout = jepsen_stub::checkout();
+    for bug in mutants::ALL {
+        let run = format!("{}.{}.{}", bug.workload.name(), bug.nemesis.name(), bug.name);
+        prepare(&checkout, &run, &[violation(&bug.violates[..1])]);
+    }
+    checkout.expect(0, "NIGHTLY_OUT=all NIGHTLY_LONG_LIMIT=300 tools/nightly jepsen jepsen-mutants");
+    let mut rows = checkout.read("all/rows.tsv");
+    rows +=
+        &rows.lines().filter_map(|row| Some(format!("local\t{}\n", row.strip_prefix("jepsen\t")?))).collect::<String>();
+    let mut add = |tier, what, verdict| rows += &format!("{tier}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
+    for (tier, names) in [
+        ("test", &["make test"][..]),
+        ("compatibility", &["contract", "api"]),
+        ("simulation", &["level 1", "level 2", "level 3"]),
+        ("maelstrom", &["echo"]),
+    ] {
+        names.iter().for_each(|name| add(tier, *name, "valid"));
+    }
+    mutants::ALL.iter().for_each(|bug| add("mutants", bug.name, "caught"));
+    checkout.write("all/rows.tsv", &rows);
+    checkout
+}
+
+#[test]
+fn a_sign_off_with_every_run_is_valid() {
+    let checkout = passed();
+    checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
+    let document = checkout.read("signoff-1.0.0.md");
+    let bugs = mutants::ALL.iter().filter(|bug| !scan::is_of_scanner(bug.name)).count();
+    for line in [
+        "| verdict | **valid** |",
+        &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),
+        &format!("| commit | {} |", checkout.expect(0, "git rev-parse HEAD").trim()),
+        "| java in control | openjdk 21.0 |",
+        "| test | 1 valid | 1 |",
+        "<!-- rows -->",
+        "| stale-read | * | caught | * | asymmetric-partition: caught by L | `JEPSEN_MUTANT_SEED=7 tools/jepsen-mutants stale-read` |",
+    ] {
+        assert_line(&document, line);
+    }
+    assert!(!document.contains("## Not"), "{document}");
+
+    checkout.expect(0, "cp -r all a && cp -r all b && sed -i '1~2d' a/rows.tsv && sed -i '2~2d' b/rows.tsv");
+    checkout.expect(2, "tools/signoff 1.0.0 --from a");
+    checkout.expect(0, "tools/signoff 1.0.0 --from a b");
+}
+
+#[test]
+fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
+    let checkout = passed();
+    for (edit, code, line) in [
+        (r"/^local\t/d", 2, "- tier local: not run"),
+        (r"/^compatibility\tapi/d", 2, "- tier compatibility: 1 checks without a run: api"),
+        (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
+        (r"/^jepsen\tcrash-recovery\tnone/d", 2, "- tier jepsen: 1 pairs of * without a run: crash-recovery none"),
+        (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- tier local: 1 pairs of *: full-lifecycle combined"),
+        (r"/^jepsen\t.*--tls/d", 2, "- tier jepsen: 1 tests of TLS and upgrade *: full-lifecycle combined with TLS"),
+        (r"/^local\t.*upgrade/d", 2, "- tier local: 1 tests of TLS and upgrade *: full-lifecycle upgrade"),
+        (
+            r"s/limit 300/limit 299/",
+            2,
+            "- tier jepsen: 1 pairs under long load *: full-lifecycle combined on 5 nodes for 300 s",
+        ),
+        (r"/^mutants\tscan-walks-by-names/d", 2, "- tier mutants: 1 planted bugs without a run: scan-walks-by-names"),
+        (r"/^jepsen-mutants\tstale-read/d", 2, "- tier jepsen-mutants: 1 planted bugs without a run: stale-read"),
+        (r"/^test/{p;s/make test/lint/;s/valid/skipped/}", 2, "- tier test: skipped lint, *"),
+        (r"/^maelstrom/s/valid/skipped/", 2, "- tier maelstrom: skipped *"),
+        (r"/^ended/d", 2, "- edited: nightly did not finish there"),
+        (r"/^test/s/valid/valld/", 2, "- unknown: test, make test: -"),
+        (r"/^test/s/valid/INVALID/", 1, "- INVALID: test, make test: -"),
+        (r"/^mutants\tstale-read/s/caught/unproven/", 2, "- unproven: mutants, stale-read: -"),
+        (r"/^mutants\tstale-read/s/caught/MISSED/;/level 3/d", 1, "- MISSED: mutants, stale-read: -"),
+    ] {
+        checkout.expect(0, &format!("mkdir -p edited && cp all/*.tsv edited && sed -i '{edit}' edited/*.tsv"));
+        checkout.expect(code, "tools/signoff 1 --from edited");
+        let document = checkout.read("signoff-1.md");
+        assert_line(&document, line);
+        assert_line(&document, if code == 1 { "| verdict | **INVALID** |" } else { "| verdict | **unknown** |" });
+    }
+}
+
+#[test]
+fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
+    let checkout = Checkout::new();
+    checkout.script("path/docker", "exit 1");
+    for name in ["tools/test", "tools/mutants", "target/release/gossip-sim", "target/release/gossip-verify"] {
+        checkout.script(name, "true");
+    }
+    checkout.expect(2, "MAELSTROM=/missing tools/signoff 1");
+    let document = checkout.read("signoff-1.md");
+    assert!(!document.contains(": not run"), "{document}");
+    assert_line(&document, "- tier jepsen: skipped, no docker engine here");
+    assert_line(&document, "- tier jepsen-mutants: skipped, *");
+    assert_line(&document, "- tier maelstrom: skipped, *");
+    assert_line(&document, "| sizes | * long runs of Jepsen 300 s |");
+}
+
+#[test]
+fn a_sign_off_without_the_long_runs_is_unknown() {
+    let checkout = jepsen_stub::checkout();
+    checkout.expect(2, "NIGHTLY_LONG_LIMIT= tools/signoff 1 jepsen");
+    assert_line(&checkout.read("signoff-1.md"), "- tier jepsen: 2 pairs under long load without a run: *");
+}
+
+#[test]
+fn a_refused_sign_off_changes_nothing() {
+    let checkout = jepsen_stub::checkout();
+    let signoff = "tools/signoff 1 --workload crash-recovery --nemesis none jepsen";
+    let from = "tools/signoff 1 --from target/signoff/1/nightly";
+    checkout.expect(2, signoff);
+    let outputs = || [checkout.read("target/signoff/1/rows.tsv"), checkout.read("signoff-1.md")];
+    let before = outputs();
+    checkout.expect(2, from);
+    let refused = |command: &str, message: &str| {
+        let output = checkout.expect(254, command);
+        assert!(output.contains(message), "{command}: {output}");
+        assert_eq!(outputs(), before);
+    };
+    refused(signoff, "target/signoff/1/nightly holds earlier results");
+    refused("tools/signoff 1 --from nowhere", "nowhere: no results of nightly");
+    checkout.write("cut/rows.tsv", "jepsen\tcrash-recovery\tnone");
+    refused("tools/signoff 1 --from cut", "cut/rows.tsv:1: 3 fields instead of 10");
+    checkout.write("tracked", "edited");
+    refused(from, "changes that are not committed");
+    checkout.commit();
+    refused(from, "has results of commit");
+}

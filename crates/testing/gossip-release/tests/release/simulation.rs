@@ -1,0 +1,57 @@
+//! `make sim` and the tier `simulation`, with the real simulator.
+
+use crate::checkout::{Checkout, assert_line, program};
+
+/// Makes each sweep a single short seed. `arguments` is a Bash expression for the other arguments.
+fn shorten(checkout: &Checkout, arguments: &str, after: &str) {
+    let script = format!("'{}' {arguments} --seeds 1 --length short\n{after}", program("gossip-sim").display());
+    checkout.script("target/release/gossip-sim", &script);
+}
+
+#[test]
+fn make_sim_fails_unless_the_sweep_passes() {
+    let checkout = Checkout::new();
+    checkout.script("path/cargo", "while [[ $1 != -- ]]; do shift; done; exec target/release/gossip-sim \"${@:2}\"");
+    let make = |options: &str| format!("make sim ARGS='--seeds 1 --length short {options}'");
+    assert_line(&checkout.expect(2, &make("")), "make: * Error 1");
+    assert_line(&checkout.expect(2, &make("--any-coverage")), "make: * Error 2");
+    checkout.expect(0, &make("--any-coverage --unjudged"));
+    assert_line(&checkout.expect(2, &format!("SIM_RESULT_FILE=missing/file {}", make(""))), "make: * Error 254");
+}
+
+#[test]
+fn a_sweep_that_is_too_short_is_unknown() {
+    let checkout = Checkout::new();
+    shorten(&checkout, "\"$@\" --unjudged", "");
+    checkout.expect(2, "tools/nightly simulation");
+    checkout.assert_row(
+        "simulation|level 2|drawn|drawn|1188045027|unknown|#|1 seeds, * applies|never reached: *|\
+         gossip-sim sweep --levels 2 --seed 1188045027 --seeds 1",
+    );
+    assert_eq!(checkout.rows_in("out").len(), 3);
+}
+
+#[test]
+fn a_failing_result_counts_even_if_the_exit_code_is_0() {
+    let checkout = Checkout::new();
+    shorten(&checkout, "${@/--any-coverage}", "exit 0");
+    checkout.expect(1, "tools/nightly simulation");
+    checkout.assert_row("simulation|level 3|*|INVALID|*");
+}
+
+#[test]
+fn a_failing_exit_code_counts_even_if_the_result_shows_no_failure() {
+    let checkout = Checkout::new();
+    shorten(&checkout, "\"$@\" --unjudged", "exit 1");
+    checkout.expect(1, "tools/nightly simulation");
+    checkout
+        .assert_row("simulation|as a whole|-|-|-|INVALID|#|-|exit 1, which no row explains; see simulation-1.log|*");
+}
+
+#[test]
+fn a_sweep_that_ran_nothing_is_unknown() {
+    let checkout = Checkout::new();
+    checkout.script("target/release/gossip-sim", "echo '{\"levels\": []}' >$SIM_RESULT_FILE");
+    checkout.expect(2, "tools/nightly simulation");
+    checkout.assert_row("simulation|*|unknown|#|-|exit 0, and nothing was run; *");
+}
