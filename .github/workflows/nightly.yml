@@ -1,4 +1,4 @@
-# Every tier, as a matrix, all with seeds from one master seed that is printed first. release.yml calls it for a sign-off.
+# Runs every tier, with seeds derived from one master seed. release.yml calls it for a sign-off.
 name: nightly
 on:
   schedule:
@@ -37,10 +37,10 @@ jobs:
           WANTED: ${{ inputs.seed }}
         run: |
           seed=${WANTED:-$(shuf -i 0-2147483647 -n 1)}
-          echo "Master seed $seed: \`NIGHTLY_SEED=$seed make nightly\` repeats this night." | tee -a "$GITHUB_STEP_SUMMARY"
+          echo "Master seed $seed: \`NIGHTLY_SEED=$seed make nightly\` repeats this run." | tee -a "$GITHUB_STEP_SUMMARY"
           echo "seed=$seed" >> "$GITHUB_OUTPUT"
 
-  # What was published since: no commit changes its answer, so no pull request waits for it.
+  # New advisories appear without a commit, so they are checked here and not in pull requests.
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
@@ -58,9 +58,13 @@ jobs:
       # What one tier finds says nothing about the others.
       fail-fast: false
       matrix:
-        # Jepsen's matrix is cut into parts by number, not by name: a new workload or nemesis cannot be forgotten here.
+        # Jepsen's runs are split by number, so a new workload or nemesis needs no change here.
         include:
-          - { name: test, args: test, minutes: 90, install: lein shellcheck actionlint cargo-deny }
+          - name: test
+            args: test
+            minutes: 120
+            install: lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
+          - { name: compatibility, args: compatibility, minutes: 60, install: cargo-semver-checks }
           - { name: simulation, args: simulation, minutes: 120 }
           - { name: local, args: local, minutes: 240 }
           - { name: mutants, args: mutants, minutes: 120 }
@@ -80,6 +84,9 @@ jobs:
       GOSSIP_NODE_BASE: debian:trixie-slim
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The compatibility checks and the upgrade runs need the last release.
+          fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
       - uses: actions/setup-java@v4
         if: matrix.install
@@ -89,12 +96,13 @@ jobs:
       - name: Install what the tier needs
         if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
+      # The tier is named, so a skipped step fails the job.
       - name: Run the tier
         run: make nightly ARGS='${{ matrix.args }}'
       - name: Show the summary
         if: always()
         run: cat "$NIGHTLY_OUT/summary.md" >> "$GITHUB_STEP_SUMMARY" || true
-      - name: Keep what was found
+      - name: Keep the results
         if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -36,14 +36,59 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The compatibility checks need the last release.
+          fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
-      # The Clojure judge is tested on every change, with Jepsen too.
+      # For the Clojure tests that need Jepsen.
       - uses: actions/setup-java@v4
         with:
           distribution: temurin
           java-version: "21"
-      - run: tools/ci-install lein
-      - run: make test
+      - run: tools/ci-install lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
+      - run: make test ARGS=--strict
+
+  minimum-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+      - name: Select the oldest supported Rust version
+        run: |
+          version=$(cargo metadata --no-deps --format-version 1 | jq -er '.packages[] | select(.name == "gossip-worker") | .rust_version')
+          rustup toolchain install "$version" --profile minimal
+          echo "RUSTUP_TOOLCHAIN=$version" >> "$GITHUB_ENV"
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked --workspace --bins
+
+  jepsen-planted-bug:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    env:
+      # The nodes' libc must not be older than the one that this machine builds against.
+      GOSSIP_NODE_BASE: debian:trixie-slim
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - run: make build
+      - run: tools/build-mutants
+      - name: Jepsen must find the bug and exit with 1
+        run: |
+          mkdir -p jepsen/gossip-rs/store
+          code=0
+          JEPSEN_WITHIN=900 jepsen/gossip-rs/bin/run test --workload lease-exclusivity --nemesis pause-random-node --nodes 3 \
+            --time-limit 15 --bin ../../target/mutants/release/gossip-worker --mutant acquire-ignores-live-lease \
+            --result-file store/planted-bug.json || code=$?
+          if [[ $code != 1 ]]; then
+            echo "::error::Jepsen exited with $code instead of 1"
+            exit 1
+          fi
+          jq -e '.verdict == "FAIL" and any(.violated[]; . == "S1" or . == "L")' jepsen/gossip-rs/store/planted-bug.json
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with:
+          name: store-jepsen
+          path: jepsen/gossip-rs/store
 
   sim:
     runs-on: ubuntu-24.04
@@ -64,7 +109,7 @@ jobs:
           distribution: temurin
           java-version: "21"
       - run: tools/ci-install maelstrom
-      # A run of each kind: nothing between nodes, dissemination, the Raft group. The whole table is nightly's.
+      # One run of each kind: no messages between nodes, broadcast, and Raft. Nightly runs all of them.
       - run: make maelstrom ARGS='echo unique-ids broadcast g-counter lin-kv kafka'
       - uses: actions/upload-artifact@v4
         if: always()

@@ -1,5 +1,4 @@
-# A tag is released only with a sign-off that is valid, every tier on the tag's commit in one document, and with no dependency that
-# is known to be vulnerable.
+# Releases a tag if its sign-off is valid and no dependency has a known vulnerability.
 name: release
 on:
   push:
@@ -14,7 +13,7 @@ jobs:
 
   signoff:
     needs: tiers
-    # The document says what failed; without it nobody would know the rest.
+    # Write the document even if a tier failed.
     if: ${{ !cancelled() }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
@@ -32,25 +31,25 @@ jobs:
       - name: Show the document
         if: always()
         run: cat signoff-*.md >> "$GITHUB_STEP_SUMMARY" || true
-      - name: Stop at what no row of the document shows
-        # A vulnerable dependency is none of the tiers' findings, and fails the job of the advisories alone.
+      - name: Require that every job passed
+        # A vulnerable dependency fails only the job "advisories", which has no row in the document.
         env:
           TIERS: ${{ needs.tiers.result }}
         run: |
           if [[ $TIERS != success ]]; then
-            echo "a job of nightly.yml, of the tiers or of the advisories, ended with: $TIERS" | tee -a "$GITHUB_STEP_SUMMARY" >&2
+            echo "a job of nightly.yml ended with: $TIERS" | tee -a "$GITHUB_STEP_SUMMARY" >&2
             exit 1
           fi
       - name: Release with its sign-off
         env:
           GH_TOKEN: ${{ github.token }}
-        # The notes have a limit of size that the rows of all runs exceed: they get the head, and the whole is attached.
+        # The rows exceed the size limit of release notes. The notes get the summary, and the whole document is attached.
         run: |
           document=signoff-${GITHUB_REF_NAME#v}.md
-          sed '/^Each row below/,$d' "$document" > notes.md
+          sed '/^<!-- rows -->$/,$d' "$document" > notes.md
           gh release create "$GITHUB_REF_NAME" --title "$GITHUB_REF_NAME" --notes-file notes.md \
-            target/release/gossip-worker target/release/gossipctl target/release/gossip-verify "$document"
-      - name: Keep what was found
+            target/release/gossip-worker target/release/gossipctl target/release/gossip-scan target/release/gossip-verify "$document"
+      - name: Keep the results
         if: always()
         uses: actions/upload-artifact@v4
         with:
