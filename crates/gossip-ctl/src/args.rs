@@ -8,7 +8,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use gossip_client::ShardStatus;
 use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 
-use super::parse;
+use super::parse::{self, Key};
 
 const AFTER_HELP: &str = "\
 Keys are given as text, or as hexadecimal digits after 0x. A range START..END excludes END; both are optional.
@@ -418,10 +418,6 @@ pub struct Held {
     #[arg(long)]
     pub fence: u64,
 }
-
-/// Bytes of a key; clap would take a bare `Vec` for a list of arguments.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Key(pub Vec<u8>);
 
 /// Where a shard is in its life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::args::{ClusterCommand, Global, Held, LeaseCommand, NewLease, RunCall, ShardCommand};
 use super::members;
+use super::outcome::{Failed, mutation, read, under};
 use super::show::{self, Report};
 
 /// As many as the service gives at once.
@@ -40,17 +41,6 @@ where
         }
     }
     answers
-}
-
-/// Whether a failure has an op id under which it can be asked about.
-pub(super) type Failed = (Error, bool);
-
-pub(super) fn read(error: Error) -> Failed {
-    (error, false)
-}
-
-pub(super) fn mutation(error: Error) -> Failed {
-    (error, true)
 }
 
 /// One command that is no stream and concerns no single node.
@@ -87,12 +77,6 @@ async fn carry_out(client: &Client, consistency: Consistency, op: OpId, call: Ca
         }
         Call::Lease(command) => lease(client, op, command).await.map(|report| under(op, report)).map_err(mutation),
     }
-}
-
-/// Names the op id under which the mutation took place.
-pub(super) fn under(op: OpId, mut report: Report) -> Report {
-    show::add(&mut report.json, json!({ "op_id": op.to_string() }));
-    report
 }
 
 async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCall) -> Result<Report, Failed> {

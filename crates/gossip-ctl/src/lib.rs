@@ -8,6 +8,7 @@ mod call;
 mod certs;
 mod check;
 mod members;
+mod outcome;
 mod parse;
 pub mod show;
 mod work;

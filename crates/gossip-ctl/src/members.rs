@@ -4,7 +4,7 @@ use gossip_client::{Client, Error, OpId};
 use serde_json::json;
 
 use super::args::ClusterCommand;
-use super::call::{Failed, mutation, read, under};
+use super::outcome::{Failed, mutation, read, under};
 use super::show::{self, Report};
 
 pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -> Result<Report, Failed> {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use gossip_client::{Range, ShardSpec};
 
-use super::args::Key;
+/// Bytes of a key; clap would take a bare `Vec` for a list of arguments.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key(pub Vec<u8>);
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|e| format!("{e}; write for example 500ms, 30s, 5m"))
