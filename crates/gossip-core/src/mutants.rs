@@ -78,6 +78,8 @@ mutants! {
     StaleRead = "stale-read",
     /// A leader never asks whether it still has a quorum, neither in time nor for a read: a deposed one goes on answering (L).
     LeaseBasedRead = "lease-based-read",
+    /// A repeated ReadIndex request keeps its context, so a late heartbeat response confirms newer reads (L).
+    ReadContextReused = "read-context-reused",
     /// The leader stamps proposals with its wall clock (S1).
     WallClockLease = "wall-clock-lease",
     /// A new leader's lease clock starts at its own uptime instead of the last applied stamp (S1).

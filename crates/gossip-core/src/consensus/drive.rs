@@ -11,7 +11,6 @@ use super::entries::size_of;
 use super::group::Group;
 use super::log::{self};
 use super::machine::StateMachine;
-use super::reads::number_of;
 use super::requests::Pending;
 use super::rules;
 use super::waiters::Waiter;
@@ -72,7 +71,7 @@ impl<M: StateMachine> Group<M> {
             self.send(message, if alive { self.term_ticket } else { ticket });
         }
         for state in ready.take_read_states() {
-            if let Some(number) = number_of(&state.request_ctx, self.id, self.start) {
+            if let Some(number) = self.read_contexts.batch_of(&state.request_ctx) {
                 self.reads.confirm(number, state.index);
             }
         }
@@ -151,7 +150,8 @@ impl<M: StateMachine> Group<M> {
         Some(ticket)
     }
 
-    fn send(&mut self, message: Message, after: Option<Ticket>) {
+    fn send(&mut self, mut message: Message, after: Option<Ticket>) {
+        self.read_contexts.untag_response(&mut message);
         let after = after.filter(|_| rules::awaits_sync(self.planted));
         self.outputs.push_back(Output::Send { message: Box::new(message), after });
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raft::eraftpb::{ConfState, MessageType};
-use raft::{RawNode, SnapshotStatus, StateRole};
+use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 
 use super::api::{Config, Input, Member, Members, NodeId, Output, Recovered, Role, Status, Ticket};
 use super::clock::LeaseClock;
@@ -14,6 +14,7 @@ use super::levels::Levels;
 use super::log::{Log, StartError};
 use super::machine::StateMachine;
 use super::members::Changes;
+use super::read_index::Contexts;
 use super::reads::Reads;
 use super::requests::{Early, Pending};
 use super::rules;
@@ -35,8 +36,7 @@ pub struct Group<M: StateMachine> {
     pub(super) planted: Planted,
     pub(super) now: Time,
     next_tick: Time,
-    /// Differs from life to life of a node.
-    pub(super) start: u64,
+    pub(super) read_contexts: Contexts,
     pub(super) applied: u64,
     /// Bytes of the entries applied since the newest snapshot.
     pub(super) grown: u64,
@@ -116,7 +116,7 @@ impl<M: StateMachine> Group<M> {
         .map_err(|e| StartError(e.to_string()))?;
         let mut group = Group {
             id,
-            start: config.seed ^ now.as_nanos(),
+            read_contexts: Contexts::new(id, config.seed, now, planted),
             next_tick: now + config.tick,
             grown: own_share(id, config.snapshot_bytes),
             encoding: false,
@@ -291,15 +291,19 @@ impl<M: StateMachine> Group<M> {
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         x ^= x >> 31;
-        let patience = if self.installs() { max - 1 } else { min + x % (max - min) };
+        let patience = if self.must_not_campaign() { max - 1 } else { min + x % (max - min) };
         self.raft.raft.set_randomized_election_timeout(patience as usize);
     }
 
-    /// Whether a snapshot took the place of the log and is not durable yet. Raft looks through its log before it campaigns, from the
-    /// last entry that counts as applied, and panics because that one is gone. So this node must not campaign meanwhile.
-    fn installs(&self) -> bool {
-        let installs = self.raft.raft.raft_log.applied + 1 < self.raft.store().first();
-        installs && !rules::campaigns_while_installing(self.planted)
+    /// Whether raft would panic if this node campaigned now. Both cases end when the pending writes are durable.
+    fn must_not_campaign(&self) -> bool {
+        let log = &self.raft.raft.raft_log;
+        // Before a campaign, raft reads the log from the last applied entry. A snapshot that is not yet durable has replaced that entry.
+        let installing =
+            log.applied + 1 < self.raft.store().first() && !rules::campaigns_while_installing(self.planted);
+        // Raft asserts that a new leader's log is durable. Vote requests wait for that, but the only voter sends none.
+        let wins_too_early = self.conf_state.voters == [self.id] && !self.leads() && log.persisted < log.last_index();
+        installing || wins_too_early
     }
 
     /// Turns elapsed time into raft's ticks. After a long silence of the driver (the process was stopped, the machine slept) only
@@ -314,8 +318,8 @@ impl<M: StateMachine> Group<M> {
                 break;
             }
             self.next_tick = self.next_tick + self.config.tick;
-            if self.installs() {
-                // Its patience with the leader may end, so that it votes for others, but not its patience to campaign.
+            if self.must_not_campaign() {
+                // Let the leader's lease expire, so that this node votes for others, but stay below the election timeout.
                 let elapsed = &mut self.raft.raft.election_elapsed;
                 *elapsed = (*elapsed).min(self.config.election_ticks);
             }
@@ -350,7 +354,7 @@ impl<M: StateMachine> Group<M> {
         self.jitter();
     }
 
-    fn receive(&mut self, message: raft::eraftpb::Message) {
+    fn receive(&mut self, mut message: raft::eraftpb::Message) {
         let (from, kind) = (message.from, message.get_msg_type());
         // To a node that was removed, or to the number that this one had before: late, but not wrong.
         if message.to != self.id || from == self.id || from == raft::INVALID_ID || self.removed {
@@ -377,10 +381,26 @@ impl<M: StateMachine> Group<M> {
             ));
         }
         self.hear(from);
+        if self.leads() {
+            if self.is_stale_rejection(&message) {
+                return;
+            }
+            self.read_contexts.tag_request(&mut message);
+        }
         let campaigns = kind == MessageType::MsgTimeoutNow;
-        if (campaigns && self.installs()) || self.raft.step(message).is_err() {
+        if (campaigns && self.must_not_campaign()) || self.raft.step(message).is_err() {
             self.dropped_messages += 1;
         }
+    }
+
+    /// A rejection from before the follower's last acknowledgement. While probing, raft would go back behind the acknowledged entries, and
+    /// might send a snapshot that the follower does not need (tikv/raft-rs#555).
+    fn is_stale_rejection(&self, message: &raft::eraftpb::Message) -> bool {
+        let raft = &self.raft.raft;
+        let rejects =
+            message.get_msg_type() == MessageType::MsgAppendResponse && message.reject && message.term == raft.term;
+        let progress = raft.prs().get(message.from).filter(|progress| progress.state == ProgressState::Probe);
+        rejects && progress.is_some_and(|progress| message.reject_hint < progress.matched)
     }
 
     fn persisted(&mut self, ticket: Ticket) {
@@ -414,17 +434,6 @@ impl<M: StateMachine> Group<M> {
             self.failed = true;
             self.outputs.push_back(Output::Fatal(line));
         }
-    }
-
-    /// Forces a campaign, for tests and for a single-node cluster that need not wait.
-    pub fn campaign(&mut self, now: Time) {
-        self.now = self.now.max(now);
-        if !self.installs() {
-            // Refused by raft where it makes no sense; nothing is lost then.
-            let _ = self.raft.campaign();
-        }
-        self.jitter();
-        self.drive();
     }
 
     pub(super) fn member(&self, name: &str) -> Option<&Member> {

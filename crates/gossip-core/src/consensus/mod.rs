@@ -19,6 +19,7 @@ mod log;
 pub mod machine;
 mod members;
 mod moves;
+mod read_index;
 mod reads;
 mod requests;
 mod rules;

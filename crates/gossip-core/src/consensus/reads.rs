@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::api::{NodeId, Token};
+use super::api::Token;
 use super::machine::StateMachine;
 use crate::time::Time;
 
@@ -117,18 +117,4 @@ impl<M: StateMachine> Reads<M> {
     pub(super) fn deadline(&self) -> Time {
         self.asked.values().map(|b| b.until.min(b.retry)).min().unwrap_or(Time::MAX)
     }
-}
-
-/// The context of a question: raft keys a map with it. `start` differs from one life of a node to the next, so that an answer to an
-/// earlier life's question is never taken for one of this life.
-pub(super) fn context(id: NodeId, start: u64, number: u64) -> Vec<u8> {
-    [id, start, number].iter().flat_map(|part| part.to_be_bytes()).collect()
-}
-
-/// The number in a context that this life of this node made.
-pub(super) fn number_of(context: &[u8], id: NodeId, start: u64) -> Option<u64> {
-    let (prefix, number) = context.split_at_checked(16)?;
-    let ours = [id.to_be_bytes(), start.to_be_bytes()].concat();
-    (prefix == ours).then_some(())?;
-    Some(u64::from_be_bytes(number.try_into().ok()?))
 }

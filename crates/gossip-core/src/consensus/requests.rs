@@ -6,7 +6,6 @@ use super::api::{Change, Consistency, Decided, Output, Refusal, Token};
 use super::codec::{LogCommand, encode};
 use super::group::Group;
 use super::machine::StateMachine;
-use super::reads::context;
 use super::rules;
 use super::waiters::Waiter;
 use crate::coordination::ids::OpId;
@@ -135,7 +134,7 @@ impl<M: StateMachine> Group<M> {
         let mut questions = self.reads.retries(now, retry);
         questions.extend(self.reads.ask(now + self.config.read_timeout, retry));
         for number in questions {
-            self.raft.read_index(context(self.id, self.start, number));
+            self.raft.read_index(self.read_contexts.for_batch(number));
             self.jitter();
         }
         for waiter in self.waiters.expired(now) {

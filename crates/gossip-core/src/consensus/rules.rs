@@ -50,6 +50,11 @@ pub(super) fn reads_at_once(leads: bool, planted: Planted) -> bool {
     planted.is(Mutant::StaleRead) || (leads && planted.is(Mutant::LeaseBasedRead))
 }
 
+/// A leader never uses the context of a ReadIndex request twice.
+pub(super) fn read_contexts_are_unique(planted: Planted) -> bool {
+    !planted.is(Mutant::ReadContextReused)
+}
+
 /// A vote is stored with its term.
 pub(super) fn stores_vote(planted: Planted) -> bool {
     !planted.is(Mutant::VoteNotPersisted)

@@ -7,7 +7,9 @@ mod members;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod net;
+mod reads;
 mod repeated;
+mod upstream;
 
 use std::time::Duration;
 

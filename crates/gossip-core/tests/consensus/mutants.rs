@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use gossip_core::mutants::{Mutant, Planted};
 
 use crate::members::inherit_its_own_removal;
+use crate::reads::{Repeat, read_at_a_replaced_leader};
 use crate::{answer_and_refuse_at_once, cut_off_while_its_snapshot_is_written, join_with_a_disk_that_takes_seconds};
 
 /// What the test says when it fails with this bug.
@@ -37,4 +38,11 @@ fn a_leader_that_stays_beyond_its_removal_is_seen() {
 #[test]
 fn entries_in_a_message_that_they_do_not_follow_are_heard_of() {
     fails(Mutant::EntriesJoinedUnfollowed, answer_and_refuse_at_once, "the group refuses its own words");
+}
+
+#[test]
+fn a_reused_read_context_causes_a_stale_read() {
+    for repeat in Repeat::ALL {
+        fails(Mutant::ReadContextReused, |planted| read_at_a_replaced_leader(repeat, planted), "stale read");
+    }
 }

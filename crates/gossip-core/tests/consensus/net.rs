@@ -88,6 +88,10 @@ pub(crate) struct Net {
     pub(crate) now: Time,
     pub(crate) hosts: BTreeMap<u64, Host>,
     pub(crate) cut: BTreeSet<(u64, u64)>,
+    /// Links that delay their messages until the test delivers them.
+    pub(crate) delayed: BTreeMap<(u64, u64), Vec<Message>>,
+    /// Nodes whose timers do not fire.
+    pub(crate) paused: BTreeSet<u64>,
     pub(crate) replies: BTreeMap<u64, Reply>,
     /// Percent of messages lost and doubled.
     pub(crate) loss: u64,
@@ -122,6 +126,8 @@ impl Net {
             now: Time::from_millis(1),
             hosts: BTreeMap::new(),
             cut: BTreeSet::new(),
+            delayed: BTreeMap::new(),
+            paused: BTreeSet::new(),
             replies: BTreeMap::new(),
             loss: 0,
             slow_disks: BTreeMap::new(),
@@ -230,7 +236,8 @@ impl Net {
     pub(crate) fn run(&mut self, by: Duration) {
         let end = self.now + by;
         loop {
-            let wake = self.hosts.iter().filter_map(|(id, h)| Some((h.group.as_ref()?.deadline(), *id))).min();
+            let running = self.hosts.iter().filter(|(id, _)| !self.paused.contains(id));
+            let wake = running.filter_map(|(id, h)| Some((h.group.as_ref()?.deadline(), *id))).min();
             let event = self.queue.peek().map(|Reverse((time, _))| *time);
             let next = wake.map_or(Time::MAX, |(t, _)| t).min(event.unwrap_or(Time::MAX));
             if next > end {
@@ -273,7 +280,9 @@ impl Net {
         let Some(Reverse((_, sequence))) = self.queue.pop() else { return };
         match self.events.remove(&sequence).expect("a scheduled event") {
             Event::Deliver(message) => {
-                if !self.cut.contains(&(message.from, message.to)) {
+                if let Some(delayed) = self.delayed.get_mut(&(message.from, message.to)) {
+                    delayed.push(*message);
+                } else if !self.cut.contains(&(message.from, message.to)) {
                     let to = message.to;
                     self.input(to, Input::Message(message));
                 }
