@@ -31,6 +31,12 @@ pub enum Subject {
     Backup,
     /// Which disk is set back when.
     SetBack,
+    /// The faults that wait for a trigger.
+    Triggered,
+    /// How held messages and backlogs are released.
+    Delays,
+    /// Which of the delay faults exist in a swarm run.
+    SwarmDelays,
 }
 
 impl Subject {
@@ -50,6 +56,9 @@ impl Subject {
             Subject::Upgrade => (12, 0, 0),
             Subject::Backup => (13, 0, 0),
             Subject::SetBack => (14, 0, 0),
+            Subject::Triggered => (15, 0, 0),
+            Subject::Delays => (16, 0, 0),
+            Subject::SwarmDelays => (17, 0, 0),
         };
         mix(mix((u64::from(a) << 32) | u64::from(b)).wrapping_add(kind))
     }

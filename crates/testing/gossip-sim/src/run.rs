@@ -102,7 +102,7 @@ impl Plan {
         let mut planned = schedule::draw(&self.drawn());
         let kept = self.options();
         for (number, strike) in planned.iter_mut().enumerate() {
-            if self.cut.strikes.contains(&number) || self.cut.kinds.has(strike.fault) {
+            if self.cut.strikes.contains(&number) || strike.is_among(self.cut.kinds) {
                 strike.omit();
             }
         }

@@ -55,7 +55,7 @@ impl Best {
         let Plan { seed, level, length, nodes, .. } = self.plan;
         let drawn = schedule::draw(&Options::draw(seed, level, length, nodes));
         let kinds = self.plan.cut.kinds;
-        let numbers: Vec<usize> = (0..drawn.len()).filter(|&number| !kinds.has(drawn[number].fault)).collect();
+        let numbers: Vec<usize> = (0..drawn.len()).filter(|&number| !drawn[number].is_among(kinds)).collect();
         self.fewer(&numbers, |cut| &mut cut.strikes);
     }
 

@@ -2,6 +2,7 @@
 
 pub mod options;
 pub mod schedule;
+pub mod triggered;
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
@@ -82,6 +83,17 @@ faults! {
     Membership = "membership",
     /// Leadership is handed to another node.
     TransferLeader = "transfer-leader",
+    /// One direction of a link holds its messages, and then releases them in order, in bursts.
+    HoldLink = "hold-link",
+    /// Faults start right after a certain kind of message, at its sender and receiver.
+    Triggered = "triggered",
+    /// A paused process resumes with reads waiting, and handles its connections in any order.
+    ResumeBacklog = "resume-backlog",
+}
+
+impl Fault {
+    /// These kinds have their own random streams. Omitting them leaves all other draws of a seed unchanged.
+    pub const DELAYS: [Fault; 3] = [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog];
 }
 
 /// A set of kinds.

@@ -201,7 +201,7 @@ impl Options {
     pub fn draw(seed: u64, level: Level, length: Length, nodes: Option<usize>) -> Self {
         let mut rng = Rng::stream(seed, Subject::Options);
         let drawn = if rng.chance(400_000) { 5 } else { 3 };
-        let faults = draw_faults(&mut rng, level);
+        let faults = draw_faults(&mut rng, seed, level);
         let force = if level == Level::Radioactive { 4 } else { 1 };
         let (workers, steps, storm) = match length {
             Length::Short => (8, 12, SECOND),
@@ -305,7 +305,7 @@ const DRIFT_MARGIN: u64 = TRUE_RATE * gossip_check::DRIFT_MARGIN_PPM / 1_000_000
 /// Less than half of the margin, because the leader's clock may run fast while the holder's runs slow.
 const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 
-fn draw_faults(rng: &mut Rng, level: Level) -> FaultSet {
+fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     let all = level.faults();
     // Clocks beyond the margin switch the check of beliefs off: most seeds do without.
     let wild = level != Level::Swarm && rng.chance(750_000);
@@ -315,9 +315,14 @@ fn draw_faults(rng: &mut Rng, level: Level) -> FaultSet {
     }
     // Each seed has its own share, so that some have one fault only and some have nearly all.
     let share = rng.within(1, 9) as u32 * 100_000;
-    // Drawn separately, so that it does not change the seed's other faults.
-    let others = all.without(Fault::SetBackDisk);
-    others.iter().filter(|_| rng.chance(share)).fold(FaultSet::of(&[Fault::SetBackDisk]), FaultSet::with)
+    // Some are drawn separately, so that they do not change the seed's other faults.
+    let mut separate = Rng::stream(seed, Subject::SwarmDelays);
+    let exists = |fault: &Fault| match fault {
+        Fault::SetBackDisk => true,
+        _ if Fault::DELAYS.contains(fault) => separate.chance(share),
+        _ => rng.chance(share),
+    };
+    all.iter().filter(exists).fold(FaultSet::NONE, FaultSet::with)
 }
 
 fn draw_net(rng: &mut Rng, faults: FaultSet, force: u32) -> NetOptions {

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use super::Fault;
 use super::options::{Builds, Options, sane_rate, wild_rate};
+use super::triggered::{self, Triggered};
+use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
 use crate::time::{MILLI, Nanos, SECOND};
 
@@ -27,6 +28,10 @@ pub enum Action {
     Cut(Vec<(usize, usize)>),
     /// These directed links take so many times as long.
     Slow(Vec<(usize, usize)>, u64),
+    /// These directed links hold their messages.
+    Hold(Vec<(usize, usize)>),
+    /// Waits for a message, and then becomes another action.
+    Triggered(Triggered),
     /// This worker cannot reach any node.
     CutWorker(usize),
     /// Syncs take so many times as long.
@@ -72,6 +77,11 @@ impl Planned {
         (self.action, self.lasts) = (Action::Nothing, 0);
     }
 
+    /// Whether it belongs to one of these kinds.
+    pub fn is_among(&self, kinds: FaultSet) -> bool {
+        kinds.has(self.fault) || (kinds.has(Fault::Triggered) && matches!(self.action, Action::Triggered(_)))
+    }
+
     /// Whether the workers that it names exist.
     pub fn fits(&self, options: &Options) -> bool {
         match self.action {
@@ -102,6 +112,7 @@ impl fmt::Display for Planned {
 pub fn draw(options: &Options) -> Vec<Planned> {
     let mut schedule = draw_mixed(options);
     schedule.extend(draw_set_backs(options));
+    schedule.extend(triggered::draw(options));
     schedule
 }
 
@@ -147,7 +158,7 @@ fn weight(fault: Fault) -> u32 {
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => 0,
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail => 0,
         // Planned apart.
-        Fault::SetBackDisk => 0,
+        Fault::SetBackDisk | Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog => 0,
         Fault::FlippedBit | Fault::KillAll => 2,
         Fault::WildRate | Fault::WorkerRate | Fault::WallJump | Fault::SlowSync | Fault::SlowLink => 4,
         Fault::CutWorker | Fault::DiskFull | Fault::FailedSync => 4,
@@ -198,6 +209,7 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
         Fault::TransferLeader => Action::Transfer(node),
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => unreachable!("weight 0"),
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail | Fault::SetBackDisk => unreachable!("weight 0"),
+        Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog => unreachable!("weight 0"),
     }
 }
 

@@ -69,6 +69,7 @@ impl World {
         let stage = Stage::ListRuns;
         self.finish = Some(Finish { began: now, stage, heard: None, open: VecDeque::new(), recorded_runs: Vec::new() });
         self.net.heal();
+        self.release_all();
         for place in 0..self.machines.len() {
             self.machines[place].disk.heal();
             if let Some(process) = &mut self.machines[place].process {

@@ -5,6 +5,7 @@
 
 pub mod clock;
 mod database;
+mod delays;
 pub mod disk;
 mod finish;
 mod gossip;
@@ -44,6 +45,7 @@ use crate::invariants::{Elections, Ledger, Logs, Rule, Violation};
 use crate::reach::{Event as Rare, Reach};
 use crate::rng::{Rng, Subject};
 use crate::trace::Trace;
+use delays::Delays;
 use finish::Finish;
 use net::Net;
 use node::{ALLOWED, Caller, Machine, empty_state};
@@ -182,6 +184,7 @@ pub struct World {
     planted: Planted,
     queue: Queue<Event>,
     net: Net,
+    delays: Delays,
     machines: Vec<Machine>,
     /// The place of each node by Raft's number.
     places: Vec<usize>,
@@ -257,6 +260,7 @@ impl World {
         let calm_at = schedule.iter().map(|planned| planned.at + planned.lasts).max().unwrap_or(0);
         World {
             net: Net::new(&options),
+            delays: Delays::new(&options),
             queue: Queue::default(),
             places: (0..=options.nodes).map(|id| id.saturating_sub(1)).collect(),
             busy: options.workers - workers::scanners(&options),
@@ -367,7 +371,7 @@ impl World {
 
     fn happen(&mut self, event: Event) {
         match event {
-            Event::Deliver { from, to, message } => self.deliver(from, to, message),
+            Event::Deliver { from, to, message } => self.arrive(from, to, message),
             Event::Undelivered { place, life, to, snapshot } => self.undelivered(place, life, to, snapshot),
             Event::Encoded { place, life, frozen } => self.encoded(place, life, frozen),
             Event::Synced { place, life } => self.synced(place, life),

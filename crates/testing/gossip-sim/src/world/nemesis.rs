@@ -36,6 +36,7 @@ impl World {
         let now = self.queue.now();
         match &planned.action {
             Action::Cut(links) => self.history.nemesis(now, "start-partition", self.grudge(links)),
+            Action::Hold(links) => self.history.nemesis(now, "start-hold-link", self.grudge(links)),
             Action::Slow(links, slowness) => {
                 let value = self.grudge(links);
                 let value = Value::map([("links", value), ("times", number(*slowness))]);
@@ -68,6 +69,7 @@ impl World {
         let now = self.queue.now();
         match &planned.action {
             Action::Cut(links) => self.history.nemesis(now, "stop-partition", self.grudge(links)),
+            Action::Hold(links) => self.history.nemesis(now, "stop-hold-link", self.grudge(links)),
             Action::Slow(links, _) => self.history.nemesis(now, "stop-slow-link", self.grudge(links)),
             Action::Kill { .. } | Action::KillAll | Action::Pause(_) => {}
             _ => self.history.nemesis(now, &format!("stop-{}", planned.fault.name()), Value::Nil),

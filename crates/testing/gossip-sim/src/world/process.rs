@@ -136,9 +136,13 @@ impl World {
         process.wake = Nanos::MAX;
         #[cfg(feature = "mutants")]
         process.group.set_wall_clock(machine.clock.wall(now) / MILLI);
-        process.group.handle_all(machine.clock.read(now), inputs);
-        self.release_held(place);
-        self.drain(place);
+        let time = machine.clock.read(now);
+        for batch in self.backlog_batches(inputs) {
+            let Some(process) = &mut self.machines[place].process else { return };
+            process.group.handle_all(time, batch);
+            self.release_held(place);
+            self.drain(place);
+        }
         self.resume_gossip(place);
     }
 }

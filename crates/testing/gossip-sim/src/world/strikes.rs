@@ -27,6 +27,11 @@ impl World {
                 self.net.slow(links, *slowness);
                 true
             }
+            Action::Hold(links) => {
+                self.delays.hold(links);
+                true
+            }
+            Action::Triggered(triggered) => return self.delays.arm(triggered.trigger, number),
             Action::CutWorker(worker) => {
                 self.net.cut_worker(*worker, true);
                 true
@@ -56,6 +61,9 @@ impl World {
                 self.record_fault(&planned, place);
             }
             return;
+        }
+        if let (Action::Pause(_), Some(place)) = (&planned.action, place) {
+            self.delays.expect_resume(place, now + planned.lasts);
         }
         self.mark_fault(planned.fault);
         self.trace.line(now, || format!("FAULT #{number} {planned}{}", whom(place)));
@@ -154,6 +162,11 @@ impl World {
         match (&planned.action, place) {
             (Action::Cut(links), _) => self.net.cut(links, planned.fault, false),
             (Action::Slow(links, _), _) => self.net.slow(links, 1),
+            (Action::Hold(links), _) => {
+                if !self.release_burst(number, links) {
+                    return;
+                }
+            }
             (Action::CutWorker(worker), _) => self.net.cut_worker(*worker, false),
             (Action::PauseWorker(worker), _) => self.resume_worker(*worker),
             (Action::KillAll | Action::SetBack(_), _) => (0..self.machines.len()).for_each(|place| self.start(place)),

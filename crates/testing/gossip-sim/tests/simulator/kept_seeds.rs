@@ -10,6 +10,7 @@
 use gossip_core::mutants::{Mutant as M, Planted};
 use gossip_sim::faults::options::Level::{self, Radioactive, Stormy};
 use gossip_sim::faults::options::{Builds, Length};
+use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::run::{Outcome, Plan, run};
 
 /// A bug, where it shows, its seeds, and what the violation says.
@@ -26,6 +27,7 @@ fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
     let mut plan = Plan::new(seed, level, Length::Normal);
     // They were found before the cluster had levels: with the rules of a later one they lead elsewhere.
     plan.builds = Some(Builds::Old);
+    plan.cut.kinds = FaultSet::of(&Fault::DELAYS);
     plan.planted = planted;
     run(&plan)
 }

@@ -27,12 +27,12 @@ mod mutants {
 
     use super::*;
 
-    /// By which rule the bug is caught within so many seeds.
+    /// The first safety rule that the bug breaks. It may also keep a run from finishing, for example when the levels of nodes diverge.
     fn caught(mutant: Mutant, level: Level, builds: Builds) -> Option<Rule> {
         (1..=200).find_map(|seed| {
             let mut plan = Plan::new(seed, level, Length::Normal);
             (plan.builds, plan.planted, plan.judged) = (Some(builds), Planted::from(mutant), false);
-            run(&plan).violation.map(|violation| violation.rule)
+            run(&plan).violation.map(|violation| violation.rule).filter(|rule| *rule != Rule::S6)
         })
     }
 

@@ -33,6 +33,12 @@ impl World {
         if let Some(draft) = self.eviction(place) {
             return Some(draft);
         }
+        if let Some(node) = self.about_to_resume()
+            && self.workers[place].rng.chance(500_000)
+        {
+            let (run, shard) = self.workers[place].rng.pick(&self.directory.shards).cloned()?;
+            return Some(Draft::query(ask_of(Query::Shard { run, shard }), false, node));
+        }
         let worker = &mut self.workers[place];
         if std::mem::take(&mut worker.late_write) {
             return self.zombie_write(place);

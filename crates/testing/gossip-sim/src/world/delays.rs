@@ -1,0 +1,160 @@
+//! Faults that delay messages without losing them: held links, and the backlog of a paused process. Also starts triggered faults.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use gossip_core::consensus::{Input, NodeId};
+use raft::eraftpb::Message;
+
+use super::queue::{MILLI, Nanos};
+use super::{Event, World};
+use crate::faults::Fault;
+use crate::faults::options::Options;
+use crate::faults::schedule::Action;
+use crate::faults::triggered::Trigger;
+use crate::invariants::Watched;
+use crate::rng::{Rng, Subject};
+
+/// For this long before a paused node resumes, workers prefer it for their reads.
+const BEFORE_RESUME: Nanos = 150 * MILLI;
+
+/// Sender and receiver.
+type Link = (usize, usize);
+
+#[derive(Debug, Default)]
+struct HeldLink {
+    /// The number of faults that hold it.
+    faults: u32,
+    messages: VecDeque<Box<Message>>,
+}
+
+/// The state of these faults.
+#[derive(Debug)]
+pub(super) struct Delays {
+    held: BTreeMap<Link, HeldLink>,
+    /// The faults that wait for a trigger, by their number in the schedule.
+    armed: Vec<(Trigger, usize)>,
+    /// When each paused node will resume.
+    resumes: BTreeMap<usize, Nanos>,
+    rng: Rng,
+}
+
+impl Delays {
+    pub(super) fn new(options: &Options) -> Self {
+        let rng = Rng::stream(options.seed, Subject::Delays);
+        Delays { held: BTreeMap::new(), armed: Vec::new(), resumes: BTreeMap::new(), rng }
+    }
+
+    pub(super) fn hold(&mut self, links: &[Link]) {
+        links.iter().for_each(|link| self.held.entry(*link).or_default().faults += 1);
+    }
+
+    pub(super) fn arm(&mut self, trigger: Trigger, number: usize) {
+        self.armed.push((trigger, number));
+    }
+
+    pub(super) fn expect_resume(&mut self, place: usize, at: Nanos) {
+        self.resumes.insert(place, at);
+    }
+}
+
+/// Where an input comes from. Inputs from one source keep their order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    Peer(NodeId),
+    Clients,
+    Local,
+}
+
+impl Source {
+    fn of(input: &Input<Watched>) -> Self {
+        match input {
+            Input::Message(message) => Source::Peer(message.from),
+            Input::Submit { .. } | Input::Query { .. } | Input::Change { .. } | Input::Cancel(_) => Source::Clients,
+            _ => Source::Local,
+        }
+    }
+}
+
+impl World {
+    /// A message reaches the end of its link.
+    pub(super) fn arrive(&mut self, from: usize, to: usize, message: Box<Message>) {
+        if let Some(link) = self.delays.held.get_mut(&(from, to)) {
+            self.reach.fault(Fault::HoldLink);
+            return link.messages.push_back(message);
+        }
+        if let Some(trigger) = Trigger::of(&message) {
+            self.fire(trigger, from, to);
+        }
+        self.deliver(from, to, message);
+    }
+
+    /// Starts the oldest group of faults that waits for this trigger.
+    fn fire(&mut self, trigger: Trigger, from: usize, to: usize) {
+        let now = self.queue.now();
+        let Some(&(_, oldest)) = self.delays.armed.iter().find(|(awaited, _)| *awaited == trigger) else { return };
+        if now >= self.options.storm {
+            return self.delays.armed.clear();
+        }
+        let armed_at = self.schedule[oldest].at;
+        let group = self.delays.armed.extract_if(.., |(_, number)| self.schedule[*number].at == armed_at);
+        for (_, number) in group.collect::<Vec<_>>() {
+            let planned = &mut self.schedule[number];
+            let Action::Triggered(triggered) = planned.action else { unreachable!("only triggered faults are armed") };
+            planned.action = triggered.action(from, to, self.machines.len());
+            self.calm_at = self.calm_at.max(now + triggered.delay + planned.lasts);
+            self.queue.after(triggered.delay, Event::Strike(number));
+        }
+        self.reach.fault(Fault::Triggered);
+        self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
+    }
+
+    /// Delivers a burst of the messages that fault `number` holds. Returns whether the fault has ended; otherwise another burst follows.
+    pub(super) fn release_burst(&mut self, number: usize, links: &[Link]) -> bool {
+        let last = self.delays.rng.chance(500_000);
+        for &(from, to) in links {
+            let Some(link) = self.delays.held.get_mut(&(from, to)) else { continue };
+            link.faults -= u32::from(last);
+            let burst = if link.faults == 0 {
+                self.delays.held.remove(&(from, to)).unwrap_or_default().messages
+            } else {
+                let count = self.delays.rng.index(link.messages.len() + 1);
+                link.messages.drain(..count).collect()
+            };
+            burst.into_iter().for_each(|message| self.deliver(from, to, message));
+        }
+        if !last {
+            self.queue.after(self.delays.rng.within(1, 50) * MILLI, Event::Mend(number));
+        }
+        last
+    }
+
+    /// Ends all holds, and cancels the faults that still wait for a trigger.
+    pub(super) fn release_all(&mut self) {
+        self.delays.armed.clear();
+        for ((from, to), link) in std::mem::take(&mut self.delays.held) {
+            link.messages.into_iter().for_each(|message| self.deliver(from, to, message));
+        }
+    }
+
+    /// Splits the backlog of a paused process into the batches in which it is handled. A real process reads its connections in any order.
+    pub(super) fn backlog_batches(&mut self, backlog: Vec<Input<Watched>>) -> Vec<Vec<Input<Watched>>> {
+        if !self.options.faults.has(Fault::ResumeBacklog) || self.delays.rng.chance(250_000) {
+            return vec![backlog];
+        }
+        let mut by_source: BTreeMap<Source, Vec<_>> = BTreeMap::new();
+        backlog.into_iter().for_each(|input| by_source.entry(Source::of(&input)).or_default().push(input));
+        let mut batches: Vec<_> = by_source.into_values().collect();
+        self.delays.rng.shuffle(&mut batches);
+        if batches.len() > 1 {
+            self.reach.fault(Fault::ResumeBacklog);
+        }
+        batches
+    }
+
+    /// A paused node that will resume soon. Reads that are sent to it now are still in its backlog then.
+    pub(super) fn about_to_resume(&self) -> Option<usize> {
+        let now = self.queue.now();
+        let soon = self.delays.resumes.iter().find(|(_, at)| (now..now + BEFORE_RESUME).contains(at));
+        soon.map(|(place, _)| *place).filter(|_| self.options.faults.has(Fault::ResumeBacklog))
+    }
+}
