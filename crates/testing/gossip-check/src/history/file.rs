@@ -84,7 +84,7 @@ const TAR: (usize, &[u8]) = (257, b"ustar");
 const GZIP: &[u8] = b"\x1f\x8b";
 
 /// Decompresses the input and decodes it to UTF-8.
-fn text(input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
+pub fn text(input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
     let (start, input) = peek(input)?;
     if start.starts_with(GZIP) {
         let (start, unpacked) = peek(BufReader::new(MultiGzDecoder::new(input)))?;

@@ -18,7 +18,7 @@ use std::fmt;
 
 pub use calls::{Call, Name, OPEN_END, calls, name};
 pub use edn::SyntaxError;
-pub use file::{FileError, Recording, load, open};
+pub use file::{FileError, Recording, load, open, text};
 pub use read::{Reader, read, read_str};
 pub use value::{Map, Value};
 pub use write::{Writer, write};

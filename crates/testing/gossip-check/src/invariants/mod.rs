@@ -3,7 +3,7 @@
 
 pub(crate) mod coverage;
 mod g1;
-mod g2;
+pub(crate) mod g2;
 mod s1;
 mod s6;
 mod s9;
@@ -79,11 +79,6 @@ impl Invariant {
             Self::Faults => "Faults took hold",
             Self::Names => "Names told apart",
         }
-    }
-
-    /// [`Invariant::G2`]: the bound is in nanoseconds.
-    pub(crate) fn check_speed(facts: &Facts<'_>, bound: i64) -> Tally {
-        g2::check(facts, bound)
     }
 
     /// Checks the part that the model does not cover.

@@ -6,8 +6,9 @@
 //!   do not.
 //! - Every shard in a final read must be terminal.
 //! - Every shard that an answer mentioned before the last final read must be in a final read.
+//! - Every scan must finish.
 //!
-//! The last rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
+//! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
 //! S8).
 //!
 //! Nodes that still have faults are excused ([`crate::facts::healing`]).
@@ -35,7 +36,18 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         }
     }
     never_read(facts, seen, &mut tally);
+    for call in facts.calls.iter().filter(|call| is_unfinished_scan(call)) {
+        let scan = call.input("scan").map(name).unwrap_or_default();
+        tally.add(Some(
+            facts.violation(format!("{scan} did not finish in time"), [call.completed_at.unwrap_or(call.at)]),
+        ));
+    }
     tally
+}
+
+/// Whether the harness gave up waiting for a scan, and so could not read its report.
+pub(super) fn is_unfinished_scan(call: &Call<'_>) -> bool {
+    call.f() == "read-report" && is_final(call) && call.reason().as_deref() == Some("unfinished")
 }
 
 /// A view is answered without the group, and so is a stale read: neither shows that a node serves.

@@ -4,10 +4,12 @@
 //! any one version. The last successful `:read-report` lists what was scanned and found. The check counts files that
 //! were skipped or scanned twice, and secrets that were missed, reported twice or invented.
 //!
-//! A report that never arrives complete is a violation too, unless all nodes are excused ([`crate::facts::healing`]).
+//! A finished scan without a complete report is a violation too, unless all nodes are excused
+//! ([`crate::facts::healing`]). A scan that did not finish violates S6.
 
 use std::collections::{BTreeMap, HashMap};
 
+use super::s6::is_unfinished_scan;
 use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
@@ -38,7 +40,7 @@ fn scan<'a>(planted: &Call<'a>) -> Name<'a> {
 }
 
 fn never_came(facts: &Facts<'_>, planted: &Call<'_>, asked: &[&Call<'_>], tally: &mut Tally) {
-    let Some(last) = asked.last() else { return };
+    let Some(last) = asked.last().filter(|last| !is_unfinished_scan(last)) else { return };
     let error = last.completion.and_then(|op| op.error.as_ref());
     let why = error.map_or_else(String::new, |error| format!(": {error}"));
     let places = [planted.end(), last.completed_at.unwrap_or(last.at)];

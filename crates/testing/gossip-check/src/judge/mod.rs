@@ -7,16 +7,22 @@ use crate::facts::Facts;
 use crate::facts::healing::{self, Healing};
 use crate::findings::Tally;
 use crate::history::{self, FileError, HistoryError, Op};
-use crate::invariants::{Invariant, coverage};
+use crate::invariants::{Invariant, coverage, g2};
 use crate::replay::replay;
 use crate::search::Parts;
 use crate::wgl::Limits;
 
+mod checkers;
 mod reason;
+mod starvation;
+#[cfg(test)]
+mod tests;
 mod troubles;
 
 pub use crate::findings::{Broken, Findings, Linearizability, Validity, Violation};
 pub use crate::invariants::coverage::MustHappen;
+pub use checkers::Checker;
+pub use starvation::Starvation;
 pub use troubles::Troubles;
 
 /// The result for one invariant.
@@ -47,6 +53,10 @@ pub struct Options {
     pub must_happen: Vec<MustHappen>,
     /// Within how many nanoseconds a published fact must be seen wherever it can go; none leaves the gossip's speed unjudged.
     pub gossip_bound_ns: Option<i64>,
+    /// A longer bound for facts that travel while a node is down or a link is cut.
+    pub gossip_degraded_bound_ns: Option<i64>,
+    /// When the machine was starved of CPU. A deadline that was missed because of that is unknown.
+    pub starvation: Starvation,
     /// When the search for a linearization gives up.
     pub limits: Limits,
     /// The recording ends before the run did, so final reads are not required.
@@ -63,6 +73,8 @@ impl Default for Options {
             rates_are_sane: None,
             must_happen: Vec::new(),
             gossip_bound_ns: None,
+            gossip_degraded_bound_ns: None,
+            starvation: Starvation::default(),
             limits: Limits::default(),
             broken_off: false,
             replay: true,
@@ -85,6 +97,8 @@ pub struct Verdict {
     /// Whether what holders believed was judged.
     pub rates_are_sane: bool,
     pub linearizability: Option<Linearizability>,
+    /// Each checker's own verdict, if several checked the history.
+    pub checkers: Vec<Checker>,
     /// Why nothing was judged, where nothing was.
     pub reason: Option<String>,
     /// Taken in by [`Verdict::with_troubles`].
@@ -112,6 +126,12 @@ impl Verdict {
     pub fn violations(&self) -> impl Iterator<Item = (&'static str, &Violation)> {
         let invariants = self.checks.iter().flat_map(|c| c.violations.iter().map(|v| (c.id.id(), v)));
         invariants.chain(self.linearizability.iter().flat_map(|l| l.anomalies.iter().map(|v| ("L", v))))
+    }
+
+    /// How many things are wrong: violations and node failures. A failed run has at least one.
+    pub fn anomalies(&self) -> usize {
+        let found = self.violations().count() + self.troubles.system.len();
+        found.max(usize::from(self.validity == Validity::False))
     }
 
     /// Merges the linearizability result into the verdict. An empty result leaves the validity as it is.
@@ -152,12 +172,17 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         let mut tally = id.check(&facts);
         tally.count += found.counts.get(id.id()).copied().unwrap_or(0);
         tally.violations.extend(found.violations(id.id()));
-        let check = finish(id, tally, options.required.contains(&id), note(id, &facts));
-        checks.push(if id == Invariant::S6 { without_unmended(check, &facts) } else { check });
+        let mut check = finish(id, tally, options.required.contains(&id), note(id, &facts));
+        if id == Invariant::S6 {
+            check = without_unmended(check, &facts);
+        }
+        if matches!(id, Invariant::S6 | Invariant::G1) {
+            check = options.starvation.excuse(check, Starvation::RECOVERY_NS);
+        }
+        checks.push(check);
     }
-    if let Some(bound) = options.gossip_bound_ns {
-        let tally = Invariant::check_speed(&facts, bound);
-        checks.push(finish(Invariant::G2, tally, options.required.contains(&Invariant::G2), None));
+    if let Some(healthy) = options.gossip_bound_ns {
+        checks.push(gossip_speed(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
     }
     if !options.must_happen.is_empty() {
         let (tally, missing) = coverage::check(&facts, &options.must_happen);
@@ -176,7 +201,9 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let validity = Validity::merge(counted.map(|c| c.validity));
     let rates_are_sane = facts.rates_are_sane;
     let troubles = Troubles::default();
-    let mut verdict = Verdict { validity, checks, rates_are_sane, linearizability: None, reason: None, troubles };
+    let checkers = Vec::new();
+    let mut verdict =
+        Verdict { validity, checks, rates_are_sane, linearizability: None, checkers, reason: None, troubles };
     verdict = verdict.with_linearizability(found.linearizability(checker, doubt));
     if verdict.validity == Validity::Unknown && !verdict.explains_unknown() {
         verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
@@ -235,6 +262,19 @@ fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> 
         (true, _) => Validity::True,
     };
     Check { id, name: id.title(), validity, count: tally.count, required, violations: tally.violations, note }
+}
+
+fn gossip_speed(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Check {
+    let g2::Outcome { late, backwards } = g2::check(facts, bounds);
+    let late = Tally { count: late.count + backwards.count, ..late };
+    let late = finish(Invariant::G2, late, options.required.contains(&Invariant::G2), None);
+    let mut check = options.starvation.excuse(late, bounds.healthy + bounds.degraded.unwrap_or(bounds.healthy));
+    if !backwards.violations.is_empty() {
+        check.validity = Validity::False;
+        check.violations.extend(backwards.violations);
+        check.violations.sort_by_key(|violation| violation.time);
+    }
+    check
 }
 
 /// After a failed heal, progress is unknown at best.

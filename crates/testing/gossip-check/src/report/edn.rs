@@ -2,7 +2,7 @@
 
 use super::RunInfo;
 use crate::history::{Map, Value};
-use crate::judge::{Check, Linearizability, Validity, Verdict, Violation};
+use crate::judge::{Check, Checker, Linearizability, Validity, Verdict, Violation};
 
 /// The verdict with its run as EDN, in the shape of Jepsen's results: `:valid?` at every level, `:checks` by id.
 pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
@@ -29,6 +29,9 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
     lines.push((":checks", format!("{{{}}}", checks.join("\n          "))));
     if let Some(found) = &verdict.linearizability {
         lines.push((":linearizability", linearizability(found).to_string()));
+    }
+    if !verdict.checkers.is_empty() {
+        lines.push((":checkers", Value::Vec(verdict.checkers.iter().map(checker).collect()).to_string()));
     }
     let lines: Vec<String> = lines.into_iter().map(|(key, value)| format!("{key} {value}")).collect();
     format!("{{{}}}\n", lines.join("\n "))
@@ -57,6 +60,12 @@ fn check(check: &Check) -> Value {
         map = map.with("note", note.as_str());
     }
     map
+}
+
+fn checker(checker: &Checker) -> Value {
+    Value::map([("name", checker.name.as_str())])
+        .with("valid?", valid(checker.validity))
+        .with("detail", checker.detail.as_str())
 }
 
 fn violations(violations: &[Violation]) -> Value {

@@ -25,6 +25,20 @@ pub(super) struct Fault<'a> {
     pub(super) op: &'a Op,
     /// What ended it, if anything did.
     pub(super) end: Option<&'a Op>,
+    /// The nodes that it still affects.
+    nodes: BTreeSet<Name<'a>>,
+}
+
+impl Fault<'_> {
+    /// An op that names no nodes ends the fault for all. Workers are paused and resumed apart from nodes.
+    fn is_ended_by(&self, end: &Op) -> bool {
+        let named = nodes(end);
+        end.f == "heal"
+            || (PAIRS.contains(&(&*self.op.f, &*end.f))
+                && !is_failed_repair(end)
+                && is_of_workers(self.op) == is_of_workers(end)
+                && (named.is_empty() || self.nodes.is_subset(&named)))
+    }
 }
 
 /// The faults in order of their start, without those that failed.
@@ -33,18 +47,51 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
     let mut before: Option<&Op> = None;
     for op in ops.into_iter().filter(|op| op.process == Process::Nemesis) {
         if !PAIRS.iter().any(|(begin, _)| op.f == *begin) {
-            for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && ends(op, fault.op)) {
+            for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.is_ended_by(op)) {
                 fault.end = Some(op);
             }
         } else if op.has_failed() {
             let failed = faults.iter().rposition(|fault| fault.end.is_none() && fault.op.f == op.f);
             failed.map(|at| faults.remove(at));
         } else if !before.is_some_and(|before| completes(before, op)) {
-            faults.push(Fault { op, end: None });
+            faults.push(Fault { op, end: None, nodes: nodes(op) });
+        }
+        // A resume does not name a node that was killed meanwhile, and a start does not name a removed one.
+        if matches!(&*op.f, "kill" | "shrink") {
+            let gone = nodes(op);
+            for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.op.f != op.f) {
+                fault.nodes.retain(|node| !gone.contains(node));
+            }
         }
         before = Some(op);
     }
     faults
+}
+
+/// How many node faults took place, and how many of them were active at the same time as one of another kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Overlap {
+    /// Kills, pauses of nodes, partitions and removals.
+    pub node_faults: usize,
+    pub overlapping: usize,
+}
+
+/// Counts the overlapping node faults of a history.
+pub fn overlap(ops: &[Op]) -> Overlap {
+    let is_node_fault = |fault: &Fault<'_>| {
+        matches!(&*fault.op.f, "kill" | "pause" | "start-partition" | "shrink") && !is_of_workers(fault.op)
+    };
+    let faults: Vec<Fault<'_>> = faults(ops).into_iter().filter(is_node_fault).collect();
+    let mut overlapping = vec![false; faults.len()];
+    for (first, fault) in faults.iter().enumerate() {
+        let end = fault.end.map_or(u64::MAX, |end| end.index);
+        let during = faults.iter().enumerate().skip(first + 1).take_while(|(_, other)| other.op.index < end);
+        for (second, _) in during.filter(|(_, other)| other.op.f != fault.op.f) {
+            overlapping[first] = true;
+            overlapping[second] = true;
+        }
+    }
+    Overlap { node_faults: faults.len(), overlapping: overlapping.into_iter().filter(|overlaps| *overlaps).count() }
 }
 
 /// The faults under way just before the op numbered `index`; where there is none, the last thing that the nemesis did.
@@ -54,20 +101,19 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
     if open.is_empty() { earlier().rfind(|op| op.process == Process::Nemesis).into_iter().collect() } else { open }
 }
 
-/// Jepsen records each fault twice. If the first record targets `:leader`, the second names the node.
+/// Jepsen records each fault twice, under one `:step`. In histories without steps the values are equal, or the first
+/// targets `:leader` and the second names the node.
 fn completes(before: &Op, op: &Op) -> bool {
-    before.f == op.f && (before.value == op.value || before.value.to_string().contains(":leader"))
+    let same_step = op.ext.get("step").is_some_and(|step| before.ext.get("step") == Some(step));
+    before.f == op.f && (same_step || before.value == op.value || before.value.to_string().contains(":leader"))
 }
 
-/// Whether `end` ended all of what `begin` began. One that names no nodes ends it for all; workers are stalled and resumed
-/// apart from nodes.
-fn ends(end: &Op, begin: &Op) -> bool {
-    let of_workers = |op: &Op| op.value.get("workers").is_some();
-    let named = nodes(end);
-    end.f == "heal"
-        || (PAIRS.contains(&(&*begin.f, &*end.f))
-            && of_workers(begin) == of_workers(end)
-            && (named.is_empty() || nodes(begin).is_subset(&named)))
+fn is_failed_repair(op: &Op) -> bool {
+    op.has_failed() && op.reason().as_deref() != Some("no-effect")
+}
+
+fn is_of_workers(op: &Op) -> bool {
+    op.value.get("workers").is_some()
 }
 
 fn nodes(op: &Op) -> BTreeSet<Name<'_>> {
@@ -79,12 +125,37 @@ mod tests {
     use super::*;
     use crate::history::read_str;
 
-    fn active(steps: &[(&str, &str)]) -> Vec<String> {
+    fn history(steps: &[(&str, &str)]) -> Vec<Op> {
         let line = |(at, (f, value)): (usize, &(&str, &str))| {
             format!("{{:process :nemesis :type :info :f :{f} :value {value} :time {at} :index {at}}}\n")
         };
-        let ops: Vec<Op> = read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap();
-        before(&ops, 100).into_iter().map(|op| format!("{} {}", op.f, op.index)).collect()
+        read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap()
+    }
+
+    fn active(steps: &[(&str, &str)]) -> Vec<String> {
+        before(&history(steps), 100).into_iter().map(|op| format!("{} {}", op.f, op.index)).collect()
+    }
+
+    #[test]
+    fn only_node_faults_of_different_kinds_overlap() {
+        let count = |steps: &[(&str, &str)]| {
+            let Overlap { node_faults, overlapping } = overlap(&history(steps));
+            (overlapping, node_faults)
+        };
+        let (kill, start, pause) = (("kill", "[\"n1\"]"), ("start", "nil"), ("pause", "[\"n2\"]"));
+        assert_eq!(count(&[kill, start, pause]), (0, 2));
+        assert_eq!(count(&[kill, pause, ("resume", "nil"), start, kill]), (2, 3));
+        assert_eq!(count(&[kill, ("pause", "{:workers [1]}"), ("skew", "{}")]), (0, 1));
+        let failed = ("pause", "[\"n2\"] :error [:no-effect \"\"]");
+        assert_eq!(count(&[kill, pause, failed]), (0, 1));
+        let twice = [("start-partition", "{:cut [:halves]} :step 0"), ("start-partition", "{:cut []} :step 0")];
+        assert_eq!(count(&twice), (0, 1), "one step, recorded twice");
+    }
+
+    #[test]
+    fn a_kill_ends_although_one_of_its_nodes_was_removed() {
+        let steps = [("kill", "[\"n1\" \"n2\"]"), ("shrink", "[\"n1\"]"), ("start", "[\"n2\"]")];
+        assert_eq!(active(&steps), ["shrink 1"]);
     }
 
     #[test]

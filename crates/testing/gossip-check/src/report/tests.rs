@@ -2,7 +2,7 @@ use super::*;
 use crate::history::{Op, OpType, Value, read_str};
 use crate::invariants::Invariant;
 use crate::invariants::build::*;
-use crate::judge::{Linearizability, MustHappen, Options, Validity, Verdict, judge};
+use crate::judge::{Checker, Linearizability, MustHappen, Options, Troubles, Validity, Verdict, judge};
 
 pub(super) fn run() -> RunInfo {
     RunInfo {
@@ -63,7 +63,7 @@ fn the_head_is_that_of_every_tier() {
         "Result: FAIL        Seed: 1774             Schedule: 9f3c000000000000",
         "",
         "Linearizability:",
-        "  Valid history: no     Checker: wgl     Anomalies: 0",
+        "  Valid history: no     Checker: wgl     Anomalies: 1",
         "Invariant checks:",
         "┌──────────────────────────────┬────────┬────────┐",
         "│ Invariant                    │ Status │ Checks │",
@@ -184,4 +184,30 @@ fn of_calls_that_were_never_answered_a_trace_has_none_that_it_does_not_need() {
     assert!(trace.fails_alone);
     let fs: Vec<&str> = trace.ops.iter().filter(|op| op.typ == OpType::Invoke).map(|op| op.f.as_str()).collect();
     assert_eq!(fs, ["acquire", "read-shard"]);
+}
+
+#[test]
+fn a_failed_run_never_reports_zero_anomalies() {
+    let ops = history(&[acquire("a", 1).into()]);
+    let verdict = judge(&ops, &Options::default()).unwrap();
+    assert!(text(&run(), &verdict, &ops).contains("Anomalies: 0"));
+    let troubles = Troubles { system: vec!["n1 crashed".into(), "n2 crashed".into()], ..Troubles::default() };
+    assert!(text(&run(), &verdict.clone().with_troubles(troubles), &ops).contains("Anomalies: 2"));
+    let knossos = Checker { name: "Knossos".into(), validity: Validity::False, detail: "3 <shards>".into() };
+    let verdict = verdict.with_checkers(vec![knossos]);
+    let report = text(&run(), &verdict, &ops);
+    for line in ["Result: FAIL", "Anomalies: 1", "Checkers:\n  Knossos        FAIL     3 <shards>\n"] {
+        assert!(report.contains(line), "{report}");
+    }
+    assert!(html(&run(), &verdict, &ops, &[]).unwrap().contains("Knossos<td class=FAIL>FAIL<td>3 &lt;shards&gt;"));
+}
+
+#[test]
+fn text_and_html_count_the_same_operations() {
+    let unchecked = "{:process 0 :type :invoke :f :unfinished :value nil :time 1}\n\
+                     {:process 0 :type :ok :f :unfinished :value nil :time 2}\n";
+    let ops = read_str(unchecked).unwrap();
+    let verdict = judge(&ops, &Options::default()).unwrap();
+    assert!(text(&run(), &verdict, &ops).contains("Operations: 1 (1/0/0)"));
+    assert!(html(&run(), &verdict, &ops, &[]).unwrap().contains("<td>1: 1 ok, 0 fail, 0 info"));
 }

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use super::trace::NOT_ALONE;
 use super::{RunInfo, failing_trace};
 use crate::history::{Op, OpType, Process, Value};
-use crate::judge::{Check, Linearizability, Validity, Verdict};
+use crate::judge::{Check, Checker, Linearizability, Validity, Verdict};
 
 /// Widths of the first two columns of the head.
 const HEAD: [usize; 2] = [20, 23];
@@ -18,8 +18,9 @@ const TABLE: [usize; 3] = [30, 8, 8];
 pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let mut lines = head(run, verdict, ops);
     if let Some(found) = &verdict.linearizability {
-        lines.extend(linearizability(found));
+        lines.extend(linearizability(found, verdict.anomalies()));
     }
+    lines.extend(checkers(&verdict.checkers));
     lines.extend(table(&verdict.checks));
     lines.extend(trace(verdict, ops));
     lines.extend(others(verdict, run.stored));
@@ -38,7 +39,7 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
 }
 
 /// Client operations: all, and those that ended as ok, as fail, and open.
-fn counts(ops: &[Op]) -> [usize; 4] {
+pub(super) fn counts(ops: &[Op]) -> [usize; 4] {
     let of = |typ| ops.iter().filter(|op| op.is_client() && op.typ == typ).count();
     let (all, ok, fail) = (of(OpType::Invoke), of(OpType::Ok), of(OpType::Fail));
     [all, ok, fail, all.saturating_sub(ok + fail)]
@@ -72,18 +73,23 @@ fn column(text: &str, width: usize) -> String {
     format!("{:<width$}", format!("{text}  "))
 }
 
-fn linearizability(found: &Linearizability) -> Vec<String> {
+fn linearizability(found: &Linearizability, anomalies: usize) -> Vec<String> {
     let valid = match found.validity {
         Validity::True => "yes",
         Validity::Unknown => "unknown",
         Validity::False => "no",
     };
-    let anomalies = found.anomalies.len();
     vec![
         String::new(),
         "Linearizability:".to_owned(),
         format!("  Valid history: {valid}     Checker: {}     Anomalies: {anomalies}", found.checker),
     ]
+}
+
+fn checkers(checkers: &[Checker]) -> Vec<String> {
+    let row = |Checker { name, validity, detail }: &Checker| format!("  {name:<15}{:<9}{detail}", validity.word());
+    let title = checkers.first().map(|_| "Checkers:".to_owned());
+    title.into_iter().chain(checkers.iter().map(row)).collect()
 }
 
 fn table(checks: &[Check]) -> Vec<String> {

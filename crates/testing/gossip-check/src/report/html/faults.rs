@@ -14,7 +14,7 @@ pub(super) struct Fault {
 /// The faults of a history in order of their beginning. One that was never ended lasts as long as the history.
 pub(super) fn faults(ops: &[Op]) -> Vec<Fault> {
     let last = ops.last().map_or(0, |op| op.time);
-    let spans = faults::faults(ops).into_iter().map(|faults::Fault { op, end }| Fault {
+    let spans = faults::faults(ops).into_iter().map(|faults::Fault { op, end, .. }| Fault {
         what: label(op),
         from: op.time,
         to: end.map_or(last, |end| end.time),

@@ -10,7 +10,7 @@ mod timeline;
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::Write as _;
 
-use super::text::{op_line, status_word};
+use super::text::{counts, op_line, status_word};
 use super::trace::NOT_ALONE;
 use super::{RunInfo, failing_trace};
 use crate::facts::Facts;
@@ -45,7 +45,8 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> R
     let faults = faults::faults(ops);
     let violations: Found<'_> = verdict.violations().collect();
     let stage = Stage { facts: &facts, faults: &faults, violations: &violations };
-    let mut page = head(run, verdict, &facts);
+    let mut page = head(run, verdict, ops);
+    page.push_str(&checkers(verdict));
     page.push_str(&beside(verdict));
     page.push_str(&checks(verdict, &violations));
     page.push_str(
@@ -64,24 +65,15 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> R
     Ok(page)
 }
 
-fn head(run: &RunInfo, verdict: &Verdict, facts: &Facts<'_>) -> String {
+fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let title = escape(&format!("{} — {}", run.title, run.workload));
     let word = verdict.validity.word();
-    let of = |end: fn(&crate::history::Call<'_>) -> bool| facts.calls.iter().filter(|c| end(c)).count();
+    let [all, ok, fail, info] = counts(ops);
     let rows = [
         ("Nodes", run.nodes.join(", ")),
         ("Duration", format!("{:.1} s", run.duration_s)),
         ("Concurrency", run.concurrency.to_string()),
-        (
-            "Operations",
-            format!(
-                "{}: {} ok, {} fail, {} info",
-                facts.calls.len(),
-                of(|c| c.ok()),
-                of(|c| c.failed()),
-                of(|c| c.open())
-            ),
-        ),
+        ("Operations", format!("{all}: {ok} ok, {fail} fail, {info} info")),
         ("Nemesis", run.nemesis.clone()),
         ("Seed", run.seed.to_string()),
         ("Schedule", run.schedule_digest.clone()),
@@ -97,6 +89,19 @@ fn head(run: &RunInfo, verdict: &Verdict, facts: &Facts<'_>) -> String {
     }
     out.push_str("</table>\n");
     out
+}
+
+fn checkers(verdict: &Verdict) -> String {
+    if verdict.checkers.is_empty() {
+        return String::new();
+    }
+    let mut out = "<h2>Checkers</h2>\n<table>\n".to_owned();
+    for checker in &verdict.checkers {
+        let word = checker.validity.word();
+        let _ =
+            writeln!(out, "<tr><th>{}<td class={word}>{word}<td>{}", escape(&checker.name), escape(&checker.detail));
+    }
+    out + "</table>\n"
 }
 
 fn checks(verdict: &Verdict, violations: &Found<'_>) -> String {

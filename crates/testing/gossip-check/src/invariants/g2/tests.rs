@@ -1,0 +1,148 @@
+use super::*;
+use crate::history;
+
+const BOUND: Bounds = Bounds { healthy: 5_000_000_000, degraded: None };
+
+fn line(process: &str, typ: &str, f: &str, value: &str, at_s: f64) -> String {
+    format!("{{:process {process} :type :{typ} :f :{f} :value {value} :time {:.0}}}\n", at_s * 1e9)
+}
+
+fn publish(version: u32, at_s: f64) -> String {
+    let value = format!("{{:node \"n1\" :key \"applied\" :version {version}}}");
+    line("0", "invoke", "publish", &value, at_s) + &line("0", "ok", "publish", &value, at_s)
+}
+
+fn view(reader: &str, version: u32, at_s: f64) -> String {
+    let current = format!("{{:node \"{reader}\" :view {{\"n1\" {{\"applied\" {{:version {version}}}}}}}}}");
+    line("1", "invoke", "read-view", &format!("{{:node \"{reader}\"}}"), at_s)
+        + &{ line("1", "ok", "read-view", &current, at_s + 0.01) }
+}
+
+fn cut(links: &str, at_s: f64) -> String {
+    line(":nemesis", "info", "start-partition", &format!("{{:cut [{links}]}}"), at_s)
+}
+
+fn violations(text: &str) -> Vec<String> {
+    violations_within(BOUND, text)
+}
+
+fn violations_within(bounds: Bounds, text: &str) -> Vec<String> {
+    let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
+    let Outcome { late, backwards } = check(&Facts::new(&ops, None).unwrap(), bounds);
+    late.violations.into_iter().chain(backwards.violations).map(|v| v.message).collect()
+}
+
+#[test]
+fn only_published_facts_of_reachable_nodes_are_checked() {
+    let count = |text: &str| {
+        let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
+        check(&Facts::new(&ops, None).unwrap(), BOUND).late.count
+    };
+    assert_eq!(count(&view("n2", 3, 1.0)), 0);
+    assert_eq!(count(&(publish(7, 1.0) + &view("n2", 7, 1.5))), 1);
+    assert_eq!(count(&(cut("[\"n1\" \"n2\"]", 0.5) + &publish(7, 1.0) + &view("n2", 3, 1.5))), 0);
+}
+
+#[test]
+fn a_fact_has_the_bound_to_arrive() {
+    let early = publish(7, 1.0) + &view("n2", 3, 5.9);
+    assert_eq!(violations(&early), Vec::<String>::new());
+    let late = violations(&(early + &view("n2", 3, 6.1)));
+    assert!(late[0].contains("n2 has not seen applied of n1 at version 7 for 5.1 s"), "{late:?}");
+    assert_eq!(violations(&(publish(7, 1.0) + &view("n2", 9, 20.0))), Vec::<String>::new(), "a newer one will do");
+}
+
+#[test]
+fn no_fact_passes_a_cut_but_by_way_of_a_third_node() {
+    let third = view("n3", 7, 1.5);
+    let apart = cut("[\"n1\" \"n2\"] [\"n1\" \"n3\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
+    assert_eq!(violations(&apart), Vec::<String>::new(), "no node hears n1");
+    let bridge = cut("[\"n1\" \"n2\"] [\"n2\" \"n1\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
+    assert_eq!(violations(&bridge).len(), 1, "n3 hears both");
+    let healed = apart + &line(":nemesis", "info", "stop-partition", "nil", 20.5);
+    assert_eq!(violations(&(healed.clone() + &view("n2", 3, 30.0))), Vec::<String>::new());
+    assert_eq!(violations(&(healed + &view("n2", 3, 31.0))).len(), 1, "it heals, and still nothing comes");
+}
+
+#[test]
+fn a_node_that_is_down_sees_nothing_and_has_the_bound_again_when_it_is_up() {
+    let killed = publish(7, 1.0) + &line(":nemesis", "info", "kill", "[\"n2\"]", 1.1);
+    let back = killed + &line(":nemesis", "info", "start", "[\"n2\"]", 9.0);
+    assert_eq!(violations(&(back.clone() + &view("n2", 3, 18.5))), Vec::<String>::new());
+    assert_eq!(violations(&(back + &view("n2", 3, 19.5))).len(), 1);
+}
+
+#[test]
+fn a_view_never_goes_back_unless_a_node_began_a_new_life() {
+    let first = publish(7, 1.0) + &view("n2", 7, 2.0);
+    let back = violations(&(first.clone() + &view("n2", 6, 2.5)));
+    assert!(back[0].contains("at version 7, then at 6"), "{back:?}");
+    let killed = first.clone() + &line(":nemesis", "info", "kill", "[\"n1\"]", 2.2) + &view("n2", 6, 2.5);
+    assert_eq!(violations(&killed), Vec::<String>::new());
+    assert_eq!(violations(&(first + &view("n3", 6, 2.5))), Vec::<String>::new(), "another node's view");
+}
+
+#[test]
+fn what_was_done_in_part_took_away_all_that_it_was_to() {
+    let count = |f: &str, value: &str| {
+        let failed = line(":nemesis", "info", f, value, 0.6).replace("{:process", "{:error [:failed \"\"] :process");
+        violations(&(failed + &publish(7, 1.0) + &view("n2", 3, 20.0))).len()
+    };
+    assert_eq!(count("start-partition", "{:cut [[\"n1\" \"n2\"]]}"), 0, "laid on one node of two");
+    assert_eq!(count("start-partition", "{:cut [:node :leader]}"), 1, "no node was cut off");
+    assert_eq!(count("pause", "[\"n2\"]"), 0);
+    assert_eq!(count("skew", "[\"n2\"]"), 1);
+}
+
+#[test]
+fn what_was_not_mended_owes_no_fact() {
+    let count = |f: &str, value: &str, reason: &str| {
+        let failed = line(":nemesis", "info", f, value, 3.0)
+            .replace("{:process", &format!("{{:error [:{reason} \"\"] :process"));
+        let plan = line(":nemesis", "info", f, "nil", 2.0);
+        violations(&(cut("[\"n1\" \"n2\"]", 0.5) + &publish(7, 1.0) + &plan + &failed + &view("n2", 3, 20.0))).len()
+    };
+    assert_eq!(count("stop-partition", "nil", "failed"), 0);
+    assert_eq!(count("stop-partition", "nil", "no-effect"), 1, "its filters are gone");
+    assert_eq!(count("heal", "nil", "heal-failed"), 0);
+    assert_eq!(count("heal", "{:unmended [\"n2\"]}", "heal-failed"), 0);
+    assert_eq!(count("heal", "{:unmended []}", "heal-failed"), 1);
+    assert_eq!(count("heal", "nil", "not-serving"), 1);
+}
+
+fn step(f: &str, value: &str, at_s: f64) -> String {
+    line(":nemesis", "info", f, value, at_s)
+}
+
+#[test]
+fn a_fault_of_another_node_extends_the_bound_but_does_not_restart_it() {
+    let bounds = Bounds { degraded: Some(8_000_000_000), ..BOUND };
+    let history = publish(7, 1.0) + &view("n3", 7, 1.5) + &step("pause", "[\"n3\"]", 2.0) + &step("resume", "nil", 5.0);
+    assert_eq!(violations_within(bounds, &(history.clone() + &view("n2", 3, 8.5))), Vec::<String>::new());
+    let late = violations_within(bounds, &(history + &view("n2", 3, 9.5)));
+    assert!(late[0].contains("for 8.5 s (bound 8.0 s)"), "{late:?}");
+    assert_eq!(violations_within(bounds, &(publish(7, 1.0) + &view("n2", 3, 6.5))).len(), 1, "no fault was active");
+}
+
+#[test]
+fn a_resume_does_not_revive_a_killed_node() {
+    let faults = step("kill", "[\"n1\"]", 1.1) + &step("pause", "[\"n1\"]", 1.2) + &step("resume", "nil", 2.0);
+    assert_eq!(violations(&(publish(7, 1.0) + &faults + &view("n2", 3, 30.0))), Vec::<String>::new());
+}
+
+#[test]
+fn only_facts_of_the_running_process_must_arrive() {
+    for restart in [step("kill", "[\"n1\"]", 1.1) + &step("start", "[\"n1\"]", 2.0), step("upgrade", "[\"n1\"]", 2.0)] {
+        let history = publish(7, 1.0) + &restart;
+        assert_eq!(violations(&(history.clone() + &view("n2", 3, 30.0))), Vec::<String>::new());
+        assert_eq!(violations(&(history + &publish(5, 3.0) + &view("n2", 3, 30.0))).len(), 1);
+    }
+}
+
+#[test]
+fn a_replaced_node_is_not_checked_until_the_other_faults_have_ended() {
+    let replaced = step("shrink", "[\"n1\"]", 0.1) + &step("pause", "[\"n3\"]", 0.2) + &step("grow", "[\"n1\"]", 0.5);
+    let history = replaced + &publish(7, 1.0) + &view("n2", 3, 20.0);
+    assert_eq!(violations(&history), Vec::<String>::new());
+    assert_eq!(violations(&(history + &step("resume", "nil", 21.0) + &view("n2", 3, 40.0))).len(), 1);
+}

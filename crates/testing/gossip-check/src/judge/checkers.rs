@@ -1,0 +1,29 @@
+//! The verdicts of several independent checkers of one history.
+
+use super::{Validity, Verdict};
+
+/// One checker's own verdict.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Checker {
+    /// For example `Knossos`.
+    pub name: String,
+    pub validity: Validity,
+    /// What it checked, or why it could not decide.
+    pub detail: String,
+}
+
+impl Verdict {
+    /// This crate's own verdict on the responses, as one checker among others.
+    pub fn own_checker(&self) -> Option<Checker> {
+        let found = self.linearizability.as_ref()?;
+        let validity = if self.violations().next().is_some() { Validity::False } else { found.validity };
+        Some(Checker { name: found.checker.clone(), validity, detail: format!("{} responses", found.count) })
+    }
+
+    /// Lists the checkers in the report. The verdict is no better than the worst of theirs.
+    #[must_use]
+    pub fn with_checkers(self, checkers: Vec<Checker>) -> Self {
+        let validity = Validity::merge(checkers.iter().map(|checker| checker.validity).chain([self.validity]));
+        Self { validity, checkers, ..self }
+    }
+}

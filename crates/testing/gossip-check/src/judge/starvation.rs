@@ -1,0 +1,38 @@
+//! A machine that is starved of CPU explains a missed deadline, but never a safety violation.
+
+use std::ops::RangeInclusive;
+
+use super::{Check, Validity};
+
+/// The periods in which the harness measured starvation, in nanoseconds of the history's clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Starvation(pub Vec<RangeInclusive<i64>>);
+
+impl Starvation {
+    /// The longest that the phases after the faults take: recovery, finishing the shards, and the final reads.
+    pub const RECOVERY_NS: i64 = 180_000_000_000;
+
+    /// If the machine was starved in the `window` before `time`, returns `missed` with that reason.
+    pub fn explain(&self, missed: &str, time: i64, window: i64) -> Option<String> {
+        let overlaps =
+            |period: &RangeInclusive<i64>| *period.start() <= time && time.saturating_sub(window) <= *period.end();
+        self.0.iter().any(overlaps).then(|| format!("{missed}, but the machine was starved of CPU"))
+    }
+
+    /// Removes the violations of a liveness check that starvation explains. The check is then unknown at best.
+    pub(super) fn excuse(&self, mut check: Check, window: i64) -> Check {
+        let mut first = None;
+        check.violations.retain(|violation| {
+            let explained = self.explain(&violation.message, violation.time, window);
+            let stands = explained.is_none();
+            first = first.take().or(explained);
+            stands
+        });
+        match first {
+            Some(note) if check.violations.is_empty() => {
+                Check { validity: Validity::Unknown, required: true, note: Some(note), ..check }
+            }
+            _ => check,
+        }
+    }
+}

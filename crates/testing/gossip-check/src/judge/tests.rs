@@ -1,0 +1,58 @@
+use super::*;
+
+const STARVED: &str = "the machine was starved of CPU";
+
+fn call(f: &str, value: &str, end: &str, time: u64) -> String {
+    format!(
+        "{{:process 0 :type :invoke :f :{f} :value {{{value}}} :time {time}}}\n\
+         {{:process 0 {end} :f :{f} :value {{{value}}} :time {time}}}\n"
+    )
+}
+
+/// The verdict and the violated ids.
+fn verdict(history: &str, starved: bool) -> (Validity, Vec<&'static str>) {
+    let starvation = Starvation(if starved { vec![0..=100] } else { vec![1_000..=2_000] });
+    let options = Options { starvation, gossip_bound_ns: Some(10), ..Options::default() };
+    let verdict = judge(&history::read_str(history).unwrap(), &options).unwrap();
+    let explained = verdict.checks.iter().any(|check| check.note.as_ref().is_some_and(|note| note.contains(STARVED)));
+    assert!(verdict.validity != Validity::Unknown || explained, "{verdict:?}");
+    (verdict.validity, verdict.violations().map(|(id, _)| id).collect())
+}
+
+fn view(version: u32, time: u64) -> String {
+    call("read-view", &format!(r#":node "n2" :view {{"n1" {{"applied" {version}}}}}"#), ":type :ok", time)
+}
+
+fn scan(reason: &str) -> String {
+    call("plant", r#":scan "scan-0" :files {}"#, ":type :ok", 1)
+        + &call("read-report", r#":scan "scan-0" :final? true"#, &format!(r#":type :fail :error [:{reason} ""]"#), 2)
+}
+
+#[test]
+fn a_missed_deadline_fails_unless_the_machine_was_starved() {
+    let silent = call("read-run", r#":run "r" :node "n1" :final? true"#, r#":type :fail :error [:timeout ""]"#, 1);
+    let no_view = call("read-view", r#":node "n1" :final? true"#, r#":type :fail :error [:timeout ""]"#, 1);
+    let late = call("publish", r#":node "n1" :key "applied" :version 7"#, ":type :ok", 1) + &view(3, 100);
+    for (history, id) in [(silent, "S6"), (scan("unfinished"), "S6"), (no_view, "G1"), (late, "G2")] {
+        assert_eq!(verdict(&history, false), (Validity::False, vec![id]));
+        assert_eq!(verdict(&history, true), (Validity::Unknown, vec![]));
+    }
+}
+
+#[test]
+fn starvation_excuses_no_safety_violation() {
+    let grant = |worker: u32| {
+        let value = format!(r#":shard "s" :worker "w{worker}" :op-id "{worker}" :fence 1"#);
+        call("acquire", &value, ":type :ok", worker.into())
+    };
+    for (history, id) in [(grant(1) + &grant(2), "S2"), (scan("no-report"), "S9"), (view(7, 1) + &view(6, 2), "G2")] {
+        assert_eq!(verdict(&history, true), (Validity::False, vec![id]));
+    }
+}
+
+#[test]
+fn starvation_long_before_a_deadline_does_not_explain_it() {
+    let starvation = Starvation(vec![10..=20]);
+    assert!(starvation.explain("late", 25, 5).is_some());
+    assert_eq!(starvation.explain("late", 26, 5), None);
+}
