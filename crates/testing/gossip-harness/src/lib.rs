@@ -17,6 +17,8 @@ pub mod rng;
 pub mod runner;
 pub mod scan;
 pub mod schedule;
+pub mod spec;
+pub mod starvation;
 pub mod store;
 pub mod verdict;
 pub mod workload;

@@ -12,7 +12,13 @@ use crate::gate::Gate;
 use crate::proxy::{Rule, Way};
 use crate::recorder::Recorder;
 use crate::schedule::{Action, ClientFault, Cut, How, Schedule, Skew, Step, Who, node_name};
+use crate::verdict::Steps;
 use crate::workload::Duplicates;
+
+/// How long a step waits for the cluster while no other fault is active.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same during another fault. Waiting delays the step that would end that fault.
+const STEP_TIMEOUT_UNDER_FAULTS: Duration = Duration::from_secs(2);
 
 /// A fault on links that is in force: what it was, and what these links had seen of faults when it began.
 #[derive(Clone, Debug)]
@@ -43,6 +49,9 @@ pub struct Nemesis {
     client_fault: Option<OnLinks>,
     /// The workers to pause, as recorded in the history.
     stalled: Option<Value>,
+    steps: Steps,
+    /// Whether the current step has recorded its beginning.
+    has_begun: bool,
 }
 
 /// Why something was not done, or had no effect.
@@ -65,28 +74,95 @@ fn edn(text: &str) -> Value {
 impl Nemesis {
     /// A nemesis that stops workers at `gate` and turns `duplicates` on and off.
     pub fn new(recorder: Recorder, gate: Gate, duplicates: Duplicates) -> Self {
-        Nemesis { recorder, gate, duplicates, partition: None, client_fault: None, stalled: None }
+        let steps = Steps::default();
+        Nemesis {
+            recorder,
+            gate,
+            duplicates,
+            partition: None,
+            client_fault: None,
+            stalled: None,
+            steps,
+            has_begun: false,
+        }
     }
 
-    /// Carries out the steps, each at its offset from `begun`.
-    pub async fn run(&mut self, schedule: &Schedule, cluster: &mut Cluster, begun: Instant) {
-        for step in &schedule.steps {
-            sleep_until(begun + Duration::from_millis(step.at_ms)).await;
+    /// Executes the steps, each at its offset from `begun`, and gives up at `deadline`. A fault that began late still lasts as long as
+    /// planned.
+    pub async fn run(&mut self, schedule: &Schedule, cluster: &mut Cluster, begun: Instant, deadline: Instant) {
+        self.steps.planned = schedule.steps.len();
+        let mut delays: Vec<Duration> = Vec::new();
+        for (step, beginning) in schedule.steps.iter().zip(schedule.beginnings()) {
+            let planned = begun + Duration::from_millis(step.at_ms);
+            sleep_until(deadline.min(planned + beginning.map_or(Duration::ZERO, |index| delays[index]))).await;
+            if Instant::now() >= deadline {
+                return;
+            }
             self.step(step, cluster).await;
+            self.steps.executed += 1;
+            delays.push(planned.elapsed());
         }
+    }
+
+    /// How much of the schedule was executed.
+    pub fn steps(&self) -> Steps {
+        self.steps
     }
 
     async fn step(&mut self, step: &Step, cluster: &mut Cluster) {
         let f = step.action.f();
+        self.has_begun = false;
         match self.act(&step.action, cluster).await {
             Ok(value) => self.recorder.nemesis(f, value, None),
             Err(Miss(reason, detail)) => {
-                // A fault that could not be done is no fault: the judge counts those that took hold.
+                // The checker expects a beginning, and cancels it with the error.
                 let planned = edn(&step.action.value());
-                self.recorder.nemesis(f, planned.clone(), None);
-                self.recorder.nemesis(f, planned, Some((reason, &detail)));
+                if !self.has_begun {
+                    self.recorder.nemesis(f, planned.clone(), None);
+                }
+                self.miss(f, planned, reason, &detail);
             }
         }
+    }
+
+    fn miss(&mut self, f: &str, value: Value, reason: &str, detail: &str) {
+        self.steps.ineffective += 1;
+        self.recorder.nemesis(f, value, Some((reason, detail)));
+    }
+
+    /// Records the beginning of a slow step, because it affects the node before it completes.
+    fn begin(&mut self, action: &Action, nodes: &[usize]) {
+        self.has_begun = true;
+        self.recorder.nemesis(action.f(), names(nodes), None);
+    }
+
+    fn is_disturbed(&self, cluster: &mut Cluster) -> bool {
+        self.partition.is_some() || cluster.lacks_a_member()
+    }
+
+    fn timeout(&self, cluster: &mut Cluster) -> Duration {
+        if self.is_disturbed(cluster) { STEP_TIMEOUT_UNDER_FAULTS } else { STEP_TIMEOUT }
+    }
+
+    /// Finishes an earlier replacement and waits until every node votes. Otherwise the next fault could destroy the majority.
+    async fn await_all_members(&self, cluster: &mut Cluster) -> Result<(), Miss> {
+        let skipped = |error: anyhow::Error| Miss("skipped", format!("{error:#}"));
+        let timeout = self.timeout(cluster);
+        let grown = cluster.grow(timeout).await.map_err(skipped)?;
+        if !grown.is_empty() {
+            self.recorder.nemesis("grow", names(&grown), None);
+        }
+        cluster.await_voters(timeout).await.map_err(skipped)
+    }
+
+    /// The targets that have a process. An overlapping fault may have stopped the others.
+    async fn resolve_running(&self, who: &[Who], cluster: &mut Cluster) -> Result<Vec<usize>, Miss> {
+        let mut nodes = self.resolve_all(who, cluster).await;
+        nodes.retain(|&node| cluster.is_up(node));
+        if nodes.is_empty() {
+            return Err(Miss("no-effect", "its targets were down".into()));
+        }
+        Ok(nodes)
     }
 
     async fn resolve(&self, who: Who, cluster: &Cluster) -> usize {
@@ -116,7 +192,7 @@ impl Nemesis {
                 Ok(Value::Nil)
             }
             Action::Kill(who) => {
-                let nodes = self.resolve_all(who, cluster).await;
+                let nodes = self.resolve_running(who, cluster).await?;
                 for &node in &nodes {
                     cluster.kill(node).await?;
                 }
@@ -124,7 +200,7 @@ impl Nemesis {
             }
             Action::Start => Ok(names(&cluster.start_all()?)),
             Action::Pause(who) => {
-                let nodes = self.resolve_all(who, cluster).await;
+                let nodes = self.resolve_running(who, cluster).await?;
                 for &node in &nodes {
                     if !cluster.pause(node).await? {
                         return Err(Miss("no-effect", format!("{} was never seen stopped", node_name(node))));
@@ -149,27 +225,45 @@ impl Nemesis {
                 Ok(Value::Nil)
             }
             Action::Shrink(who) => {
+                self.await_all_members(cluster).await?;
                 let node = self.resolve(*who, cluster).await;
-                cluster.shrink(node).await?;
+                let timeout = self.timeout(cluster);
+                self.begin(action, &[node]);
+                cluster.shrink(node, timeout).await?;
                 Ok(names(&[node]))
             }
             Action::Upgrade(who) | Action::Downgrade(who) => {
+                let newer = matches!(action, Action::Upgrade(_));
+                if newer {
+                    // Without the last old node, the cluster would raise its level and prevent the rollback.
+                    self.await_all_members(cluster).await?;
+                }
                 let nodes = self.resolve_all(who, cluster).await;
+                self.begin(action, &nodes);
                 for &node in &nodes {
-                    cluster.change_build(node, matches!(action, Action::Upgrade(_))).await?;
+                    cluster.change_build(node, newer).await?;
+                    if !self.is_disturbed(cluster) {
+                        cluster.serving(STEP_TIMEOUT).await?;
+                    }
                 }
                 Ok(names(&nodes))
             }
             Action::DamageDisk(who, damage) => {
+                self.await_all_members(cluster).await?;
                 let node = self.resolve(*who, cluster).await;
-                let (what, refused) = cluster.damage_disk(node, *damage).await?;
                 self.recorder.nemesis("shrink", names(&[node]), None);
+                let (what, refused) = cluster.damage_disk(node, *damage).await?;
+                let timeout = self.timeout(cluster);
+                cluster.shrink(node, timeout).await?;
                 if !refused {
                     return Err(Miss("no-effect", format!("{what}, and {} ran on", node_name(node))));
                 }
                 Ok(Value::map([("node", node_name(node)), ("what", what)]))
             }
-            Action::Grow => Ok(names(&cluster.grow().await?)),
+            Action::Grow => {
+                let timeout = self.timeout(cluster);
+                Ok(names(&cluster.grow(timeout).await?))
+            }
             Action::StartClientFault(who, fault) => Ok(self.start_client_fault(*who, *fault, cluster).await),
             Action::StopClientFault => {
                 self.duplicates.set(false);
@@ -195,14 +289,14 @@ impl Nemesis {
     }
 
     /// Records a fault as failed if it had no visible effect.
-    fn took_hold(&self, f: &str, fault: Option<OnLinks>, cluster: &Cluster) {
+    fn took_hold(&mut self, f: &str, fault: Option<OnLinks>, cluster: &Cluster) {
         let Some(OnLinks { value, hit, before }) = fault else { return };
         if self.effects(&hit, cluster) == before {
             let detail = match hit {
                 Hit::Duplicates => "no request was sent twice and answered",
                 Hit::Peers(_) | Hit::Clients(_) => "its links lost and slowed no byte",
             };
-            self.recorder.nemesis(f, value, Some(("no-effect", detail)));
+            self.miss(f, value, "no-effect", detail);
         }
     }
 
@@ -212,7 +306,7 @@ impl Nemesis {
         if let Some(value) = self.stalled.take()
             && stood.is_empty()
         {
-            self.recorder.nemesis("pause", value, Some(("no-effect", "no worker came to the gate")));
+            self.miss("pause", value, "no-effect", "no worker came to the gate");
         }
     }
 
@@ -315,21 +409,24 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits until the group has its members again and every node serves, for `patience` each.
+    /// Waits until the group has its members again and every node serves, for `patience` each. Then upgrades all nodes, if
+    /// they began with an older build.
     ///
     /// # Errors
     /// What the service did not do in time.
     pub async fn recovery(&self, cluster: &mut Cluster, patience: Duration) -> Result<()> {
-        let begun = Instant::now();
-        loop {
-            match cluster.grow().await {
-                Ok(_) => break,
-                Err(error) if begun.elapsed() > patience => return Err(error.context("healing the membership")),
-                Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
+        cluster.grow(patience).await.context("healing the membership")?;
+        cluster.serving(patience).await?;
+        cluster.await_voters(patience).await?;
+        if cluster.has_older_build() {
+            for node in 0..cluster.nodes.len() {
+                self.recorder.nemesis("upgrade", names(&[node]), None);
+                cluster.change_build(node, true).await.with_context(|| format!("upgrading {}", node_name(node)))?;
+                cluster.serving(patience).await.with_context(|| format!("upgrading {}", node_name(node)))?;
+                self.recorder.nemesis("upgrade", names(&[node]), None);
             }
         }
-        cluster.serving(patience).await?;
-        cluster.upgrade_all().await
+        Ok(())
     }
 
     /// Notes that the load ends here, and that every fault is over: the service owes everything from now on. `unended` says why not

@@ -25,11 +25,15 @@ impl Recorder {
         self.clock
     }
 
+    /// The time that an operation recorded now would get.
+    pub fn now(&self) -> i64 {
+        i64::try_from(self.clock.now()).unwrap_or(i64::MAX)
+    }
+
     fn note(&self, make: impl FnOnce(i64) -> Op) {
         let mut ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner);
         // Read under the lock: times rise with the order.
-        let time = i64::try_from(self.clock.now()).unwrap_or(i64::MAX);
-        ops.push(make(time));
+        ops.push(make(self.now()));
     }
 
     /// Records that `process` is about to do `f`. The operation stays open until the caller records its outcome.

@@ -105,6 +105,8 @@ fn reasons(verdict: &Verdict, violated: &[String]) -> Vec<String> {
     }
     let search = verdict.linearizability.as_ref().filter(|search| search.validity == Validity::Unknown);
     reasons.extend(search.and_then(|search| search.note.as_ref()).map(|note| format!("L unknown: {note}")));
+    let undecided = verdict.checkers.iter().filter(|checker| checker.validity == Validity::Unknown);
+    reasons.extend(undecided.map(|checker| format!("{} unknown: {}", checker.name, checker.detail)));
     reasons.extend(verdict.reason.clone());
     reasons.extend(verdict.troubles.system.iter().take(1).cloned());
     reasons.extend(verdict.troubles.harness.iter().take(1).map(|line| format!("harness: {line}")));

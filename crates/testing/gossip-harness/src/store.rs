@@ -77,6 +77,22 @@ impl Folder {
         self.path.join(name)
     }
 
+    /// Before a stored run is checked again for the first time, copies its reports into `original/`.
+    ///
+    /// # Errors
+    /// A report could not be copied.
+    pub fn keep_original_reports(&self) -> Result<()> {
+        let original = self.file("original");
+        for name in ["report.txt", "report.html", "results.edn"] {
+            let (from, to) = (self.file(name), original.join(name));
+            if from.exists() && !to.exists() {
+                let copied = fs::create_dir_all(&original).and_then(|()| fs::copy(&from, &to));
+                copied.with_context(|| format!("copying {} to {}", from.display(), to.display()))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Writes a whole file, or none: half a report would look like one.
     ///
     /// # Errors

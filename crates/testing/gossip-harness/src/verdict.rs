@@ -2,20 +2,162 @@
 
 use std::collections::BTreeSet;
 
-use gossip_check::judge::{MustHappen, Options};
+use gossip_check::history::{HistoryError, Op, Recording};
+use gossip_check::invariants::Invariant;
+use gossip_check::judge::{MustHappen, Options, Troubles, Verdict, judge};
+use gossip_check::report::{Overlap, overlap};
+use serde::{Deserialize, Serialize};
 
 use crate::schedule::Nemesis;
+use crate::starvation::{self, Period};
 use crate::workload::Kind;
 
-/// How the history of such a run is judged.
-pub fn options(workload: Kind, nemesis: Nemesis) -> Options {
-    Options {
-        required: workload.required().into_iter().collect(),
-        rates_are_sane: Some(nemesis.rates_are_sane()),
-        must_happen: must_happen(workload, nemesis),
-        gossip_bound_ns: (workload == Kind::GossipConvergence).then_some(GOSSIP_BOUND_NS),
-        ..Options::default()
+/// The version of what a run must achieve. A stored run is checked by the rules under which it was made.
+///
+/// * 0: the first Jepsen suite, whose workloads and coverage checks were its own.
+/// * 1: the faults took effect, a lease was granted after the last one, and the workload did what it is about.
+/// * 2: adds the whole schedule, and the gossip in every workload.
+pub const RULES: u32 = 2;
+
+/// The time between two gossip exchanges that a node begins, in nanoseconds.
+pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
+
+/// How much of its schedule a run executed.
+#[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Steps {
+    /// The steps of the schedule.
+    pub planned: usize,
+    /// Those that the nemesis reached.
+    pub executed: usize,
+    /// Those of them that failed or had no effect.
+    pub ineffective: usize,
+}
+
+/// How a run went, as far as the verdict depends on it and the history does not show it.
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
+pub struct Conditions {
+    /// See [`RULES`].
+    pub rules: u32,
+    /// `None` if they were not counted.
+    pub steps: Option<Steps>,
+    /// The faults came from a stored schedule, so the nemesis's name says nothing about them.
+    pub replayed: bool,
+    /// The schedule has two node faults at the same time.
+    pub must_overlap: bool,
+    /// When the machine was starved of CPU.
+    pub starved: Vec<Period>,
+}
+
+/// Those of a run that stored none.
+impl Default for Conditions {
+    fn default() -> Self {
+        Conditions { rules: 1, steps: None, replayed: false, must_overlap: false, starved: Vec::new() }
     }
+}
+
+/// What a run is held to.
+#[derive(Clone, Copy, Debug)]
+pub struct Criteria<'a> {
+    /// What the workers did.
+    pub workload: Kind,
+    /// What went wrong meanwhile.
+    pub nemesis: Nemesis,
+    /// The size of the cluster.
+    pub nodes: usize,
+    /// How the run went.
+    pub conditions: &'a Conditions,
+    /// When the history's clock started, in milliseconds since 1970.
+    pub zero_ms: u64,
+}
+
+impl Criteria<'_> {
+    /// Checks the history. Adds to `troubles` what the recording and the schedule lack; the caller merges them into the verdict.
+    ///
+    /// # Errors
+    /// The ops are not a history.
+    pub fn judge(&self, recording: &Recording, troubles: &mut Troubles) -> Result<Verdict, HistoryError> {
+        let options = Options { broken_off: recording.broken_off.is_some(), ..self.options(&recording.ops) };
+        troubles.harness.extend(recording.trouble());
+        self.check_schedule(&recording.ops, troubles);
+        troubles.notes.extend(starvation::summary(&self.conditions.starved));
+        judge(&recording.ops, &options)
+    }
+
+    fn check_schedule(&self, ops: &[Op], troubles: &mut Troubles) {
+        let Some(Steps { planned, executed, ineffective }) = self.conditions.steps else { return };
+        if planned == 0 {
+            return;
+        }
+        troubles.notes.push(format!("schedule: {executed} of {planned} steps executed, {ineffective} without effect"));
+        // Earlier releases dropped the last steps of most runs by design.
+        let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
+        if executed < required {
+            troubles.harness.push(format!("the run was cut short after {executed} of {planned} steps"));
+        }
+        let Overlap { node_faults, overlapping } = overlap(ops);
+        if overlapping > 0 {
+            troubles.notes.push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
+        } else if self.conditions.must_overlap {
+            troubles.harness.push("no two node faults overlapped".into());
+        }
+    }
+
+    fn options(&self, ops: &[Op]) -> Options {
+        let mut options = Options {
+            required: self.workload.required().into_iter().collect(),
+            rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
+            must_happen: self.must_happen(),
+            starvation: starvation::in_history(&self.conditions.starved, self.zero_ms),
+            ..Options::default()
+        };
+        if self.conditions.rules < 2 {
+            let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
+            options.gossip_bound_ns = has_views.then_some(8 * GOSSIP_ROUND_NS);
+        } else if self.nodes > 1 {
+            let (healthy, degraded) = gossip_rounds(self.nodes);
+            options.required.insert(Invariant::G1);
+            // In a shorter run no fact can be late.
+            if ops.last().is_some_and(|op| op.time > healthy * GOSSIP_ROUND_NS)
+                || self.workload == Kind::GossipConvergence
+            {
+                options.required.insert(Invariant::G2);
+                options.gossip_bound_ns = Some(healthy * GOSSIP_ROUND_NS);
+                options.gossip_degraded_bound_ns = Some(degraded * GOSSIP_ROUND_NS);
+            }
+        }
+        options
+    }
+
+    /// What the run must have seen, or else its name promises too much.
+    fn must_happen(&self) -> Vec<MustHappen> {
+        let Conditions { rules, steps, replayed, .. } = *self.conditions;
+        if rules == 0 {
+            // That suite checked its own coverage, and the caller passes its findings on.
+            return Vec::new();
+        }
+        let mut wanted: Vec<MustHappen> = match replayed {
+            true if steps.is_some_and(|steps| steps.planned == 0) => Vec::new(),
+            true => vec![any(&BEGINNINGS)],
+            false => self.nemesis.parts().into_iter().flat_map(of_faults).collect(),
+        };
+        if !wanted.is_empty() {
+            // A load that has nothing left to be granted shows nothing of what a fault does to it.
+            let faults = BEGINNINGS.map(str::to_owned).into();
+            wanted.push(MustHappen::GrantAfterFaults { faults, before: "heal".into() });
+        }
+        wanted.extend(of_workload(self.workload, if replayed { Nemesis::None } else { self.nemesis }));
+        wanted
+    }
+}
+
+/// The gossip rounds within which a fact must reach every node: in a healthy cluster, and in one with a fault.
+///
+/// The first is O(log n). During a fault a node may reach a single peer, which it picks once in n - 1 rounds on average. The second
+/// bound makes a false alarm about as unlikely as one in a million.
+fn gossip_rounds(nodes: usize) -> (i64, i64) {
+    let log2 = i64::from(nodes.next_power_of_two().ilog2());
+    let peers = i64::try_from(nodes - 1).unwrap_or(i64::MAX);
+    (2 * log2 + 4, peers.saturating_mul(6))
 }
 
 fn any(faults: &[&str]) -> MustHappen {
@@ -40,15 +182,10 @@ fn of_faults(nemesis: Nemesis) -> Vec<MustHappen> {
     }
 }
 
-/// What such a run must have seen, or else its name promises too much.
-fn must_happen(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
+/// What a workload is about must have happened.
+fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
     use Nemesis as N;
-    let mut wanted: Vec<MustHappen> = nemesis.parts().into_iter().flat_map(of_faults).collect();
-    if nemesis != N::None {
-        // A load that has nothing left to be granted shows nothing of what a fault does to it.
-        wanted
-            .push(MustHappen::GrantAfterFaults { faults: BEGINNINGS.map(str::to_owned).into(), before: "heal".into() });
-    }
+    let mut wanted = Vec::new();
     if workload == Kind::FullLifecycle {
         wanted.push(MustHappen::Success("delete-run".into()));
         wanted.push(MustHappen::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
@@ -73,6 +210,53 @@ fn must_happen(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
 const BEGINNINGS: [&str; 8] =
     ["upgrade", "kill", "pause", "start-partition", "shrink", "skew", "start-client-fault", "damage-disk"];
 
-/// A fact must be seen within this time, in nanoseconds, by every node that it can reach: eight rounds of the gossip. Shorter
-/// than any fault of a workload that is judged by it.
-const GOSSIP_BOUND_NS: i64 = 4_000_000_000;
+#[cfg(test)]
+mod tests {
+    use gossip_check::history::read_str;
+
+    use super::*;
+
+    fn criteria(workload: Kind, conditions: &Conditions) -> Criteria<'_> {
+        Criteria { workload, nemesis: Nemesis::Combined, nodes: 5, conditions, zero_ms: 0 }
+    }
+
+    fn lasting(seconds: u64, f: &str) -> Vec<Op> {
+        read_str(&format!("{{:process 0 :type :invoke :f :{f} :value nil :time {seconds}000000000}}")).unwrap()
+    }
+
+    #[test]
+    fn a_run_that_was_cut_short_or_never_overlapped_cannot_pass() {
+        let problems = |rules, executed, must_overlap| {
+            let steps = Some(Steps { planned: 220, executed, ineffective: 0 });
+            let conditions = Conditions { rules, steps, must_overlap, ..Conditions::default() };
+            let mut troubles = Troubles::default();
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&[], &mut troubles);
+            assert!(troubles.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
+            troubles.harness
+        };
+        assert_eq!(problems(RULES, 220, false), [""; 0]);
+        assert_eq!(problems(RULES, 219, false), ["the run was cut short after 219 of 220 steps"]);
+        assert_eq!(problems(RULES, 220, true), ["no two node faults overlapped"]);
+        assert_eq!(problems(1, 219, false), [""; 0], "an earlier release keeps its verdict");
+        assert_eq!(problems(1, 104, false).len(), 1, "unless most of its faults are missing");
+    }
+
+    #[test]
+    fn gossip_is_required_in_every_run_that_lasts_long_enough() {
+        let conditions = Conditions { rules: RULES, ..Conditions::default() };
+        for &workload in Kind::ALL {
+            let options = criteria(workload, &conditions).options(&lasting(6, "acquire"));
+            assert!(options.required.contains(&Invariant::G1) && options.required.contains(&Invariant::G2));
+            assert_eq!(options.gossip_bound_ns, Some(5_000_000_000));
+        }
+        assert_eq!(criteria(Kind::FullLifecycle, &conditions).options(&lasting(4, "acquire")).gossip_bound_ns, None);
+    }
+
+    #[test]
+    fn an_earlier_release_is_not_required_to_have_read_views_but_its_views_are_checked() {
+        let conditions = Conditions::default();
+        let options = |f| criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, f));
+        assert!(!options("acquire").required.contains(&Invariant::G1) && options("acquire").gossip_bound_ns.is_none());
+        assert_eq!(options("read-view").gossip_bound_ns, Some(4_000_000_000));
+    }
+}

@@ -1,43 +1,75 @@
 //! Commands for the Jepsen tier: `plan` before a run, and `judge` after it.
 
 use std::fs;
+use std::io::Read;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, anyhow};
-use gossip_check::history::{self, Value};
-use gossip_check::judge::{Options, Troubles, Validity, Verdict, Violation, judge as judge_ops};
+use anyhow::{Context, Result, anyhow, bail};
+use gossip_check::history::{self, Op, Recording, Value};
+use gossip_check::judge::{Checker, Starvation, Troubles, Validity, Verdict, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 
 use super::options::{self, RunArgs};
 use super::refuse;
+use crate::logs;
+use crate::result::{self, RunResult};
 use crate::runner::Run;
-use crate::{logs, verdict};
+use crate::starvation::{self, Monitor, Period};
+use crate::store::Folder;
+use crate::verdict::{Conditions, Criteria, RULES, Steps};
 
 /// Prints a run's plan as one EDN map: the fault schedule and the settings that the Jepsen tier needs.
 pub(super) fn plan(args: &RunArgs) -> u8 {
-    let spec = match args.spec() {
+    let spec = match args.spec().and_then(|spec| spec.probe_mutant().map(|()| spec)) {
         Ok(spec) => spec,
         Err(line) => return refuse(&line),
     };
-    let mut schedule = spec.schedule();
-    if let Some(kept) = &spec.faults {
-        schedule.keep(kept);
-    }
-    stdout::text(format_args!(
-        "{{:workload {:?} :nemesis {:?} :seed {} :lease-ms {} :digest {:?}\n:drift-margin-ppm {}\n:lease-lost {}\n:ask-elsewhere {}\n:schedule\n{}}}\n",
-        spec.workload.name(),
-        spec.nemesis.name(),
-        spec.seed,
-        spec.workload.lease_ms(),
-        Run::new(spec.clone()).digest(),
-        gossip_check::DRIFT_MARGIN_PPM,
-        reasons(|row| row.lease_lost),
-        reasons(|row| matches!(row.again, Again::AtLeader | Again::Elsewhere)),
-        schedule.to_edn()
-    ));
+    let run = Run::new(spec.clone());
+    let or_nil = |number: Option<String>| number.unwrap_or_else(|| "nil".into());
+    let planner = spec.planner.version_for(spec.nemesis).filter(|_| spec.replay.is_none());
+    let beginnings: Vec<String> =
+        run.schedule().beginnings().into_iter().map(|index| or_nil(index.map(|index| index.to_string()))).collect();
+    let lines = [
+        format!(
+            "{{:workload {:?} :nemesis {:?} :seed {} :lease-ms {} :digest {:?}",
+            spec.workload.name(),
+            spec.nemesis.name(),
+            spec.seed,
+            spec.workload.lease_ms(),
+            run.digest()
+        ),
+        format!(":rules {RULES}"),
+        format!(":planner {}", or_nil(planner.map(|version| version.to_string()))),
+        format!(":must-overlap? {}", spec.must_overlap()),
+        format!(":max-extension-s {}", spec.max_extension().as_secs()),
+        format!(":drift-margin-ppm {}", gossip_check::DRIFT_MARGIN_PPM),
+        format!(":lease-lost {}", reasons(|row| row.lease_lost)),
+        format!(":ask-elsewhere {}", reasons(|row| matches!(row.again, Again::AtLeader | Again::Elsewhere))),
+        format!(":beginnings [{}]", beginnings.join(" ")),
+        format!(":schedule\n{}}}", run.schedule().to_edn()),
+    ];
+    stdout::line(lines.join("\n"));
     0
+}
+
+/// Measures CPU starvation until standard input ends, and stores the result in a run's folder.
+pub(super) fn monitor(folder: &Path) -> Result<u8> {
+    let monitor = Monitor::start();
+    std::io::stdin().read_to_end(&mut Vec::new()).context("reading standard input")?;
+    Folder::open(folder)?.write(starvation::FILE, &serde_json::to_string(&monitor.finish())?)?;
+    Ok(0)
+}
+
+/// What [`monitor`] stored. Runs of earlier releases have no such file.
+fn starved(folder: &Folder) -> Result<Vec<Period>> {
+    let path = folder.file(starvation::FILE);
+    if !path.exists() {
+        return Ok(Vec::new());
+    }
+    let read = || Ok::<_, anyhow::Error>(serde_json::from_slice(&fs::read(&path)?)?);
+    read().with_context(|| format!("reading {}", path.display()))
 }
 
 /// The matching rows of the error table, as an EDN set of keywords.
@@ -66,38 +98,98 @@ impl Note {
         number.with_context(|| format!("{NOTE}: :{key} is no whole number above 0"))
     }
 
+    fn items(&self, key: &str) -> &[Value] {
+        self.0.some(key).and_then(Value::items).unwrap_or_default()
+    }
+
     fn texts(&self, key: &str) -> Vec<String> {
-        let items = self.0.some(key).and_then(Value::items).unwrap_or_default();
-        items.iter().filter_map(|item| Some(item.as_str()?.to_owned())).collect()
+        self.items(key).iter().filter_map(|item| Some(item.as_str()?.to_owned())).collect()
+    }
+
+    fn flag(&self, key: &str) -> bool {
+        self.0.some(key).is_some_and(Value::is_truthy)
+    }
+
+    fn conditions(&self, starved: Vec<Period>) -> Result<Conditions> {
+        let steps = |steps: &Value| -> Result<Steps> {
+            let count = |key| Ok::<_, anyhow::Error>(Note(steps.clone()).number(key)?.try_into()?);
+            Ok(Steps { planned: count("planned")?, executed: count("executed")?, ineffective: count("ineffective")? })
+        };
+        let rules = self.0.some("rules").map(|_| self.number("rules")).transpose()?;
+        Ok(Conditions {
+            rules: rules.map_or(Ok(Conditions::default().rules), u32::try_from)?,
+            steps: self.0.some("steps").map(steps).transpose()?,
+            replayed: self.flag("replayed?"),
+            must_overlap: self.flag("must-overlap?"),
+            starved,
+        })
+    }
+
+    /// The verdicts of the checkers that ran in Jepsen.
+    fn checkers(&self) -> Result<Vec<Checker>> {
+        let checker = |entry: &Value| {
+            let validity = match entry.get("valid?") {
+                Some(Value::Bool(true)) => Validity::True,
+                Some(Value::Bool(false)) => Validity::False,
+                Some(other) if other.name() == Some("unknown") => Validity::Unknown,
+                _ => bail!("{NOTE}: {entry} has no verdict"),
+            };
+            let entry = Note(entry.clone());
+            Ok(Checker { name: entry.text("name")?, validity, detail: entry.text("detail")? })
+        };
+        self.items("checkers").iter().map(checker).collect()
     }
 }
 
-/// Judges the history in a folder together with what `run.edn` says that others found, and writes the reports and `verdict.edn`.
-pub(super) fn judge(folder: &Path) -> Result<u8> {
-    let path = folder.join(NOTE);
-    let note = fs::read_to_string(&path).with_context(|| format!("reading {}", path.display()))?;
-    let note = Note(note.parse().map_err(|error| anyhow!("{}: {error}", path.display()))?);
-    let (workload, nemesis) = (note.text("workload")?, note.text("nemesis")?);
-    let recording = history::load(&folder.join("history.edn"))?;
+/// Checks the history in a folder, adds what `run.edn` says that others found, and writes the reports, `verdict.edn` and `result.json`.
+///
+/// A run that crashed has `:crash` in its note, and may have no history. It fails if there is evidence against the service, and is
+/// unknown otherwise.
+pub(super) fn judge(path: &Path) -> Result<u8> {
+    let note_path = path.join(NOTE);
+    let note = fs::read_to_string(&note_path).with_context(|| format!("reading {}", note_path.display()))?;
+    let note = Note(note.parse().map_err(|error| anyhow!("{}: {error}", note_path.display()))?);
+    let folder = Folder::open(path)?;
+    let workload = note.text("workload")?;
+    let nemesis = note.text("nemesis")?;
+    let crash = note.text("crash").ok();
+    let history = folder.file("history.edn");
+    let recording = match &crash {
+        Some(_) if !history.exists() => Recording { ops: Vec::new(), broken_off: None },
+        _ => history::load(&history)?,
+    };
     let ops = &recording.ops;
-    let options = verdict::options(
-        options::workload(&workload).map_err(anyhow::Error::msg)?,
-        options::nemeses(&nemesis).map_err(anyhow::Error::msg)?,
-    );
-    let mut found = judge_ops(ops, &Options { broken_off: recording.broken_off.is_some(), ..options })?;
+    let nodes = note.texts("nodes");
+    let criteria = Criteria {
+        workload: options::workload(&workload).map_err(anyhow::Error::msg)?,
+        nemesis: options::nemeses(&nemesis).map_err(anyhow::Error::msg)?,
+        nodes: nodes.len(),
+        conditions: &note.conditions(starved(&folder)?)?,
+        zero_ms: note.number("zero-ms").unwrap_or(0),
+    };
     let mut troubles =
         Troubles { system: note.texts("violations"), harness: note.texts("doubts"), notes: note.texts("notes") };
-    troubles.harness.extend(recording.trouble());
-    for other in note.0.some("found").and_then(Value::items).unwrap_or_default() {
-        let time = |at: u64| usize::try_from(at).ok().and_then(|at| ops.get(at)).map_or(0, |op| op.time);
-        troubles.system.extend(take_in(&mut found, other, time));
+    let mut found = criteria.judge(&recording, &mut troubles)?;
+    let mut checkers = note.checkers()?;
+    if !checkers.is_empty() {
+        checkers.extend(found.own_checker());
     }
-    let verdict = found.with_troubles(troubles);
+    let is_clean = ops.is_empty() || found.validity == Validity::True;
+    let starvation = starvation::in_history(&criteria.conditions.starved, criteria.zero_ms);
+    for other in note.items("found") {
+        let (id, violation) = finding(other, ops);
+        match starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS).filter(|_| id == "S6") {
+            Some(explained) => troubles.harness.push(explained),
+            None => troubles.system.extend(take_in(&mut found, id, violation)),
+        }
+    }
+    troubles.harness.splice(..0, crash.map(|crash| format!("the run crashed: {crash}")));
+    let verdict = found.with_checkers(checkers).with_troubles(troubles);
     let info = RunInfo {
         title: "JEPSEN REPORT".into(),
         workload,
         nemesis,
-        nodes: note.texts("nodes"),
+        nodes,
         duration_s: ops.last().map_or(0.0, |op| op.time as f64 / 1e9),
         concurrency: note.number("concurrency")?.try_into()?,
         seed: note.number("seed")?,
@@ -105,49 +197,50 @@ pub(super) fn judge(folder: &Path) -> Result<u8> {
         repro: note.text("command")?,
         stored: true,
     };
-    let zero = UNIX_EPOCH + Duration::from_millis(note.number("zero-ms").unwrap_or(0));
+    let retryable = note.flag("retryable?") && is_clean && verdict.validity != Validity::False;
+    let result = RunResult { retryable, ..RunResult::new(&info, &verdict) };
+    let zero = UNIX_EPOCH + Duration::from_millis(criteria.zero_ms);
     let log = |node: &String| {
-        let lines = logs::timed_lines(&folder.join(node).join("gossip-worker.log"), zero);
+        let lines = logs::timed_lines(&folder.file(node).join("gossip-worker.log"), zero);
         NodeLog { node: node.clone(), lines: lines.unwrap_or_else(|error| vec![(0, format!("{error:#}"))]) }
     };
     let logs: Vec<NodeLog> = info.nodes.iter().map(log).collect();
     let report = text(&info, &verdict, ops);
-    // The verdict first: what cannot be stored must not take it along.
+    // Printed first, so that a full disk cannot hide the verdict.
     stdout::text(&report);
-    let files = [
-        ("report.txt", report),
-        ("verdict.edn", results_edn(&info, &verdict)),
-        ("report.html", html(&info, &verdict, ops, &logs)?),
-    ];
-    for (name, content) in files {
-        let path = folder.join(name);
-        fs::write(&path, content).with_context(|| format!("writing {}", path.display()))?;
+    folder.keep_original_reports()?;
+    folder.write("report.txt", &report)?;
+    folder.write("verdict.edn", &results_edn(&info, &verdict))?;
+    folder.write(result::FILE, &result.to_json()?)?;
+    folder.write("report.html", &html(&info, &verdict, ops, &logs)?)?;
+    if let Ok(file) = note.text("result-file") {
+        let copy = RunResult { folder: Some(note.text("folder")?.into()), ..result };
+        fs::write(&file, copy.to_json()?).with_context(|| format!("writing {file}"))?;
     }
     Ok(verdict.validity.exit_code())
 }
 
-/// Adds another checker's finding, `{:id "S1" :message "..." :at [3 8]}`, to the check with that id. Returns it as a line of text
-/// if there is no such check.
-fn take_in(verdict: &mut Verdict, other: &Value, time: impl Fn(u64) -> i64) -> Option<String> {
+/// Reads another checker's finding, `{:id "S1" :message "..." :at [3 8]}`.
+fn finding<'a>(other: &'a Value, ops: &[Op]) -> (&'a str, Violation) {
     let text = |key| other.some(key).and_then(Value::as_str).unwrap_or("?");
-    let mut ops: Vec<u64> = other
-        .some("at")
-        .and_then(Value::items)
-        .unwrap_or_default()
-        .iter()
-        .filter_map(|at| at.as_i64()?.try_into().ok())
-        .collect();
-    ops.sort_unstable();
-    let violation = Violation { message: text("message").into(), time: ops.last().map_or(0, |at| time(*at)), ops };
+    let at = other.some("at").and_then(Value::items).unwrap_or_default();
+    let mut at: Vec<u64> = at.iter().filter_map(|index| index.as_i64()?.try_into().ok()).collect();
+    at.sort_unstable();
+    let last = at.last().and_then(|index| ops.get(usize::try_from(*index).ok()?));
+    (text("id"), Violation { message: text("message").into(), time: last.map_or(0, |op| op.time), ops: at })
+}
+
+/// Adds a violation to the check with that id. Returns it as a line of text if there is no such check.
+fn take_in(verdict: &mut Verdict, id: &str, violation: Violation) -> Option<String> {
     verdict.validity = Validity::False;
-    if let Some(check) = verdict.checks.iter_mut().find(|check| check.id.id() == text("id")) {
+    if let Some(check) = verdict.checks.iter_mut().find(|check| check.id.id() == id) {
         check.validity = Validity::False;
         check.violations.push(violation);
-    } else if let Some(search) = verdict.linearizability.as_mut().filter(|_| text("id") == "L") {
+    } else if let Some(search) = verdict.linearizability.as_mut().filter(|_| id == "L") {
         search.validity = Validity::False;
         search.anomalies.push(violation);
     } else {
-        return Some(format!("VIOLATION {}: {}", text("id"), violation.message));
+        return Some(format!("VIOLATION {id}: {}", violation.message));
     }
     None
 }
@@ -162,18 +255,25 @@ mod tests {
 
     /// The report and the verdict of a run whose `run.edn` ends so.
     fn judged(more: &str) -> (String, String) {
+        let (report, verdict, _) = judged_with(Some(HISTORY), more);
+        (report, verdict)
+    }
+
+    fn judged_with(history: Option<&str>, more: &str) -> (String, String, RunResult) {
         let folder = tempfile::tempdir().unwrap();
         let note = format!(
             "{{:workload \"full-lifecycle\" :nemesis \"kill-random-node\" :nodes [\"a\"] :seed 7 :concurrency 3 :digest \"d\" \
              :command \"lein run test\" {more}}}"
         );
-        fs::write(folder.path().join("history.edn"), HISTORY).unwrap();
+        history.inspect(|history| fs::write(folder.path().join("history.edn"), history).unwrap());
         fs::write(folder.path().join(NOTE), note).unwrap();
+        fs::write(folder.path().join(starvation::FILE), r#"[{"from_ms": 5000, "to_ms": 9000, "slowdown": 4}]"#)
+            .unwrap();
         let code = judge(folder.path()).unwrap();
         let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
         assert_eq!(code == 1, read("verdict.edn").starts_with("{:valid? false"), "the exit code tells the verdict");
         assert!(read("report.html").contains("full-lifecycle"));
-        (read("report.txt"), read("verdict.edn"))
+        (read("report.txt"), read("verdict.edn"), serde_json::from_str(&read(result::FILE)).unwrap())
     }
 
     #[test]
@@ -186,6 +286,44 @@ mod tests {
         }
         assert!(judged(":violations [\"n1 ended by itself\"]").0.contains("Result: FAIL"));
         assert!(judged(":doubts [\"no log of n1\"]").0.contains("no log of n1"));
+    }
+
+    #[test]
+    fn each_checker_is_listed_and_can_fail_the_run() {
+        let checkers = r#":checkers [{:name "Knossos" :valid? false :detail "2 shards"} {:name "Elle" :valid? :unknown :detail "timed out"}]"#;
+        let (report, _, result) = judged_with(Some(HISTORY), checkers);
+        for line in
+            ["Result: FAIL", "  Knossos        FAIL     2 shards", "  Elle           UNKNOWN  timed out", "\n  wgl "]
+        {
+            assert!(report.contains(line), "{report}");
+        }
+        assert!(result.reasons.contains(&"Elle unknown: timed out".to_owned()), "{result:?}");
+    }
+
+    #[test]
+    fn starvation_excuses_only_a_missed_deadline() {
+        let verdict = |id: &str| {
+            judged_with(Some(HISTORY), &format!(r#":zero-ms 6000 :found [{{:id "{id}" :message "seen" :at [1]}}]"#))
+                .2
+                .verdict
+        };
+        assert_eq!((verdict("S6"), verdict("S1")), (result::Status::Unknown, result::Status::Fail));
+    }
+
+    #[test]
+    fn a_crashed_run_is_retryable_only_if_nothing_points_at_the_service() {
+        use result::Status::{Fail, Unknown};
+        let ssh = r#":crash "n1 is not reached" :retryable? true"#;
+        for (history, note, expected) in [
+            (None, ssh.to_owned(), (Unknown, true)),
+            (None, r#":crash "n1 did not serve""#.to_owned(), (Unknown, false)),
+            (None, format!(r#"{ssh} :violations ["n1 ended by itself"]"#), (Fail, false)),
+            (Some(HISTORY), ssh.to_owned(), (Unknown, false)),
+        ] {
+            let (report, _, result) = judged_with(history, &note);
+            assert_eq!((result.verdict, result.retryable), expected, "{report}");
+            assert!(report.contains("the run crashed: n1 "), "{report}");
+        }
     }
 
     #[test]

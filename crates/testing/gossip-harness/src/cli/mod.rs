@@ -82,6 +82,12 @@ pub enum Command {
         /// The run's folder, with its history.edn and run.edn
         folder: PathBuf,
     },
+    /// Measure CPU starvation for the Jepsen tier, until standard input ends
+    #[command(hide = true)]
+    Monitor {
+        /// The run's folder
+        folder: PathBuf,
+    },
     /// Make files to scan on a node of the Jepsen tier, and print the truth about them
     #[command(hide = true)]
     Plant {
@@ -128,6 +134,7 @@ async fn run(cli: Cli) -> u8 {
         Command::Check { file, gossip_bound } => Ok(check(&file, gossip_bound)),
         Command::Plan(args) => Ok(jepsen::plan(&args)),
         Command::Judge { folder } => jepsen::judge(&folder),
+        Command::Monitor { folder } => jepsen::monitor(&folder),
         Command::Plant { folder, scan, seed } => scan::plant(&folder, &scan, seed).map(print),
         Command::Scanned { results, scan, cluster } => scan::outcome(&cluster, &scan, &results).await.map(print),
         Command::List => Ok(list()),

@@ -1,14 +1,13 @@
 //! The options of a run, and why some are refused before anything starts.
 
-use std::borrow::Cow;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::path::PathBuf;
 
 use clap::Args;
 
 use crate::rng::fresh_seed;
-use crate::scan;
-use crate::schedule::{self, Nemesis, Schedule, Shape, cycle_ms};
+use crate::schedule::{Nemesis, Planner, Schedule, node_name};
+use crate::spec::{MAX_TIME_LIMIT_S, Replay};
+pub use crate::spec::{Spec, quoted};
 use crate::workload::Kind;
 
 /// As typed.
@@ -17,7 +16,7 @@ pub struct RunArgs {
     /// What the workers do
     #[arg(long, env = "GOSSIP_VERIFY_WORKLOAD", default_value = "lease-exclusivity")]
     pub workload: String,
-    /// The faults to inject; a list such as kill,partition alternates them [default: depends on the workload]
+    /// The faults to inject; a list such as kill,partition alternates them, unless --overlap is set [default: depends on the workload]
     #[arg(long, env = "GOSSIP_VERIFY_NEMESIS")]
     pub nemesis: Option<String>,
     #[command(flatten)]
@@ -48,6 +47,24 @@ pub struct CommonArgs {
     /// Only these faults of the schedule, by number from 0 [default: all]
     #[arg(long, value_delimiter = ',')]
     pub faults: Option<Vec<usize>>,
+    /// The mean length of each fault and of the pause after it, in seconds [default: one to two leases]
+    #[arg(long, value_name = "SECONDS", value_parser = interval_ms)]
+    pub nemesis_interval: Option<u64>,
+    /// Schedule the nemeses of a list independently, so that their faults overlap
+    #[arg(long)]
+    pub overlap: bool,
+    /// Make some faults last 45 s, longer than log compaction and the failure detector take
+    #[arg(long)]
+    pub long_faults: bool,
+    /// The planner of `combined`; 1 repeats a seed from a reproduction line that names no planner
+    #[arg(long, value_name = "VERSION", default_value_t = Planner::NEWEST, value_parser = clap::value_parser!(u32).range(1..=i64::from(Planner::NEWEST)))]
+    pub planner: u32,
+    /// Inject the faults of this schedule.edn instead of planning them
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["nemesis_interval", "overlap", "long_faults"])]
+    pub schedule: Option<PathBuf>,
+    /// The names by which --schedule refers to the nodes [default: n1, n2, ...]
+    #[arg(long, hide = true, value_delimiter = ',')]
+    pub node_names: Option<Vec<String>>,
     /// Plants a bug in every node, or in every scanner: needs a gossip-worker, or a gossip-scan, built with the feature `mutants`
     #[arg(long)]
     pub mutant: Option<String>,
@@ -62,37 +79,6 @@ pub struct CommonArgs {
     pub tls: bool,
     /// Where results go
     #[arg(long, env = "GOSSIP_STORE", default_value = "store")]
-    pub store: PathBuf,
-}
-
-/// A run that makes sense.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Spec {
-    /// What the workers do.
-    pub workload: Kind,
-    /// What goes wrong meanwhile.
-    pub nemesis: Nemesis,
-    /// Nodes of the cluster.
-    pub nodes: usize,
-    /// Seconds of load.
-    pub time_limit: u64,
-    /// Workers.
-    pub concurrency: usize,
-    /// Operations a second over all workers.
-    pub rate: f64,
-    /// The seed of everything that is drawn.
-    pub seed: u64,
-    /// Only these faults of the schedule, by number.
-    pub faults: Option<Vec<usize>>,
-    /// The planted bug.
-    pub mutant: Option<String>,
-    /// The node's binary, if named.
-    pub worker: Option<PathBuf>,
-    /// The older build with which the nodes begin.
-    pub old_bin: Option<PathBuf>,
-    /// Whether nodes and load speak TLS.
-    pub tls: bool,
-    /// Where results go.
     pub store: PathBuf,
 }
 
@@ -129,6 +115,13 @@ impl CommonArgs {
             rate: self.rate,
             seed,
             faults: self.faults.clone(),
+            planner: Planner {
+                version: self.planner,
+                interval_ms: self.nemesis_interval,
+                overlap: self.overlap,
+                long_faults: self.long_faults,
+            },
+            replay: self.replay()?,
             mutant: self.mutant.clone(),
             worker: self.worker.clone(),
             old_bin: self.old_bin.clone(),
@@ -138,175 +131,21 @@ impl CommonArgs {
         spec.check()?;
         Ok(spec)
     }
-}
 
-/// Operations a second, least and most.
-const RATES: (f64, f64) = (0.01, 1_000_000.0);
-/// Seconds of load.
-const LONGEST_S: u64 = 7 * 24 * 3600;
-
-impl Spec {
-    /// The node's binary.
-    ///
-    /// # Errors
-    /// This program's own folder cannot be found.
-    pub fn binary(&self) -> Result<PathBuf, String> {
-        if let Some(path) = &self.worker {
-            return Ok(path.clone());
-        }
-        let own = std::env::current_exe().map_err(|error| format!("finding this program's own folder: {error}"))?;
-        Ok(own.with_file_name("gossip-worker"))
-    }
-
-    /// Whether the node's binary runs, and holds the bug that is to be planted. Nothing stays behind.
-    ///
-    /// # Errors
-    /// As [`RunArgs::spec`].
-    pub fn probe(&self) -> Result<(), String> {
-        let binary = self.binary()?;
-        let builds = [("--worker", Some(&binary)), ("--old-bin", self.old_bin.as_ref())];
-        for (option, build) in builds.into_iter().filter_map(|(option, build)| Some((option, build?))) {
-            let answer = ask(option, build, &["--version"])?;
-            // A script around it may have nothing to say.
-            let other = !answer.stdout.is_empty() && !answer.stdout.starts_with(b"gossip-worker ");
-            if !answer.status.success() || other {
-                return Err(format!("{option} {}: is no gossip-worker", build.display()));
-            }
-        }
-        let scanner = scan::binary(&binary);
-        if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
-            return Err(format!("--worker {}: the gossip-scan beside it does not run", binary.display()));
-        }
-        let Some(mutant) = &self.mutant else { return Ok(()) };
-        let (binary, command) = if scan::is_of_scanner(mutant) { (scanner, &["work"][..]) } else { (binary, &[][..]) };
-        let answer = ask("--worker", &binary, &[command, &["--mutant", mutant, "--help"]].concat())?;
-        if answer.status.success() {
-            return Ok(());
-        }
-        let complaint = String::from_utf8_lossy(&answer.stderr);
-        if complaint.contains("invalid value") {
-            return Err(format!("--mutant {mutant}: {} holds no such bug", binary.display()));
-        }
-        Err(format!(
-            "--mutant {mutant}: {} holds no planted bugs: build one with `--features mutants` and name it by --worker",
-            binary.display()
-        ))
-    }
-
-    /// Which of the schedule's `planned` faults are carried out.
-    pub fn kept_faults(&self, planned: usize) -> Vec<usize> {
-        self.faults.clone().unwrap_or_else(|| (0..planned).collect())
-    }
-
-    /// Whether it makes sense.
-    ///
-    /// # Errors
-    /// As [`RunArgs::spec`].
-    pub fn check(&self) -> Result<(), String> {
-        let (workload, nemesis) = (self.workload.name(), self.nemesis.name());
-        if !matches!(self.nodes, 1 | 3 | 5) {
-            return Err(format!("--nodes {}: a cluster has 1, 3 or 5 nodes", self.nodes));
-        }
-        if self.nodes == 1 && self.nemesis.needs_peers() {
-            return Err(format!("--nodes 1: {nemesis} needs nodes that can be parted; use 3 or 5"));
-        }
-        if self.nodes == 1 && self.workload == Kind::GossipConvergence {
-            return Err(format!("--nodes 1: {workload} needs nodes that talk to each other; use 3 or 5"));
-        }
-        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
-            && self.workload != Kind::ScanExactlyOnce
-        {
-            return Err(format!("--mutant {mutant}: shows under --workload scan-exactly-once alone"));
-        }
-        let least = self.workload.min_concurrency();
-        if self.concurrency < least {
-            return Err(format!("--concurrency {}: {workload} needs at least {least}", self.concurrency));
-        }
-        if self.concurrency > 1_000 {
-            return Err(format!("--concurrency {}: at most 1000", self.concurrency));
-        }
-        if !(RATES.0..=RATES.1).contains(&self.rate) {
-            return Err(format!("--rate {}: must be from {} to {}", self.rate, RATES.0, RATES.1));
-        }
-        if self.time_limit > LONGEST_S {
-            return Err(format!("--time-limit {}: at most {LONGEST_S}, a week", self.time_limit));
-        }
-        if self.nemesis.parts().contains(&Nemesis::Upgrade) != self.old_bin.is_some() {
-            return Err(format!("--nemesis {nemesis}: upgrade and --old-bin, the older build, go together"));
-        }
-        if self.tls && self.old_bin.is_some() {
-            return Err("--tls: the released build of --old-bin speaks none".into());
-        }
-        let cycle = cycle_ms(self.nemesis, self.workload.lease_ms()).div_ceil(1000);
-        if self.time_limit < cycle {
-            return Err(format!(
-                "--time-limit {}: one fault of {nemesis} and its end take up to {cycle} s",
-                self.time_limit
-            ));
-        }
-        if let Some(most) = self.faults.iter().flatten().max() {
-            let planned = self.schedule().faults();
-            if *most >= planned {
-                return Err(format!("--faults {most}: this run has {planned} faults, counted from 0"));
-            }
-        }
-        Ok(())
-    }
-
-    /// The command that repeats this run.
-    pub fn command(&self) -> String {
-        let mut line = format!(
-            "gossip-verify test --nodes {} --workload {} --nemesis {} --time-limit {} --concurrency {} --rate {} --test-seed {}",
-            self.nodes,
-            self.workload.name(),
-            self.nemesis.name(),
-            self.time_limit,
-            self.concurrency,
-            self.rate,
-            self.seed
-        );
-        if let Some(faults) = &self.faults {
-            let numbers: Vec<String> = faults.iter().map(usize::to_string).collect();
-            line += &format!(" --faults {}", numbers.join(","));
-        }
-        if let Some(mutant) = &self.mutant {
-            line += &format!(" --mutant {}", quoted(mutant.as_ref()));
-        }
-        if let Some(worker) = &self.worker {
-            line += &format!(" --worker {}", quoted(worker));
-        }
-        if let Some(old_bin) = &self.old_bin {
-            line += &format!(" --old-bin {}", quoted(old_bin));
-        }
-        if self.tls {
-            line += " --tls";
-        }
-        line
-    }
-
-    /// Everything that its nemesis would do if all faults were kept.
-    pub fn schedule(&self) -> Schedule {
-        let shape = Shape {
-            nodes: self.nodes,
-            workers: self.concurrency,
-            time_limit_ms: self.time_limit * 1000,
-            lease_ms: self.workload.lease_ms(),
-        };
-        schedule::build(self.nemesis, self.seed, shape)
+    fn replay(&self) -> Result<Option<Replay>, String> {
+        let Some(path) = &self.schedule else { return Ok(None) };
+        // `Spec::check` rejects a larger cluster.
+        let names = self.node_names.clone().unwrap_or_else(|| (0..self.nodes.min(5)).map(node_name).collect());
+        let schedule = Schedule::read(path, &names, self.concurrency)
+            .map_err(|error| format!("--schedule {}: {error:#}", path.display()))?;
+        Ok(Some(Replay { path: path.clone(), schedule }))
     }
 }
 
-fn ask(option: &str, binary: &Path, arguments: &[&str]) -> Result<Output, String> {
-    let answer = Command::new(binary).args(arguments).stdin(Stdio::null()).output();
-    answer.map_err(|error| format!("{option} {}: {error}: build it, or name it", binary.display()))
-}
-
-/// A path as a shell takes it for one word, and for no option.
-pub fn quoted(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    let text = if text.starts_with('-') { format!("./{text}") } else { text.into_owned() };
-    // No path holds a NUL, which no shell can take.
-    shlex::try_quote(&text).map_or_else(|_| text.clone(), Cow::into_owned)
+fn interval_ms(seconds: &str) -> Result<u64, String> {
+    let allowed = 0.1..=MAX_TIME_LIMIT_S as f64;
+    let seconds = seconds.parse::<f64>().ok().filter(|seconds| allowed.contains(seconds));
+    seconds.map(|seconds| (seconds * 1000.0).round() as u64).ok_or(format!("must be from 0.1 to {MAX_TIME_LIMIT_S}"))
 }
 
 /// The workload of this name.
@@ -390,6 +229,10 @@ mod tests {
             ("--nemesis upgrade", "--old-bin"),
             ("--tls --nemesis upgrade --old-bin target/released/gossip-worker", "--tls"),
             ("--nemesis kill --old-bin target/released/gossip-worker", "--old-bin"),
+            ("--long-faults", "--time-limit 45"),
+            ("--nemesis-interval 60", "--time-limit 45"),
+            ("--nemesis combined,kill --planner 1 --overlap", "--overlap"),
+            ("--schedule /nonexistent", "--schedule /nonexistent"),
             ("--faults 0,99", "--faults 99"),
             ("--nemesis none --faults 0", "has 0 faults"),
         ] {
@@ -422,6 +265,25 @@ mod tests {
                 .unwrap();
         let again = first.command();
         assert_eq!(spec(again.strip_prefix("gossip-verify test ").unwrap()).unwrap(), first);
+    }
+
+    #[test]
+    fn the_printed_command_names_the_planner_and_its_options() {
+        let folder = tempfile::tempdir().unwrap();
+        let stored = folder.path().join("schedule.edn");
+        std::fs::write(&stored, spec("--nemesis combined").unwrap().schedule().to_edn()).unwrap();
+        for (line, printed) in [
+            ("--nemesis combined", "--planner 2"),
+            ("--nemesis combined --planner 1", "--planner 1"),
+            ("--nemesis kill,pause --overlap --long-faults --nemesis-interval 2.5 --time-limit 200", "-interval 2.5"),
+            (&format!("--schedule {}", stored.display()), "--schedule"),
+        ] {
+            let first = spec(line).unwrap();
+            assert!(first.command().contains(printed), "{}", first.command());
+            assert_eq!(spec(first.command().strip_prefix("gossip-verify test ").unwrap()).unwrap(), first);
+        }
+        let error = spec(&format!("--schedule {} --time-limit 10", stored.display())).unwrap_err();
+        assert!(error.starts_with("--time-limit 10: the last step"), "{error}");
     }
 
     #[test]

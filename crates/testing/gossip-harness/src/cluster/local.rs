@@ -1,6 +1,7 @@
 //! A cluster under test: nodes, the links between them, and what a nemesis can do to both.
 
 mod folders;
+mod members;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -11,6 +12,7 @@ use anyhow::{Context, Result, bail};
 use gossip_client::{Client, Options, Tls};
 use tokio::time::sleep;
 
+use self::members::Membership;
 use super::certs::Certs;
 use super::{Environment, Port, Process, Watchdog, Wiring};
 use crate::logs;
@@ -28,9 +30,6 @@ pub struct NodeEnded {
     /// What the machine lacked then.
     pub lack: Option<String>,
 }
-
-/// How long a membership change waits for a leader.
-const CHANGE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// How long a node may take to stop.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
@@ -63,10 +62,14 @@ pub struct Node {
     port: Port,
     data: PathBuf,
     clock: PathBuf,
-    /// Taken out of the group, or about to be: it stops by itself then, and only [`Cluster::grow`] starts it, as a new member.
-    out: bool,
-    /// Its disk does not hold what it wrote: it can only come back empty.
-    damaged: bool,
+    membership: Membership,
+}
+
+impl Node {
+    /// Whether it is removed from the group, or about to be. It then stops by itself, and only [`Cluster::grow`] starts it.
+    fn is_out(&self) -> bool {
+        self.membership != Membership::Member
+    }
 }
 
 /// The cluster.
@@ -78,6 +81,8 @@ pub struct Cluster {
     pub wiring: Wiring,
     /// With what clients show who they are.
     pub tls: Option<Tls>,
+    /// The nodes that did not stop in time.
+    pub stop_timeouts: Vec<String>,
     certs: Option<Certs>,
     plan: Plan,
     /// The harness's own way to the nodes, past every proxy: its questions must not count as what a fault did to the load.
@@ -115,7 +120,7 @@ impl Cluster {
             let binary = plan.older.as_ref().unwrap_or(&plan.binary).clone();
             let process = Process::new(name.clone(), binary, Vec::new(), log, Arc::clone(&dog));
             let (data, clock) = (folder.path().join(&name), folder.path().join(format!("{name}.clock")));
-            Ok(Node { name, address, process, port, data, clock, out: false, damaged: false })
+            Ok(Node { name, address, process, port, data, clock, membership: Membership::Member })
         };
         let nodes = ports.into_iter().enumerate().map(node).collect::<Result<Vec<_>>>()?;
         let addresses = real.iter().map(SocketAddr::to_string).collect();
@@ -126,8 +131,19 @@ impl Cluster {
         let options = Options { attempt, deadline, ..Options::default() };
         let client = Client::lazy_tls(addresses, options, tls.clone())?;
         let deaths = Vec::new();
-        let mut cluster =
-            Cluster { nodes, wiring, tls, certs, plan, client, deaths, machine, lack: None, _folder: folder };
+        let mut cluster = Cluster {
+            nodes,
+            wiring,
+            tls,
+            stop_timeouts: Vec::new(),
+            certs,
+            plan,
+            client,
+            deaths,
+            machine,
+            lack: None,
+            _folder: folder,
+        };
         let founders = cluster.founders();
         for number in 0..cluster.nodes.len() {
             let arguments = cluster.arguments(number, &["--peers", &founders]);
@@ -183,28 +199,6 @@ impl Cluster {
         self.client.pinned(&format!("{}:{}", Ipv4Addr::LOCALHOST, self.nodes[number].port.number()))
     }
 
-    /// A client for the leader. Without a leader, it follows redirects, which go through the proxies.
-    async fn at_leader(&self) -> Client {
-        self.leader().await.map_or_else(|| self.client.clone(), |leader| self.direct(leader))
-    }
-
-    /// Asks the leader for a change. A node that is to go hands its leadership on and refuses: then it is for the next leader.
-    async fn change<T, F>(&self, ask: impl Fn(Client) -> F) -> Result<T, gossip_client::Error>
-    where
-        F: Future<Output = Result<T, gossip_client::Error>>,
-    {
-        let start = Instant::now();
-        loop {
-            let outcome = ask(self.at_leader().await).await;
-            let elsewhere =
-                |e: &gossip_client::Error| e.definite && matches!(&e.reason[..], "NOT_LEADER" | "UNREACHABLE");
-            if !outcome.as_ref().is_err_and(elsewhere) || start.elapsed() > CHANGE_PATIENCE {
-                return outcome;
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
-    }
-
     /// The number of the node that leads, as the nodes themselves see it.
     pub async fn leader(&self) -> Option<usize> {
         let asked = (0..self.nodes.len()).map(|number| async move {
@@ -256,7 +250,7 @@ impl Cluster {
     fn note_deaths(&mut self) {
         for node in &mut self.nodes {
             // A removed node's end is asked for; a panic on the way stands in its log.
-            let Some(death) = node.process.take_death().filter(|_| !node.out) else { continue };
+            let Some(death) = node.process.take_death().filter(|_| !node.is_out()) else { continue };
             if self.lack.is_none() {
                 self.lack =
                     if is_lack(&death) { Some(death.clone()) } else { self.machine.lack(death.contains("signal: 9")) };
@@ -294,7 +288,7 @@ impl Cluster {
         self.note_deaths();
         let mut started = Vec::new();
         for (number, node) in self.nodes.iter_mut().enumerate() {
-            if !node.out && !node.process.is_up() {
+            if !node.is_out() && !node.process.is_up() {
                 node.process.start()?;
                 started.push(number);
             }
@@ -335,6 +329,16 @@ impl Cluster {
 
     fn log(&self, number: usize) -> PathBuf {
         self.plan.logs.join(format!("{}.log", self.nodes[number].name))
+    }
+
+    /// Whether this node's process exists, paused or not.
+    pub fn is_up(&mut self, number: usize) -> bool {
+        self.nodes[number].process.is_up()
+    }
+
+    /// Whether a member of the group is killed or paused.
+    pub fn lacks_a_member(&mut self) -> bool {
+        (0..self.nodes.len()).any(|number| !self.nodes[number].is_out() && !self.is_running(number))
     }
 
     /// Whether this node runs and is not stopped.
@@ -379,81 +383,6 @@ impl Cluster {
         std::fs::rename(&fresh, path).with_context(|| format!("writing {}", path.display()))
     }
 
-    /// Takes a node out of the group, then stops it and forgets its data.
-    ///
-    /// # Errors
-    /// The group did not do it in time.
-    pub async fn shrink(&mut self, number: usize) -> Result<()> {
-        let name = self.nodes[number].name.clone();
-        self.note_deaths();
-        self.nodes[number].out = true;
-        // An error may have taken effect all the same: `grow` asks the group which it was.
-        let removed = self.change(|leader| {
-            let name = &name;
-            async move { leader.remove_node(name).await }
-        });
-        removed.await.with_context(|| format!("removing {name}"))?;
-        self.empty(number).await
-    }
-
-    /// Stops a removed node and forgets its data: started on it, the node would be a member that the group no longer knows.
-    async fn empty(&mut self, number: usize) -> Result<()> {
-        let node = &mut self.nodes[number];
-        if node.process.is_up() {
-            // It may be about to stop by itself, being removed: both are well.
-            let _ = node.process.terminate(Duration::from_secs(5)).await;
-        }
-        let _ = node.process.take_death();
-        node.damaged = false;
-        match std::fs::remove_dir_all(&node.data) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(error).with_context(|| format!("emptying {}", node.data.display()))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Brings back, empty, every node that was taken out. Answers which.
-    ///
-    /// # Errors
-    /// The group did not do it in time.
-    pub async fn grow(&mut self) -> Result<Vec<usize>> {
-        let members = self.at_leader().await.members().await.context("asking for the members")?;
-        let mut grown = Vec::new();
-        for number in (0..self.nodes.len()).filter(|&number| self.nodes[number].out).collect::<Vec<_>>() {
-            let (name, address) = (self.nodes[number].name.clone(), self.nodes[number].address.to_string());
-            let mut listed = members.iter().any(|member| member.node == name);
-            if listed && self.nodes[number].damaged {
-                // The outcome of its removal is unknown.
-                self.shrink(number).await?;
-                listed = false;
-            }
-            if listed && self.nodes[number].process.is_up() {
-                // The removal never happened.
-                self.nodes[number].out = false;
-                continue;
-            }
-            // Listed and down: it was added before, and the answer was lost.
-            if !listed {
-                self.empty(number).await?;
-                let added = self.change(|leader| {
-                    let (name, address) = (&name, &address);
-                    async move { leader.add_node(name, address).await }
-                });
-                added.await.with_context(|| format!("adding {name}"))?;
-            }
-            let others: Vec<_> =
-                self.nodes.iter().filter(|node| node.name != name).map(|node| node.address.to_string()).collect();
-            let arguments = self.arguments(number, &["--advertise", &address, "--join", &others.join(",")]);
-            let node = &mut self.nodes[number];
-            node.process.set_arguments(arguments);
-            node.process.start()?;
-            node.out = false;
-            grown.push(number);
-        }
-        Ok(grown)
-    }
-
     /// Stops every node cleanly.
     pub async fn stop(&mut self) {
         self.note_deaths();
@@ -461,7 +390,7 @@ impl Cluster {
             if node.process.is_up()
                 && let Err(error) = node.process.terminate(STOP_PATIENCE).await
             {
-                self.deaths.push(format!("{}: {error:#}", node.name));
+                self.stop_timeouts.push(format!("{}: {error:#}", node.name));
             }
         }
     }

@@ -50,12 +50,11 @@ impl Wiring {
         self.clients.clone()
     }
 
-    /// Spoils what flows from a node to a node wherever `cut(from, to)` says so, and mends every other peer link. Messages flow
-    /// on both links of a pair: on the one that their sender dialled, and back on the one that their receiver dialled.
+    /// Applies a fault to the connections that `from` opens to `to` wherever `cut(from, to)` says so, and repairs all others. A node
+    /// sends its messages only over connections that it opened, so a one-way cut leaves the other direction working.
     pub fn spoil(&self, way: Way, cut: impl Fn(usize, usize) -> bool) {
         for (&(from, to), link) in &self.peers {
-            let pick = |hit: bool| if hit { way } else { Way::Pass };
-            link.set(Rule { forward: pick(cut(from, to)), backward: pick(cut(to, from)) });
+            link.set(Rule::both(if cut(from, to) { way } else { Way::Pass }));
         }
     }
 
@@ -80,7 +79,7 @@ impl Wiring {
 
     /// How often a fault took an effect so far on the links that carry what `cut` stops.
     pub fn effects(&self, cut: impl Fn(usize, usize) -> bool) -> u64 {
-        let hit = self.peers.iter().filter(|((from, to), _)| cut(*from, *to) || cut(*to, *from));
+        let hit = self.peers.iter().filter(|((from, to), _)| cut(*from, *to));
         hit.map(|(_, link)| link.counters().effects()).sum()
     }
 
@@ -98,5 +97,33 @@ impl From<How> for Way {
             How::Delay { millis } => Way::Delay(Duration::from_millis(millis)),
             How::Throttle { bytes_per_second } => Way::Throttle(bytes_per_second),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_one_way_cut_leaves_the_connections_of_the_other_side_working() {
+        let nodes = [TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap()];
+        let wiring = Wiring::open(&nodes.each_ref().map(|node| node.local_addr().unwrap()), true, false).await.unwrap();
+        let cut = |from, _| from == 0;
+        wiring.spoil(Way::Drop, cut);
+
+        let mut opened = TcpStream::connect(wiring.via(1, 0).unwrap()).await.unwrap();
+        let (mut accepted, _) = nodes[0].accept().await.unwrap();
+        opened.write_u8(1).await.unwrap();
+        assert_eq!(accepted.read_u8().await.unwrap(), 1);
+        accepted.write_u8(2).await.unwrap();
+        let response = tokio::time::timeout(Duration::from_secs(30), opened.read_u8()).await;
+        assert_eq!(response.expect("the response passes").unwrap(), 2);
+        assert_eq!(wiring.effects(cut), 0);
+
+        let _blocked = TcpStream::connect(wiring.via(0, 1).unwrap()).await.unwrap();
+        assert!(tokio::time::timeout(Duration::from_millis(200), nodes[1].accept()).await.is_err());
     }
 }

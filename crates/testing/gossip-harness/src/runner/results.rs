@@ -6,19 +6,21 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use gossip_check::history::{self, Recording};
-use gossip_check::judge::{Options, Troubles, judge};
+use gossip_check::judge::Troubles;
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Run};
-use crate::cli::options::{self, Spec};
+use crate::cli::options;
 use crate::history_file::HistoryFile;
 use crate::logs;
 use crate::recorder::Recorder;
 use crate::result::{self, RunResult};
-use crate::schedule::node_name;
+use crate::schedule::{Planner, node_name};
+use crate::spec::Spec;
+use crate::starvation::unix_ms;
 use crate::store::Folder;
-use crate::verdict;
+use crate::verdict::{Conditions, Criteria};
 
 /// How long it was, and when the recorder's zero was.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +52,10 @@ struct Note {
     old_bin: Option<PathBuf>,
     #[serde(default)]
     tls: bool,
+    #[serde(default)]
+    reproduction: Option<String>,
+    #[serde(default)]
+    conditions: Conditions,
     schedule_digest: String,
     load_seconds: f64,
     /// Of the history's zero, since 1970.
@@ -68,9 +74,8 @@ fn yes() -> bool {
     true
 }
 
-fn note(run: &Run, troubles: &Troubles, times: Times, ended: bool) -> Result<String> {
+fn note(run: &Run, conditions: &Conditions, troubles: &Troubles, times: Times, ended: bool) -> Result<String> {
     let spec = &run.spec;
-    let wall = times.wall.duration_since(UNIX_EPOCH).unwrap_or_default();
     let note = Note {
         workload: spec.workload.name().into(),
         nemesis: spec.nemesis.name().into(),
@@ -84,9 +89,11 @@ fn note(run: &Run, troubles: &Troubles, times: Times, ended: bool) -> Result<Str
         worker: spec.worker.clone(),
         old_bin: spec.old_bin.clone(),
         tls: spec.tls,
+        reproduction: Some(run.command.clone()),
+        conditions: conditions.clone(),
         schedule_digest: run.digest.clone(),
         load_seconds: times.seconds,
-        wall_ms: u64::try_from(wall.as_millis())?,
+        wall_ms: unix_ms(times.wall),
         trouble_of_nodes: troubles.system.clone(),
         trouble_of_harness: troubles.harness.clone(),
         measured: troubles.notes.clone(),
@@ -95,8 +102,18 @@ fn note(run: &Run, troubles: &Troubles, times: Times, ended: bool) -> Result<Str
     Ok(serde_json::to_string_pretty(&note)? + "\n")
 }
 
-/// The run that a folder's note describes, and whether it came to its end.
-pub(super) fn recall(folder: &Folder) -> Result<(Run, Troubles, Times, bool)> {
+/// A stored run.
+pub(super) struct Recalled {
+    pub(super) run: Run,
+    pub(super) troubles: Troubles,
+    pub(super) times: Times,
+    pub(super) conditions: Conditions,
+    /// Whether it came to its end.
+    pub(super) ended: bool,
+}
+
+/// Reads a folder's note.
+pub(super) fn recall(folder: &Folder) -> Result<Recalled> {
     let path = folder.file("run.json");
     let text = std::fs::read_to_string(&path).with_context(|| {
         let what = "this folder holds no run of `gossip-verify test` that came as far as its load; `gossip-verify check` judges any history";
@@ -112,16 +129,21 @@ pub(super) fn recall(folder: &Folder) -> Result<(Run, Troubles, Times, bool)> {
         rate: note.rate,
         seed: note.seed,
         faults: note.faults,
+        // Only a run without a stored reproduction line needs it.
+        planner: Planner { version: 1, ..Planner::default() },
+        replay: None,
         mutant: note.mutant,
         worker: note.worker,
         old_bin: note.old_bin,
         tls: note.tls,
         store: folder.path().to_owned(),
     };
-    let run = Run { digest: note.schedule_digest, ..Run::new(spec) };
+    let command = note.reproduction.unwrap_or_else(|| spec.command());
+    let run = Run { digest: note.schedule_digest, command, ..Run::new(spec) };
     let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
     let troubles = Troubles { system: note.trouble_of_nodes, harness: note.trouble_of_harness, notes: note.measured };
-    Ok((run, troubles, Times { seconds: note.load_seconds, wall }, note.ended))
+    let times = Times { seconds: note.load_seconds, wall };
+    Ok(Recalled { run, troubles, times, conditions: note.conditions, ended: note.ended })
 }
 
 /// Whether this is the history of a run that did not come to its end, or has not yet.
@@ -144,21 +166,22 @@ const PACKED: &str = "history.edn.gz";
 #[derive(Debug)]
 pub(super) struct Store {
     folder: Folder,
+    pub(super) conditions: Conditions,
     history: Option<HistoryFile>,
     unwritten: Vec<String>,
 }
 
 impl Store {
     /// Of a run that is judged again.
-    pub(super) fn of(folder: Folder) -> Store {
-        Store { folder, history: None, unwritten: Vec::new() }
+    pub(super) fn of(folder: Folder, conditions: Conditions) -> Store {
+        Store { folder, conditions, history: None, unwritten: Vec::new() }
     }
 
     /// Notes the run and follows its recorder, so that what is there can be judged if this process ends here.
     pub(super) fn begin(run: &Run, folder: &Folder, recorder: &Recorder, wall: SystemTime) -> Store {
         let history = HistoryFile::start(recorder.clone(), folder.file(HISTORY));
-        let mut store = Store { history: Some(history), ..Store::of(folder.clone()) };
-        store.put("run.json", note(run, &Troubles::default(), Times::new(0.0, wall), false));
+        let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
+        store.put("run.json", note(run, &store.conditions, &Troubles::default(), Times::new(0.0, wall), false));
         store.folder.point_latest();
         // It is written once more at the end.
         store.unwritten.clear();
@@ -168,8 +191,13 @@ impl Store {
     /// The whole history, and how the run went.
     pub(super) fn end(&mut self, run: &Run, troubles: &Troubles, times: Times) {
         let kept = self.history.take().map_or(Ok(()), HistoryFile::finish);
-        self.put("run.json", note(run, troubles, times, kept.is_ok()));
+        self.put("run.json", note(run, &self.conditions, troubles, times, kept.is_ok()));
         self.unwritten.extend(kept.err().map(|error| format!("{error:#}")));
+    }
+
+    /// A read-only folder must not prevent the verdict.
+    pub(super) fn keep_original_reports(&mut self) {
+        self.unwritten.extend(self.folder.keep_original_reports().err().map(|error| format!("{error:#}")));
     }
 
     fn put(&mut self, name: &str, text: Result<String>) {
@@ -186,10 +214,10 @@ impl Store {
         times: Times,
     ) -> Result<Outcome> {
         let ops = &recording.ops;
-        let options = verdict::options(run.spec.workload, run.spec.nemesis);
-        let verdict = judge(ops, &Options { broken_off: recording.broken_off.is_some(), ..options })?;
-        troubles.harness.extend(recording.trouble());
-        let verdict = verdict.with_troubles(troubles);
+        let Spec { workload, nemesis, nodes, .. } = run.spec;
+        let criteria =
+            Criteria { workload, nemesis, nodes, conditions: &self.conditions, zero_ms: unix_ms(times.wall) };
+        let verdict = criteria.judge(recording, &mut troubles)?.with_troubles(troubles);
         // An interrupted run has no recorded duration.
         let last = ops.last().map_or(0.0, |op| op.time as f64 / 1e9);
         let info = info(run, if times.seconds > 0.0 { times.seconds } else { last });
@@ -222,7 +250,7 @@ fn info(run: &Run, seconds: f64) -> RunInfo {
         concurrency: spec.concurrency,
         seed: spec.seed,
         schedule_digest: run.digest.clone(),
-        repro: spec.command(),
+        repro: run.command.clone(),
         stored: true,
     }
 }
@@ -245,6 +273,8 @@ mod tests {
             rate: 10.0,
             seed: 1,
             faults: None,
+            planner: Planner::default(),
+            replay: None,
             mutant: None,
             worker: None,
             old_bin: None,

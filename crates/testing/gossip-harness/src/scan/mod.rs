@@ -189,7 +189,7 @@ impl Scanning {
         self.crew.end().await;
         let last = self.corpora.len().saturating_sub(1);
         for (number, (scan, _)) in self.corpora.iter().enumerate() {
-            self.read(scan, last_error.as_deref().filter(|_| number == last)).await;
+            self.read(scan, self.is_open && number == last, last_error.as_deref().filter(|_| number == last)).await;
         }
         // A scan that could not begin while others did is as the faults would have it.
         let problem = self.problem.filter(|_| self.corpora.is_empty());
@@ -197,7 +197,7 @@ impl Scanning {
     }
 
     /// Notes a scan's report, and which pages it must not have. `last_error`: the last words of its scanners, if it has not ended.
-    async fn read(&self, scan: &str, last_error: Option<&str>) {
+    async fn read(&self, scan: &str, is_open: bool, last_error: Option<&str>) {
         let Setting { recorder, endpoints, tls, process, .. } = &self.setting;
         let pages = self.results().join(scan).join("pages");
         if let Ok(client) = Client::lazy_tls(endpoints.clone(), Options::default(), tls.clone())
@@ -214,7 +214,8 @@ impl Scanning {
             Err(error) => {
                 let message = [Some(format!("{error:#}")), last_error.map(str::to_owned)];
                 let message = message.into_iter().flatten().collect::<Vec<_>>().join("; ");
-                let (reason, metadata) = ("NO_REPORT".into(), BTreeMap::new());
+                let reason = if is_open { "UNFINISHED" } else { "NO_REPORT" }.into();
+                let metadata = BTreeMap::new();
                 call.failed(&Error { reason, definite: true, retry_after: None, metadata, message });
             }
         }

@@ -1,8 +1,8 @@
-//! Draws a schedule from a seed.
+//! Draws single faults from a seed. Stored seeds depend on the order of the draws.
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
-use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Schedule, Skew, Step, Who};
+use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Skew, Step, Who};
 use crate::rng::Stream;
 
 /// What a schedule is made for.
@@ -24,63 +24,52 @@ const MILD_SKEW_PPM: u64 = DRIFT_MARGIN_PPM * 2 / 5;
 const STRONG_SKEW_PPM: u64 = DRIFT_MARGIN_PPM * 4;
 const _: () = assert!(STRONG_SKEW_PPM < 1_000_000, "a slow clock must still move forward");
 
-/// The load runs this long before the first fault.
-const LEAD_IN_MS: u64 = 1_500;
-/// Between two faults at most.
-const LONGEST_CALM_MS: u64 = 3_500;
-/// No fault begins in the last part of the load, so that each can take hold.
-const LEAD_OUT_MS: u64 = 500;
+/// The longest default time between two faults.
+pub(super) const LONGEST_CALM_MS: u64 = 3_500;
 
-/// The longest that one fault and the calm after it can take: a time limit below leaves the nemesis without a deed.
-pub fn cycle_ms(nemesis: Nemesis, lease_ms: u64) -> u64 {
-    match nemesis {
-        Nemesis::None => 1_000,
-        _ => {
-            // Each has a turn.
-            let parts = nemesis.parts().len() as u64;
-            LEAD_IN_MS + parts * longest_fault(lease_ms) + (parts - 1) * LONGEST_CALM_MS + LEAD_OUT_MS
-        }
-    }
-}
+/// Outlasts the failure detector, which needs 30 s for a suspicion that no other node confirms. At the default rates it also
+/// outlasts log compaction, so that the node returns through a snapshot.
+pub(super) const LONG_FAULT_MS: u64 = 45_000;
 
-fn longest_fault(lease_ms: u64) -> u64 {
-    lease_ms * 2 + 500
-}
-
-/// The schedule of `nemesis` under `seed`.
-pub fn build(nemesis: Nemesis, seed: u64, shape: Shape) -> Schedule {
-    let mut plan = Plan { rng: Stream::new(seed, &nemesis.name()), shape, steps: Vec::new(), round: 0 };
-    if nemesis != Nemesis::None {
-        let end = shape.time_limit_ms.saturating_sub(LEAD_OUT_MS);
-        let (parts, mut at) = (nemesis.parts(), LEAD_IN_MS);
-        for (turn, &part) in parts.iter().cycle().enumerate() {
-            if at + longest_fault(shape.lease_ms) > end {
-                break;
-            }
-            plan.round = (turn / parts.len()) as u64;
-            let length = plan.fault(part, at);
-            at += length + plan.calm(part);
-        }
-    }
-    // Stable: a fault's end stays before a new one's beginning at the same offset.
-    plan.steps.sort_by_key(|step| step.at_ms);
-    Schedule { steps: plan.steps }
-}
-
-struct Plan {
-    rng: Stream,
-    shape: Shape,
-    steps: Vec<Step>,
-    round: u64,
+/// A sequence of faults that is being drawn.
+pub(super) struct Plan {
+    pub(super) rng: Stream,
+    pub(super) shape: Shape,
+    pub(super) steps: Vec<Step>,
+    /// How many turns each nemesis has had.
+    pub(super) round: u64,
+    /// The mean length of faults and of the time between them, if the user chose it.
+    pub(super) interval_ms: Option<u64>,
+    /// The next fault lasts [`LONG_FAULT_MS`].
+    pub(super) is_long: bool,
 }
 
 impl Plan {
+    pub(super) fn new(rng: Stream, shape: Shape, interval_ms: Option<u64>) -> Self {
+        Plan { rng, shape, steps: Vec::new(), round: 0, interval_ms, is_long: false }
+    }
+
+    fn around_interval(&mut self) -> Option<u64> {
+        self.interval_ms.map(|interval| self.rng.between(interval / 2, interval * 3 / 2))
+    }
+
+    /// A fault's length: by default from `shortest` to two leases.
+    fn length(&mut self, shortest: u64) -> u64 {
+        if self.is_long {
+            return LONG_FAULT_MS;
+        }
+        self.around_interval().unwrap_or_else(|| self.rng.between(shortest, self.shape.lease_ms * 2))
+    }
+
     fn step(&mut self, at_ms: u64, action: Action) {
         self.steps.push(Step { at_ms, action });
     }
 
     /// Time to recover: elections, and for a group that changed its members, to catch up.
-    fn calm(&mut self, nemesis: Nemesis) -> u64 {
+    pub(super) fn calm(&mut self, nemesis: Nemesis) -> u64 {
+        if let Some(calm) = self.around_interval() {
+            return calm;
+        }
         match nemesis {
             Nemesis::Membership | Nemesis::DamageDisk => self.rng.between(2_000, LONGEST_CALM_MS),
             Nemesis::FlakyLinks => self.rng.between(500, 1_500),
@@ -89,19 +78,19 @@ impl Plan {
     }
 
     /// Longer than a lease.
-    fn past_a_lease(&mut self) -> u64 {
+    pub(super) fn past_a_lease(&mut self) -> u64 {
         let lease = self.shape.lease_ms;
-        self.rng.between(lease + lease / 4, lease * 2)
+        self.length(lease + lease / 4)
     }
 
     /// Picks a node: the current leader in about a third of cases.
-    fn who(&mut self) -> Who {
+    pub(super) fn who(&mut self) -> Who {
         let node = self.rng.below(self.shape.nodes as u64) as usize;
         if self.rng.chance(35) { Who::Leader(node) } else { Who::Node(node) }
     }
 
     /// Adds one fault with its end, and says how long it lasts.
-    fn fault(&mut self, nemesis: Nemesis, at: u64) -> u64 {
+    pub(super) fn fault(&mut self, nemesis: Nemesis, at: u64) -> u64 {
         match nemesis {
             Nemesis::None => self.shape.time_limit_ms,
             Nemesis::PartitionRandomHalves => self.halves(at),
@@ -120,7 +109,7 @@ impl Plan {
         }
     }
 
-    fn during(&mut self, at: u64, length: u64, start: Action, stop: Action) -> u64 {
+    pub(super) fn during(&mut self, at: u64, length: u64, start: Action, stop: Action) -> u64 {
         self.step(at, start);
         self.step(at + length, stop);
         length
@@ -168,11 +157,13 @@ impl Plan {
 
     fn kill(&mut self, at: u64) -> u64 {
         let victims = match self.rng.below(5) {
+            // The others must keep writing, or no log is compacted.
+            _ if self.is_long => vec![self.who()],
             0 => (0..self.shape.nodes).map(Who::Node).collect(),
             1 if self.shape.nodes > 4 => vec![Who::Node(0), Who::Leader(self.shape.nodes - 1)],
             _ => vec![self.who()],
         };
-        let length = self.rng.between(300, self.shape.lease_ms * 2);
+        let length = self.length(300);
         self.during(at, length, Action::Kill(victims), Action::Start)
     }
 
@@ -180,7 +171,7 @@ impl Plan {
     fn pause(&mut self, at: u64) -> u64 {
         let length = self.past_a_lease();
         let kind = (self.round + self.rng.below(2)) % 3;
-        if kind != 2 {
+        if kind != 2 || self.is_long {
             let who = self.who();
             self.during(at, length, Action::Pause(vec![who]), Action::Resume);
         }
@@ -190,12 +181,13 @@ impl Plan {
         length
     }
 
-    fn pause_workers(&mut self, at: u64, length: u64) {
+    pub(super) fn pause_workers(&mut self, at: u64, length: u64) {
         let mut workers: Vec<usize> = (0..self.shape.workers).collect();
         self.rng.shuffle(&mut workers);
         workers.truncate((self.shape.workers / 2).max(1));
         workers.sort_unstable();
-        self.during(at, length, Action::PauseWorkers(workers), Action::ResumeWorkers);
+        // A longer pause shows nothing more, and reduces the load.
+        self.during(at, length.min(self.shape.lease_ms * 2), Action::PauseWorkers(workers), Action::ResumeWorkers);
     }
 
     /// Each node's wall clock jumps on its own; rates are off by between half of `ppm` and all of it.
@@ -214,7 +206,7 @@ impl Plan {
     }
 
     fn membership(&mut self, at: u64) -> u64 {
-        let (who, length) = (self.who(), self.rng.between(1_000, self.shape.lease_ms * 2));
+        let (who, length) = (self.who(), self.length(1_000));
         self.during(at, length, Action::Shrink(who), Action::Grow)
     }
 
@@ -232,7 +224,7 @@ impl Plan {
 
     /// Within what was written, so that something is lost that the node had promised to keep.
     fn damage(&mut self, at: u64) -> u64 {
-        let (who, length) = (self.who(), self.rng.between(1_000, self.shape.lease_ms * 2));
+        let (who, length) = (self.who(), self.length(1_000));
         let place = self.rng.between(50, 900);
         let damage = if self.rng.chance(50) { Damage::Flip { at: place } } else { Damage::Cut { at: place } };
         self.during(at, length, Action::DamageDisk(who, damage), Action::Grow)
@@ -262,8 +254,7 @@ impl Plan {
         length
     }
 
-    /// Two faults at once. The second one, of clocks or clients, takes no node away: so a majority stays, or comes back after a
-    /// kill of all nodes.
+    /// `combined` of planner 1: one node fault, and one fault of clocks or clients.
     fn combined(&mut self, at: u64) -> u64 {
         let first = match (self.round + self.rng.below(3)) % 6 {
             0 => self.kill(at),
@@ -277,99 +268,8 @@ impl Plan {
         first.max(second + 200)
     }
 
-    fn client_only(&mut self, at: u64) -> u64 {
+    pub(super) fn client_only(&mut self, at: u64) -> u64 {
         let (who, fault, length) = (self.who(), self.client_fault(), self.past_a_lease());
         self.during(at, length, Action::StartClientFault(who, fault), Action::StopClientFault)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SHAPE: Shape = Shape { nodes: 3, workers: 10, time_limit_ms: 60_000, lease_ms: 2_000 };
-
-    #[test]
-    fn the_same_seed_gives_the_same_schedule_and_another_seed_another() {
-        for nemesis in Nemesis::ALL {
-            let of = |seed| build(nemesis, seed, SHAPE).digest("");
-            assert_eq!(of(7), of(7), "{}", nemesis.name());
-            assert_eq!(of(7) == of(8), nemesis == Nemesis::None, "{}", nemesis.name());
-        }
-    }
-
-    #[test]
-    fn every_fault_ends_within_the_load_and_fits_a_time_limit_of_one_cycle() {
-        for nemesis in Nemesis::ALL.into_iter().filter(|n| *n != Nemesis::None) {
-            for seed in 0..50 {
-                for limit in [cycle_ms(nemesis, SHAPE.lease_ms), 60_000] {
-                    let schedule = build(nemesis, seed, Shape { time_limit_ms: limit, ..SHAPE });
-                    assert!(!schedule.steps.is_empty(), "{} has no fault in {limit} ms", nemesis.name());
-                    assert!(schedule.steps.iter().all(|s| s.at_ms <= limit), "{} {seed}: {schedule:?}", nemesis.name());
-                    assert_eq!(schedule.steps.len() % 2, 0, "each fault has its end");
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn several_come_by_turns_whatever_their_order_and_each_has_one_in_a_cycle() {
-        let (kill, cut) = (Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves);
-        let both = Nemesis::turns(&[kill, Nemesis::None, cut, kill]);
-        assert_eq!(both, Nemesis::turns(&[cut, kill]));
-        assert_eq!(both.name(), "partition-random-halves,kill-random-node");
-        assert_eq!(Nemesis::turns(&[kill]), kill);
-        for seed in 0..50 {
-            let limit = cycle_ms(both, SHAPE.lease_ms);
-            let steps = build(both, seed, Shape { time_limit_ms: limit, ..SHAPE }).steps;
-            for f in ["start-partition", "kill"] {
-                assert!(steps.iter().any(|step| step.action.f() == f), "{seed}: {steps:?}");
-            }
-        }
-    }
-
-    #[test]
-    fn pauses_outlast_a_lease_and_aim_at_nodes_leader_and_workers() {
-        let (mut nodes, mut leader, mut workers) = (0, 0, 0);
-        for seed in 0..20 {
-            let steps = build(Nemesis::PauseRandomNode, seed, SHAPE).steps;
-            for (i, step) in steps.iter().enumerate() {
-                let end = match &step.action {
-                    Action::Pause(who) => {
-                        nodes += 1;
-                        leader += u32::from(matches!(who[..], [Who::Leader(_)]));
-                        steps[i..].iter().find(|s| s.action == Action::Resume)
-                    }
-                    Action::PauseWorkers(_) => {
-                        workers += 1;
-                        steps[i..].iter().find(|s| s.action == Action::ResumeWorkers)
-                    }
-                    _ => continue,
-                };
-                assert!(end.unwrap().at_ms - step.at_ms > SHAPE.lease_ms);
-            }
-        }
-        assert!(nodes > 40 && leader > 10 && workers > 40, "{nodes} {leader} {workers}");
-    }
-
-    #[test]
-    fn rates_stay_within_the_margin_unless_asked_otherwise() {
-        let rates = |nemesis| {
-            (0..20).flat_map(move |seed| build(nemesis, seed, SHAPE).steps).flat_map(|s| match s.action {
-                Action::Skew(skews) => skews.into_iter().map(|(_, s)| s.rate_ppm).collect(),
-                _ => Vec::new(),
-            })
-        };
-        let off = |rate: u32| u64::from(rate.abs_diff(1_000_000));
-        assert!(rates(Nemesis::ClockSkew).all(|r| (1..=DRIFT_MARGIN_PPM / 2).contains(&off(r))));
-        assert!(rates(Nemesis::ClockSkewStrong).all(|r| off(r) > DRIFT_MARGIN_PPM));
-    }
-
-    #[test]
-    fn the_text_is_one_step_a_line() {
-        let schedule = build(Nemesis::PauseRandomNode, 1774, SHAPE);
-        let text = schedule.to_edn();
-        assert_eq!(text.lines().count(), schedule.steps.len());
-        assert!(text.starts_with("[{:at 1500 :f :pause :value "), "{text}");
     }
 }

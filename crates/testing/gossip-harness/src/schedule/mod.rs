@@ -5,13 +5,17 @@
 
 mod build;
 mod edn;
+mod overlap;
+mod parse;
+mod planner;
 
 use std::borrow::Cow;
 
 use sha2::{Digest, Sha256};
 
-pub use build::{Shape, build, cycle_ms};
+pub use build::Shape;
 pub use edn::node_name;
+pub use planner::Planner;
 
 /// Every nemesis, with what it does. The names are the same at the local and the Jepsen tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,7 +40,7 @@ pub enum Nemesis {
     Membership,
     /// Answers are lost after the commit, requests arrive twice, links are slow or torn.
     FlakyLinks,
-    /// Several of the above at once.
+    /// Kills, pauses, partitions, membership changes, clock skew and client faults, each on its own schedule.
     Combined,
     /// SIGKILL, then a flipped bit or a cut file: the node must refuse its disk, and is replaced by an empty one.
     DamageDisk,
@@ -313,12 +317,48 @@ impl Action {
                 | Action::StopClientFault
         )
     }
+
+    /// Whether this action ends the fault that `begin` began.
+    fn ends(&self, begin: &Action) -> bool {
+        use Action as A;
+        match (begin, self) {
+            (A::Upgrade(upgraded), A::Downgrade(downgraded)) => upgraded == downgraded,
+            (A::StartPartition(..), A::StopPartition)
+            | (A::Kill(_), A::Start)
+            | (A::Pause(_), A::Resume)
+            | (A::PauseWorkers(_), A::ResumeWorkers)
+            | (A::Skew(_), A::ResetClock)
+            | (A::Shrink(_) | A::DamageDisk(..), A::Grow)
+            | (A::StartClientFault(..), A::StopClientFault) => true,
+            _ => false,
+        }
+    }
 }
 
 impl Schedule {
     /// How many faults it has.
     pub fn faults(&self) -> usize {
         self.steps.iter().filter(|step| step.action.begins()).count()
+    }
+
+    /// For each step that ends a fault, the index of the step that began it.
+    pub fn beginnings(&self) -> Vec<Option<usize>> {
+        let mut active: Vec<usize> = Vec::new();
+        let mut beginnings = Vec::new();
+        for (index, step) in self.steps.iter().enumerate() {
+            let is_ended = |begin: &usize| step.action.ends(&self.steps[*begin].action);
+            beginnings.push(active.iter().copied().rfind(is_ended));
+            active.retain(|begin| !is_ended(begin));
+            if step.action.begins() {
+                active.push(index);
+            }
+        }
+        beginnings
+    }
+
+    /// Whether any step's action matches.
+    pub fn has(&self, matches: impl Fn(&Action) -> bool) -> bool {
+        self.steps.iter().any(|step| matches(&step.action))
     }
 
     /// Keeps the faults of these numbers, counted from 0. Ends without a beginning change nothing.

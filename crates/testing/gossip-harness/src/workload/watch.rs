@@ -15,8 +15,8 @@ use super::caller::Caller;
 use super::reads::Place;
 use super::values::version;
 
-/// Between two looks at all nodes.
-const ROUND: Duration = Duration::from_millis(250);
+/// The pause between two rounds of final views.
+const FINAL_INTERVAL: Duration = Duration::from_millis(125);
 
 /// The fact that every view owes.
 const APPLIED: &str = "applied";
@@ -29,13 +29,15 @@ type Versions = BTreeMap<(String, String), i64>;
 pub struct Watcher {
     caller: Caller,
     nodes: Vec<Place>,
+    interval: Duration,
+    /// The last version that each node reported.
     published: Versions,
 }
 
 impl Watcher {
-    /// Watches these nodes.
-    pub fn new(caller: Caller, nodes: Vec<Place>) -> Self {
-        Watcher { caller, nodes, published: BTreeMap::new() }
+    /// Watches these nodes, with a pause of `interval` between two rounds.
+    pub fn new(caller: Caller, nodes: Vec<Place>, interval: Duration) -> Self {
+        Watcher { caller, nodes, interval, published: BTreeMap::new() }
     }
 
     /// Watches until the load is over.
@@ -43,7 +45,7 @@ impl Watcher {
         while !*over.borrow() {
             self.publications().await;
             self.views(false).await;
-            sleep(ROUND).await;
+            sleep(self.interval).await;
         }
         self
     }
@@ -54,7 +56,8 @@ impl Watcher {
             let Some(status) = self.caller.status(node).await else { continue };
             let applied = i64::try_from(status.applied_index).unwrap_or(i64::MAX);
             let known = self.published.entry((status.node.clone(), APPLIED.to_owned())).or_default();
-            if *known < applied {
+            // It is lower after a restart.
+            if *known != applied {
                 *known = applied;
                 self.caller.published(&status.node, APPLIED, applied);
             }
@@ -84,7 +87,7 @@ impl Watcher {
             if begun.elapsed() > patience {
                 return (None, doubles);
             }
-            sleep(ROUND / 2).await;
+            sleep(FINAL_INTERVAL).await;
         }
     }
 
@@ -145,7 +148,7 @@ mod tests {
             rate: 100.0,
             duplicates: Duplicates::default(),
         });
-        let mut watcher = Watcher::new(caller.unwrap(), Vec::new());
+        let mut watcher = Watcher::new(caller.unwrap(), Vec::new(), Duration::ZERO);
         watcher.published.insert(("n1".into(), "applied".into()), 40);
         watcher
     }

@@ -1,13 +1,12 @@
 //! What a nemesis does to a node's data folder: another build that opens it, and damage.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::time::sleep;
 
-use super::{CHANGE_PATIENCE, Cluster, START_PATIENCE, STOP_PATIENCE};
+use super::{Cluster, Membership, STOP_PATIENCE};
 use crate::cluster::damage;
-use crate::schedule::{Damage, node_name};
+use crate::schedule::Damage;
 
 /// A node that refuses its disk has ended by then.
 const REFUSAL_PATIENCE: Duration = Duration::from_secs(3);
@@ -15,42 +14,40 @@ const REFUSAL_PATIENCE: Duration = Duration::from_secs(3);
 const DAMAGED: i32 = 3;
 
 impl Cluster {
-    /// Stops a node cleanly and starts it on its data in the `newer` build or in the older one.
+    /// Restarts a node on its data with the `newer` build or the older one. A node that is down gets that build at its next start.
     ///
     /// # Errors
-    /// It did not stop, or does not serve in time.
+    /// It did not stop, or could not be started.
     pub async fn change_build(&mut self, number: usize, newer: bool) -> Result<()> {
+        self.note_deaths();
         let binary = self.plan.older.as_ref().filter(|_| !newer).unwrap_or(&self.plan.binary).clone();
-        let process = &mut self.nodes[number].process;
-        process.terminate(STOP_PATIENCE).await?;
-        process.set_binary(binary);
-        process.start()?;
-        self.serving(START_PATIENCE).await
-    }
-
-    /// Brings every node to the newer build, one after the other; nothing to do where there is only one build.
-    ///
-    /// # Errors
-    /// As [`Cluster::change_build`].
-    pub async fn upgrade_all(&mut self) -> Result<()> {
-        if self.plan.older.is_some() {
-            for number in 0..self.nodes.len() {
-                self.change_build(number, true).await.with_context(|| format!("upgrading {}", node_name(number)))?;
-            }
+        let node = &mut self.nodes[number];
+        node.process.set_binary(binary);
+        if !node.is_out() && node.process.is_up() {
+            node.process.terminate(STOP_PATIENCE).await?;
+            node.process.start()?;
         }
         Ok(())
     }
 
-    /// Kills a node, damages its disk and starts it again. It must refuse its disk; in any case it is taken out of the group, since
-    /// what is damaged may be asked for later. Answers what was damaged, and whether the node refused it.
+    /// Whether the nodes began with an older build.
+    pub fn has_older_build(&self) -> bool {
+        self.plan.older.is_some()
+    }
+
+    /// Kills a node, damages its disk and starts it again. Returns what was damaged, and whether the node refused its disk. The
+    /// caller must then remove the node in any case.
     ///
     /// # Errors
-    /// It could not be done, or the group did not let go of the node in time.
+    /// The disk could not be damaged, or the node not be started.
     pub async fn damage_disk(&mut self, number: usize, damage: Damage) -> Result<(String, bool)> {
-        self.kill(number).await?;
+        if self.is_up(number) {
+            self.kill(number).await?;
+        }
+        self.note_deaths();
         let node = &mut self.nodes[number];
+        node.membership = Membership::Leaving;
         let what = damage::damage(&node.data, damage).with_context(|| format!("damaging {}", node.data.display()))?;
-        (node.damaged, node.out) = (true, true);
         node.process.start()?;
         let ended = node.process.ended(REFUSAL_PATIENCE).await;
         if let Some((code, words)) = &ended
@@ -59,12 +56,6 @@ impl Cluster {
             let name = &node.name;
             self.deaths.push(format!("{name}: {what}; it ended with {code:?} instead of {DAMAGED}: {words}"));
         }
-        // It may have been the leader, so wait for an election.
-        let begun = Instant::now();
-        while self.leader().await.is_none() && begun.elapsed() < CHANGE_PATIENCE {
-            sleep(Duration::from_millis(100)).await;
-        }
-        self.shrink(number).await?;
         Ok((what, ended.is_some()))
     }
 }

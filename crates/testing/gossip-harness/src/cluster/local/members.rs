@@ -1,0 +1,127 @@
+//! Membership changes. Each can be interrupted by another fault, and is finished by the next [`Cluster::grow`].
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail};
+use gossip_client::{Client, Member};
+use tokio::time::{sleep, timeout};
+
+use super::Cluster;
+
+/// The pause before a change is retried.
+const RETRY: Duration = Duration::from_millis(100);
+
+/// How far a node is in being replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Membership {
+    Member,
+    /// Its removal was requested, and may still take effect.
+    Leaving,
+    /// It was removed, and its data is deleted.
+    Removed,
+}
+
+impl Cluster {
+    /// A client for the leader, and the members as it sees them. Another node's list may be out of date.
+    async fn leader_and_members(&self) -> Result<(Client, Vec<Member>)> {
+        let leader = self.direct(self.leader().await.context("there is no leader")?);
+        let members = leader.members().await?;
+        Ok((leader, members))
+    }
+
+    /// Adds or removes a node, and retries until the leader's list of members shows the change.
+    async fn change(&self, number: usize, is_wanted: bool, limit: Duration) -> Result<()> {
+        let node = &self.nodes[number];
+        let attempt = async || -> Result<()> {
+            let (leader, members) = self.leader_and_members().await?;
+            match (members.iter().any(|member| member.node == node.name), is_wanted) {
+                (false, true) => drop(leader.add_node(&node.name, &node.address.to_string()).await?),
+                (true, false) => leader.remove_node(&node.name).await?,
+                _ => {}
+            }
+            Ok(())
+        };
+        let mut last_error = anyhow!("no response within {limit:?}");
+        let retries = async {
+            while let Err(error) = attempt().await {
+                last_error = error;
+                sleep(RETRY).await;
+            }
+        };
+        timeout(limit, retries).await.map_err(|_| last_error)
+    }
+
+    /// Removes a node from the group, stops it and deletes its data.
+    ///
+    /// # Errors
+    /// The group did not remove it within `limit`.
+    pub async fn shrink(&mut self, number: usize, limit: Duration) -> Result<()> {
+        self.note_deaths();
+        self.nodes[number].membership = Membership::Leaving;
+        self.change(number, false, limit).await.with_context(|| format!("removing {}", self.nodes[number].name))?;
+        let node = &mut self.nodes[number];
+        if node.process.is_up() && node.process.terminate(Duration::from_secs(5)).await.is_err() {
+            // It fails only if the node has just stopped by itself.
+            let _ = node.process.kill().await;
+        }
+        let _ = node.process.take_death();
+        match std::fs::remove_dir_all(&node.data) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(error).with_context(|| format!("deleting {}", node.data.display()));
+            }
+            _ => node.membership = Membership::Removed,
+        }
+        Ok(())
+    }
+
+    /// Adds the removed nodes again, without their data, and returns them.
+    ///
+    /// # Errors
+    /// The group did not make a change within `limit`.
+    pub async fn grow(&mut self, limit: Duration) -> Result<Vec<usize>> {
+        let out: Vec<usize> = (0..self.nodes.len()).filter(|&number| self.nodes[number].is_out()).collect();
+        for &number in &out {
+            if self.nodes[number].membership == Membership::Leaving {
+                self.shrink(number, limit).await?;
+            }
+            let name = &self.nodes[number].name;
+            self.change(number, true, limit).await.with_context(|| format!("adding {name}"))?;
+            let others: Vec<String> =
+                self.nodes.iter().filter(|node| node.name != *name).map(|node| node.address.to_string()).collect();
+            let address = self.nodes[number].address.to_string();
+            let arguments = self.arguments(number, &["--advertise", &address, "--join", &others.join(",")]);
+            let node = &mut self.nodes[number];
+            node.process.set_arguments(arguments);
+            node.process.start()?;
+            node.membership = Membership::Member;
+        }
+        Ok(out)
+    }
+
+    /// Waits until every node votes. Before that, the loss of another node's data could destroy the majority.
+    ///
+    /// # Errors
+    /// Names the nodes that do not vote after `limit`.
+    pub async fn await_voters(&self, limit: Duration) -> Result<()> {
+        let begun = Instant::now();
+        loop {
+            let problem = match timeout(limit.max(Duration::from_secs(1)), self.leader_and_members()).await {
+                Ok(Ok((_, members))) => {
+                    let votes = |name: &&str| members.iter().any(|member| member.voter && member.node == *name);
+                    let missing: Vec<&str> =
+                        self.nodes.iter().map(|node| &node.name[..]).filter(|n| !votes(n)).collect();
+                    if missing.is_empty() {
+                        return Ok(());
+                    }
+                    format!("{} does not vote", missing.join(", "))
+                }
+                Ok(Err(error)) => format!("{error:#}"),
+                Err(_) => "the leader does not respond".to_owned(),
+            };
+            if begun.elapsed() >= limit {
+                bail!("{problem} after {limit:?}");
+            }
+            sleep(RETRY).await;
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! The validated options of one run.
+
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use crate::scan;
+use crate::schedule::{Action, Nemesis, Planner, Schedule, Shape};
+use crate::workload::Kind;
+
+/// A stored schedule that a run repeats.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Replay {
+    /// Its file.
+    pub path: PathBuf,
+    /// Its steps.
+    pub schedule: Schedule,
+}
+
+/// A run that makes sense.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Spec {
+    /// What the workers do.
+    pub workload: Kind,
+    /// What goes wrong meanwhile.
+    pub nemesis: Nemesis,
+    /// Nodes of the cluster.
+    pub nodes: usize,
+    /// Seconds of load.
+    pub time_limit: u64,
+    /// Workers.
+    pub concurrency: usize,
+    /// Operations a second over all workers.
+    pub rate: f64,
+    /// The seed of everything that is drawn.
+    pub seed: u64,
+    /// Only these faults of the schedule, by number.
+    pub faults: Option<Vec<usize>>,
+    /// How the faults are arranged.
+    pub planner: Planner,
+    /// Replaces the planned faults.
+    pub replay: Option<Replay>,
+    /// The planted bug.
+    pub mutant: Option<String>,
+    /// The node's binary, if named.
+    pub worker: Option<PathBuf>,
+    /// The older build with which the nodes begin.
+    pub old_bin: Option<PathBuf>,
+    /// Whether nodes and load speak TLS.
+    pub tls: bool,
+    /// Where results go.
+    pub store: PathBuf,
+}
+
+/// Operations a second, least and most.
+const RATES: (f64, f64) = (0.01, 1_000_000.0);
+/// Seconds of load.
+pub const MAX_TIME_LIMIT_S: u64 = 7 * 24 * 3600;
+
+impl Spec {
+    /// The node's binary.
+    ///
+    /// # Errors
+    /// This program's own folder cannot be found.
+    pub fn binary(&self) -> Result<PathBuf, String> {
+        if let Some(path) = &self.worker {
+            return Ok(path.clone());
+        }
+        let own = std::env::current_exe().map_err(|error| format!("finding this program's own folder: {error}"))?;
+        Ok(own.with_file_name("gossip-worker"))
+    }
+
+    /// Whether the node's binary runs, and holds the bug that is to be planted. Nothing stays behind.
+    ///
+    /// # Errors
+    /// One line that says which option is wrong and what would be right.
+    pub fn probe(&self) -> Result<(), String> {
+        let binary = self.binary()?;
+        let builds = [("--worker", Some(&binary)), ("--old-bin", self.old_bin.as_ref())];
+        for (option, build) in builds.into_iter().filter_map(|(option, build)| Some((option, build?))) {
+            let answer = ask(option, build, &["--version"])?;
+            // A script around it may have nothing to say.
+            let other = !answer.stdout.is_empty() && !answer.stdout.starts_with(b"gossip-worker ");
+            if !answer.status.success() || other {
+                return Err(format!("{option} {}: is no gossip-worker", build.display()));
+            }
+        }
+        let scanner = scan::binary(&binary);
+        if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
+            return Err(format!("--worker {}: the gossip-scan beside it does not run", binary.display()));
+        }
+        self.probe_mutant()
+    }
+
+    /// Whether the binary holds the bug that is to be planted, if there is one.
+    ///
+    /// # Errors
+    /// One line that says how to get a binary that does.
+    pub fn probe_mutant(&self) -> Result<(), String> {
+        let Some(mutant) = &self.mutant else { return Ok(()) };
+        let binary = self.binary()?;
+        let (binary, command) =
+            if scan::is_of_scanner(mutant) { (scan::binary(&binary), &["work"][..]) } else { (binary, &[][..]) };
+        let answer = ask("--worker", &binary, &[command, &["--mutant", mutant, "--help"]].concat())?;
+        if answer.status.success() {
+            return Ok(());
+        }
+        let complaint = String::from_utf8_lossy(&answer.stderr);
+        if complaint.contains("invalid value") {
+            return Err(format!("--mutant {mutant}: {} holds no such bug", binary.display()));
+        }
+        Err(format!(
+            "--mutant {mutant}: {} holds no planted bugs: build one with `--features mutants` and name it by --worker",
+            binary.display()
+        ))
+    }
+
+    /// Which of the schedule's `planned` faults are carried out.
+    pub fn kept_faults(&self, planned: usize) -> Vec<usize> {
+        self.faults.clone().unwrap_or_else(|| (0..planned).collect())
+    }
+
+    /// Whether it makes sense.
+    ///
+    /// # Errors
+    /// One line that says which option is wrong and what would be right.
+    pub fn check(&self) -> Result<(), String> {
+        let (workload, nemesis) = (self.workload.name(), self.nemesis.name());
+        if !matches!(self.nodes, 1 | 3 | 5) {
+            return Err(format!("--nodes {}: a cluster has 1, 3 or 5 nodes", self.nodes));
+        }
+        if self.nodes == 1 && self.nemesis.needs_peers() {
+            return Err(format!("--nodes 1: {nemesis} needs nodes that can be parted; use 3 or 5"));
+        }
+        if self.nodes == 1 && self.workload == Kind::GossipConvergence {
+            return Err(format!("--nodes 1: {workload} needs nodes that talk to each other; use 3 or 5"));
+        }
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
+            && self.workload != Kind::ScanExactlyOnce
+        {
+            return Err(format!("--mutant {mutant}: shows under --workload scan-exactly-once alone"));
+        }
+        let least = self.workload.min_concurrency();
+        if self.concurrency < least {
+            return Err(format!("--concurrency {}: {workload} needs at least {least}", self.concurrency));
+        }
+        if self.concurrency > 1_000 {
+            return Err(format!("--concurrency {}: at most 1000", self.concurrency));
+        }
+        if !(RATES.0..=RATES.1).contains(&self.rate) {
+            return Err(format!("--rate {}: must be from {} to {}", self.rate, RATES.0, RATES.1));
+        }
+        if self.time_limit > MAX_TIME_LIMIT_S {
+            return Err(format!("--time-limit {}: at most {MAX_TIME_LIMIT_S}, a week", self.time_limit));
+        }
+        let upgrades = match &self.replay {
+            Some(replay) => replay.schedule.has(|action| matches!(action, Action::Upgrade(_) | Action::Downgrade(_))),
+            None => self.nemesis.parts().contains(&Nemesis::Upgrade),
+        };
+        if upgrades != self.old_bin.is_some() {
+            return Err(format!("--nemesis {nemesis}: upgrade and --old-bin, the older build, go together"));
+        }
+        if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {
+            let help = ask("--tls with --old-bin", old_bin, &["--help"])?;
+            if !String::from_utf8_lossy(&help.stdout).contains("--tls-cert") {
+                return Err(format!("--tls: --old-bin {} does not support TLS", old_bin.display()));
+            }
+        }
+        if self.planner.overlap && self.planner.version_for(self.nemesis) == Some(1) {
+            return Err("--overlap: needs --planner 2 if the list includes combined".into());
+        }
+        self.check_time_limit()?;
+        if let Some(most) = self.faults.iter().flatten().max() {
+            let planned = self.schedule().faults();
+            if *most >= planned {
+                return Err(format!("--faults {most}: this run has {planned} faults, counted from 0"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_time_limit(&self) -> Result<(), String> {
+        let (needed_ms, why) = match &self.replay {
+            Some(replay) => {
+                (replay.schedule.steps.last().map_or(1, |step| step.at_ms), "the last step of --schedule is at".into())
+            }
+            None => (
+                self.planner.cycle_ms(self.nemesis, self.workload.lease_ms()),
+                format!("one fault of {} and its end take up to", self.nemesis.name()),
+            ),
+        };
+        let needed = needed_ms.div_ceil(1000);
+        if self.time_limit < needed {
+            return Err(format!("--time-limit {}: {why} {needed} s", self.time_limit));
+        }
+        Ok(())
+    }
+
+    /// How much longer than its time limit the load may run, so that a nemesis that is late can finish its schedule.
+    pub fn max_extension(&self) -> Duration {
+        Duration::from_secs(self.time_limit.max(60))
+    }
+
+    /// Whether two node faults must be active at the same time for the run to count.
+    pub fn must_overlap(&self) -> bool {
+        self.replay.is_none() && self.faults.is_none() && self.planner.overlaps_node_faults(self.nemesis)
+    }
+
+    /// The command that repeats this run.
+    pub fn command(&self) -> String {
+        let mut line = format!(
+            "gossip-verify test --nodes {} --workload {} --nemesis {} --time-limit {} --concurrency {} --rate {} --test-seed {}",
+            self.nodes,
+            self.workload.name(),
+            self.nemesis.name(),
+            self.time_limit,
+            self.concurrency,
+            self.rate,
+            self.seed
+        );
+        if let Some(replay) = &self.replay {
+            line += &format!(" --schedule {}", quoted(&replay.path));
+        } else if let Some(version) = self.planner.version_for(self.nemesis) {
+            line += &format!(" --planner {version}");
+        }
+        if let Some(interval_ms) = self.planner.interval_ms {
+            line += &format!(" --nemesis-interval {}", interval_ms as f64 / 1000.0);
+        }
+        if self.planner.overlap {
+            line += " --overlap";
+        }
+        if self.planner.long_faults {
+            line += " --long-faults";
+        }
+        if let Some(faults) = &self.faults {
+            let numbers: Vec<String> = faults.iter().map(usize::to_string).collect();
+            line += &format!(" --faults {}", numbers.join(","));
+        }
+        if let Some(mutant) = &self.mutant {
+            line += &format!(" --mutant {}", quoted(mutant.as_ref()));
+        }
+        if let Some(worker) = &self.worker {
+            line += &format!(" --worker {}", quoted(worker));
+        }
+        if let Some(old_bin) = &self.old_bin {
+            line += &format!(" --old-bin {}", quoted(old_bin));
+        }
+        if self.tls {
+            line += " --tls";
+        }
+        line
+    }
+
+    /// Everything that its nemesis would do if all faults were kept.
+    pub fn schedule(&self) -> Schedule {
+        if let Some(replay) = &self.replay {
+            return replay.schedule.clone();
+        }
+        let shape = Shape {
+            nodes: self.nodes,
+            workers: self.concurrency,
+            time_limit_ms: self.time_limit * 1000,
+            lease_ms: self.workload.lease_ms(),
+        };
+        self.planner.build(self.nemesis, self.seed, shape)
+    }
+}
+
+fn ask(option: &str, binary: &Path, arguments: &[&str]) -> Result<Output, String> {
+    let answer = Command::new(binary).args(arguments).stdin(Stdio::null()).output();
+    answer.map_err(|error| format!("{option} {}: {error}: build it, or name it", binary.display()))
+}
+
+/// A path as a shell takes it for one word, and for no option.
+pub fn quoted(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let text = if text.starts_with('-') { format!("./{text}") } else { text.into_owned() };
+    // No path holds a NUL, which no shell can take.
+    shlex::try_quote(&text).map_or_else(|_| text.clone(), Cow::into_owned)
+}
