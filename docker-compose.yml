@@ -52,6 +52,8 @@ services:
 
   control:
     image: gossip-rs-control
+    # Built here; no registry has it.
+    pull_policy: never
     build:
       context: docker/control
       args:

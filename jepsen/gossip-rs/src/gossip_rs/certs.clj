@@ -8,7 +8,7 @@
   (:import (io.grpc TlsChannelCredentials)
            (java.io File)))
 
-(def maker "What makes certificates." (str (io/file verify/repo "target/release/gossipctl")))
+(def maker "What makes certificates." (str (io/file verify/bin-dir "gossipctl")))
 
 (defn make!
   "Makes a CA in this folder, and certificates of these nodes and of an operator. Gives the folder."

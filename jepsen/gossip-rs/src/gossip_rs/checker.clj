@@ -1,52 +1,23 @@
 (ns gossip-rs.checker
-  "What a run is judged by. `gossip-verify` is the main judge, and writes the reports; it is told what the others found: S1 to S4 judged a second
-  time, Knossos, Elle, and how the nodes fared."
-  (:require [clojure.string :as str]
+  "Checks a run. Knossos, Elle, the Clojure S1-S4 checker and the check of the
+  nodes run here. `gossip-verify judge` then replays the history and writes the
+  reports. The run's verdict is the worst of all of them."
+  (:require [clojure.java.io :as io]
             [clojure.tools.logging :refer [warn]]
             [gossip-rs.checker.elle :as elle]
             [gossip-rs.checker.knossos :as knossos]
             [gossip-rs.checker.nodes :as nodes]
+            [gossip-rs.findings :as findings]
             [gossip-rs.guarantees :as guarantees]
+            [gossip-rs.remote :as remote]
+            [gossip-rs.reproduction :as reproduction]
+            [gossip-rs.verdict :as verdict]
             [gossip-rs.verify :as verify]
             [jepsen.checker :as checker]
             [jepsen.checker.timeline :as timeline]
             [jepsen.history :as history]
-            [jepsen.store :as store]))
-
-(defn findings
-  "What the others found, as `gossip-verify` takes it: {:found [{:id :message :at}] :violations :doubts :notes}. A crash of one of them is a doubt."
-  [{:keys [guarantees linearizable elle nodes] :as results} history]
-  (let [heal   (last (filter #(and (= :heal (:f %)) (:error %)) history))
-        broken (frequencies (for [{:keys [exception process]} history, :when (and exception (not= :nemesis process))]
-                              (str (or (-> exception :via first :type) (class exception)))))]
-    {:found      (vec (concat (for [[id {:keys [violations]}] guarantees, violation (when (map? guarantees) violations)] (assoc violation :id (name id)))
-                              (for [[_ anomaly] (:anomalies linearizable)] (assoc (select-keys anomaly [:message :at]) :id "L"))
-                              (for [strange (:foreign elle)] (assoc strange :id "L"))
-                              (when (:anomaly-types elle)
-                                [{:id "L", :at (:at elle), :message (str "Elle: checkpoint lists show " (str/join ", " (map name (:anomaly-types elle))))}])
-                              (when (= :not-serving (first (:error heal)))
-                                [{:id "S6", :at [(:index heal)], :message (second (:error heal))}])))
-     :violations (vec (:wrong nodes))
-     :doubts     (vec (concat (:unseen nodes)
-                              (when (= :heal-failed (first (:error heal))) [(str "healing: " (second (:error heal)))])
-                              (for [shard (:unknown linearizable)] (str "Knossos gave up on " shard))
-                              (for [[class n] broken] (str n " operations ended in " class))
-                              (for [[checker {:keys [error]}] results, :when error] (str "checker " (name checker) " failed: " (or (:cause error) error)))))
-     :notes      [(str "Knossos: " (:checked linearizable 0) " shards, at most " (:longest linearizable 0) " operations each; "
-                       "Elle: " (:transactions elle 0) " transactions; S1 to S4 judged twice")]}))
-
-(defn command
-  "The command that repeats a run, without its password."
-  [{:keys [workload nemesis-name nodes time-limit concurrency rate test-seed bin old-bin mutant tls shared username ssh-private-key] :as test}]
-  (str/join " " (concat [(or (:command test) "lein run") "test" "--workload" workload "--nemesis" nemesis-name
-                         "--nodes" (str/join "," nodes) "--time-limit" time-limit "--concurrency" concurrency "--rate" rate "--test-seed" test-seed]
-                        (for [[flag value] [["--bin" (when-not (= bin verify/worker) bin)] ["--old-bin" old-bin] ["--mutant" mutant]
-                                            ["--shared" (when-not (= shared "/shared") shared)]
-                                            ["--username" (when-not (= username "root") username)] ["--ssh-private-key" ssh-private-key]]
-                              :when value
-                              word [flag (if (re-find #"[^\w./-]" value) (str "'" (str/replace value "'" "'\\''") "'") value)]]
-                          word)
-                        (when tls ["--tls"]))))
+            [jepsen.store :as store]
+            [jepsen.util :as util]))
 
 ;; Plots
 
@@ -80,27 +51,102 @@
 
 (defn show-report! [] (when-let [text (first (reset-vals! unshown nil))] (println (str "\n" text))))
 
+(defn- note
+  "The run's settings, for `gossip-verify judge`."
+  [test]
+  {:workload      (:workload test)
+   :nemesis       (:nemesis-name test)
+   :nodes         (vec (:nodes test))
+   :concurrency   (:workers test (:concurrency test))
+   :seed          (:test-seed test)
+   :digest        (str (:digest test))
+   :command       (reproduction/command test)
+   :rules         (:rules test)
+   :replayed?     (some? (:schedule-file test))
+   :must-overlap? (:must-overlap? test)
+   :folder        (str (store/path test))
+   :result-file   (some-> (:result-file test) io/file .getAbsolutePath)})
+
+(defn- judge!
+  "Has the reports written, and returns the verdict map of `gossip-verify`."
+  [test findings]
+  (let [{:keys [report verdict]} (verify/judge! (.getCanonicalPath (store/path! test))
+                                                (merge (note test) findings))]
+    (when (:error verdict)
+      (warn "gossip-verify gave no verdict:" (:error verdict)))
+    (reset! unshown report)
+    verdict))
+
+(defn crashed!
+  "Reports a run that ended in an exception. Returns false if its nodes or its
+  history show that the service failed, and otherwise :crashed."
+  [test exception]
+  (let [cause   (remote/in-words exception)
+        ; A history that was begun and lost could have shown anything.
+        intact? (or (empty? @(:sent test))
+                    (.isFile (store/path test "history.edn")))
+        result  (judge! test {:crash      cause
+                              :retryable? (and intact? (remote/connection-error? exception))
+                              :violations (:wrong (checker/check-safe (nodes/->Checker) test nil {}))})]
+    (if (false? (:valid? result))
+      false
+      (do (reset! unshown (str "The run crashed: " cause " (see " (store/path test) ")"))
+          :crashed))))
+
+(defn with-timeout
+  "A checker that is unknown if `inner` takes longer than `ms`."
+  [ms inner]
+  (reify checker/Checker
+    (check [_ test history opts]
+      (util/timeout ms
+                    {:valid? :unknown, :cause (str "timed out after " (quot ms 1000) " s")}
+                    (checker/check inner test history opts)))))
+
 (defrecord Everything [parts]
   checker/Checker
   (check [_ test history opts]
-    (let [results (dissoc (checker/check (checker/compose parts) test history opts) :valid?)
-          note    (merge (findings results history)
-                         {:workload (:workload test), :nemesis (:nemesis-name test), :nodes (vec (:nodes test)), :concurrency (:concurrency test)
-                          :seed (:test-seed test), :digest (str (:digest test)), :command (command test)
-                          :zero-ms (some :zero-ms history)})
-          {:keys [report verdict]} (verify/judge! (.getCanonicalPath (store/path! test)) note)]
-      (when (:error verdict) (warn "gossip-verify gave no verdict:" (:error verdict)))
-      (reset! unshown report)
-      (assoc results :valid? (:valid? verdict), :verdict verdict))))
+    (let [results (checker/check (checker/compose parts) test history opts)
+          judged  (judge! test (-> (findings/findings results history)
+                                   (update :doubts into (:inherited-doubts test))
+                                   (assoc :steps   (findings/steps (:schedule test) history)
+                                          :zero-ms (some :zero-ms history))))]
+      (assoc results
+             :valid?           (verdict/worst [(:valid? results) (:valid? judged)])
+             :verdict          judged
+             :inherited-doubts (:inherited-doubts test)))))
+
+(def ^:private checker-timeout-ms
+  (* 10 60 1000))
 
 (defn checker
   []
-  (->Everything {:guarantees   (reify checker/Checker (check [_ test history _] (assoc (guarantees/judge test history) :valid? true)))
-                 :linearizable (knossos/->Checker 20000)
-                 :elle         (elle/->Checker)
-                 :nodes        (nodes/->Checker)
-                 :stats        (optional (checker/stats))
-                 :exceptions   (optional (checker/unhandled-exceptions))
-                 :perf         (optional (checker/perf {:nemeses shades}) :kinds? true)
-                 :clock        (optional (checker/clock-plot))
-                 :timeline     (optional (timeline/html))}))
+  (->Everything
+    {:guarantees   (with-timeout checker-timeout-ms
+                     (reify checker/Checker
+                       (check [_ test history _]
+                         (guarantees/check test history))))
+     :linearizable (with-timeout checker-timeout-ms (knossos/->Checker 20000))
+     :elle         (with-timeout checker-timeout-ms (elle/->Checker))
+     :nodes        (nodes/->Checker)
+     :stats        (optional (checker/stats))
+     :exceptions   (optional (checker/unhandled-exceptions))
+     :perf         (optional (checker/perf {:nemeses shades}) :kinds? true)
+     :clock        (optional (checker/clock-plot))
+     :timeline     (optional (timeline/html))}))
+
+(defn for-analysis
+  "Prepares a stored test to be checked again, by the rules of the release that
+  made it."
+  [{:keys [results] :as stored}]
+  (let [first-suite? (not (:drift-margin-ppm stored))]
+    (cond-> (-> stored
+                (dissoc :results :result-file)
+                (assoc :checker (checker)))
+      ; That suite stored no margin, and checked the coverage of its workloads itself.
+      first-suite?
+      (assoc :rules            0
+             :drift-margin-ppm (:drift-margin-ppm (verify/plan (select-keys stored [:nodes])))
+             :inherited-doubts (or (:inherited-doubts results)
+                                   (vec (for [part  [:coverage :final-reads :healing :answers]
+                                              :when (not (true? (:valid? (get results part))))]
+                                          (str "the run's original " (name part) " check did not pass"))))))))

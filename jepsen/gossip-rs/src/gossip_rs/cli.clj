@@ -1,5 +1,5 @@
 (ns gossip-rs.cli
-  "What the commands do with options that `gossip-rs.options` has understood."
+  "Runs a command with the options that `gossip-rs.options` has parsed."
   (:require [clojure.java.io :as io]
             [clojure.tools.logging :refer [fatal]]
             [gossip-rs.certs :as certs]
@@ -11,7 +11,9 @@
             [gossip-rs.grpc :as grpc]
             [gossip-rs.nemesis :as nemesis]
             [gossip-rs.remote :as remote]
+            [gossip-rs.reproduction :as reproduction]
             [gossip-rs.scan :as scan]
+            [gossip-rs.verdict :as verdict]
             [gossip-rs.verify :as verify]
             [gossip-rs.workload :as workload]
             [jepsen.cli :as cli]
@@ -22,26 +24,33 @@
             [jepsen.tests :as tests]))
 
 (def ^:private shared
-  "What clients, nodes and nemesis tell each other while a run lasts."
-  {:cluster {}, :sent {}, :unanswered (sorted-map), :stopped {}, :client-faults {}, :spoiled 0
-   :scan {:number 0, :step 0, :read []}})
+  "The state that clients, nodes and nemesis share during a run."
+  {:cluster       {}
+   :sent          {}
+   :unanswered    (sorted-map)
+   :stopped       {}
+   :client-faults {}
+   :spoiled       0
+   :partitioned?  false
+   :scan          {:number 0, :step 0, :read []}})
 
 (defn gossip-test
   "The test map of a planned run."
-  [{:keys [nodes concurrency rate time-limit] :as options} {:keys [workload seed lease-ms] :as plan}]
-  (let [roots     (workload/roots generator/main (workload/root-count workload (* rate time-limit)))
-        addresses (into {} (for [node nodes] [node (containers/address node)]))]
+  [{:keys [nodes] :as options} {:keys [workload] :as plan}]
+  (let [addresses (zipmap nodes (map containers/address nodes))
+        load      (merge (workload/by-name workload)
+                         plan
+                         (select-keys options [:nodes :concurrency :rate :time-limit]))]
     (merge tests/noop-test
            (dissoc options :plans :nemesis)
            (update-vals shared atom)
-           (select-keys plan [:drift-margin-ppm :ask-elsewhere])
+           (select-keys plan [:workload :digest :schedule :lease-ms :planner :rules :must-overlap?
+                              :drift-margin-ppm :ask-elsewhere])
            {:name         (str workload "-" (:nemesis plan))
-            :workload     workload
             :nemesis-name (:nemesis plan)
-            :test-seed    seed
-            :digest       (:digest plan)
-            :schedule     (:schedule plan)
-            :lease-ms     lease-ms
+            :test-seed    (:seed plan)
+            :workers      (:concurrency options)
+            :concurrency  (generator/thread-count load)
             :binary       (:bin options)
             :old-binary   (:old-bin options)
             :addresses    addresses
@@ -52,63 +61,94 @@
             :db           (db/->DB)
             :client       (scan/->Client (client/->Client nil nil))
             :dir          db/dir
-            :scans?       (:scans? (workload/by-name workload))
+            :scans?       (:scans? load)
             :nemesis      (nemesis/->Nemesis)
-            :generator    (generator/generator (merge (workload/by-name workload) plan
-                                                      {:nodes nodes, :concurrency concurrency, :rate rate, :time-limit time-limit
-                                                       :run generator/main, :roots roots}))
+            :generator    (generator/generator load)
             :checker      (checker/checker)
             :contract     (delay (grpc/load-contract (verify/contract)))
             :nonserializable-keys (conj (keys shared) :contract)})))
 
-(defn- run-one!
-  "Prints what will happen, and has it happen."
+(defn- prepare!
+  "Prints what a run will do, creates its folder, and returns its test map."
   [options plan]
-  (let [test (jepsen/prepare-test (gossip-test options plan))]
-    (println (checker/command test))
-    (println (verify/schedule-text (:schedule plan)))
-    (spit (store/path! test "schedule.edn") (verify/schedule-text (:schedule plan)))
-    (cond-> test (:tls test) (assoc :certs (certs/make! (store/path! test "certs") (:nodes test))))))
+  (let [test     (jepsen/prepare-test (gossip-test options plan))
+        schedule (verify/schedule-text (:schedule plan))]
+    (println (reproduction/command test))
+    (println schedule)
+    (spit (store/path! test "schedule.edn") schedule)
+    (cond-> test
+      (:tls test) (assoc :certs (certs/make! (store/path! test "certs") (:nodes test))))))
+
+(defn- run-one!
+  "Runs one plan and returns its verdict."
+  [options plan]
+  (let [test (prepare! options plan)]
+    (try (:valid? (:results (jepsen/run! test)))
+         (catch Exception e
+           (checker/crashed! test e)))))
 
 (defn- with-ssh
-  "Options as Jepsen has them. Containers take the key that control made, unless the user names another."
-  [{:keys [nodes username password strict-host-key-checking ssh-private-key leave-db-running logging-json] :as options}]
-  (let [made (when (and (some containers/container nodes) (.canRead (io/file containers/key-file))) containers/key-file)]
+  "Adds the options in Jepsen's form. Containers use the key that the control
+  container made, unless the user names another."
+  [options]
+  (let [container-key (when (and (some containers/container (:nodes options))
+                                 (.canRead (io/file containers/key-file)))
+                        containers/key-file)]
     (assoc options
-           :ssh {:username username, :password password, :strict-host-key-checking strict-host-key-checking
-                 :private-key-path (or ssh-private-key made)}
-           :leave-db-running? leave-db-running
-           :logging-json? logging-json)))
+           :ssh               (assoc (select-keys options [:username :password :strict-host-key-checking])
+                                     :private-key-path (or (:ssh-private-key options) container-key))
+           :leave-db-running? (:leave-db-running options)
+           :logging-json?     (:logging-json options))))
 
-(defn- judge-again!
+(defn- analyze!
+  "Checks a stored run again. Returns the exit code."
   [which]
-  (let [stored (try (store/test which) (catch Exception _ nil))]
-    (if-not (:workload stored)
-      (do (println (str "--test " which ": no such run is stored here; give its folder under store, or a number such as -1, the last")) 254)
-      ; Older runs did not store their margin.
-      (let [margin (or (:drift-margin-ppm stored) (:drift-margin-ppm (verify/plan (select-keys stored [:nodes]))))
-            test   (with-meta (assoc (dissoc stored :results) :checker (checker/checker), :drift-margin-ppm margin) (meta stored))]
-        (store/with-handle [test test] (:valid? (:results (jepsen/analyze! test))))))))
+  (let [stored (try (store/test which)
+                    (catch Exception _ nil))]
+    (cond (not (:workload stored))
+          (do (println (str "--test " which ": no such run is stored here;"
+                            " give its folder under store, or a number such as -1, the last"))
+              254)
 
-(def ^:private codes {true 0, false 1, :unknown 2, :crashed 255})
+          (not (.isFile (store/path stored "history.edn")))
+          (do (println (str (store/path stored) ": this run crashed before it stored a history"))
+              (verdict/exit-code :crashed))
 
-(defn- carry-out
-  "Gives a verdict or an exit code."
+          :else
+          (let [test (checker/for-analysis stored)]
+            (store/with-handle [test test]
+              (verdict/exit-code (:valid? (:results (jepsen/analyze! test)))))))))
+
+(defn execute!
+  "Runs a command and returns its exit code."
   [command {:keys [plans] :as options}]
   (case command
-    "test"     (let [options (with-ssh options)]
-                 (nth (remove true? (map #(:valid? (:results (jepsen/run! (run-one! options %)))) plans)) 0 true))
-    ; A violation stays one, whatever became of the others.
-    "test-all" (let [options (with-ssh options)
-                     results (cli/test-all-print-summary! (cli/test-all-run-tests! (map #(run-one! options %) plans)))]
-                 (nth (filter #(contains? results %) [false :crashed :unknown]) 0 true))
-    "analyze"  (judge-again! (:test options))
-    "serve"    ((get-in (cli/serve-cmd) ["serve" :run]) {:options (assoc options :ip (:host options))})))
+    "test"     (->> plans
+                    (verdict/until-failure (partial run-one! (with-ssh options)))
+                    verdict/exit-code)
+    ; One at a time: a run's folder is named after the time at which it was prepared.
+    "test-all" (->> (apply list plans)
+                    (map (partial prepare! (with-ssh options)))
+                    cli/test-all-run-tests!
+                    cli/test-all-print-summary!
+                    keys
+                    verdict/worst
+                    verdict/exit-code)
+    "analyze"  (analyze! (:test options))
+    "serve"    ((get-in (cli/serve-cmd) ["serve" :run])
+                {:options (assoc options :ip (:host options))})))
 
 (defn run
-  "Carries a command out and exits. Each run's report stands in the place of Jepsen's whole result map, which results.edn has."
+  "Runs a command and exits. Each run prints its report instead of Jepsen's whole
+  result map, which is in results.edn."
   [command options]
-  (System/exit (try (let [end (with-redefs [jepsen/log-results #(do (checker/show-report!) %)] (carry-out command options))]
-                      (codes end end))
-                    (catch Throwable e (fatal e "the run broke off") 255)
-                    (finally (checker/show-report!)))))
+  (System/exit
+    (try (with-redefs [jepsen/log-results (fn [test]
+                                            (checker/show-report!)
+                                            test)]
+           (execute! command options))
+         (catch Throwable e
+           (fatal e "the run crashed")
+           (verdict/exit-code :crashed))
+         (finally
+           (checker/show-report!)))))

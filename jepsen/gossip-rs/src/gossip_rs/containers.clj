@@ -45,12 +45,17 @@
        ; The name is unknown.
        (catch IllegalArgumentException _ false)))
 
-(defn answering
-  "Those of these nodes that serve SSH. Containers have 15 seconds for it: they answer some time after compose has started them."
-  [nodes]
-  (let [until (+ (System/currentTimeMillis) 15000)]
-    (loop []
-      (let [there (filterv answers? nodes)]
-        (if (or (every? #(or (some #{%} there) (not (container %))) nodes) (< until (System/currentTimeMillis)))
-          there
-          (do (Thread/sleep 300) (recur)))))))
+(defn await-ssh
+  "Waits until all nodes serve SSH, which containers do some time after compose
+  has started them. Returns those that still do not after `seconds`."
+  [nodes seconds]
+  (let [deadline (+ (System/currentTimeMillis) (* 1000 seconds))]
+    (loop [silent    nodes
+           announce? true]
+      (let [silent (vec (remove answers? silent))]
+        (if (or (empty? silent) (< deadline (System/currentTimeMillis)))
+          silent
+          (do (when announce?
+                (println (str "waiting up to " seconds " s for SSH on " (str/join ", " silent))))
+              (Thread/sleep 300)
+              (recur silent false)))))))

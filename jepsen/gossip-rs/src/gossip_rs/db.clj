@@ -1,7 +1,7 @@
 (ns gossip-rs.db
   "Nodes: the uploaded program under start-stop-daemon, and what a nemesis can do to it.
 
-  The test's `:cluster` says how each node stands: {node {:up? :out? :joined? :damaged? :old?}}. One that ought to be up and is not has ended by
+  The test's `:cluster` says how each node stands: {node {:up? :paused? :out? :removed? :joined? :damaged? :old?}}. One that ought to be up and is not has ended by
   itself, which fails the run whatever its history says."
   (:require [clojure.java.io :as io]
             [clojure.string :as str]
@@ -64,7 +64,8 @@
   [test death]
   (locking writing (spit (store/path! test "deaths.edn") (if death (prn-str death) "") :append true)))
 
-(defn- look-for-death!
+(defn look-for-death!
+  "Notes it if this node should be running and is not."
   [test node]
   (when (and (is? test node :up?) (not (running?)))
     (note-death! test {:node node, :time (when util/*relative-time-origin* (util/relative-time-nanos))
@@ -75,8 +76,8 @@
   "Ends this node's process by a signal, and waits until it is gone, for 40 s at most: then its disk hangs."
   [test node signal]
   (c/su (look-for-death! test node)
-        (mark! test node :up? false)
-        (c/exec :timeout 40 :bash :-c (str if-alive "pkill -" signal " -x gossip-worker; while alive; do sleep 0.02; done"))))
+        (mark! test node :up? false, :paused? false)
+        (c/exec :timeout 40 :bash :-c (str if-alive "pkill -" signal " -x gossip-worker; pkill -CONT -x gossip-worker; while alive; do sleep 0.02; done"))))
 
 ;; Whether they serve
 
@@ -167,8 +168,12 @@
   (kill! [_ test node] (end! test node "KILL"))
 
   db/Pause
-  (pause! [_ _ _] (c/su (c/exec :pkill :-STOP :-x "gossip-worker")))
-  (resume! [_ _ _] (c/su (bash "pkill -CONT -x gossip-worker || true")))
+  (pause! [_ test node]
+    (mark! test node :paused? true)
+    (c/su (c/exec :pkill :-STOP :-x "gossip-worker")))
+  (resume! [_ test node]
+    (c/su (bash "pkill -CONT -x gossip-worker || true"))
+    (mark! test node :paused? false))
 
   db/LogFiles
   (log-files [_ test _] (cond-> {logfile "gossip-worker.log"} (:scans? test) (assoc (str dir "/" scan/log) scan/log))))

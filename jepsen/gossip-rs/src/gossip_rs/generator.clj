@@ -2,7 +2,7 @@
   "What a run does, from the registration to the final reads:
 
     1. a run is made, and its shards are registered
-    2. the workers put load on it, beside the schedule of faults
+    2. the workers put load on it, until the time limit and the end of the schedule of faults
     3. every fault is ended, and every node must serve
     4. every shard is driven to its end, and every run is ended
     5. each node is asked for everything"
@@ -41,31 +41,74 @@
     ; Not all at once at the start.
     (->Threads next learn states {} (into {} (map-indexed (fn [i thread] [thread (quot (* i interval) (count states))]) (keys states))) interval)))
 
-; Steps with `:at`, in milliseconds since `origin`.
-(defrecord Timed [steps origin]
+(defn- planned-time
+  [origin step]
+  (+ origin (* 1000000 (:at step))))
+
+; Emits the steps of a schedule, each `:at` milliseconds after `origin`. A step
+; that ends a fault is as late as the step that began it, its `:begun-by`, so
+; that a slow nemesis does not shorten faults.
+(defrecord Timed [steps origin current delays]
   gen/Generator
   (op [this _ ctx]
-    (when-let [[{:keys [at] :as step} & more] (seq steps)]
+    (when-let [[step & more] (seq steps)]
       (let [begun (swap! origin #(or % (:time ctx)))
-            op    (gen/fill-in-op (assoc (dissoc step :at) :type :info, :time (max (:time ctx) (+ begun (* 1000000 at)))) ctx)]
-        (if (= :pending op) [:pending this] [op (assoc this :steps more)]))))
-  (update [this _ _ _] this))
+            due   (+ (planned-time begun step) (get delays (:begun-by step) 0))
+            op    (-> (select-keys step [:f :value :step])
+                      (assoc :type :info, :time (max (:time ctx) due))
+                      (gen/fill-in-op ctx))]
+        (if (= :pending op)
+          [:pending this]
+          [op (assoc this :steps more, :current step)]))))
 
-; Lasts for `limit` nanoseconds since `origin`, and then until something is granted, so that the service is seen to go on after the last
-; fault; but for no more than `grace`.
-(defrecord Lasting [gen origin limit grace granted?]
+  (update [this _ _ event]
+    (if (:step current)
+      (assoc-in this [:delays (:step current)] (- (:time event) (planned-time @origin current)))
+      this)))
+
+; Runs `gen` until `end`, in nanoseconds since `origin`. Each of the nemesis's
+; remaining `events` moves the end to its own time. After that it goes on until a
+; lease is granted, which shows that the service survived the last fault, but for
+; no more than `grace`. At `bound` it stops in any case.
+(defrecord Lasting [gen origin end events grace bound granted?]
   gen/Generator
   (op [this test ctx]
     (let [begun (swap! origin #(or % (:time ctx)))
-          over? #(or (< (+ begun limit grace) %) (and granted? (< (+ begun limit) %)))]
+          over? (fn [time]
+                  (let [elapsed (- time begun)]
+                    (or (< bound elapsed)
+                        (and (zero? events)
+                             (or granted? (< (+ end grace) elapsed))))))]
       (when-not (over? (:time ctx))
         (when-let [[op gen] (gen/op gen test ctx)]
           (when (or (= :pending op) (not (over? (:time op))))
             [op (assoc this :gen gen)])))))
-  (update [this test ctx {:keys [f type time] :as event}]
-    (assoc this
-           :gen      (gen/update gen test ctx event)
-           :granted? (or granted? (and (= :ok type) (#{:acquire :claim} f) (< (+ @origin limit) time))))))
+
+  (update [this test ctx {:keys [f type time process] :as event}]
+    (let [elapsed (- time @origin)
+          this    (assoc this :gen (gen/update gen test ctx event))]
+      (cond (= :nemesis process)
+            (assoc this :events (dec events), :end (max end elapsed))
+
+            (and (zero? events) (= :ok type) (#{:acquire :claim} f) (< end elapsed))
+            (assoc this :granted? true)
+
+            :else
+            this))))
+
+; Runs `gen` until the latest views of all `nodes` are equal.
+(defrecord Converging [gen nodes views]
+  gen/Generator
+  (op [this test ctx]
+    (when-not (and (= (count nodes) (count views))
+                   (apply = (vals views)))
+      (when-let [[op gen] (gen/op gen test ctx)]
+        [op (assoc this :gen gen)])))
+
+  (update [this test ctx {:keys [f type value] :as event}]
+    (cond-> (assoc this :gen (gen/update gen test ctx event))
+      (and (= :ok type) (:final? value) (= :read-view f))
+      (assoc-in [:views (:node value)] (:view value)))))
 
 ; Runs until an operation `f` gets a final answer.
 (defrecord Settled [gen f done?]
@@ -116,25 +159,64 @@
 
 ;; Phases
 
-(defn- watch
-  "Asks each node by turns how it stands, which is what it publishes, and what it sees of the others."
+(defn- watched?
+  "Whether there is gossip to check."
   [nodes]
-  (let [looks (for [node nodes, f [:publish :read-view]] {:f f, :value {:node node}})]
-    (gen/delay (/ 0.25 (count looks)) (cycle looks))))
+  (< 1 (count nodes)))
+
+(defn thread-count
+  "The workers, and one more thread that watches the gossip."
+  [{:keys [nodes concurrency]}]
+  (cond-> concurrency
+    (watched? nodes) inc))
+
+(defn- watch
+  "Asks each node in turn for its status, which it publishes, and for its view of
+  the others."
+  [nodes interval-s]
+  (let [reads (for [node nodes
+                    f    [:publish :read-view]]
+                {:f f, :value {:node node}})]
+    (gen/delay (/ interval-s (count reads)) (cycle reads))))
+
+(defn- final-views
+  "Reads all views until they are equal. The gossip gets 15 s for that."
+  [nodes]
+  (let [reads (for [node nodes]
+                {:f :read-view, :value {:node node, :final? true}})]
+    [(gen/sleep 1)
+     (gen/time-limit 15 (->Converging (gen/delay 0.05 (cycle reads)) nodes {}))]))
+
+(defn- nemesis-steps
+  "The steps of the schedule with their numbers. A further step removes a node
+  whose disk was damaged."
+  [{:keys [schedule beginnings]}]
+  (mapcat (fn [number step]
+            (cond-> [(assoc step :step number, :begun-by (get beginnings number))]
+              (= :damage-disk (:f step)) (conj {:at (:at step), :f :shrink, :value :damaged})))
+          (range)
+          schedule))
 
 (defn- load-phase
-  [{:keys [nodes schedule time-limit concurrency rate seed lease-ms views? lives? scans?] :as plan}]
+  [{:keys [nodes time-limit max-extension-s concurrency rate seed lease-ms lives? scans?] :as plan}]
   (let [origin  (atom nil)
-        others  (cond-> {} lives? (assoc 0 (threads 2 (partial live seed) lived {0 {:number 0, :step 0}}))
-                           views? (assoc (dec concurrency) (watch nodes))
-                           scans? (assoc 0 scan/step))
-        workers (into {} (for [thread (remove others (range concurrency))] [thread (workload/worker thread)]))
-        ; A separate step removes the node with the damaged disk.
-        steps   (mapcat #(cond-> [%] (= :damage-disk (:f %)) (conj {:at (:at %), :f :shrink, :value :damaged})) schedule)]
-    (->Lasting (gen/nemesis (->Timed steps origin)
-                            (apply gen/any (threads rate (partial workload/next-op plan) (partial workload/learn plan) workers)
-                                   (for [[thread gen] others] (gen/on-threads #{thread} gen))))
-               origin (* 1000000000 time-limit) (* 2000000 lease-ms) false)))
+        others  (cond-> {}
+                  lives?           (assoc 0 (threads 2 (partial live seed) lived {0 {:number 0, :step 0}}))
+                  scans?           (assoc 0 scan/step)
+                  (watched? nodes) (assoc concurrency (watch nodes (:watch-interval-s plan 1.0))))
+        workers (into {} (for [thread (remove others (range concurrency))]
+                           [thread (workload/worker thread)]))
+        steps   (nemesis-steps plan)
+        clients (apply gen/any
+                       (threads rate (partial workload/next-op plan) (partial workload/learn plan) workers)
+                       (for [[thread gen] others]
+                         (gen/on-threads #{thread} gen)))]
+    (map->Lasting {:gen    (gen/nemesis (->Timed steps origin nil {}) clients)
+                   :origin origin
+                   :end    (* 1000000000 time-limit)
+                   :events (* 2 (count steps))
+                   :grace  (* 5 1000000 lease-ms)
+                   :bound  (* 1000000000 (+ time-limit max-extension-s))})))
 
 (defn- finish
   "What a thread does to bring everything to its end: it looks what is left, and claims and completes until nothing is free."
@@ -163,9 +245,19 @@
   [{:keys [unanswered]} _]
   (some-> unanswered deref first val))
 
+(defn- roots
+  "The shards of the main run. They last even if the load is extended."
+  [{:keys [workload rate time-limit max-extension-s]}]
+  (->> (* rate (+ time-limit max-extension-s))
+       (workload/root-count workload)
+       (min workload/max-roots)
+       (workload/roots main)))
+
 (defn generator
-  [{:keys [nodes seed concurrency roots views? lives? scans?] :as plan}]
-  (let [id #(workload/op-id (workload/dice seed %))]
+  [{:keys [nodes seed concurrency lives? scans?] :as plan}]
+  (let [roots (roots plan)
+        plan  (assoc plan :run main, :roots roots)
+        id    #(workload/op-id (workload/dice seed %))]
     (->>
       (gen/phases
         (by-one [(surely 60 {:f :create-run, :value {:run main, :op-id (id "create-run")}})
@@ -181,12 +273,12 @@
                                                  (into {} (for [thread (range (min 8 concurrency))] [thread {:thread thread, :tried 0}])))))
         (when scans? [(gen/log "the last scan is driven to its end, for 120 s at most")
                       (gen/time-limit 120 (by-one [scan/last-steps]))
+                      (gen/synchronize (by-one [(gen/once scan/give-up)]))
                       (gen/nemesis {:type :info, :f :strand-page})])
         (by-one [(surely 15 {:f :complete-run, :value {:run main, :op-id (id "complete-run")}})])
         (gen/log "every node is read")
         (by-one (concat (for [node nodes, run (cond-> [main] lives? (conj "side-0" "side-1"))]
                           (surely 15 {:f :read-run, :value {:run run, :node node, :final? true}}))
-                        (when views?
-                          ; Gossip needs some rounds after the last change.
-                          (cons (gen/sleep 5) (for [node nodes] (surely 15 {:f :read-view, :value {:node node, :final? true}})))))))
+                        (when (watched? nodes)
+                          (final-views nodes)))))
       (gen/map #(workload/in-full plan %)))))

@@ -214,3 +214,17 @@
           (for [[id rule] {:S1 (partial exclusive drift-margin-ppm), :S2 fenced, :S3 final, :S4 whole}
                 :let [{:keys [checks violations]} (rule ops calls)]]
             [id {:valid? (cond (seq violations) false, (zero? checks) :unknown, :else true), :checks checks, :violations (vec violations)}]))))
+
+(defn check
+  "The result of `judge`, with an overall `:valid?`. Every workload must give S1,
+  S2 and S4 something to check."
+  [test ops]
+  (let [results (judge test ops)]
+    (assoc results :valid? (cond (some (comp false? :valid?) (vals results))
+                                 false
+
+                                 (every? (comp true? :valid? results) [:S1 :S2 :S4])
+                                 true
+
+                                 :else
+                                 :unknown))))

@@ -6,11 +6,14 @@
             [gossip-rs.client :as client]
             [gossip-rs.db :as gdb]
             [gossip-rs.grpc :as grpc]
+            [gossip-rs.membership :as membership]
             [gossip-rs.remote :as remote]
             [gossip-rs.scan :as scan]
+            [gossip-rs.verify :as verify]
             [jepsen.control :as c]
             [jepsen.db :as db]
             [jepsen.nemesis :as nemesis]
+            [jepsen.store :as store]
             [jepsen.util :as util])
   (:import (java.net InetAddress)))
 
@@ -43,14 +46,24 @@
     (vec (for [from nodes, to nodes, :when (and (not= from to) (cut? from to))] [from to]))))
 
 (defn rule
-  "The iptables rule for packets from an address. Containers have no netem: a slow link is a lossy one here, and TCP turns the loss into delay."
-  [address how]
-  (concat ["-A" "INPUT" "-s" address]
-          (case (if (vector? how) (first how) how)
-            :drop              ["-j" "DROP"]
-            :tear              ["-p" "tcp" "-j" "REJECT" "--reject-with" "tcp-reset"]
-            (:delay :throttle) ["-m" "statistic" "--mode" "random" "--probability" "0.2" "-j" "DROP"])
-          ["-w"]))
+  "The iptables rule for packets from an address.
+
+  Dropping all packets of one direction stalls TCP in both, because the
+  acknowledgements are lost. So a `one-way?` rule matches only the connections
+  that the sender opened, which carry all of its messages.
+
+  Containers have no netem: a slow link is a lossy one here, and TCP turns the
+  loss into delay."
+  [address how one-way?]
+  (let [kind (if (vector? how) (first how) how)]
+    (concat ["-A" "INPUT" "-s" address]
+            (cond one-way?       ["-p" "tcp" "--dport" (str client/port)]
+                  (= :tear kind) ["-p" "tcp"])
+            (case kind
+              :drop              ["-j" "DROP"]
+              :tear              ["-j" "REJECT" "--reject-with" "tcp-reset"]
+              (:delay :throttle) ["-m" "statistic" "--mode" "random" "--probability" "0.2" "-j" "DROP"])
+            ["-w"])))
 
 (defn packets
   "How many packets the filters met, by what iptables lists."
@@ -61,61 +74,54 @@
   [test {:keys [cut how]}]
   (let [cut-off (links cut (:nodes test))
         ip      #(.getHostAddress (InetAddress/getByName (client/address test %)))]
+    (reset! (:partitioned? test) true)
     (on test (distinct (map second cut-off))
-        (fn [_ node] (c/su (doseq [[from to] cut-off, :when (= node to)] (apply c/exec :iptables (rule (ip from) how))))))
+        (fn [_ node]
+          (c/su (doseq [[from to] cut-off
+                        :when (= node to)]
+                  (apply c/exec :iptables (rule (ip from) how (not-any? #{[to from]} cut-off)))))))
     {:shape cut, :how how, :cut cut-off}))
 
 (defn- mend!
   "Takes all packet filters away. Gives how many packets they met."
   [test]
+  (reset! (:partitioned? test) false)
   (reduce + (vals (on test (:nodes test) (fn [_ _] (c/su (let [met (packets (c/exec :iptables :-L "INPUT" :-v :-n :-x :-w))]
                                                              (gdb/flush-filters!)
                                                              met)))))))
 
 ;; Members
 
-(defn- by-service
-  [test home method request]
-  (gdb/with-channels test #(client/ask {:test test, :channels %, :home home, :wait-ms 10000} method request)))
-
-(defn- members
-  "The members according to the leader. A lagging node could omit one, and we would then wipe that member."
+(defn- disturbed?
+  "Whether a partition is active, or a member is killed or paused."
   [test]
-  (let [leader (or (gdb/leader test) (miss! :no-leader "nobody leads"))]
-    (gdb/with-channels test #(set (map :node (:members (client/call-node test % leader "ClusterService/Members" {} 2000)))))))
+  (or @(:partitioned? test)
+      (some (fn [node]
+              (and (not (gdb/is? test node :out?))
+                   (or (gdb/is? test node :paused?)
+                       (not (gdb/is? test node :up?)))))
+            (:nodes test))))
 
-(defn- until-done
-  [within-s f]
-  (let [until (+ (System/currentTimeMillis) (* 1000 within-s))]
-    (loop []
-      (let [result (try [(f)] (catch Exception e (when (< until (System/currentTimeMillis)) (throw e))))]
-        (if result (first result) (do (Thread/sleep 300) (recur)))))))
+(defn- timeout-s
+  "How long a step waits for the cluster. During another fault, waiting delays the
+  step that would end that fault."
+  [test]
+  (if (disturbed? test) 2 30))
 
-(defn- empty! [test node] (on test [node] (fn [test node] (db/kill! (:db test) test node) (c/su (gdb/wipe!)))))
+(defn- await-all-members!
+  "Finishes an earlier replacement and waits until every node votes. Otherwise the
+  step is skipped, because it could destroy the majority."
+  [test]
+  (try (membership/grow! test (timeout-s test))
+       (membership/await-voters! test (timeout-s test))
+       (catch clojure.lang.ExceptionInfo e
+         (miss! :skipped (remote/in-words e)))))
 
 (defn- shrink!
-  "Takes a node out of the group, and empties it. If the removal gets no answer, `grow!` checks its outcome."
-  [test node]
-  ; It stops by itself once it is removed.
-  (gdb/mark! test node :out? true, :up? false)
-  (by-service test (first (remove #{node} (:nodes test))) "ClusterService/RemoveNode" {:node node})
-  (empty! test node))
-
-(defn- grow!
-  "Brings back, empty, every node that was taken out. Gives which."
-  [test]
-  (when-let [out (seq (gdb/which test :out?))]
-    (let [there (until-done 3 #(members test))]
-      (vec (for [node out]
-             (do (when (and (there node) (gdb/is? test node :damaged?)) (shrink! test node))
-                 ; One that is there was never removed, or its adding was not answered.
-                 (when (or (not (there node)) (gdb/is? test node :damaged?))
-                   (empty! test node)
-                   (gdb/mark! test node :joined? true, :damaged? false)
-                   (by-service test (first (remove #{node} (:nodes test))) "ClusterService/AddNode" {:node node, :address (client/endpoint test node)}))
-                 (on test [node] #(db/start! (:db test) %1 %2))
-                 (gdb/mark! test node :out? false, :up? true)
-                 node))))))
+  [test nodes]
+  (doseq [node nodes]
+    (membership/shrink! test node (timeout-s test)))
+  nodes)
 
 ;; Processes, disks, clocks
 
@@ -126,20 +132,32 @@
     (vec (keys (on test (filter down (:nodes test)) #(db/start! (:db test) %1 %2))))))
 
 (defn- pause!
+  "Pauses those of these nodes that run. An overlapping fault may have stopped the
+  others."
   [test nodes]
-  (doseq [[node stopped?] (on test nodes (fn [test node] (db/pause! (:db test) test node) (Thread/sleep 20) (c/su (gdb/stopped?))))]
-    (when-not stopped? (miss! :no-effect (str node " was never seen stopped"))))
-  nodes)
+  (let [running (filterv #(gdb/is? test % :up?) nodes)]
+    (when (empty? running)
+      (miss! :no-effect "its targets were down"))
+    (doseq [[node stopped?] (on test running (fn [test node]
+                                               (db/pause! (:db test) test node)
+                                               (Thread/sleep 20)
+                                               (c/su (gdb/stopped?))))]
+      (when-not stopped?
+        (miss! :no-effect (str node " was never seen stopped"))))
+    running))
 
 (defn- change-build!
-  "Stops each node cleanly and starts it on its data in the other build."
+  "Restarts each node on its data with the other build. A node that is down gets
+  that build at its next start."
   [test nodes old?]
   (doseq [node nodes]
-    (on test [node] (fn [test node]
-                      (gdb/end! test node "TERM")
-                      (gdb/mark! test node :old? old?)
-                      (db/start! (:db test) test node)))
-    (gdb/await-serving! test [node] 30))
+    (gdb/mark! test node :old? old?)
+    (when (gdb/is? test node :up?)
+      (on test [node] (fn [test node]
+                        (gdb/end! test node "TERM")
+                        (db/start! (:db test) test node)))
+      (when-not (disturbed? test)
+        (gdb/await-serving! test [node] 30))))
   nodes)
 
 (def ^:private damaged-code "With this a node ends that cannot trust its disk." 3)
@@ -165,8 +183,8 @@
   (let [readings #(on test (keys skews) (fn [_ _] (c/su (gdb/clock-readings))))
         before   (readings)]
     (on test (keys skews) (fn [_ node] (c/su (gdb/set-clock! (skews node)))))
-    (until-done 2 #(when-not (some (fn [[node n]] (< (before node) n)) (readings))
-                     (miss! :no-effect "no node said in its log that it read its clock control")))
+    (membership/retry-for 2 #(when-not (some (fn [[node n]] (< (before node) n)) (readings))
+                               (miss! :no-effect "no node said in its log that it read its clock control")))
     skews))
 
 ;; Healing
@@ -176,14 +194,16 @@
   [test]
   (reset! (:stopped test) {})
   (reset! (:client-faults test) {})
+  (reset! (:partitioned? test) false)
   (let [nodes    (:nodes test)
         attempt  (fn [what f] (try (f) nil (catch Exception e (warn e "healing:" what) [what (remote/in-words e)])))
         mended   (on test nodes (fn [test node] (attempt node #(do (c/su (gdb/flush-filters!) (gdb/set-clock! true-time))
                                                                    (db/resume! (:db test) test node)
                                                                    (when-not (gdb/is? test node :out?) (db/start! (:db test) test node))))))
         unmended (filterv mended nodes)
-        served   (or (attempt "members" #(until-done 60 (fn [] (grow! test))))
+        served   (or (attempt "members" #(membership/grow! test 60))
                      (attempt "serving" #(gdb/await-serving! test nodes 60))
+                     (attempt "members" #(membership/await-voters! test 60))
                      (attempt "upgrade" #(change-build! test (gdb/which test :old?) false)))
         failed   (remove nil? (cons served (vals mended)))]
     (cond-> {:value {:unmended (if (and served (seq unmended)) (vec nodes) unmended)}
@@ -216,10 +236,10 @@
       :skew               (do (skew! test value) (offsets test value))
       :reset-clock        (do (everywhere (fn [_ _] (c/su (gdb/set-clock! true-time)))) (offsets test {}))
       :damage-disk        {:value (damage! test value)}
-      :shrink             (let [nodes (if (= :damaged value) (filterv #(gdb/is? test % :damaged?) (gdb/which test :out?)) value)]
-                            (run! #(shrink! test %) nodes)
-                            {:value nodes})
-      :grow               {:value (grow! test)}
+      :shrink             {:value (shrink! test (if (= :damaged value)
+                                                  (gdb/which test :damaged?)
+                                                  value))}
+      :grow               {:value (membership/grow! test (timeout-s test))}
       (:upgrade
        :downgrade)        {:value (change-build! test value (= :downgrade f))}
       :start-client-fault (do (reset! (:spoiled test) 0)
@@ -230,15 +250,34 @@
       :strand-page        {:value (or (not-empty (scan/stranded test)) (miss! :no-effect "no page was stored under a lease that was lost before it counted"))}
       :heal               (heal! test))))
 
+(defn- needs-all-members?
+  "Whether a step destroys a node's data, or could let the cluster raise its level
+  while the last old node is out."
+  [{:keys [f value]}]
+  (and (#{:shrink :damage-disk :upgrade} f)
+       (not= :damaged value)))
+
 (defrecord Nemesis []
   nemesis/Nemesis
-  (setup! [this _] this)
+  ; The nemesis lives exactly as long as the deadlines that starvation could explain.
+  (setup! [this test]
+    (assoc this :stop-monitor! (verify/start-monitor! (store/path! test))))
+
   (invoke! [_ test op]
-    (try (let [leader (memoize #(gdb/leader test))
+    (try (when (needs-all-members? op)
+           (await-all-members! test))
+         (let [leader (memoize #(gdb/leader test))
                op     (update op :value concrete leader)
                op     (cond-> op (#{:kill :pause} (:f op)) (update :value #(if (vector? %) (vec (distinct %)) %)))]
            (merge op (act! test op)))
          (catch Exception e
-           (warn e (:f op) "was not done")
-           (assoc op :error (or (:error (ex-data e)) [(if (= ::grpc/error (:type (ex-data e))) :refused :failed) (remote/in-words e)])))))
-  (teardown! [_ _]))
+           (let [error (or (:error (ex-data e))
+                           [(if (= ::grpc/error (:type (ex-data e))) :refused :failed) (remote/in-words e)])]
+             (if (ex-data e)
+               (warn (:f op) "was not done:" (second error))
+               (warn e (:f op) "was not done"))
+             (assoc op :error error)))))
+
+  (teardown! [this _]
+    (when-let [stop! (:stop-monitor! this)]
+      (stop!))))

@@ -26,7 +26,17 @@
   [all?]
   [["-w" "--workload NAME" "What the workers do" :default (when-not all? "lease-exclusivity")]
    [nil "--nemesis NAME" (str "What goes wrong, one or several by turns: kill,partition [" (if all? "every one" "the workload's own") "]")]
-   [nil "--nodes NODE_LIST" "1, 3 or 5 names; 3 is n1,n2,n3 [those of n1 to n5 that answer by SSH]" :parse-fn node-list]
+   [nil "--nodes NODE_LIST" "1, 3 or 5 names; 3 is n1,n2,n3 [those of n1 to n5 that exist]" :parse-fn node-list]
+   [nil "--overlap" "Schedule the nemeses of a list independently, so that their faults overlap"]
+   [nil "--nemesis-interval SECONDS" "The mean length of each fault and of the pause after it [one to two leases]"
+    :parse-fn parse-double
+    :validate [#(and % (<= 0.1 % 604800)) "must be a number from 0.1 to 604800"]]
+   [nil "--long-faults" "Make some faults last 45 s, longer than log compaction and the failure detector take"]
+   [nil "--planner VERSION" "The planner of combined; 1 repeats a seed from a reproduction line that names no planner [2]"
+    :parse-fn parse-long
+    :validate (whole 2)]
+   [nil "--schedule FILE" "Inject the faults of this schedule.edn instead of planning them"
+    :id :schedule-file]
    [nil "--time-limit SECONDS" "How long the load runs" :default 60 :parse-fn parse-long :validate (whole 604800)]
    [nil "--concurrency NUMBER" "Workers at the same time; 2n is two for each node" :default "10"
     :validate [(partial re-find #"^[1-9]\d{0,3}n?$") "must be a whole number, n behind it or not"]]
@@ -54,7 +64,8 @@
 (defn- flags
   [command]
   (case command
-    "test"     (run-flags false)
+    "test"     (conj (run-flags false)
+                     [nil "--result-file FILE" "Also write the run's result.json here, with the name of its folder"])
     "test-all" (run-flags true)
     "analyze"  [["-t" "--test WHICH" "A folder under store, or a number: 0 is the first run there, -1 the last" :default -1 :parse-fn #(or (parse-long %) %)] help]
     "serve"    [["-b" "--host ADDRESS" "Where to listen" :default "0.0.0.0"]
@@ -84,7 +95,7 @@
    ["membership" "nodes leave and come back empty; short: member"]
    ["flaky-links" "answers are lost after the commit, requests arrive twice, links are slow"]
    ["damage-disk" "a bit of a dead node's disk is flipped, or its end cut off: the node must refuse it, and is replaced; short: disk"]
-   ["combined" "several of the above at once"]
+   ["combined" "kills, pauses, partitions, membership changes, clock skew and client faults, overlapping"]
    ["upgrade" "nodes go from one build to another and back; needs --old-bin"]])
 
 (defn- explanation
@@ -97,22 +108,46 @@
 
 ;; What must be there
 
-(defn planted
-  "The names of all bugs that can be planted, from the text of their table."
-  [table]
-  (set (map second (re-seq #"(?m)^ +[A-Z]\w* = \"([a-z0-9-]+)\",$" table))))
+(def ^:private ssh-wait-s 60)
+
+(defn- default-nodes
+  "The largest cluster among those of n1 to n5 that have an address."
+  []
+  (let [existing (filterv containers/address ["n1" "n2" "n3" "n4" "n5"])
+        size     (first (filter #(<= % (count existing)) [5 3 1 0]))]
+    (subvec existing 0 size)))
 
 (defn- with-nodes
   [{:keys [nodes node nodes-file] :as options}]
-  (let [named (concat (when nodes-file (remove str/blank? (map str/trim (str/split-lines (slurp nodes-file))))) nodes node)
-        there (if (seq named) (vec named) (containers/answering ["n1" "n2" "n3" "n4" "n5"]))
-        nodes (if (seq named) there (vec (take (or (some #{5 3 1} [(count there) (dec (count there))]) 0) there)))]
-    (when (empty? nodes) (refuse! "none of n1 to n5 answers by SSH: docker/up starts them as containers, --nodes names others"))
-    (when-not (apply distinct? nodes) (refuse! "--nodes: a node is named more than once"))
+  (let [listed (when nodes-file
+                 (remove str/blank? (map str/trim (str/split-lines (slurp nodes-file)))))
+        nodes  (vec (or (seq (concat listed nodes node))
+                        (default-nodes)))]
+    (when (empty? nodes)
+      (refuse! "none of n1 to n5 exists: docker/up starts them as containers, --nodes names others"))
+    (when-not (apply distinct? nodes)
+      (refuse! "--nodes: a node is named more than once"))
     (when-let [unknown (seq (remove containers/address nodes))]
       (refuse! "--nodes: no such host: " (str/join ", " unknown) "; docker/up starts n1 to n5 as containers"))
-    (containers/answering (filter containers/container nodes))
-    (-> (dissoc options :node :nodes-file) (assoc :nodes nodes))))
+    (-> options
+        (dissoc :node :nodes-file)
+        (assoc :nodes nodes))))
+
+(defn- await-nodes!
+  "A run never continues with fewer nodes than were asked for."
+  [nodes]
+  (when-let [silent (seq (containers/await-ssh nodes ssh-wait-s))]
+    (refuse! "no SSH on " (str/join ", " silent) " within " ssh-wait-s
+             " s: docker/up starts the containers, --nodes selects fewer")))
+
+(defn- clear-result-file!
+  "The result of an earlier run must not pass for this run's."
+  [file]
+  (io/make-parents (.getAbsoluteFile (io/file file)))
+  (io/delete-file file true)
+  (when (or (.exists (io/file file))
+            (not (.canWrite (.getParentFile (.getAbsoluteFile (io/file file))))))
+    (refuse! "--result-file " file ": cannot be written")))
 
 (defn- with-workers
   [{:keys [nodes concurrency] :as options}]
@@ -120,28 +155,24 @@
     (assoc options :concurrency (* (parse-long number) (if (= "n" each) (count nodes) 1)))))
 
 (defn- with-program
-  [{:keys [bin mutant tls workload] :as options}]
+  [{:keys [bin tls workload] :as options}]
   (when-not (program? bin) (refuse! "--bin " bin ": is no executable file: cargo build --release"))
-  (when-not (verify/contract) (refuse! "target/release/build has no gossip_descriptors.bin, from which the clients learn the API: cargo build --release"))
+  (when-not (verify/contract) (refuse! verify/bin-dir "/build has no gossip_descriptors.bin, from which the clients learn the API: cargo build --release"))
   ; Without a workload all of them are run.
   (when (and (or (nil? workload) (:scans? (workload/by-name workload))) (not (program? (verify/scanner bin))))
     (refuse! "--bin " bin ": scan-exactly-once needs gossip-scan in the same folder: cargo build --release"))
   (when (and tls (not (program? certs/maker))) (refuse! "--tls: " certs/maker " makes the certificates, and is not there: cargo build --release"))
-  (when (and mutant (not ((planted (slurp (io/file verify/repo "crates/gossip-core/src/mutants.rs"))) mutant)))
-    (refuse! "--mutant " mutant ": no planted bug has this name; they stand in crates/gossip-core/src/mutants.rs"))
   options)
-
-(def ^:private most-roots "Shards that a run can be registered with." 10000)
 
 (defn- plan
   "What `gossip-verify` plans for these options, or why it refuses them."
   [{:keys [concurrency rate time-limit] :as options}]
   (let [{:keys [refused workload] :as plan} (verify/plan options)]
     (cond refused plan
-          (and (= 1 concurrency) (some (workload/by-name workload) [:views? :scans?]))
-          {:refused (str "--concurrency 1: " workload " needs at least 2, one of which watches the nodes or the scanners")}
-          (< most-roots (workload/root-count workload (* rate time-limit)))
-          {:refused (str "--time-limit " time-limit ": at --rate " rate " " workload " uses up more shards than a run can have, " most-roots)}
+          (and (= 1 concurrency) (some (workload/by-name workload) [:lives? :scans?]))
+          {:refused (str "--concurrency 1: " workload " needs at least 2, one of which drives the side runs or the scanners")}
+          (< workload/max-roots (workload/root-count workload (* rate time-limit)))
+          {:refused (str "--time-limit " time-limit ": at --rate " rate " " workload " uses up more shards than a run can have, " workload/max-roots)}
           :else plan)))
 
 (defn plans
@@ -158,6 +189,19 @@
     (when-let [why (:refused (first (if (empty? fine) plans fine)))] (refuse! why))
     fine))
 
+(defn- planned
+  "Validates the options of a run, adds its `:plans`, and waits for its nodes."
+  [command options]
+  (some-> (:result-file options) clear-result-file!)
+  (let [options (-> options
+                    (update :test-seed #(or % (rand-int Integer/MAX_VALUE)))
+                    with-nodes
+                    with-workers
+                    with-program)
+        plans   (plans command options)]
+    (await-nodes! (:nodes options))
+    (assoc options :plans plans)))
+
 (defn understood
   "The options of a command, for a run with its `:plans`. Throws what must be said to the user, with `:refused` where it is a fault."
   [command arguments]
@@ -165,7 +209,5 @@
     (cond (:help options)                       (throw (ex-info (explanation command summary) {:help true}))
           (seq errors)                          (refuse! (str/join "\n" errors))
           (seq arguments)                       (refuse! (first arguments) ": no option; see lein run " command " --help")
-          (str/starts-with? command "test")     (let [options (-> (update options :test-seed #(or % (rand-int Integer/MAX_VALUE)))
-                                                                  with-nodes with-workers with-program)]
-                                                  (assoc options :plans (plans command options)))
+          (str/starts-with? command "test")     (planned command options)
           :else                                 options)))

@@ -99,6 +99,15 @@
 (defn last-steps "Brings the scan that is under way to its end." [test context]
   (when-not (= 0 (some-> (:scan test) deref :step)) (step test context)))
 
+(defn give-up
+  "Records that the last scan did not finish in time, if that is so."
+  [{:keys [scan]} _]
+  (when-let [{:keys [number step]} (some-> scan deref)]
+    (when (< 0 step 6)
+      {:f           :read-report
+       :value       {:scan (str "scan-" number), :final? true}
+       :unfinished? true})))
+
 (defn- take-step!
   "Gives what the answer adds."
   [{:keys [scan] :as test} {:keys [f] {named :scan, :keys [node]} :value}]
@@ -125,10 +134,16 @@
     (when (and (:scans? test) (= (:home inner) (first (:nodes test)))) (share! test))
     (client/setup! inner test))
   (invoke! [_ test op]
-    (if (#{:plant :stop-scanners :kill-scanner :await-scan :read-report} (:f op))
-      (try (assoc op :type :ok, :value (merge (:value op) (take-step! test op)))
-           (catch Exception e (assoc op :type :fail, :error [:not-done (ex-message e)])))
-      (client/invoke! inner test op)))
+    (cond (:unfinished? op)
+          (assoc op :type :fail, :error [:unfinished "the scanners are still working"])
+
+          (#{:plant :stop-scanners :kill-scanner :await-scan :read-report} (:f op))
+          (try (assoc op :type :ok, :value (merge (:value op) (take-step! test op)))
+               (catch Exception e
+                 (assoc op :type :fail, :error [:not-done (ex-message e)])))
+
+          :else
+          (client/invoke! inner test op)))
   (teardown! [_ test] (client/teardown! inner test))
   (close! [_ test] (client/close! inner test))
 

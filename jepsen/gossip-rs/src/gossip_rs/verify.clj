@@ -9,16 +9,23 @@
 
 (def repo "The checkout: what was built is in its target folder." (.getCanonicalFile (io/file "../..")))
 
-(def worker "What nodes run unless the user names something else." (str (io/file repo "target/release/gossip-worker")))
+(def bin-dir
+  "The folder of the built programs. GOSSIP_BIN_DIR names another one, relative
+  to the checkout."
+  (-> (.toPath repo)
+      (.resolve ^String (or (not-empty (System/getenv "GOSSIP_BIN_DIR")) "target/release"))
+      .toFile))
 
-(def program (str (io/file repo "target/release/gossip-verify")))
+(def worker "What nodes run unless the user names something else." (str (io/file bin-dir "gossip-worker")))
+
+(def program (str (io/file bin-dir "gossip-verify")))
 
 (defn scanner "The gossip-scan of the same build as this gossip-worker." [worker] (io/file (.getParentFile (io/file worker)) "gossip-scan"))
 
 (defn contract
   "The newest descriptor set that a build left, or nil."
   []
-  (->> (file-seq (io/file repo "target/release/build"))
+  (->> (file-seq (io/file bin-dir "build"))
        (filter #(= "gossip_descriptors.bin" (.getName ^java.io.File %)))
        (sort-by #(.lastModified ^java.io.File %))
        last))
@@ -35,19 +42,59 @@
   (walk/postwalk-replace (into {} (map-indexed (fn [i node] [(str "n" (inc i)) node])) nodes) schedule))
 
 (defn plan
-  "What a run of these options does: {:workload :nemesis :seed :lease-ms :digest :schedule}; or {:refused why}. The plan also has the
-  service's rules: `:drift-margin-ppm`, and two sets of error reasons, `:lease-lost` and `:ask-elsewhere`."
-  [{:keys [workload nemesis nodes time-limit concurrency rate test-seed old-bin tls]}]
-  (let [options {"--workload" workload, "--nemesis" nemesis, "--nodes" (count nodes), "--time-limit" time-limit, "--concurrency" concurrency
-                 "--rate" rate, "--test-seed" test-seed, "--old-bin" old-bin}
-        flags   (cond-> (for [[flag value] options, :when (some? value)] (str flag "=" value)) tls (conj "--tls"))
-        {:keys [exit out err]} (apply ask "plan" flags)]
-    (if (zero? exit)
-      (let [planned (edn/read-string out)]
-        (if (:drift-margin-ppm planned)
+  "What a run of these options does, or {:refused why}. The plan has:
+
+    :workload :nemesis :seed :lease-ms :digest
+    :schedule         the faults
+    :beginnings       for each step that ends a fault, the index of the one that began it
+    :max-extension-s  how much longer the load may run if the nemesis is late
+    :planner :rules :must-overlap?
+    :drift-margin-ppm :lease-lost :ask-elsewhere  the service's margin and error reasons"
+  [{:keys [nodes mutant] :as options}]
+  (let [values {"--workload"         (:workload options)
+                "--nemesis"          (:nemesis options)
+                "--nodes"            (count nodes)
+                "--node-names"       (str/join "," nodes)
+                "--time-limit"       (:time-limit options)
+                "--concurrency"      (:concurrency options)
+                "--rate"             (:rate options)
+                "--test-seed"        (:test-seed options)
+                "--planner"          (:planner options)
+                "--nemesis-interval" (:nemesis-interval options)
+                "--overlap"          (:overlap options)
+                "--long-faults"      (:long-faults options)
+                "--schedule"         (:schedule-file options)
+                "--old-bin"          (:old-bin options)
+                "--tls"              (:tls options)
+                "--mutant"           mutant
+                "--worker"           (when mutant (.getAbsolutePath (io/file (:bin options))))}
+        flags  (for [[flag value] values
+                     :when value]
+                 (if (true? value)
+                   flag
+                   (str flag "=" value)))
+        {:keys [exit out err]} (apply ask "plan" flags)
+        planned (when (zero? exit)
+                  (edn/read-string out))]
+    (cond (:rules planned)
           (update planned :schedule (partial named nodes))
-          {:refused (str program " is older than this checkout: cargo build --release")}))
-      {:refused (str/replace (str/trim err) #"^gossip-verify: " "")})))
+
+          (or planned (str/includes? err "unexpected argument"))
+          {:refused (str program " is older than this checkout: cargo build --release")}
+
+          :else
+          {:refused (-> (str/trim err)
+                        (str/replace #"^gossip-verify: " "")
+                        (str/replace "--worker" "--bin"))})))
+
+(defn start-monitor!
+  "Starts measuring CPU starvation. Returns a function that stops it. The result
+  goes into the run's folder, where `judge!` finds it."
+  [folder]
+  (let [process (.start (ProcessBuilder. ^java.util.List [program "monitor" (str folder)]))]
+    (fn []
+      (.close (.getOutputStream process))
+      (.waitFor process))))
 
 (defn schedule-text
   "A schedule as it is stored and printed: one step a line."

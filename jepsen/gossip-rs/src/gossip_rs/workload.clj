@@ -38,12 +38,12 @@
     :window 5, :wait 30, :idle {:acquire 55, :claim 20, :stale 15, :read-shard 10}
     :held {:checkpoint 40, :section 20, :renew 12, :release 12, :complete 2, :stale 10, :wrong-cursor 3}}
    {:name "gossip-convergence", :does "each node is asked what it sees of the others, while leaders and leases move"
-    :window 5, :wait 10, :idle {:acquire 70, :claim 20, :read-shard 10}, :held {:checkpoint 55, :release 45}, :views? true}
+    :window 5, :wait 10, :idle {:acquire 70, :claim 20, :read-shard 10}, :held {:checkpoint 55, :release 45}, :watch-interval-s 0.25}
    {:name "full-lifecycle", :does "everything that the service can do, also on runs that are cancelled, failed and deleted on the way"
     :window 6, :wait 20, :idle {:acquire 40, :claim 25, :unpark 10, :read-shard 8, :stale 7, :replay 7, :conflict 3}
     :held {:checkpoint 35, :section 8, :renew 10, :release 12, :complete 10, :park 5, :split-replace 5, :split-residual 5, :stale 4, :replay 4
            :conflict 2, :wrong-cursor 3}
-    :views? true, :lives? true}
+    :lives? true}
    {:name "scan-exactly-once", :does "scanners on all nodes share scans; killed and stopped, they must report each secret once"
     :window 4, :wait 10, :idle {:claim 50, :acquire 40, :read-shard 10}, :held {:checkpoint 68, :release 30, :complete 2}, :scans? true}])
 
@@ -77,6 +77,10 @@
     (mapv (fn [i] {:shard (str run "-" i), :start (edge i), :end (edge (inc i))}) (range n))))
 
 (def ^:private ops-for-a-shard 80)
+
+(def max-roots
+  "The most shards that a run can be registered with."
+  10000)
 
 (defn root-count
   "How many roots the main run needs for so many operations."

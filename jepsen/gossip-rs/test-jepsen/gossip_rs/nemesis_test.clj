@@ -1,5 +1,6 @@
 (ns gossip-rs.nemesis-test
   (:require [clojure.test :refer [deftest is]]
+            [gossip-rs.membership :as membership]
             [gossip-rs.nemesis :as gnemesis]
             [jepsen.nemesis :as nemesis]))
 
@@ -18,8 +19,10 @@
   (is (= #{["n1" "n3"] ["n3" "n1"]} (set (gnemesis/links [:bridge "n2"] (take 3 nodes)))) "n2 sees both, which do not see each other"))
 
 (deftest filters-count-what-they-met
-  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-j" "DROP" "-w"] (gnemesis/rule "10.0.0.1" :drop)))
-  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-p" "tcp" "-j" "REJECT" "--reject-with" "tcp-reset" "-w"] (gnemesis/rule "10.0.0.1" [:tear 300])))
+  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-j" "DROP" "-w"] (gnemesis/rule "10.0.0.1" :drop false)))
+  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-p" "tcp" "-j" "REJECT" "--reject-with" "tcp-reset" "-w"] (gnemesis/rule "10.0.0.1" [:tear 300] false)))
+  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-p" "tcp" "--dport" "7000" "-j" "DROP" "-w"] (gnemesis/rule "10.0.0.1" :drop true))
+      "a one-way cut spares the connections that the receiver opened")
   (is (= 17 (gnemesis/packets (str "Chain INPUT (policy ACCEPT 900 packets, 80 bytes)\n    pkts      bytes target     prot opt in     out\n"
                                    "      12     1200 DROP       all  --  *      *\n       5      300 REJECT     tcp  --  *      *\n")))))
 
@@ -30,3 +33,11 @@
     (is (= {} @(:client-faults test)))
     (reset! (:spoiled test) 1)
     (is (nil? (:error (step))))))
+
+(deftest no-data-is-destroyed-until-the-last-replacement-votes
+  (let [test {:nodes nodes, :cluster (atom {}), :partitioned? (atom false), :lease-ms 2000}]
+    (with-redefs [membership/await-voters! (fn [& _] (throw (ex-info "n2 did not vote" {})))]
+      (doseq [op [{:f :damage-disk, :value {:node "n1", :how [:flip 1]}}
+                  {:f :shrink, :value ["n1"]}]]
+        (is (= [:skipped "n2 did not vote"] (:error (nemesis/invoke! (gnemesis/->Nemesis) test op))))))
+    (is (= {} @(:cluster test)))))

@@ -37,6 +37,24 @@
       (is (= :failed (first (:error op))))
       (is (re-find #"^n1 did not answer within 200 ms: .*pkill -CONT" (second (:error op)))))))
 
+(deftest a-slow-connection-is-retried-and-its-final-error-is-one-line
+  (let [connect (fn [slow-attempts]
+                  (let [attempts (atom 0)
+                        slow     (reify core/Remote
+                                   (connect [this _]
+                                     (when (<= (swap! attempts inc) slow-attempts)
+                                       (Thread/sleep 60000))
+                                     this))]
+                    (try (core/connect (remote/bounded slow {:connect 500} {}) {:host "n1", :username "root"})
+                         @attempts
+                         (catch Exception e e))))
+        error   (connect 99)]
+    (is (= 3 (connect 2)))
+    (is (= "no SSH connection to root@n1 in 3 attempts: timed out" (ex-message error)))
+    (is (empty? (.getStackTrace ^Throwable error)))
+    (is (remote/connection-error? error))
+    (is (not (remote/connection-error? (ex-info "n1 did not serve within 30 s" {}))))))
+
 (deftest errors-of-ssh-are-told-in-words
   (is (= "n1: no such file (exit 2)"
          (remote/in-words (ex-info "Command exited ..." {:type :jepsen.control/nonzero-exit, :host "n1", :exit 2, :cmd "c", :err "\nno such file\n"}))))

@@ -7,8 +7,8 @@
 
 (defn- understood
   "The options of a command line, or why it is refused. Five nodes are there, and all of a build."
-  [line & {:keys [contract scanner], :or {contract "descriptors", scanner "bin/run"}}]
-  (with-redefs [containers/answering identity
+  [line & {:keys [contract scanner silent], :or {contract "descriptors", scanner "bin/run"}}]
+  (with-redefs [containers/await-ssh (fn [nodes _] (filter (set silent) nodes))
                 containers/address   #(when (re-matches #"n\d" %) "address")
                 verify/contract      (constantly contract)
                 verify/scanner       (constantly scanner)
@@ -35,9 +35,10 @@
                       "test --nodes n1,n1,n2"         #"named more than once"
                       "test --nodes n1,n2,elsewhere"  #"no such host: elsewhere"
                       "test --time-limit 0"           #"must be a whole number from 1"
-                      "test --mutant nonsense"        #"no planted bug has this name"
+                      "test --planner 3"              #"must be a whole number from 1 to 2"
+                      "test --nemesis-interval 0"     #"must be a number from 0.1"
                       "test --old-bin nowhere"        #"is no executable file"
-                      "test --workload gossip-convergence --concurrency 1" #"one of which watches"
+                      "test --workload full-lifecycle --concurrency 1" #"needs at least 2"
                       "test more"                     #"more: no option"
                       "test --help"                   #"lease-exclusivity"}]
     (is (re-find why (str (understood line))) line)))
@@ -53,3 +54,7 @@
   (is (nil? (containers/container "n3" "10.57.0" ["192.0.2.1"])))
   (is (nil? (containers/container "n7" "10.57.0" ["10.57.0.1"])))
   (is (= "10.9.8" (containers/net-in "A=1\nexport GOSSIP_NET='10.9.8'\n"))))
+
+(deftest a-run-never-takes-fewer-nodes-than-exist
+  (is (re-find #"^no SSH on n3, n5 within 60 s" (understood "test" :silent ["n3" "n5"])))
+  (is (map? (understood "test --nodes 3" :silent ["n5"]))))

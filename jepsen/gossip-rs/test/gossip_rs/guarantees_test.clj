@@ -46,3 +46,9 @@
 (deftest nothing-is-no-pass
   (testing "and names what had nothing to check"
     (is (= #{:unknown} (set (map :valid? (vals (guarantees/judge rules []))))))))
+
+(deftest the-checker-has-its-own-verdict
+  (let [verdict #(:valid? (guarantees/check rules (history %)))]
+    (is (false? (verdict "../../histories/bad/S2-fence-goes-back.edn")))
+    (is (= :unknown (:valid? (guarantees/check rules []))))
+    (is (= #{true :unknown} (set (map verdict (.listFiles (io/file "../../histories/good"))))))))

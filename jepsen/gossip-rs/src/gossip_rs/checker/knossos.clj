@@ -3,9 +3,14 @@
 
   The model knows no clock: a lease may be taken over at any time, and what it may then write its fence tells. Grants whose answer was lost
   are left out, so that a fence may jump."
-  (:require [gossip-rs.history :as h :refer [ok? open?]]
+  (:require [clojure.java.io :as io]
+            [clojure.string :as str]
+            [clojure.tools.logging :refer [warn]]
+            [gossip-rs.history :as h :refer [ok? open?]]
             [jepsen.checker :as checker]
             [jepsen.history :as history]
+            [jepsen.store :as store]
+            [knossos.linear.report :as report]
             [knossos.model :as model]
             [knossos.model.memo :as memo]
             [knossos.wgl :as wgl])
@@ -43,7 +48,12 @@
   ; Knossos has ops of its own kind, which are no maps.
   (step [_ op]
     (let [next (step state (:f op) (:value op))]
-      (if (string? next) (model/inconsistent next) (->Shard next)))))
+      (if (string? next) (model/inconsistent next) (->Shard next))))
+
+  ; The label of a state in a picture.
+  Object
+  (toString [_]
+    (str (name (:status state)) " at fence " (:fence state))))
 
 (def ^:private writes #{:renew :checkpoint :release :park :complete :split-replace :split-residual :unpark})
 
@@ -63,26 +73,43 @@
   [steps]
   (->> (for [[process [_ {:keys [from to type]} f value]] (map-indexed vector steps)
              op [[from {:type :invoke}] [to {:type type}]]]
-         [(first op) (merge {:process process, :f f, :value value} (second op))])
+         [(first op) (merge {:process process, :f f, :value (select-keys value [:fence :cursor :status :worker])} (second op))])
        (sort-by first)
        (map-indexed (fn [index [_ op]] (assoc op :index index, :time index)))
        history/history
        history/ensure-pair-index))
 
+(defn- draw!
+  "Draws a failed analysis into `directory`. Returns the picture's path within
+  the run's folder, or nil if it could not be drawn."
+  [directory shard history analysis]
+  (let [file (io/file directory (str (str/replace shard #"[^\w~.-]" "_") ".svg"))]
+    (try (io/make-parents file)
+         (report/render-analysis! history (update analysis :final-paths #(take 10 %)) file)
+         (str (.getName (io/file directory)) "/" (.getName file))
+         (catch Throwable e
+           (warn e "could not draw the anomaly of" shard)
+           nil))))
+
 (defn- check-shard
-  [roots [shard steps] within-ms]
-  (let [steps  (vec (sort-by (comp :from second) steps))
-        start  (->Shard {:status :active, :fence 0, :held? false, :cursor (if (roots shard) nil :any)})
+  [roots [shard steps] within-ms directory]
+  (let [steps   (vec (sort-by (comp :from second) steps))
+        history (as-history steps)
+        start   (->Shard {:status :active, :fence 0, :held? false, :cursor (if (roots shard) nil :any)})
         ; Knossos first looks whether a model has few states. Fences only rise: ours never has.
-        result (with-redefs [memo/memo (fn [model history] {:model model, :history history})]
-                 (wgl/analysis start (as-history steps) {:time-limit within-ms}))]
+        result  (with-redefs [memo/memo (fn [model history] {:model model, :history history})]
+                  (wgl/analysis start history {:time-limit within-ms}))]
     (cond-> (select-keys result [:valid? :cause])
-      (false? (:valid? result)) (assoc :message (str shard ": no order of its calls explains the " (name (:f (:op result))))
-                                       :at [(h/place (second (steps (:process (:op result)))))]))))
+      (false? (:valid? result))
+      (assoc :message (str shard ": no order of its calls explains the " (name (:f (:op result))))
+             :at      [(h/place (second (steps (:process (:op result)))))]
+             :picture (when directory
+                        (draw! directory shard history result))))))
 
 (defn check-ops
-  "{:valid? :checked :longest :anomalies {shard result} :unknown [shard]}, within so many milliseconds for each shard, and six times that for all."
-  [ops within-ms]
+  "{:valid? :checked :longest :anomalies {shard result} :unknown [shard]}, within so many milliseconds for each shard, and six times that for all.
+  Each anomaly is drawn into `directory`, if there is one."
+  [ops within-ms & [directory]]
   (let [calls   (h/merged (h/calls ops))
         roots   (set (mapcat (comp #(map :shard %) :shards :in) (filter #(= :register (:f %)) calls)))
         shards  (group-by first (steps calls))
@@ -90,7 +117,7 @@
         results (into (sorted-map)
                       (for [[shard :as steps] (dissoc shards nil)
                             :let [left (min within-ms (- until (System/currentTimeMillis)))]]
-                        [shard (if (pos? left) (check-shard roots steps left) {:valid? :unknown})]))
+                        [shard (if (pos? left) (check-shard roots steps left directory) {:valid? :unknown})]))
         of      (fn [verdict] (filter #(= verdict (:valid? (val %))) results))]
     {:valid?    (cond (seq (of false)) false, (or (empty? results) (seq (of :unknown))) :unknown, :else true)
      :checked   (count results)
@@ -100,4 +127,5 @@
 
 (defrecord Checker [within-ms]
   checker/Checker
-  (check [_ _ history _] (check-ops history within-ms)))
+  (check [_ test history _]
+    (check-ops history within-ms (store/path test "knossos"))))

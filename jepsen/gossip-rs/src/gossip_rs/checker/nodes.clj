@@ -6,7 +6,7 @@
             [jepsen.store :as store]))
 
 (def ^:private bad-lines
-  "A text a line. tools/lib/jepsen.sh looks for the same in the logs of a run that was never judged."
+  "Texts that no node may log, one a line."
   (delay (remove str/blank? (str/split-lines (slurp (io/resource "bad-log-lines.txt"))))))
 
 (defn- bad-lines-in
