@@ -236,6 +236,7 @@ impl Client {
         let error = match timeout(time, answer).await {
             Ok(Ok(answer)) => {
                 place::note(answer.place());
+                self.pool.note_success();
                 return Ok(answer);
             }
             Ok(Err(status)) => Error::from_status(&status, &address),

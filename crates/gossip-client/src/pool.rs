@@ -1,6 +1,7 @@
 //! Which node to ask, and the connections.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ pub(crate) struct Pool {
     endpoints: Vec<String>,
     connect: Duration,
     dialer: Dialer,
+    /// Whether any call has succeeded.
+    has_succeeded: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -105,7 +108,7 @@ impl Pool {
             left: HashMap::new(),
             last_wait: LAST_WAIT,
         });
-        Ok(Pool { endpoints, connect, dialer, state })
+        Ok(Pool { endpoints, connect, dialer, has_succeeded: AtomicBool::new(false), state })
     }
 
     /// With what is known of the nodes, but without connections: those belong to the runtime that made them.
@@ -122,6 +125,7 @@ impl Pool {
             endpoints: self.endpoints.clone(),
             connect: self.connect,
             dialer: self.dialer.clone(),
+            has_succeeded: AtomicBool::new(self.has_succeeded()),
             state: Mutex::new(state),
         }
     }
@@ -135,6 +139,15 @@ impl Pool {
     pub(crate) fn waited(&self, time: Duration) {
         let mut state = self.lock();
         state.last_wait = state.last_wait.saturating_sub(time);
+    }
+
+    pub(crate) fn note_success(&self) {
+        self.has_succeeded.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the client's credentials were ever accepted.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        self.has_succeeded.load(Ordering::Relaxed)
     }
 
     pub(crate) fn endpoints(&self) -> &[String] {

@@ -5,12 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use gossip_tls::MAX_TOKEN_BYTES;
 use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::error::Error;
 
 /// How often the file is reloaded.
 const LOOK: Duration = Duration::from_secs(5);
+
+const NO_TOKEN: &str = "it holds no token (JWT)";
 
 /// The token in a file. Clones share it.
 #[derive(Clone)]
@@ -57,11 +60,41 @@ impl fmt::Debug for Token {
 fn read(file: &Path) -> Result<MetadataValue<Ascii>, Error> {
     let bad =
         |problem: String| Error::own("INVALID_ARGUMENT", true, format!("token-file: {}: {problem}", file.display()));
-    let text = std::fs::read_to_string(file).map_err(|error| bad(error.to_string()))?;
-    let token = text.trim_start_matches('\u{feff}').trim();
-    let is_token = token.split('.').count() == 3 && !token.contains(char::is_whitespace);
-    let value = Some(format!("Bearer {token}")).filter(|_| is_token).and_then(|value| value.parse().ok());
-    let mut value: MetadataValue<Ascii> = value.ok_or_else(|| bad("it holds no token (JWT)".into()))?;
+    let bytes = std::fs::read(file).map_err(|error| bad(error.to_string()))?;
+    let token = extract(&gossip_tls::text::decode(&bytes).map_err(bad)?).map_err(bad)?;
+    let mut value: MetadataValue<Ascii> = format!("Bearer {token}").parse().map_err(|_| bad(NO_TOKEN.into()))?;
     value.set_sensitive(true);
     Ok(value)
+}
+
+/// Finds the token in a file's text. Tools save it with quotes, a `Bearer` prefix or wrapped lines.
+fn extract(text: &str) -> Result<String, String> {
+    let text = text.trim().trim_matches(['"', '\'']);
+    let text =
+        text.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).map_or(text, |(_, rest)| rest);
+    let token: String = text.lines().map(str::trim).collect();
+    let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_.=".contains(c);
+    if token.split('.').count() != 3 || !token.chars().all(is_base64) {
+        return Err(NO_TOKEN.into());
+    }
+    if token.len() > MAX_TOKEN_BYTES {
+        return Err(format!("the token has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len()));
+    }
+    Ok(token)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_found_as_tools_save_it() {
+        for text in ["a.b.c", " a.b.c\n\n", "\"a.b.c\"\n", "Bearer a.b.c", "a.\nb.c\n"] {
+            assert_eq!(extract(text).as_deref(), Ok("a.b.c"), "{text:?}");
+        }
+        for text in ["", "null", "a.b", "a.b.c\na.b.c", "{\"access_token\":\"a.b.c\"}", "error. Log in. Retry"] {
+            assert_eq!(extract(text), Err(NO_TOKEN.into()), "{text:?}");
+        }
+        assert!(extract(&format!("a.{}.c", "b".repeat(MAX_TOKEN_BYTES))).unwrap_err().contains("the limit is 65536"));
+    }
 }

@@ -219,6 +219,9 @@ pub struct IssueArgs {
     /// How long they are valid
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub days: u32,
+    /// Write FILE.crt and FILE.key, if the usual name belongs to another certificate
+    #[arg(long, value_name = "FILE")]
+    pub name: Option<String>,
 }
 
 /// Mutations of the members.

@@ -1,5 +1,6 @@
 //! `gossipctl certs`: creates and inspects certificates.
 
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
@@ -8,14 +9,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gossip_common::atomic_file::AtomicFile;
 use gossip_common::names;
-use gossip_common::roles::Role;
+use gossip_common::roles::{Role, SCHEME};
+use gossip_tls::{CertificateDer, pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use serde_json::json;
 use x509_parser::extensions::GeneralName;
-use x509_parser::pem::Pem;
+use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::time::ASN1Time;
 
 use super::args::{CertsCommand, Global, IssueArgs};
@@ -54,7 +56,7 @@ fn own(error: rcgen::Error) -> Failure {
     Failure::Own(format!("cannot make a certificate: {error}"))
 }
 
-/// What all of them have in common.
+/// The parameters that all certificates share.
 fn params(name: &str, days: u32) -> Result<CertificateParams, Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX / 2);
@@ -71,10 +73,11 @@ fn params(name: &str, days: u32) -> Result<CertificateParams, Failure> {
 }
 
 fn init(dir: &Path) -> Result<Report, Failure> {
-    let (cert_file, key_file) = (dir.join("ca.crt"), dir.join("ca.key"));
+    let cert_file = dir.join("ca.crt");
+    let key_file = dir.join("ca.key");
     if let Some(there) = [&key_file, &cert_file].into_iter().find(|file| file.exists()) {
         let problem =
-            "is there already. A new CA makes every certificate of the old one worthless: choose another --dir";
+            "already exists. A new CA would invalidate every certificate of the old one: choose another --dir";
         return Err(Failure::Own(format!("{} {problem}", there.display())));
     }
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(own)?;
@@ -88,53 +91,131 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     fs::create_dir_all(dir).map_err(|e| Failure::Own(format!("--dir: cannot make {}: {e}", dir.display())))?;
     write_pair((&cert_file, &cert.pem()), (&key_file, &key.serialize_pem()))?;
     let files = vec![cert_file.display().to_string(), key_file.display().to_string()];
-    let text = format!("{}: give it to every node and client\n{}: keep it to yourself", files[0], files[1]);
+    let text = format!("{}: give it to every node and client\n{}: keep it private", files[0], files[1]);
     Ok(show::done(text, json!({ "files": files })))
 }
 
-/// One certificate for each of these lists of names.
-fn issue(life: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
-    let dir = &life.directory.dir;
-    let read = |name: &str| {
-        let file = dir.join(name);
-        fs::read_to_string(&file)
-            .map_err(|e| Failure::Own(format!("{}: {e}: make it with `gossipctl certs init`", file.display())))
+/// A certificate to issue.
+struct Request {
+    /// For example `worker/search`. Never empty.
+    roles: Vec<String>,
+    cert_file: PathBuf,
+    key_file: PathBuf,
+}
+
+impl Request {
+    fn new(roles: Vec<String>, args: &IssueArgs) -> Self {
+        let default = match roles[0].strip_prefix("node/") {
+            // `ca.key` is taken, and some file systems ignore case.
+            Some(name) if !name.eq_ignore_ascii_case("ca") => name.to_owned(),
+            _ => roles.join("-").replace('/', "-"),
+        };
+        let stem = args.name.clone().unwrap_or_else(|| default.replace('*', "all"));
+        let file = |extension| args.directory.dir.join(format!("{stem}.{extension}"));
+        Request { roles, cert_file: file("crt"), key_file: file("key") }
+    }
+
+    fn uris(&self) -> impl Iterator<Item = String> {
+        self.roles.iter().map(|role| format!("{SCHEME}{role}"))
+    }
+
+    /// Existing files may be replaced only by a renewal, which has the same roles.
+    fn check_overwrite(&self) -> Result<(), Failure> {
+        let Some(existing) = [&self.key_file, &self.cert_file].into_iter().find(|file| file.exists()) else {
+            return Ok(());
+        };
+        let wanted: BTreeSet<Role> = self.uris().filter_map(|uri| Role::from_uri(&uri)).collect();
+        let certificates = read_certificates(&self.cert_file).unwrap_or_default();
+        let is_renewal =
+            certificates.first().and_then(|der| X509Certificate::from_der(der).ok()).is_some_and(|(_, old)| {
+                !old.is_ca() && uris(&old).into_iter().filter_map(Role::from_uri).collect::<BTreeSet<_>>() == wanted
+            });
+        if is_renewal {
+            return Ok(());
+        }
+        Err(Failure::Own(format!(
+            "{} exists, and does not belong to a certificate for {}: choose another --name, or remove it",
+            existing.display(),
+            self.roles.join(", ")
+        )))
+    }
+}
+
+fn file_error(file: &Path, problem: impl std::fmt::Display) -> Failure {
+    Failure::Own(format!("{}: {problem}", file.display()))
+}
+
+fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    let bytes = fs::read(file).map_err(|e| file_error(file, e))?;
+    Ok(pem::certificates(&bytes).map_err(|e| file_error(file, e))?.certificates)
+}
+
+fn uris<'a>(certificate: &X509Certificate<'a>) -> Vec<&'a str> {
+    let names = certificate.subject_alternative_name().ok().flatten();
+    let names = names.iter().flat_map(|names| &names.value.general_names);
+    names.filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None }).collect()
+}
+
+/// Loads the CA. During a rotation `ca.crt` has several certificates, so this picks the one that matches `ca.key`.
+fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+    let key_file = dir.join("ca.key");
+    let cert_file = dir.join("ca.crt");
+    let key =
+        fs::read(&key_file).map_err(|e| file_error(&key_file, format!("{e}: make it with `gossipctl certs init`")))?;
+    let key = pem::private_key(&key).map_err(|e| file_error(&key_file, e))?;
+    let key = KeyPair::try_from(&key)
+        .map_err(|e| file_error(&key_file, format!("{e}; `openssl pkey` converts a key to PKCS #8")))?;
+    let certificates = read_certificates(&cert_file)?;
+    let is_usable = |der: &&CertificateDer<'_>| {
+        X509Certificate::from_der(der).is_ok_and(|(_, ca)| {
+            *ca.public_key().subject_public_key.data == *key.public_key_raw()
+                && ca.validity().not_after > ASN1Time::now()
+        })
     };
-    let unfit = |name: &str, e: rcgen::Error| Failure::Own(format!("{}: {e}", dir.join(name).display()));
-    let ca_key = KeyPair::from_pem(&read("ca.key")?).map_err(|e| unfit("ca.key", e))?;
-    let ca = Issuer::from_ca_cert_pem(&read("ca.crt")?, ca_key).map_err(|e| unfit("ca.crt", e))?;
+    let ca = certificates.iter().find(is_usable);
+    let ca = ca.ok_or_else(|| file_error(&cert_file, "it holds no unexpired certificate that matches ca.key"))?;
+    Issuer::from_ca_cert_der(ca, key).map_err(|e| file_error(&cert_file, e))
+}
+
+/// Issues one certificate for each list of roles. It writes nothing unless every file name is free.
+fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
+    let ca = load_ca(&args.directory.dir)?;
+    let requests: Vec<_> = each.map(|roles| Request::new(roles, args)).collect();
+    for request in &requests {
+        request.check_overwrite()?;
+        if requests.iter().any(|other| other.key_file == request.key_file && other.roles != request.roles) {
+            let problem = "two certificates would use this file: create them separately, with --name";
+            return Err(Failure::Line(format!("{}: {problem}", request.key_file.display())));
+        }
+    }
     let mut files = Vec::new();
-    for names in each {
-        let is_node = names[0].starts_with("node/");
-        let mut params = params(&names[0], life.days)?;
-        for name in &names {
-            let uri = format!("gossip:{name}").try_into().map_err(own)?;
-            params.subject_alt_names.push(SanType::URI(uri));
+    for request in &requests {
+        let mut params = params(&request.roles[0], args.days)?;
+        for uri in request.uris() {
+            params.subject_alt_names.push(SanType::URI(uri.try_into().map_err(own)?));
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if is_node {
+        if request.roles[0].starts_with("node/") {
             params.subject_alt_names.push(SanType::DnsName(gossip_tls::NODE.try_into().map_err(own)?));
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(own)?;
         let cert = params.signed_by(&key, &ca).map_err(own)?;
-        let stem = names.join("-").replace('*', "all").replace('/', "-");
-        let stem = if is_node { stem.trim_start_matches("node-") } else { &stem };
-        let (cert_file, key_file) = (dir.join(format!("{stem}.crt")), dir.join(format!("{stem}.key")));
-        write_pair((&cert_file, &cert.pem()), (&key_file, &key.serialize_pem()))?;
-        files.extend([cert_file.display().to_string(), key_file.display().to_string()]);
+        write_pair((&request.cert_file, &cert.pem()), (&request.key_file, &key.serialize_pem()))?;
+        files.extend([&request.cert_file, &request.key_file].map(|file| file.display().to_string()));
     }
     Ok(show::done(files.join("\n"), json!({ "files": files })))
 }
 
-/// Writes a certificate and its key, each atomically. A reader that comes between the two sees a mismatch and waits.
+/// Writes a certificate and its key, each atomically. A reader that comes between the two sees a mismatch and retries. The
+/// certificate is first, so that repeating an interrupted command counts as a renewal.
 fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) -> Result<(), Failure> {
-    for (file, text, mode) in [(key_file, key, 0o600), (cert_file, cert, 0o644)] {
-        let written = AtomicFile::create(file).and_then(|mut fresh| {
-            fresh.write_all(text.as_bytes())?;
-            fresh.keep()?;
-            fs::set_permissions(file, Permissions::from_mode(mode))
+    for (file, text, mode) in [(cert_file, cert, 0o644), (key_file, key, 0o600)] {
+        let written = AtomicFile::create(file).and_then(|mut new| {
+            new.set_permissions(Permissions::from_mode(mode))?;
+            new.write_all(text.as_bytes())?;
+            new.keep()
         });
         written.map_err(|e| Failure::Own(format!("cannot write {}: {e}", file.display())))?;
     }
@@ -142,27 +223,17 @@ fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) 
 }
 
 fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
-    let (mut rows, mut all) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut all = Vec::new();
     for file in files {
-        let bad = |e: String| Failure::Own(format!("{}: {e}", file.display()));
-        let text = fs::read(file).map_err(|e| bad(e.to_string()))?;
-        let before = rows.len();
-        for pem in Pem::iter_from_buffer(&text) {
-            let pem = pem.map_err(|e| bad(format!("it is not a PEM file: {e}")))?;
-            if pem.label != "CERTIFICATE" {
-                continue;
-            }
-            let cert = pem.parse_x509().map_err(|e| bad(format!("a certificate cannot be read: {e}")))?;
-            let names = cert.subject_alternative_name().ok().flatten();
-            let names = names.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
-            let uris: Vec<&str> = names
-                .iter()
-                .filter_map(|name| if let GeneralName::URI(uri) = name { Some(*uri) } else { None })
-                .collect();
+        for der in read_certificates(file)? {
+            let (_, cert) = X509Certificate::from_der(&der)
+                .map_err(|e| file_error(file, format!("a certificate cannot be read: {e}")))?;
+            let uris = uris(&cert);
             let allows: Vec<String> = uris.iter().filter_map(|uri| Some(Role::from_uri(uri)?.describe())).collect();
             let allows = match allows.join(", ") {
                 _ if cert.is_ca() => "signs certificates".into(),
-                none if none.is_empty() => "nothing here: it names no role".into(),
+                none if none.is_empty() => "nothing: it has no role".into(),
                 allows => allows,
             };
             let until = cert.validity().not_after.timestamp();
@@ -175,9 +246,6 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
             all.push(json!({
                 "file": file, "names": uris, "allows": allows, "not_after": day, "expired": left.is_err(), "issuer": issuer,
             }));
-        }
-        if rows.len() == before {
-            return Err(bad("it holds no certificate".into()));
         }
     }
     let text = show::table(&["FILE", "ALLOWS", "UNTIL", "LEFT", "ISSUER"], &rows);

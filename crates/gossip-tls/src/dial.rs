@@ -1,4 +1,4 @@
-//! The way to a node.
+//! Connects to nodes.
 
 use std::error::Error;
 use std::io;
@@ -17,40 +17,40 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 use tower::Service;
 
-use crate::rules::explain;
+use crate::verify::explain;
 use crate::{Credentials, MaybeTlsStream, NODE};
 
-/// Connects to nodes: in TLS where it was given certificates. The addresses stay `http://…`.
+/// Connects to nodes, with TLS if it has credentials. Addresses start with `http://` either way.
 #[derive(Clone, Debug, Default)]
 pub struct Dialer(Option<Secure>);
 
 #[derive(Clone, Debug)]
 struct Secure {
     credentials: Credentials,
-    /// Where a node does not speak TLS, do without.
+    /// Fall back to plaintext if a node does not support TLS.
     plain: bool,
-    /// Whose thread shakes hands, if not the caller's.
-    hands: Option<Handle>,
+    /// The runtime for handshakes, if not the caller's.
+    runtime: Option<Handle>,
 }
 
 impl Dialer {
-    /// In TLS.
+    /// A dialer that uses TLS.
     pub fn new(credentials: Credentials) -> Self {
-        Dialer(Some(Secure { credentials, plain: false, hands: None }))
+        Dialer(Some(Secure { credentials, plain: false, runtime: None }))
     }
 
-    /// In TLS, or `plain` where a node does not speak it. Hands are shaken on the thread of `hands`.
-    pub fn on(hands: Handle, credentials: Credentials, plain: bool) -> Self {
-        Dialer(Some(Secure { credentials, plain, hands: Some(hands) }))
+    /// A dialer whose handshakes run on `runtime`. With `plain`, it falls back to plaintext if a node does not support TLS.
+    pub fn on(runtime: Handle, credentials: Credentials, plain: bool) -> Self {
+        Dialer(Some(Secure { credentials, plain, runtime: Some(runtime) }))
     }
 
     /// Connects.
     ///
     /// # Errors
-    /// The node cannot be reached, or is none of the cluster.
+    /// The node cannot be reached, or its certificate is invalid.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
         match &self.0 {
-            Some(secure) => patient(endpoint).connect_with_connector(Connector::new(secure)).await,
+            Some(secure) => with_handshake_timeout(endpoint).connect_with_connector(Connector::new(secure)).await,
             None => endpoint.connect().await,
         }
     }
@@ -58,20 +58,19 @@ impl Dialer {
     /// Connects with the first call.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
         match &self.0 {
-            Some(secure) => patient(endpoint).connect_with_connector_lazy(Connector::new(secure)),
+            Some(secure) => with_handshake_timeout(endpoint).connect_with_connector_lazy(Connector::new(secure)),
             None => endpoint.connect_lazy(),
         }
     }
 }
 
-/// How long a node may take to be reached, and then to shake hands.
-const REACH: Duration = Duration::from_secs(1);
-const SHAKE: Duration = Duration::from_secs(5);
+/// The timeouts for the TCP connection and for the handshake.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A handshake takes several turns of two busy machines, so it has more time than the endpoint gives a connection: who begins anew each time
-/// would never come to its end.
-fn patient(endpoint: &Endpoint) -> Endpoint {
-    endpoint.clone().connect_timeout(REACH + SHAKE)
+/// A handshake takes several round trips between busy machines. With the usual connect timeout, it might never finish.
+fn with_handshake_timeout(endpoint: &Endpoint) -> Endpoint {
+    endpoint.clone().connect_timeout(CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT)
 }
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -86,34 +85,36 @@ impl Connector {
     fn new(secure: &Secure) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(REACH));
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         Connector { tcp, secure: secure.clone() }
     }
 
     async fn dial(mut self, to: Uri) -> Result<MaybeTlsStream, Failure> {
         let tcp = self.tcp.call(to.clone()).await?.into_inner();
         let node = ServerName::try_from(NODE)?;
-        match TlsConnector::from(Arc::clone(&self.secure.credentials.fresh().client)).connect(node, tcp).await {
+        match TlsConnector::from(Arc::clone(&self.secure.credentials.for_connecting().client)).connect(node, tcp).await
+        {
             Ok(tls) => Ok(MaybeTlsStream::Tls(Box::new(tls.into()))),
-            // It takes the first bytes for no HTTP/2 and hangs up.
-            Err(error) if is_hung_up(&error) => {
+            // A plaintext node closes a connection that does not start with the HTTP/2 preface.
+            Err(error) if is_closed_by_peer(&error) => {
                 if !self.secure.plain {
-                    let text = "it hung up on the TLS handshake: does the node run without certificates?";
+                    let text =
+                        "the node closed the connection during the TLS handshake: does it run without certificates?";
                     return Err(io::Error::new(error.kind(), text).into());
                 }
                 Ok(MaybeTlsStream::Plain(self.tcp.call(to).await?.into_inner()))
             }
-            Err(error) => Err(in_words(error).into()),
+            Err(error) => Err(explained(error).into()),
         }
     }
 }
 
-fn is_hung_up(error: &io::Error) -> bool {
+fn is_closed_by_peer(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
-fn in_words(error: io::Error) -> io::Error {
+fn explained(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(problem) => io::Error::new(error.kind(), format!("TLS: {}", explain(problem))),
         None => error,
@@ -132,19 +133,21 @@ impl Service<Uri> for Connector {
     fn call(&mut self, to: Uri) -> Self::Future {
         let this = self.clone();
         Box::pin(async move {
-            let way = match this.secure.hands.clone() {
-                Some(hands) => {
-                    // The set ends its task when nobody waits for it any more.
+            let stream = match this.secure.runtime.clone() {
+                Some(runtime) => {
+                    // Dropping the set cancels the task.
                     let mut dialling = JoinSet::new();
-                    dialling.spawn_on(this.dial(to), &hands);
-                    let Some(dialled) = dialling.join_next().await else { return Err("nobody dialled".into()) };
-                    let mut way = dialled??;
-                    way.move_here()?;
-                    way
+                    dialling.spawn_on(this.dial(to), &runtime);
+                    let Some(dialled) = dialling.join_next().await else {
+                        return Err("the connection task is missing".into());
+                    };
+                    let mut stream = dialled??;
+                    stream.move_to_current_runtime()?;
+                    stream
                 }
                 None => this.dial(to).await?,
             };
-            Ok(TokioIo::new(way))
+            Ok(TokioIo::new(stream))
         })
     }
 }

@@ -1,18 +1,24 @@
 //! TLS for clients and nodes.
 //!
-//! Who a caller is stands in its certificate, as a URI such as `gossip:worker/search`. Nodes also carry the DNS name [`NODE`], and that
-//! name is verified, whatever address was dialled: a cluster may move without new certificates.
+//! A certificate lists its holder's roles as URIs, such as `gossip:worker/search`. Node certificates also have the DNS name
+//! [`NODE`]. Clients verify that name instead of the address, so a cluster can move without new certificates.
 
+mod config;
+mod credentials;
 mod dial;
-mod files;
-mod rules;
-mod serve;
+pub mod pem;
 mod stream;
+pub mod text;
+mod verify;
 
+pub use config::{Files, Problem, TlsConfig};
+pub use credentials::{Credentials, Reload};
 pub use dial::Dialer;
-pub use files::{Credentials, Files, Papers, Problem};
-pub use serve::{accept, names};
-pub use stream::{MaybeTlsStream, move_here};
+pub use rustls::pki_types::CertificateDer;
+pub use stream::{MaybeTlsStream, move_to_current_runtime};
 
 /// The DNS name in every node's certificate.
 pub const NODE: &str = "node.gossip";
+
+/// The size limit for a bearer token. Tokens that list many groups reach tens of kilobytes.
+pub const MAX_TOKEN_BYTES: usize = 64 << 10;

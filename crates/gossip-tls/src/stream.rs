@@ -1,4 +1,4 @@
-//! A connection, in TLS or not.
+//! A TCP connection with or without TLS.
 
 use std::io;
 use std::os::fd::AsFd;
@@ -12,38 +12,36 @@ use tokio_rustls::TlsStream;
 /// A connection that is ready for HTTP/2.
 #[derive(Debug)]
 pub enum MaybeTlsStream {
-    /// As it is.
     Plain(TcpStream),
-    /// In TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl MaybeTlsStream {
-    /// Hands the connection to the runtime of the caller, whose thread then waits for it.
+    /// Registers the socket with the current tokio runtime, instead of the one that created it.
     ///
     /// # Errors
-    /// The system has no room for it.
-    pub fn move_here(&mut self) -> io::Result<()> {
+    /// No file descriptor is available.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
         match self {
-            MaybeTlsStream::Plain(tcp) => move_here(tcp),
-            MaybeTlsStream::Tls(tls) => move_here(tls.get_mut().0),
+            MaybeTlsStream::Plain(tcp) => move_to_current_runtime(tcp),
+            MaybeTlsStream::Tls(tls) => move_to_current_runtime(tls.get_mut().0),
         }
     }
 }
 
-/// As [`MaybeTlsStream::move_here`].
+/// Like [`MaybeTlsStream::move_to_current_runtime`].
 ///
 /// # Errors
-/// The system has no room for it.
-pub fn move_here(tcp: &mut TcpStream) -> io::Result<()> {
-    let twin = std::net::TcpStream::from(tcp.as_fd().try_clone_to_owned()?);
-    *tcp = TcpStream::from_std(twin)?;
+/// No file descriptor is available.
+pub fn move_to_current_runtime(tcp: &mut TcpStream) -> io::Result<()> {
+    let duplicate = std::net::TcpStream::from(tcp.as_fd().try_clone_to_owned()?);
+    *tcp = TcpStream::from_std(duplicate)?;
     Ok(())
 }
 
 macro_rules! each {
-    ($way:expr, $inner:ident => $call:expr) => {
-        match $way.get_mut() {
+    ($stream:expr, $inner:ident => $call:expr) => {
+        match $stream.get_mut() {
             MaybeTlsStream::Plain($inner) => {
                 let $inner = Pin::new($inner);
                 $call
@@ -58,13 +56,13 @@ macro_rules! each {
 
 impl AsyncRead for MaybeTlsStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        each!(self, way => way.poll_read(cx, buf))
+        each!(self, stream => stream.poll_read(cx, buf))
     }
 }
 
 impl AsyncWrite for MaybeTlsStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        each!(self, way => way.poll_write(cx, buf))
+        each!(self, stream => stream.poll_write(cx, buf))
     }
 
     fn poll_write_vectored(
@@ -72,7 +70,7 @@ impl AsyncWrite for MaybeTlsStream {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        each!(self, way => way.poll_write_vectored(cx, bufs))
+        each!(self, stream => stream.poll_write_vectored(cx, bufs))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -83,10 +81,10 @@ impl AsyncWrite for MaybeTlsStream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        each!(self, way => way.poll_flush(cx))
+        each!(self, stream => stream.poll_flush(cx))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        each!(self, way => way.poll_shutdown(cx))
+        each!(self, stream => stream.poll_shutdown(cx))
     }
 }

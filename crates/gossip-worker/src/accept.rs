@@ -17,11 +17,11 @@ use std::time::{Duration, Instant};
 use gossip_tls::MaybeTlsStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tonic::transport::server::Connected;
 
-use crate::auth::{Auth, Caller, HANDSHAKE, PREFACE};
+use crate::auth::{Accepted, Auth, Caller, HANDSHAKE, PREFACE};
 
 /// For the first bytes. A connection that goes silent later is found by its pings.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -100,8 +100,8 @@ pub(crate) struct Guest {
 struct Counted(&'static str);
 
 impl Counted {
-    fn new(way: &MaybeTlsStream) -> Self {
-        let tls = if matches!(way, MaybeTlsStream::Tls(_)) { "yes" } else { "no" };
+    fn new(stream: &MaybeTlsStream) -> Self {
+        let tls = if matches!(stream, MaybeTlsStream::Tls(_)) { "yes" } else { "no" };
         metrics::gauge!("gossip_connections", "tls" => tls).increment(1.0);
         Counted(tls)
     }
@@ -115,11 +115,13 @@ impl Drop for Counted {
 
 /// A connection that ends by itself if it may not stay.
 pub(crate) struct Connection {
-    way: MaybeTlsStream,
+    stream: MaybeTlsStream,
     /// What was read of it already and is still to be handed on.
     first: &'static [u8],
     guest: Guest,
     leaves: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// Resolves when the client's certificate is no longer valid.
+    invalidated: Option<oneshot::Receiver<()>>,
     has_left: bool,
     _counted: Counted,
 }
@@ -139,6 +141,10 @@ impl AsyncRead for Connection {
         } else if self.leaves.as_mut().is_some_and(|leaves| leaves.as_mut().poll(cx).is_ready()) {
             (self.leaves, self.has_left) = (None, true);
         }
+        if self.invalidated.as_mut().is_some_and(|invalidated| Pin::new(invalidated).poll(cx).is_ready()) {
+            self.invalidated = None;
+            self.has_left = true;
+        }
         if self.has_left {
             // As if the other side had closed it.
             return Poll::Ready(Ok(()));
@@ -149,13 +155,13 @@ impl AsyncRead for Connection {
             self.first = later;
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.way).poll_read(cx, buf)
+        Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.way).poll_write(cx, buf)
+        Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -163,19 +169,19 @@ impl AsyncWrite for Connection {
         cx: &mut Context<'_>,
         bufs: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.way).poll_write_vectored(cx, bufs)
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.way.is_write_vectored()
+        self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.way).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.way).poll_shutdown(cx)
+        Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
 
@@ -250,10 +256,12 @@ async fn welcome(
         }
     };
     match came {
-        Ok((way, first, caller)) => {
+        Ok(Accepted { stream, buffered, caller, invalidated }) => {
             let leaves = (!seat.stays()).then(|| Box::pin(seat.clone().leaves()) as Pin<Box<_>>);
-            let (counted, guest) = (Counted::new(&way), Guest { seat, caller });
-            let connection = Connection { way, first, guest, leaves, has_left: false, _counted: counted };
+            let counted = Counted::new(&stream);
+            let guest = Guest { seat, caller };
+            let connection =
+                Connection { stream, first: buffered, guest, leaves, invalidated, has_left: false, _counted: counted };
             let _ = connections.send(Ok(connection)).await;
         }
         Err(problem) => tracing::debug!(%from, %problem, "a connection was closed before it spoke HTTP/2"),
@@ -261,22 +269,17 @@ async fn welcome(
 }
 
 /// The connection once it speaks HTTP/2, what was read of it, and who it is.
-async fn come_in(
-    connection: TcpStream,
-    from: SocketAddr,
-    auth: &Auth,
-) -> io::Result<(MaybeTlsStream, &'static [u8], Caller)> {
-    if auth.have_locks() {
+async fn come_in(connection: TcpStream, from: SocketAddr, auth: &Auth) -> io::Result<Accepted> {
+    if auth.has_tls() {
         let mut seen = [0];
         if connection.peek(&mut seen).await? == 1 && seen == [HANDSHAKE] {
-            let (way, caller) = auth.shake_hands(from, connection).await?;
-            return Ok((way, PREFACE, caller));
+            return auth.accept_tls(from, connection).await;
         }
     }
     if !speaks_http2(&connection).await {
         return Err(io::Error::other("these are other words"));
     }
-    Ok((MaybeTlsStream::Plain(connection), &[], auth.plain_caller(from)))
+    Ok(auth.accept_plaintext(from, connection))
 }
 
 /// Whether the preface came; what was read of it stays to be read.

@@ -35,7 +35,9 @@ use crate::join::{self, Bootstrap};
 use crate::levels;
 use crate::memory::{MemoryBudget, SMALL};
 use crate::moves;
-use crate::server::{Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, RequestMemory, Runs, Shards, finished};
+use crate::server::{
+    Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, Shards, finished,
+};
 use crate::signals::Signals;
 use crate::store::{Card, Disk, Opened, watch_size};
 use crate::telemetry;
@@ -75,7 +77,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
         telemetry::start_metrics(listen).map_err(|e| Exit::Config(e.to_string()))?;
     }
     let files = raise_file_limit();
-    settings.auth.open().map_err(|e| Exit::Fatal(format!("the system gives no thread: {e}")))?;
+    settings.auth.start().map_err(|e| Exit::Fatal(format!("the system gives no thread: {e}")))?;
     settings.auth.warn_if_open(settings.listen);
     let known = tokio::select! {
         known = join::settle(&settings) => known?,
@@ -299,7 +301,7 @@ async fn services(
     switches: &Switches,
 ) -> tonic::service::Routes {
     let (health, health_service) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(health, core.ready(), switches.draining.subscribe()));
+    tokio::spawn(report_health(health, core.ready(), switches.draining.subscribe(), local.auth.expired()));
     let gate = Gate::new(core.clone(), known, switches.draining.subscribe());
     let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
     let reflection = || {
@@ -339,7 +341,7 @@ async fn serve(
         // Past these numbers the whole connection would be closed, renewals included.
         .http2_max_pending_accept_reset_streams(Some(4096))
         .http2_max_local_error_reset_streams(Some(LATE_FRAMES))
-        .http2_max_header_list_size(8 << 10)
+        .http2_max_header_list_size(MAX_HEADERS_WITH_TOKEN as u32)
         // A connection holds no more than this of what no service reads. Callers' requests are read as they come; it is for a stream
         // of a peer: 2 MiB on their way are 200 Mbit/s at a round trip of 80 ms.
         .initial_stream_window_size(2 << 20)
@@ -358,9 +360,10 @@ async fn report_health(
     health: tonic_health::server::HealthReporter,
     mut ready: watch::Receiver<bool>,
     mut draining: watch::Receiver<bool>,
+    mut expired: watch::Receiver<bool>,
 ) {
     loop {
-        let serves = *ready.borrow_and_update() && !*draining.borrow_and_update();
+        let serves = *ready.borrow_and_update() && !*draining.borrow_and_update() && !*expired.borrow_and_update();
         let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
         for service in ["", "gossip.v1.RunService", "gossip.v1.ShardService", "gossip.v1.ClusterService"] {
             health.set_service_status(service, status).await;
@@ -368,6 +371,7 @@ async fn report_health(
         metrics::gauge!("gossip_ready").set(f64::from(u8::from(serves)));
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { return },
+            changed = expired.changed() => if changed.is_err() { return },
             changed = draining.changed() => if changed.is_err() { return },
         }
     }

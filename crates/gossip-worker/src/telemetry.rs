@@ -122,6 +122,10 @@ fn describe() {
         ("gossip_level", "The cluster's level."),
         ("gossip_connections", "Open connections, in TLS or not."),
         ("gossip_certificate_expires_seconds", "Until the first of the node's certificates expires."),
+        (
+            "gossip_reload_failed",
+            "1 while the files of this source cannot be reloaded, and their previous version is in use.",
+        ),
         ("gossip_op_log_entries", "Answers kept for replays."),
         ("gossip_store_bytes", "Bytes of the data folder."),
     ] {

@@ -19,6 +19,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::opid::OpId;
 use crate::options::Options;
+use crate::reason::Reason;
 use crate::types::{Child, Cursor, Grant, LeaseRef, Range};
 use belief::Belief;
 use give_back::GiveBack;
@@ -184,13 +185,14 @@ impl LeaseGuard {
         self.belief.lost().await
     }
 
-    /// [`Client::checkpoint`] under this lease.
+    /// Calls [`Client::checkpoint`] under this lease. If the client's token or certificate is rejected, this and the other writes
+    /// retry while the lease lasts, because it may be about to be renewed.
     ///
     /// # Errors
     /// [`LEASE_LOST`] without sending anything once the lease is lost.
     pub async fn checkpoint(&self, op: OpId, cursor: Cursor) -> Result<Cursor, Error> {
         self.writable()?;
-        self.note_lost_lease(self.client.checkpoint(op, &self.run, self.lease(), cursor).await)
+        self.note_lost_lease(self.write(|| self.client.checkpoint(op, &self.run, self.lease(), cursor.clone())).await)
     }
 
     /// Calls [`Client::split_residual`]. The lease continues on the left part.
@@ -199,7 +201,7 @@ impl LeaseGuard {
     /// As for [`LeaseGuard::checkpoint`].
     pub async fn split_residual(&self, op: OpId, at: Vec<u8>) -> Result<Child, Error> {
         self.writable()?;
-        self.note_lost_lease(self.client.split_residual(op, &self.run, self.lease(), at).await)
+        self.note_lost_lease(self.write(|| self.client.split_residual(op, &self.run, self.lease(), at.clone())).await)
     }
 
     /// Calls [`Client::split_replace`], which ends the lease.
@@ -209,7 +211,7 @@ impl LeaseGuard {
     pub async fn split_replace(&self, op: OpId, cuts: Vec<Vec<u8>>) -> Result<Vec<Child>, Error> {
         self.writable()?;
         let _ending = self.belief.end();
-        self.ended(self.client.split_replace(op, &self.run, self.lease(), cuts).await)
+        self.ended(self.write(|| self.client.split_replace(op, &self.run, self.lease(), cuts.clone())).await)
     }
 
     /// Calls [`Client::complete`], which ends the lease.
@@ -219,7 +221,7 @@ impl LeaseGuard {
     pub async fn complete(&self, op: OpId, cursor: Option<Cursor>) -> Result<(), Error> {
         self.writable()?;
         let _ending = self.belief.end();
-        self.ended(self.client.complete(op, &self.run, self.lease(), cursor).await)
+        self.ended(self.write(|| self.client.complete(op, &self.run, self.lease(), cursor.clone())).await)
     }
 
     /// Calls [`Client::park`], which ends the lease.
@@ -229,7 +231,7 @@ impl LeaseGuard {
     pub async fn park(&self, op: OpId, reason: &str) -> Result<(), Error> {
         self.writable()?;
         let _ending = self.belief.end();
-        self.ended(self.client.park(op, &self.run, self.lease(), reason).await)
+        self.ended(self.write(|| self.client.park(op, &self.run, self.lease(), reason)).await)
     }
 
     /// Releases the lease. Unlike dropping the guard, this reports errors.
@@ -257,6 +259,26 @@ impl LeaseGuard {
             Err(lost @ (Lost::Unconfirmed | Lost::Finished)) => Err(Error::own(LEASE_LOST, true, lost.to_string())),
             // The service answers from its record: it replays what was done under this op id, or refuses.
             Ok(()) | Err(Lost::Refused(_)) => Ok(()),
+        }
+    }
+
+    /// Repeats a write that fails with `UNAUTHENTICATED`, for as long as the lease lasts.
+    async fn write<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
+        const PAUSE: Duration = Duration::from_millis(250);
+        let mut definite = true;
+        loop {
+            let error = match call().await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            definite &= error.definite;
+            if error.kind() != Reason::Unauthenticated || self.client.options().retries == 0 {
+                return Err(Error { definite, ..error });
+            }
+            tokio::time::sleep(PAUSE).await;
+            if self.check().is_err() {
+                return Err(Error { definite, ..error });
+            }
         }
     }
 

@@ -25,7 +25,7 @@ impl LeaseGuard {
     /// completes the run. Must be called inside a tokio runtime.
     ///
     /// It keeps waiting while all remaining shards are leased or parked. During a cluster outage, it retries for ten minutes. It
-    /// ignores [`LeaseOptions::wait`].
+    /// ignores [`LeaseOptions::wait`]. If credentials that worked before are rejected, it retries for the length of a lease.
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`, `RUN_NOT_STARTED`, `INVALID_ARGUMENT`, or the last error of a longer outage.
@@ -56,6 +56,13 @@ impl LeaseGuard {
                 Reason::RunEnded => return Ok(None),
                 // It was granted in an outage, and has run out since.
                 _ if error.is_lease_lost() && error.kind() != Reason::RunNotFound => op = client.op_id(),
+                // Credentials that worked before may be about to be renewed.
+                Reason::Unauthenticated
+                    if client.pool().has_succeeded()
+                        && outage.get_or_insert_with(Instant::now).elapsed() < options.lease =>
+                {
+                    sleep(PAUSE).await;
+                }
                 _ if error.again() == Again::No => return Err(error),
                 // The same op id: if the claim took place after all, its answer comes again.
                 _ if outage.get_or_insert_with(Instant::now).elapsed() < LONGEST_OUTAGE => sleep(PAUSE).await,

@@ -1,77 +1,84 @@
-//! Who did what that others will ask about: changes of members and of runs, and what was refused for want of a right. One event of the
-//! log each, with the target `audit`. Renewals and checkpoints are not among them: they are the work itself.
+//! The audit log: events with the target `audit`, for denied requests and for the RPCs that the table marks as audited.
 
-use std::sync::Mutex;
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use gossip_core::coordination::TenantId;
 use gossip_proto::errors::ErrorDetail;
 use tonic::Status;
 
-use super::Pass;
+use super::context::AuthContext;
 
-/// What a change was of.
+/// At most this many denials are logged per [`WINDOW`], so that an unauthorized caller cannot fill the disk.
+const MAX_DENIALS: u32 = 100;
+const WINDOW: Duration = Duration::from_secs(10);
+
+/// The start of the current window, and its number of denials.
+static DENIALS: Mutex<Option<(Instant, u32)>> = Mutex::new(None);
+
+/// What a request acts on, before validation.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Subject<'a> {
-    /// Whose runs.
+pub struct Resource<'a> {
     pub tenant: &'a str,
-    /// Which of them.
     pub run: &'a str,
-    /// Under which the change can be asked about.
     pub op_id: &'a str,
 }
 
-impl<'a> Subject<'a> {
-    /// A tenant alone.
+impl<'a> Resource<'a> {
+    /// A whole tenant.
     pub fn tenant(tenant: &'a str) -> Self {
-        Subject { tenant, ..Subject::default() }
+        Resource { tenant, ..Resource::default() }
     }
 
-    /// Tenant, run and op id. They are not checked yet, so they are cut to what a valid name can have.
+    /// Tenant, run and op id, truncated to the length of a valid name.
     fn fields(self) -> [&'a str; 3] {
-        [self.tenant, self.run, self.op_id].map(|name| cut(name, TenantId::MAX))
+        [self.tenant, self.run, self.op_id].map(|name| truncate(name, TenantId::MAX))
     }
 }
 
-fn cut(text: &str, characters: usize) -> &str {
+fn truncate(text: &str, characters: usize) -> &str {
     text.char_indices().nth(characters).map_or(text, |(end, _)| &text[..end])
 }
 
-/// Tells of a change that was asked for, and what became of it.
-pub fn changed(pass: &Pass, what: &str, subject: Subject<'_>, refusal: Option<&Status>) {
-    let outcome = refusal.map_or_else(|| "OK".to_owned(), |status| ErrorDetail::from_status(status).reason);
-    if matches!(&outcome[..], "UNAUTHENTICATED" | "FORBIDDEN" | "NOT_LEADER") {
-        // Of a right it was told where it was refused, and of all else the leader tells.
-        return;
-    }
-    let (who, subject_name, from) = pass.who();
-    let [tenant, run, op_id] = subject.fields();
-    tracing::info!(target: "audit", %who, subject = subject_name, %from, call = pass.call(), what, tenant, run, op_id, outcome, "audit");
+/// Logs an event with the fields that identify the caller and the resource.
+macro_rules! event {
+    ($level:ident, $context:ident, $resource:ident, $($fields:tt)*) => {{
+        let [tenant, run, op_id] = $resource.fields();
+        let from = $context.caller.address.map(|address| address.to_string()).unwrap_or_default();
+        let via = $context.forwarded.as_ref().map(|forwarded| &forwarded.by[..]);
+        tracing::$level!(
+            target: "audit",
+            who = %$context.principal, subject = $context.subject(), %from, via, call = $context.rule.call, tenant, run, op_id,
+            $($fields)*, "audit"
+        );
+    }};
 }
 
-/// So many refusals are told of in each [`SPAN`]: whoever has no right must not fill the disk.
-const MOST: u32 = 100;
-const SPAN: Duration = Duration::from_secs(10);
+/// Logs the outcome of a request, if its RPC is audited. `what` describes the operation.
+pub fn completed(context: &AuthContext, what: &str, resource: Resource<'_>, error: Option<&Status>) {
+    if !context.rule.audited {
+        return;
+    }
+    let outcome = error.map_or_else(|| "OK".to_owned(), |status| ErrorDetail::from_status(status).reason);
+    // Denials are already logged, and the leader logs a redirected request.
+    if !matches!(&outcome[..], "UNAUTHENTICATED" | "FORBIDDEN" | "NOT_LEADER") {
+        event!(info, context, resource, what, outcome);
+    }
+}
 
-/// When the span began, and how many were refused in it.
-static REFUSED: Mutex<Option<(Instant, u32)>> = Mutex::new(None);
-
-/// Tells of a call that was refused for want of a right.
-pub(super) fn refused(pass: &Pass, subject: Subject<'_>, reason: &'static str, why: &str) {
+/// Counts and logs a denied request.
+pub(super) fn denied(context: &AuthContext, resource: Resource<'_>, reason: &'static str, why: &str) {
     metrics::counter!("gossip_refused_callers_total", "reason" => reason).increment(1);
     let count = {
-        let mut refused = REFUSED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut denials = DENIALS.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        let (began, before) = refused.filter(|(began, _)| now - *began < SPAN).unwrap_or((now, 0));
-        *refused = Some((began, before.saturating_add(1)));
-        before + 1
+        let (start, before) = denials.filter(|(start, _)| now - *start < WINDOW).unwrap_or((now, 0));
+        denials.insert((start, before.saturating_add(1))).1
     };
-    if count <= MOST {
-        let (who, subject_name, from) = pass.who();
-        let (call, [tenant, run, op_id], why) = (pass.call(), subject.fields(), cut(why, 1_000));
-        tracing::warn!(target: "audit", %who, subject = subject_name, %from, call, tenant, run, op_id, outcome = reason, why, "audit");
+    if count <= MAX_DENIALS {
+        event!(warn, context, resource, outcome = reason, why = truncate(why, 1_000));
     }
-    if count == MOST {
-        tracing::warn!(target: "audit", "many calls are refused: the next ones are only counted, in gossip_refused_callers_total");
+    if count == MAX_DENIALS {
+        tracing::warn!(target: "audit", "too many denied requests to log; gossip_refused_callers_total still counts them");
     }
 }

@@ -1,66 +1,75 @@
-//! The file that says what those may do whose names others gave: `system:serviceaccount:search:crawler worker/search`.
+//! The grants file. Each line has a subject and its roles, as in `system:serviceaccount:search:crawler worker/search`.
 
 use std::collections::BTreeMap;
 
-use super::rights::{explain, is_node};
+use gossip_common::roles::{Role, SCHEME};
 
-/// Each name with the URIs of its roles.
+/// The roles of each subject.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Grants(BTreeMap<String, Vec<String>>);
+pub(super) struct Grants(BTreeMap<String, Vec<Role>>);
 
 impl Grants {
-    /// A name and its roles are on one line. What follows a `#` is for people.
-    pub(super) fn read(text: &[u8]) -> Result<Self, String> {
-        let text = std::str::from_utf8(text).map_err(|_| "it is not in UTF-8: save it in that encoding")?;
-        let mut grants = BTreeMap::<String, Vec<String>>::new();
-        for (number, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            let bad = |problem: String| format!("line {}: {problem}", number + 1);
+    /// A word that starts with `#` begins a comment.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let mut grants = BTreeMap::<String, Vec<Role>>::new();
+        for (number, line) in (1..).zip(text.lines()) {
             let mut words = line.split_whitespace().take_while(|word| !word.starts_with('#'));
-            let Some(name) = words.next() else { continue };
-            let roles: Vec<_> = words.flat_map(|words| words.split(',')).filter(|role| !role.is_empty()).collect();
+            let Some(subject) = words.next() else { continue };
+            let roles: Vec<_> = words.flat_map(|word| word.split(',')).filter(|role| !role.is_empty()).collect();
             if roles.is_empty() {
-                return Err(bad(format!("{name:?} has no role after it, such as worker/TENANT")));
+                return Err(format!("line {number}: {subject:?} has no role after it, such as worker/TENANT"));
             }
             for role in roles {
-                let uri = format!("gossip:{}", role.trim_start_matches("gossip:"));
-                if is_node(&uri) {
-                    return Err(bad(format!("{role:?}: a node needs a certificate of its own")));
-                }
-                if explain(&uri).is_none() {
-                    return Err(bad(format!(
-                        "{role:?} must be reader/TENANT, worker/TENANT, operator/TENANT or operator"
-                    )));
-                }
-                grants.entry(name.to_owned()).or_default().push(uri);
+                let role = Role::parse_client(role.strip_prefix(SCHEME).unwrap_or(role));
+                let role = role.map_err(|problem| format!("line {number}: {problem}"))?;
+                grants.entry(subject.to_owned()).or_default().push(role);
             }
         }
         Ok(Grants(grants))
     }
 
-    /// What somebody of this name may do.
-    pub(super) fn of(&self, name: &str) -> &[String] {
-        self.0.get(name).map_or(&[], Vec::as_slice)
+    pub(super) fn of(&self, subject: &str) -> &[Role] {
+        self.0.get(subject).map_or(&[], Vec::as_slice)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use gossip_common::names::check_tenant;
+    use gossip_core::coordination::TenantId;
+
     use super::*;
 
     #[test]
-    fn a_file_is_read_as_people_save_it() {
+    fn comments_commas_and_repeated_subjects_are_accepted() {
         let text = "\u{feff}# who may what\r\n\r\na:b  worker/search, reader/*\r\n\ta:b\toperator # on call\r\n";
-        let grants = Grants::read(text.as_bytes()).unwrap();
-        assert_eq!(grants.of("a:b"), ["gossip:worker/search", "gossip:reader/*", "gossip:operator"]);
+        let grants = Grants::parse(&gossip_tls::text::decode(text.as_bytes()).unwrap()).unwrap();
+        let roles: Vec<_> = grants.of("a:b").iter().map(Role::to_string).collect();
+        assert_eq!(roles, ["gossip:worker/search", "gossip:reader/*", "gossip:operator/*"]);
         assert!(grants.of("a").is_empty());
-        for (text, words) in [
+    }
+
+    #[test]
+    fn an_invalid_line_is_rejected_with_its_number() {
+        for (text, expected) in [
             ("\na", "line 2: \"a\" has no role"),
             ("a king/search", "line 1: \"king/search\" must be"),
             ("a node/n1", "needs a certificate of its own"),
+            ("a worker/b\nsvc operator/", "line 2: \"operator/\" has an empty tenant"),
+            ("svc gossip:operator/,reader/a", "line 1: \"operator/\" has an empty tenant"),
+            ("svc operator/${TENANT}", "line 1: \"operator/${TENANT}\": tenant"),
+            ("svc worker/a/", "line 1: \"worker/a/\": tenant"),
         ] {
-            let problem = Grants::read(text.as_bytes()).unwrap_err();
-            assert!(problem.contains(words), "{problem}");
+            let problem = Grants::parse(text).unwrap_err();
+            assert!(problem.contains(expected), "{problem}");
         }
-        assert!(Grants::read(b"\xff\xfea\0").unwrap_err().contains("UTF-8"));
+    }
+
+    #[test]
+    fn roles_and_the_state_machine_accept_the_same_tenants() {
+        let characters = ('\0'..='\u{ff}').map(String::from);
+        for name in characters.chain([0, TenantId::MAX, TenantId::MAX + 1].map(|length| "a".repeat(length))) {
+            assert_eq!(check_tenant(&name).is_ok(), TenantId::parse("tenant", &name).is_ok(), "{name:?}");
+        }
     }
 }

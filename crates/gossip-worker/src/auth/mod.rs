@@ -1,14 +1,18 @@
-//! The doors of a node: in what language it speaks with whom, who a caller is, and what each may do.
+//! Authentication, authorization and the audit log.
 //!
-//! Hands are shaken on a thread of their own. After a fail-over thousands of workers come at once, and the core's thread has to keep
-//! its beat.
+//! TLS handshakes run on a separate thread. After a fail-over, thousands of workers reconnect at once, and the main thread must
+//! keep sending heartbeats.
 
 mod args;
 pub mod audit;
+mod certificates;
+mod context;
 mod grants;
-mod look;
-mod names;
-mod rights;
+mod jwks;
+mod policy;
+mod principal;
+mod reload;
+mod table;
 mod tokens;
 
 use std::io;
@@ -16,119 +20,165 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::mutants::Planted;
-use gossip_tls::{Credentials, Dialer, MaybeTlsStream, accept, move_here};
-use names::Names;
+use gossip_tls::{Credentials, Dialer, MaybeTlsStream, move_to_current_runtime};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::runtime::{Builder, Handle};
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 pub use args::{AuthArgs, Plain};
-pub use rights::{Caller, Pass, enter, explain};
+use certificates::ClientCertificates;
+pub use context::{AuthContext, Caller, authenticate};
+use policy::Policy;
+use principal::Credential;
+pub use table::{Rule, rule};
 
-/// What every client of HTTP/2 says first (RFC 9113, section 3.4).
+/// The first bytes that every HTTP/2 client sends (RFC 9113, section 3.4).
 pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// The first byte of every TLS connection: a handshake follows.
+/// The first byte of every TLS connection.
 pub const HANDSHAKE: u8 = 0x16;
 
-/// How a node lets callers in, and how it shows who it is. Clones share it.
+/// A node's own credentials, and its means to authenticate callers. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct Auth {
-    locks: Option<Locks>,
-    /// The thread that shakes hands, once there is one.
-    hands: Option<Handle>,
-    /// Nobody needs to be warned of doors that are open to all.
+    tls: Option<Tls>,
+    /// The runtime of the TLS thread, once it is started.
+    tls_runtime: Option<Handle>,
+    /// Whether this node's certificate has expired.
+    expired: watch::Sender<bool>,
+    /// Silences the warning about plaintext.
     insecure: bool,
     planted: Planted,
 }
 
 #[derive(Clone, Debug)]
-struct Locks {
+struct Tls {
     credentials: Credentials,
-    names: Names,
-    /// Callers and nodes without TLS are let in as well.
-    plain: bool,
+    policy: Policy,
+    clients: ClientCertificates,
+    /// Whether plaintext callers and peers are accepted too.
+    allows_plaintext: bool,
+}
+
+/// An accepted connection whose client speaks HTTP/2.
+#[derive(Debug)]
+pub struct Accepted {
+    pub stream: MaybeTlsStream,
+    /// Bytes that were already read from `stream`.
+    pub buffered: &'static [u8],
+    pub caller: Caller,
+    /// Resolves when the client's certificate becomes invalid. The connection must then be closed.
+    pub invalidated: Option<oneshot::Receiver<()>>,
 }
 
 impl Auth {
-    /// Starts the thread that shakes hands and looks after the certificates, if there are any.
+    /// Starts the threads for handshakes and reloads, if TLS is configured.
     ///
     /// # Errors
-    /// The system gives no thread.
-    pub fn open(&mut self) -> io::Result<()> {
-        let Some(locks) = &self.locks else { return Ok(()) };
+    /// A thread cannot be started.
+    pub fn start(&mut self) -> io::Result<()> {
+        let Some(tls) = &self.tls else { return Ok(()) };
+        reload::start(&tls.credentials, &tls.policy)?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        self.hands = Some(runtime.handle().clone());
-        let (credentials, names) = (locks.credentials.clone(), locks.names.clone());
-        std::thread::Builder::new()
-            .name("tls".into())
-            .spawn(move || runtime.block_on(look::keep(credentials, names)))?;
+        self.tls_runtime = Some(runtime.handle().clone());
+        runtime.spawn(tls.clients.clone().watch(tls.credentials.clone()));
+        let watch_expiry = reload::watch_expiry(tls.credentials.clone(), self.expired.clone());
+        std::thread::Builder::new().name("tls".into()).spawn(move || runtime.block_on(watch_expiry))?;
         Ok(())
     }
 
-    /// Warns where whoever reaches this node may do everything, and nobody has said that this is meant.
+    /// Warns if the node is reachable from other machines without authentication.
     pub fn warn_if_open(&self, listen: SocketAddr) {
-        if self.locks.is_none() && !self.insecure && !listen.ip().is_loopback() {
+        if self.tls.is_none() && !self.insecure && !listen.ip().is_loopback() {
             tracing::warn!(
                 %listen,
-                "whoever reaches this node may do everything: give it certificates (gossipctl certs), or say --insecure if the network \
-                 keeps strangers out"
+                "TLS is off, so every caller has full access: configure certificates (gossipctl certs), or pass --insecure on a \
+                 trusted network"
             );
         }
     }
 
-    /// The way to other nodes.
+    /// Connects to other nodes.
     pub fn dialer(&self) -> Dialer {
-        match (&self.locks, &self.hands) {
-            (Some(locks), Some(hands)) => Dialer::on(hands.clone(), locks.credentials.clone(), locks.plain),
-            (Some(locks), None) => Dialer::new(locks.credentials.clone()),
+        match (&self.tls, &self.tls_runtime) {
+            (Some(tls), Some(runtime)) => Dialer::on(runtime.clone(), tls.credentials.clone(), tls.allows_plaintext),
+            (Some(tls), None) => Dialer::new(tls.credentials.clone()),
             (None, _) => Dialer::default(),
         }
     }
 
-    /// Whether callers may speak TLS.
-    pub fn have_locks(&self) -> bool {
-        self.locks.is_some()
+    /// Whether TLS is configured.
+    pub fn has_tls(&self) -> bool {
+        self.tls.is_some()
     }
 
-    /// How long the first certificate to expire is still good, its CA's counted. `None`: there are none.
-    pub fn expire_in(&self) -> Option<Duration> {
-        self.locks.as_ref().and_then(|locks| look::good_for(&locks.credentials.papers()))
+    /// The time until this node's certificate or its CA expires. `None` without TLS.
+    pub fn expires_in(&self) -> Option<Duration> {
+        certificates::time_left(&self.tls.as_ref()?.credentials.config())
     }
 
-    /// Who calls from there without TLS.
-    pub fn plain_caller(&self, from: SocketAddr) -> Caller {
-        Caller::plain(from, self.locks.as_ref().is_none_or(|locks| locks.plain), self.planted)
+    /// Whether this node's certificate has expired. Such a node is not ready.
+    pub fn expired(&self) -> watch::Receiver<bool> {
+        self.expired.subscribe()
     }
 
-    /// Shakes hands with a caller and waits for its first words, which are those of HTTP/2.
+    /// Accepts a plaintext connection. If the node requires TLS, only health checks succeed on it.
+    pub fn accept_plaintext(&self, address: SocketAddr, tcp: TcpStream) -> Accepted {
+        let caller = self.caller(address, Credential::plaintext(self.allows_plaintext()), Policy::default());
+        Accepted { stream: MaybeTlsStream::Plain(tcp), buffered: &[], caller, invalidated: None }
+    }
+
+    /// Performs the TLS handshake, and waits for the HTTP/2 preface. An invalid client certificate is not an error here: each
+    /// request then fails with a message that explains it.
     ///
     /// # Errors
-    /// They are others, or the caller does not get that far.
-    pub async fn shake_hands(&self, from: SocketAddr, mut tcp: TcpStream) -> io::Result<(MaybeTlsStream, Caller)> {
-        let (Some(locks), Some(hands)) = (&self.locks, &self.hands) else {
-            return Err(io::Error::other("no TLS here"));
+    /// The handshake failed, or the client does not speak HTTP/2.
+    pub async fn accept_tls(&self, address: SocketAddr, mut tcp: TcpStream) -> io::Result<Accepted> {
+        let (Some(tls), Some(runtime)) = (&self.tls, &self.tls_runtime) else {
+            return Err(io::Error::other("TLS is not configured"));
         };
-        let papers = locks.credentials.papers();
-        let shake = async move {
-            move_here(&mut tcp)?;
-            let mut tls = accept(&papers, tcp).await?;
-            let mut words = [0; PREFACE.len()];
-            tls.read_exact(&mut words).await?;
-            if words != *PREFACE {
-                return Err(io::Error::other("it does not speak HTTP/2"));
+        let config = tls.credentials.config();
+        let clients = tls.clients.clone();
+        let handshake = async move {
+            move_to_current_runtime(&mut tcp)?;
+            let mut stream = config.accept(tcp).await?;
+            let mut preface = [0; PREFACE.len()];
+            stream.read_exact(&mut preface).await?;
+            if preface != *PREFACE {
+                return Err(io::Error::other("the client does not speak HTTP/2"));
             }
-            let uris = gossip_tls::names(&papers, &tls);
-            Ok((tls, uris))
+            let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+            let now = certificates::unix_time();
+            Ok(match config.verify_client(&chain) {
+                Ok(uris) => {
+                    (stream, Credential::Certificate(uris.into()), Some(clients.register(address, chain, config, now)))
+                }
+                Err(problem) => (stream, Credential::invalid(&problem), None),
+            })
         };
-        // The set ends its task when nobody waits for it any more.
-        let mut shaking = JoinSet::new();
-        shaking.spawn_on(shake, hands);
-        let shaken = shaking.join_next().await.ok_or_else(|| io::Error::other("nobody shook hands"))?;
-        let (tls, uris) = shaken.map_err(io::Error::other)??;
-        let mut way = MaybeTlsStream::Tls(Box::new(tls.into()));
-        way.move_here()?;
-        Ok((way, Caller::shown(from, uris, locks.plain, locks.names.clone(), self.planted)))
+        // Dropping the set cancels the handshake.
+        let mut task = JoinSet::new();
+        task.spawn_on(handshake, runtime);
+        let joined = task.join_next().await.ok_or_else(|| io::Error::other("the handshake task is missing"))?;
+        let (stream, credential, invalidated) = joined.map_err(io::Error::other)??;
+        let mut stream = MaybeTlsStream::Tls(Box::new(stream.into()));
+        stream.move_to_current_runtime()?;
+        Ok(Accepted {
+            stream,
+            buffered: PREFACE,
+            caller: self.caller(address, credential, tls.policy.clone()),
+            invalidated,
+        })
+    }
+
+    fn allows_plaintext(&self) -> bool {
+        self.tls.as_ref().is_none_or(|tls| tls.allows_plaintext)
+    }
+
+    fn caller(&self, address: SocketAddr, credential: Credential, policy: Policy) -> Caller {
+        let allows_plaintext = self.allows_plaintext();
+        Caller { credential, address: Some(address), allows_plaintext, policy, planted: self.planted }
     }
 }

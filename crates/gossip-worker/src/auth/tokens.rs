@@ -1,76 +1,87 @@
-//! Tokens of callers without certificates: JWTs, held against the public keys of those who make them. The node asks nobody.
+//! Verifies bearer tokens (JWTs) against the issuer's public keys, without contacting the issuer.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use jsonwebtoken::crypto::{CryptoProvider, JwtVerifier, KeyUtils};
 use jsonwebtoken::errors::{Error, ErrorKind};
-use jsonwebtoken::jwk::{Jwk, JwkSet};
 use jsonwebtoken::signature::{self, Verifier};
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Validation, decode, decode_header};
 use ring::signature as ring;
 use serde::Deserialize;
 
-/// The keys of a JSON Web Key Set, each with its id.
+use super::jwks::{Key, KeySet};
+
+/// The allowed clock skew between the issuer and this node.
+const LEEWAY_SECONDS: u64 = 60;
+
+const EXPIRED: &str = "the token has expired";
+const UNKNOWN_KEY: &str = "the token is signed with a key that this node does not know, or has ignored (--token-keys)";
+
+/// A token that was valid when it was verified.
 #[derive(Debug)]
-pub(super) struct Keys(Vec<(Option<String>, DecodingKey)>);
-
-/// What a token says.
-#[derive(Debug, Deserialize)]
-pub(super) struct Claims {
-    /// Whose it is.
-    pub(super) sub: String,
-    /// Until when it counts, in seconds since 1970.
-    pub(super) exp: f64,
+pub(super) struct VerifiedToken {
+    pub(super) subject: String,
+    /// In seconds since 1970.
+    expiry: f64,
+    key: Arc<Key>,
 }
 
-impl Keys {
-    pub(super) fn read(json: &[u8]) -> Result<Self, String> {
-        // Refused from the second time on: it is there already.
-        let _ = RING.install_default();
-        let set: JwkSet = serde_json::from_slice(json).map_err(|e| format!("it is no JSON Web Key Set: {e}"))?;
-        // Whoever can check a token with a shared secret can make one too.
-        let key = |jwk: &Jwk| DecodingKey::from_jwk(jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac);
-        let keys: Vec<_> = set.keys.iter().filter_map(|jwk| Some((jwk.common.key_id.clone(), key(jwk)?))).collect();
-        if keys.is_empty() {
-            return Err("it holds no public key (RSA, P-256, P-384 or Ed25519)".into());
-        }
-        Ok(Keys(keys))
-    }
+#[derive(Deserialize)]
+struct Claims {
+    sub: String,
+    exp: f64,
+}
 
-    /// What a good token says.
-    ///
-    /// # Errors
-    /// Why it is none, for whoever shows it.
-    pub(super) fn verify(&self, token: &str, audience: &str) -> Result<Claims, String> {
-        let header = decode_header(token).map_err(|error| words(&error, audience))?;
-        let mut problem = "the token is signed with a key that this node does not know (--token-keys)".to_owned();
-        for (id, key) in &self.0 {
-            if header.kid.is_some() && *id != header.kid || key.family() != header.alg.family() {
-                continue;
-            }
-            let mut rules = Validation::new_for_family(key.family());
-            rules.validate_nbf = true;
-            rules.set_audience(&[audience]);
-            rules.set_required_spec_claims(&["exp", "sub", "aud"]);
-            match decode::<Claims>(token, key, &rules) {
-                Ok(token) => return Ok(token.claims),
-                Err(error) => problem = words(&error, audience),
-            }
+impl VerifiedToken {
+    /// Checks that the token has not expired since, and that its key is still trusted.
+    pub(super) fn recheck(&self, keys: &KeySet) -> Result<(), &'static str> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        if now >= self.expiry + LEEWAY_SECONDS as f64 {
+            return Err(EXPIRED);
         }
-        Err(problem)
+        if keys.keys.contains(&self.key) { Ok(()) } else { Err(UNKNOWN_KEY) }
     }
 }
 
-fn words(error: &Error, audience: &str) -> String {
+/// Verifies a token's signature and claims. The error is a message for the caller.
+pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<VerifiedToken, String> {
+    // This fails only if the provider is already installed.
+    let _ = RING.install_default();
+    let header = decode_header(token).map_err(|error| explain(&error, audience))?;
+    let mut validation = Validation::new(header.alg);
+    validation.leeway = LEEWAY_SECONDS;
+    validation.validate_nbf = true;
+    validation.set_audience(&[audience]);
+    validation.set_required_spec_claims(&["exp", "sub", "aud"]);
+    let mut problem = None;
+    // `kid` is optional on both sides.
+    for key in keys.keys.iter().filter(|key| header.kid.is_none() || key.id.is_none() || key.id == header.kid) {
+        if !key.algorithms.contains(&header.alg) {
+            problem.get_or_insert(format!("the token uses {:?}, but the key allows {:?}", header.alg, key.algorithms));
+            continue;
+        }
+        match decode::<Claims>(token, &key.decoding_key(), &validation).map(|token| token.claims) {
+            Ok(claims) => return Ok(VerifiedToken { subject: claims.sub, expiry: claims.exp, key: Arc::clone(key) }),
+            Err(error) if *error.kind() == ErrorKind::InvalidSignature => problem = Some(explain(&error, audience)),
+            Err(error) => return Err(explain(&error, audience)),
+        }
+    }
+    Err(problem.unwrap_or_else(|| UNKNOWN_KEY.into()))
+}
+
+fn explain(error: &Error, audience: &str) -> String {
     match error.kind() {
-        ErrorKind::ExpiredSignature => "the token has expired".into(),
-        ErrorKind::ImmatureSignature => "the token is not valid yet: does this node's clock go right?".into(),
-        ErrorKind::InvalidAudience => format!("the token is made for others: its audience must be {audience:?}"),
-        ErrorKind::MissingRequiredClaim(claim) => format!("the token lacks {claim:?}"),
-        ErrorKind::InvalidSignature => "the token's signature is not that of the key which it names".into(),
+        ErrorKind::ExpiredSignature => EXPIRED.into(),
+        ErrorKind::ImmatureSignature => "the token is not valid yet: check this node's clock".into(),
+        ErrorKind::InvalidAudience => format!("the token is for another service: its audience must be {audience:?}"),
+        ErrorKind::MissingRequiredClaim(claim) => format!("the token lacks the claim {claim:?}"),
+        ErrorKind::InvalidSignature => "the token's signature is invalid".into(),
         _ => format!("the token cannot be read: {error}"),
     }
 }
 
-/// Ring checks signatures, as everywhere in the project.
+/// Verifies signatures with ring, which the project already uses for TLS.
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
     verifier_factory: |algorithm, key| Ok(Box::new(Check { algorithm: *algorithm, key: key.clone() })),
@@ -90,7 +101,7 @@ impl JwtVerifier for Check {
 
 impl Verifier<Vec<u8>> for Check {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
-        let fits = match (self.key.kind(), self.algorithm) {
+        let verified = match (self.key.kind(), self.algorithm) {
             (DecodingKeyKind::RsaModulusExponent { n, e }, algorithm) => {
                 let rules = match algorithm {
                     Algorithm::RS256 => &ring::RSA_PKCS1_2048_8192_SHA256,
@@ -113,7 +124,7 @@ impl Verifier<Vec<u8>> for Check {
                 ring::UnparsedPublicKey::new(rules, key).verify(message, signature)
             }
         };
-        fits.map_err(|_| signature::Error::new())
+        verified.map_err(|_| signature::Error::new())
     }
 }
 
@@ -121,6 +132,7 @@ impl Verifier<Vec<u8>> for Check {
 mod tests {
     use base64::Engine;
     use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -128,20 +140,20 @@ mod tests {
     const TOKENS: &str = include_str!("testdata/tokens.txt");
 
     #[test]
-    fn tokens_of_each_usual_kind_are_read() {
-        let keys = Keys::read(KEYS.as_bytes()).unwrap();
+    fn rsa_and_ecdsa_tokens_are_verified() {
+        let keys = KeySet::parse(KEYS).unwrap();
         for token in TOKENS.lines() {
-            assert_eq!(keys.verify(token, "gossip").unwrap().sub, "svc");
-            assert!(keys.verify(token, "other").unwrap_err().contains("must be \"other\""));
+            assert_eq!(verify(token, &keys, "gossip").unwrap().subject, "svc");
+            assert!(verify(token, &keys, "other").unwrap_err().contains("must be \"other\""));
             let (signed, signature) = token.rsplit_once('.').unwrap();
             let other = format!("{signed}.{}{}", if signature.starts_with('A') { 'B' } else { 'A' }, &signature[1..]);
-            assert!(keys.verify(&other, "gossip").unwrap_err().contains("signature is not that"), "{other}");
+            assert!(verify(&other, &keys, "gossip").unwrap_err().contains("signature is invalid"), "{other}");
         }
     }
 
     #[test]
-    fn what_anybody_could_have_made_is_refused() {
-        let keys = Keys::read(KEYS.as_bytes()).unwrap();
+    fn unsigned_and_forged_tokens_are_rejected() {
+        let keys = KeySet::parse(KEYS).unwrap();
         let claims = TOKENS.split('.').nth(1).unwrap();
         let made = |header: &str, signature: &str| format!("{}.{claims}.{signature}", BASE64.encode(header));
         for token in [
@@ -153,10 +165,58 @@ mod tests {
             "a.b.c".into(),
             String::new(),
         ] {
-            assert!(keys.verify(&token, "gossip").unwrap_err().starts_with("the token"), "{token}");
+            assert!(verify(&token, &keys, "gossip").unwrap_err().starts_with("the token"), "{token}");
         }
-        for (json, words) in [("", "no JSON Web Key Set"), ("{\"keys\":[]}", "no public key"), ("[]", "no JSON Web")] {
-            assert!(Keys::read(json.as_bytes()).unwrap_err().contains(words), "{json}");
+        for (json, words) in
+            [("", "not a JSON Web Key Set"), ("{\"keys\":[]}", "no public key"), ("[]", "not a JSON Web")]
+        {
+            assert!(KeySet::parse(json).unwrap_err().contains(words), "{json}");
+        }
+    }
+
+    /// The test keys with one field of the RSA key replaced, and a token of that key.
+    fn with_rsa_field(field: &str, value: Value) -> (KeySet, &'static str) {
+        let mut keys: Value = serde_json::from_str(KEYS).unwrap();
+        keys["keys"][0][field] = value;
+        let token = TOKENS.lines().find(|token| decode_header(token).unwrap().alg == Algorithm::RS256).unwrap();
+        (KeySet::parse(&keys.to_string()).unwrap(), token)
+    }
+
+    #[test]
+    fn keys_are_accepted_as_issuers_encode_them() {
+        let keys: Value = serde_json::from_str(KEYS).unwrap();
+        let modulus = BASE64.decode(keys["keys"][0]["n"].as_str().unwrap()).unwrap();
+        for (field, value) in [
+            ("n", json!(BASE64.encode([&[0], &modulus[..]].concat()))),
+            ("n", json!(base64::prelude::BASE64_STANDARD.encode(&modulus))),
+            ("e", json!("AAEAAQ==")),
+            ("kid", Value::Null),
+            ("alg", json!("RS256")),
+            ("key_ops", json!(["verify"])),
+            ("x5c", json!([])),
+        ] {
+            let (keys, token) = with_rsa_field(field, value);
+            assert_eq!(verify(token, &keys, "gossip").unwrap().subject, "svc", "{field}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_used_only_as_it_allows_and_every_ignored_key_is_reported() {
+        let (keys, token) = with_rsa_field("alg", json!("PS256"));
+        assert!(verify(token, &keys, "gossip").unwrap_err().contains("uses RS256, but the key allows [PS256]"));
+        for (field, value, reason) in [
+            ("use", json!("enc"), "\"use\" is \"enc\""),
+            ("key_ops", json!(["encrypt"]), "lack \"verify\""),
+            ("alg", json!("RSA-OAEP"), "\"RSA-OAEP\" is not"),
+            ("kty", json!("AKP"), "key type \"AKP\""),
+            ("n", json!("AQAB"), "24 bits"),
+            ("n", json!(7), "invalid type"),
+            ("n", Value::Null, "has no \"n\""),
+        ] {
+            let (keys, token) = with_rsa_field(field, value);
+            assert_eq!(verify(token, &keys, "gossip").unwrap_err(), UNKNOWN_KEY);
+            assert!(keys.ignored[0].starts_with("key 1 (kid \"r\")") && keys.ignored[0].contains(reason), "{keys:?}");
+            assert!(keys.ignored[1].contains("shared secret"), "{keys:?}");
         }
     }
 }

@@ -11,6 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::error::refused;
+use crate::auth::AuthContext;
 use crate::backup::Draft;
 
 /// How long a caller may take for one piece. Meanwhile this node holds the whole state for it.
@@ -39,7 +40,7 @@ impl Backups {
 }
 
 /// Sends the backup piece by piece, until it is gone or its caller is.
-pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit) -> Result<Pieces, Status> {
+pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit, auth: AuthContext) -> Result<Pieces, Status> {
     let encode = move || {
         let backup = draft.encode();
         tracing::info!(entry = backup.head.index, "a backup is taken");
@@ -50,12 +51,19 @@ pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit) -> Result<Pi
     let (out, stream) = mpsc::channel(2);
     tokio::spawn(async move {
         let _place = place;
+        let mut revoked = std::pin::pin!(auth.revoked());
         for piece in sealed.pieces() {
             let answer = v1::BackupResponse { piece: piece.to_vec() };
-            let room = tokio::time::timeout(PATIENCE, out.reserve_many(2)).await;
-            let Ok(room) = room else {
-                let late = refused(&Refusal::Timeout { in_flight: false }, None);
-                return drop(out.try_send(Err(late)));
+            let room = tokio::select! {
+                biased;
+                error = &mut revoked => Err(error),
+                room = tokio::time::timeout(PATIENCE, out.reserve_many(2)) => {
+                    room.map_err(|_| refused(&Refusal::Timeout { in_flight: false }, None))
+                }
+            };
+            let room = match room {
+                Ok(room) => room,
+                Err(error) => return drop(out.try_send(Err(error))),
             };
             match room.map(|mut places| places.next()) {
                 Ok(Some(place)) => place.send(Ok(answer)),

@@ -17,8 +17,8 @@ use gossip_proto::v1::cluster_service_server::ClusterService;
 use tonic::{Request, Response, Status};
 
 use super::backup::{self, Backups, Pieces};
-use super::{Freshness, Gate, convert, error, hinted, opened, read_response, response_memory, surprised_view};
-use crate::auth::{Pass, audit};
+use super::{Freshness, Gate, convert, error, hinted, read_response, response_memory, split_request, surprised_view};
+use crate::auth::{AuthContext, audit};
 use crate::config::{check_address, check_node_name, same_address};
 use crate::driver::StatusPage;
 use crate::levels;
@@ -54,16 +54,16 @@ impl Cluster {
     }
 
     /// An empty `op_id` is none.
-    async fn change(&self, pass: &Pass, op_id: &str, change: Change) -> Result<u64, Status> {
+    async fn change(&self, auth: &AuthContext, op_id: &str, change: Change) -> Result<u64, Status> {
         let what = match &change {
             Change::AddNode { name, address } => format!("add-node {name} at {address}"),
             Change::RemoveNode { name } => format!("remove-node {name}"),
             Change::MoveNode { node, address } => format!("move-node {node} to {address}"),
             Change::TransferLeader { to } => format!("transfer-leader to {}", to.as_deref().unwrap_or("any voter")),
         };
-        let subject = audit::Subject { op_id, ..audit::Subject::default() };
+        let resource = audit::Resource { op_id, ..audit::Resource::default() };
         let outcome = self.carry_out(op_id, change).await;
-        audit::changed(pass, &what, subject, outcome.as_ref().err());
+        audit::completed(auth, &what, resource, outcome.as_ref().err());
         outcome
     }
 
@@ -149,7 +149,7 @@ impl ClusterService for Cluster {
             applied_index: status.applied,
             snapshot_index: status.snapshot,
             lease_clock_ms: status.stamp,
-            ready: status.ready && !removed,
+            ready: status.ready && !removed && !*self.local.auth.expired().borrow(),
             in_flight: status.in_flight as u64,
             waiters: status.waiters as u64,
             build: crate::BUILD.into(),
@@ -158,7 +158,7 @@ impl ClusterService for Cluster {
             level: status.level.0,
             levels: named(&members.nodes, &levels),
             lease_clock_now_ms: status.clock.unwrap_or_default(),
-            certificate_expires_s: self.local.auth.expire_in().map(|left| left.as_secs()),
+            certificate_expires_s: self.local.auth.expires_in().map(|left| left.as_secs()),
         }))
     }
 
@@ -179,23 +179,23 @@ impl ClusterService for Cluster {
         &self,
         request: Request<v1::TransferLeaderRequest>,
     ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let to = Some(request.to).filter(|to| !to.is_empty());
-        let id = self.change(&pass, "", Change::TransferLeader { to }).await?;
+        let id = self.change(&auth, "", Change::TransferLeader { to }).await?;
         let members = self.page().await?.members;
         let leader = members.nodes.into_iter().find(|member| member.id == id);
         Ok(Response::new(v1::TransferLeaderResponse { leader: leader.map(|leader| leader.name).unwrap_or_default() }))
     }
 
     async fn add_node(&self, request: Request<v1::AddNodeRequest>) -> Result<Response<v1::AddNodeResponse>, Status> {
-        let (pass, v1::AddNodeRequest { node, address, op_id }) = opened(request);
+        let (auth, v1::AddNodeRequest { node, address, op_id }) = split_request(request);
         check_node_name("node", &node).map_err(error::invalid)?;
         check_address("address", &address).map_err(error::invalid)?;
         let members = self.page().await?.members.nodes;
         // As the member there spells it, so that the group sees that the address is taken.
         let taken = members.into_iter().map(|member| member.address).find(|other| same_address(other, &address));
         let change = Change::AddNode { name: node, address: taken.unwrap_or(address) };
-        let node_id = self.change(&pass, &op_id, change).await?;
+        let node_id = self.change(&auth, &op_id, change).await?;
         Ok(Response::new(v1::AddNodeResponse { node_id }))
     }
 
@@ -203,8 +203,8 @@ impl ClusterService for Cluster {
         &self,
         request: Request<v1::RemoveNodeRequest>,
     ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
-        let (pass, v1::RemoveNodeRequest { node, op_id }) = opened(request);
-        self.change(&pass, &op_id, Change::RemoveNode { name: node }).await?;
+        let (auth, v1::RemoveNodeRequest { node, op_id }) = split_request(request);
+        self.change(&auth, &op_id, Change::RemoveNode { name: node }).await?;
         Ok(Response::new(v1::RemoveNodeResponse {}))
     }
 
@@ -212,14 +212,14 @@ impl ClusterService for Cluster {
         &self,
         request: Request<v1::ListTenantsRequest>,
     ) -> Result<Response<v1::ListTenantsResponse>, Status> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let v1::ListTenantsRequest { consistency, page_size, after, at_least } = request;
         let query = || -> Result<Query, Invalid> {
             let after = Some(&after).filter(|after| !after.is_empty());
             let after = after.map(|after| TenantId::parse("after", after)).transpose()?;
             Ok(Query::Tenants { after, limit: convert::page_size(page_size)? })
         };
-        let read = self.gate.read((&pass, ANYBODY), Freshness { consistency, at_least }, query()).await?;
+        let read = self.gate.read((&auth, ANYBODY), Freshness { consistency, at_least }, query()).await?;
         let info = convert::read_info(&read, consistency);
         match read.view {
             View::Tenants { tenants, more } => {
@@ -234,22 +234,22 @@ impl ClusterService for Cluster {
     type BackupStream = Pieces;
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Pieces>, Status> {
-        let (pass, v1::BackupRequest { consistency, at_least }) = opened(request);
+        let (auth, v1::BackupRequest { consistency, at_least }) = split_request(request);
         let consistency = convert::consistency(consistency).map_err(error::invalid)?;
         let place = self.backups.begin()?;
-        self.gate.reach(at_least).await?;
+        self.gate.reach(&auth, at_least).await?;
         if consistency == Consistency::Linearizable {
             self.catch_up().await?;
         }
         let backup = self.gate.core.backup(&self.local.cluster).await;
         let backup = backup.ok_or_else(|| error::refused(&Refusal::Stopping, None))?.map_err(broken)?;
-        audit::changed(&pass, "backup", audit::Subject::default(), None);
-        Ok(Response::new(backup::send(backup, place).await?))
+        audit::completed(&auth, "backup", audit::Resource::default(), None);
+        Ok(Response::new(backup::send(backup, place, auth).await?))
     }
 
     async fn join(&self, request: Request<v1::JoinRequest>) -> Result<Response<v1::JoinResponse>, Status> {
-        let (pass, v1::JoinRequest { node, address, level }) = opened(request);
-        pass.is_node(&node)?;
+        let (auth, v1::JoinRequest { node, address, level }) = split_request(request);
+        auth.authorize_node(&node)?;
         self.catch_up().await?;
         let StatusPage { status, members, .. } = self.page().await?;
         levels::check(status.level, &node, level)?;

@@ -11,7 +11,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use gossip_common::roles::Role;
 use gossip_core::consensus::{Member, Refusal};
+use gossip_core::coordination::Rejection;
 use gossip_proto::errors::broken;
 use gossip_tls::Dialer;
 use tokio::sync::{Semaphore, watch};
@@ -21,14 +23,20 @@ use tonic::transport::Channel;
 use tonic::{Code, ConnectError, Status};
 use tower::{Service, ServiceExt};
 
-use super::error::refused;
+use super::error::{refused, rejected};
 use crate::accept::Guest;
-use crate::auth::{Pass, enter};
+use crate::auth::{AuthContext, authenticate, rule};
 use crate::driver::{Handle, RETRY_AFTER};
 use crate::transport::{Addresses, connect};
 
 /// The header by which a caller asks for it.
 const FORWARD: &str = "gossip-forward";
+
+/// The size limit for the headers of a request, not counting its token.
+const MAX_HEADERS: usize = 8 << 10;
+
+/// The limit including a token, with room to explain that one is too large.
+pub const MAX_HEADERS_WITH_TOKEN: usize = gossip_tls::MAX_TOKEN_BYTES + 2 * MAX_HEADERS;
 
 /// Requests that may be on their way to the leader at once.
 const UNDER_WAY: u32 = 4_096;
@@ -107,12 +115,14 @@ impl Forwarder {
         let channel = self.channel(&address).await.ok_or_else(unreached)?;
         request.headers_mut().remove(FORWARD);
         // The leader is called by this node, and decides what the caller may do.
-        if let Some(pass) = request.extensions_mut().remove::<Pass>() {
-            pass.name_caller(request.headers_mut());
-        }
+        let auth = AuthContext::of(request.extensions());
+        auth.add_forwarding_headers(request.headers_mut());
         request.extensions_mut().clear();
         metrics::counter!("gossip_forwarded_requests_total").increment(1);
-        let outcome = channel.oneshot(request).await;
+        let outcome = tokio::select! {
+            outcome = channel.oneshot(request) => outcome,
+            error = auth.revoked() => return Err(error),
+        };
         let unknown = |answer: &Response<Body>| {
             Status::from_header_map(answer.headers()).is_some_and(|status| status.code() == Code::Unauthenticated)
         };
@@ -138,19 +148,6 @@ fn never_connected(error: &tonic::transport::Error) -> bool {
     false
 }
 
-/// Whether only the leader can do it.
-fn is_for_leader(path: &str) -> bool {
-    let Some((service, method)) = path.strip_prefix("/gossip.v1.").and_then(|path| path.split_once('/')) else {
-        return false;
-    };
-    let begins = |verbs: &[&str]| verbs.iter().any(|verb| method.starts_with(verb));
-    match service {
-        "RunService" | "ShardService" => !begins(&["Get", "List", "Watch"]),
-        "ClusterService" => begins(&["Add", "Remove", "Replace", "Transfer"]),
-        _ => false,
-    }
-}
-
 /// The services behind the door: who has no right or may not stay is refused, and what is for the leader goes on to it if the caller asks for that.
 #[derive(Clone, Debug)]
 pub struct Front<S> {
@@ -162,6 +159,21 @@ impl<S> Front<S> {
     /// In front of `services`.
     pub fn new(services: S, forwarder: Forwarder) -> Self {
         Front { services, forwarder }
+    }
+
+    fn admit(&self, request: &mut Request<Body>) -> Result<Guest, Status> {
+        let guest = request.extensions().get::<Guest>().cloned();
+        let guest = guest.ok_or_else(|| broken("internal error: the request has no connection"))?;
+        let is_member =
+            |role: &Role| self.forwarder.core.members().borrow().nodes.iter().any(|node| role.covers(&node.name));
+        authenticate(&guest.caller, request, &is_member)?;
+        // The token is removed by now. The other headers stay in memory while the request waits.
+        let size: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
+        if size > MAX_HEADERS {
+            let field = "metadata".into();
+            return Err(rejected(Rejection::LimitExceeded { field, max: MAX_HEADERS as u64, actual: size as u64 }));
+        }
+        Ok(guest)
     }
 }
 
@@ -179,9 +191,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let guest = request.extensions().get::<Guest>().cloned();
-        let guest = guest.ok_or_else(|| broken("a call came without a connection"));
-        let guest = match guest.and_then(|guest| enter(&guest.caller, &mut request).map(|()| guest)) {
+        let guest = match self.admit(&mut request) {
             Ok(guest) => guest,
             Err(refused) => return Box::pin(async move { Ok(refused.into_http()) }),
         };
@@ -190,7 +200,8 @@ where
             let full = refused(&Refusal::Overloaded { retry_after: Duration::from_secs(1) }, None);
             return Box::pin(async move { Ok(full.into_http()) });
         }
-        let asks = request.headers().get(FORWARD).is_some_and(|value| value == "1") && is_for_leader(path);
+        let asks = request.headers().get(FORWARD).is_some_and(|value| value == "1")
+            && rule(path).is_some_and(|rule| rule.forwarded);
         if !asks || *self.forwarder.draining.borrow() {
             return Box::pin(self.services.call(request));
         }
@@ -203,21 +214,5 @@ where
                 None => services.call(request).await,
             }
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_what_the_leader_alone_can_do_goes_on() {
-        for path in ["RunService/CreateRun", "ShardService/Acquire", "ShardService/Unpark", "ClusterService/AddNode"] {
-            assert!(is_for_leader(&format!("/gossip.v1.{path}")), "{path}");
-        }
-        for path in ["RunService/GetRun", "RunService/WatchRun", "ShardService/ListShards", "ClusterService/Status"] {
-            assert!(!is_for_leader(&format!("/gossip.v1.{path}")), "{path}");
-        }
-        assert!(!is_for_leader("/gossip.v1.PeerService/Messages") && !is_for_leader("/grpc.health.v1.Health/Check"));
     }
 }

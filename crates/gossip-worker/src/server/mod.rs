@@ -20,7 +20,7 @@ mod runs;
 mod shards;
 
 pub use cluster::Cluster;
-pub use forward::{Forwarder, Front};
+pub use forward::{Forwarder, Front, MAX_HEADERS_WITH_TOKEN};
 pub use request_memory::{LARGEST_REQUEST, RequestMemory};
 pub use runs::Runs;
 pub use shards::Shards;
@@ -38,7 +38,7 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Request, Response, Status};
 
-use crate::auth::{Pass, audit};
+use crate::auth::{AuthContext, audit};
 use crate::driver::{Failure, Handle, ReadAnswer};
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
@@ -57,7 +57,7 @@ pub struct Gate {
 /// Whom a request speaks of, as it came, and who asks.
 #[derive(Clone, Copy, Debug)]
 struct Target<'a> {
-    pass: &'a Pass,
+    auth: &'a AuthContext,
     tenant: &'a str,
     run: &'a str,
     op_id: &'a str,
@@ -81,10 +81,8 @@ impl Gate {
         let (started, name) = (Instant::now(), op.as_ref().map_or("malformed", Op::name));
         let outcome = self.carry_out(target, wait_ms, op).await;
         count(name, started, outcome.as_ref().err());
-        if is_worth_telling(name) {
-            let Target { pass, tenant, run, op_id } = target;
-            audit::changed(pass, name, audit::Subject { tenant, run, op_id }, outcome.as_ref().err());
-        }
+        let Target { auth, tenant, run, op_id } = target;
+        audit::completed(auth, name, audit::Resource { tenant, run, op_id }, outcome.as_ref().err());
         outcome.map(|(answer, place)| (answer, convert::write_info(place)))
     }
 
@@ -94,27 +92,33 @@ impl Gate {
         wait_ms: u64,
         op: Result<Op, Invalid>,
     ) -> Result<(Answer, Decided), Status> {
-        let Target { pass, tenant, run, op_id } = target;
-        pass.within(audit::Subject { tenant, run, op_id })?;
+        let Target { auth, tenant, run, op_id } = target;
+        auth.authorize(audit::Resource { tenant, run, op_id })?;
         let command = command(target, op).map_err(error::invalid)?;
         command.check().map_err(error::rejected)?;
         if *self.draining.borrow() {
             return Err(ErrorDetail::new("STOPPING", "the node is stopping").into_status());
         }
         let wait = Duration::from_millis(wait_ms).min(LONGEST_WAIT);
-        match self.core.submit(command, wait).await {
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.core.submit(command, wait) => outcome,
+            error = auth.revoked(), if !wait.is_zero() => return Err(error),
+        };
+        match outcome {
             Ok(answer) => Ok(answer),
             Err(failure) => Err(error::failed(hinted(&self.core, &self.known, failure).await)),
         }
     }
 
     /// Returns once this node has applied this entry of the log.
-    async fn reach(&self, at_least: u64) -> Result<(), Status> {
+    async fn reach(&self, auth: &AuthContext, at_least: u64) -> Result<(), Status> {
         let (mut applied, mut draining) = (self.core.applied(), self.draining.clone());
         tokio::select! {
             // Where the core has ended, the read says so itself.
             biased;
             _ = applied.wait_for(|applied| *applied >= at_least) => Ok(()),
+            error = auth.revoked() => Err(error),
             _ = draining.wait_for(|draining| *draining) => Err(error::refused(&Refusal::Stopping, None)),
             () = tokio::time::sleep(LONGEST_WAIT) => {
                 let problem = format!("this node has not applied entry {at_least} in time");
@@ -130,24 +134,30 @@ impl Gate {
 
     async fn read(
         &self,
-        (pass, tenant): (&Pass, &str),
+        (auth, tenant): (&AuthContext, &str),
         fresh: Freshness,
         query: Result<Query, Invalid>,
     ) -> Result<ReadAnswer, Status> {
         let (started, name) = (Instant::now(), query.as_ref().map_or("malformed", read_name));
-        let outcome = match pass.within(audit::Subject::tenant(tenant)) {
-            Ok(()) => self.look(tenant, fresh, query).await,
+        let outcome = match pass.authorize(audit::Resource::tenant(tenant)) {
+            Ok(()) => self.look(auth, tenant, fresh, query).await,
             Err(refused) => Err(refused),
         };
         count(name, started, outcome.as_ref().err());
         outcome
     }
 
-    async fn look(&self, tenant: &str, fresh: Freshness, query: Result<Query, Invalid>) -> Result<ReadAnswer, Status> {
+    async fn look(
+        &self,
+        auth: &AuthContext,
+        tenant: &str,
+        fresh: Freshness,
+        query: Result<Query, Invalid>,
+    ) -> Result<ReadAnswer, Status> {
         let tenant = TenantId::parse("tenant", tenant).map_err(error::invalid)?;
         let query = TenantQuery { tenant, query: query.map_err(error::invalid)? };
         let consistency = convert::consistency(fresh.consistency).map_err(error::invalid)?;
-        self.reach(fresh.at_least).await?;
+        self.reach(auth, fresh.at_least).await?;
         match self.core.query(query, consistency).await {
             Ok(answer) => Ok(answer),
             Err(failure) => Err(error::failed(hinted(&self.core, &self.known, failure).await)),
@@ -156,8 +166,8 @@ impl Gate {
 }
 
 /// A request, and the pass with which it came in.
-fn opened<M>(request: Request<M>) -> (Pass, M) {
-    (Pass::of(request.extensions()), request.into_inner())
+fn split_request<M>(request: Request<M>) -> (AuthContext, M) {
+    (AuthContext::of(request.extensions()), request.into_inner())
 }
 
 /// How fresh a read must be, as it came.
@@ -187,11 +197,6 @@ async fn hinted(core: &Handle, known: &GossipView, failure: Failure) -> Failure 
         page.members.nodes.into_iter().find(|member| member.id == leader && member.id != page.status.id)
     });
     Failure::Refused(refusal, member)
-}
-
-/// Whether somebody will ask who did it: of all that is no worker's daily work.
-fn is_worth_telling(operation: &str) -> bool {
-    operation.ends_with("-run") || matches!(operation, "register" | "unpark")
 }
 
 fn read_name(query: &Query) -> &'static str {

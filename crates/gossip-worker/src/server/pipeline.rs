@@ -18,8 +18,8 @@ use tokio::sync::mpsc::unbounded_channel;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Shards, error, opened};
-use crate::auth::Pass;
+use super::{Shards, error, split_request};
+use crate::auth::AuthContext;
 
 /// Calls of one stream that were read and whose answers have not left. Further ones wait in the connection.
 const UNANSWERED: usize = 1_024;
@@ -32,18 +32,18 @@ impl PipelineService for Shards {
         &self,
         request: Request<Streaming<PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        let ((pass, calls), shards) = (opened(request), self.clone());
+        let ((auth, calls), shards) = (split_request(request), self.clone());
         let (out, answers) = unbounded_channel();
         // A task of its own, so that answers count against the node's memory even if the caller does not read them.
         tokio::spawn(async move {
-            let (shards, pass, out, places) = (&shards, &pass, &out, Arc::new(Semaphore::new(UNANSWERED)));
+            let (shards, auth, out, places) = (&shards, &auth, &out, Arc::new(Semaphore::new(UNANSWERED)));
             let calls = calls.then(|call| async { (call, Arc::clone(&places).acquire_owned().await) });
             let end = pin!(tokio::time::sleep(LIFETIME));
             let served = calls.take_until(end).for_each_concurrent(None, |(call, place)| async move {
                 let answer = match call {
                     Ok(PipelineRequest { id, call }) => {
                         let answer =
-                            serve(shards, pass, call).await.unwrap_or_else(|status| Answer::Error(status.into()));
+                            serve(shards, auth, call).await.unwrap_or_else(|status| Answer::Error(status.into()));
                         Ok(PipelineResponse { id, answer: Some(answer) })
                     }
                     Err(unreadable) => Err(unreadable),
@@ -61,23 +61,23 @@ impl PipelineService for Shards {
     }
 }
 
-async fn serve(shards: &Shards, pass: &Pass, call: Option<Call>) -> Result<Answer, Status> {
+async fn serve(shards: &Shards, auth: &AuthContext, call: Option<Call>) -> Result<Answer, Status> {
     metrics::counter!("gossip_pipelined_calls_total").increment(1);
     Ok(match call.ok_or_else(|| error::invalid(Invalid::new("call", "is missing, or unknown to this node")))? {
-        Call::Acquire(call) => Answer::Acquire(shards.acquire(with(pass, call)).await?.into_inner()),
-        Call::Claim(call) => Answer::Claim(shards.claim(with(pass, call)).await?.into_inner()),
-        Call::Renew(call) => Answer::Renew(shards.renew(with(pass, call)).await?.into_inner()),
-        Call::Checkpoint(call) => Answer::Checkpoint(shards.checkpoint(with(pass, call)).await?.into_inner()),
-        Call::Release(call) => Answer::Release(shards.release(with(pass, call)).await?.into_inner()),
-        Call::Complete(call) => Answer::Complete(shards.complete(with(pass, call)).await?.into_inner()),
-        Call::Park(call) => Answer::Park(shards.park(with(pass, call)).await?.into_inner()),
-        Call::SplitReplace(call) => Answer::SplitReplace(shards.split_replace(with(pass, call)).await?.into_inner()),
-        Call::SplitResidual(call) => Answer::SplitResidual(shards.split_residual(with(pass, call)).await?.into_inner()),
+        Call::Acquire(call) => Answer::Acquire(shards.acquire(with(auth, call)).await?.into_inner()),
+        Call::Claim(call) => Answer::Claim(shards.claim(with(auth, call)).await?.into_inner()),
+        Call::Renew(call) => Answer::Renew(shards.renew(with(auth, call)).await?.into_inner()),
+        Call::Checkpoint(call) => Answer::Checkpoint(shards.checkpoint(with(auth, call)).await?.into_inner()),
+        Call::Release(call) => Answer::Release(shards.release(with(auth, call)).await?.into_inner()),
+        Call::Complete(call) => Answer::Complete(shards.complete(with(auth, call)).await?.into_inner()),
+        Call::Park(call) => Answer::Park(shards.park(with(auth, call)).await?.into_inner()),
+        Call::SplitReplace(call) => Answer::SplitReplace(shards.split_replace(with(auth, call)).await?.into_inner()),
+        Call::SplitResidual(call) => Answer::SplitResidual(shards.split_residual(with(auth, call)).await?.into_inner()),
     })
 }
 
-fn with<M>(pass: &Pass, call: M) -> Request<M> {
+fn with<M>(auth: &AuthContext, call: M) -> Request<M> {
     let mut request = Request::new(call);
-    request.extensions_mut().insert(pass.clone());
+    request.extensions_mut().insert(auth.refreshed());
     request
 }

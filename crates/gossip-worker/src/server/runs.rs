@@ -14,8 +14,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, wire_run};
-use super::{Freshness, Gate, Target, error, opened, read_response, surprise, surprised_view};
-use crate::auth::Pass;
+use super::{Freshness, Gate, Target, error, read_response, split_request, surprise, surprised_view};
+use crate::auth::AuthContext;
 use crate::memory::Reserved;
 
 type Reply<T> = Result<Response<T>, Status>;
@@ -31,8 +31,8 @@ const BLIND: Duration = Duration::from_secs(2);
 pub struct Runs(pub Gate);
 
 macro_rules! target {
-    ($pass:ident, $request:ident) => {
-        Target { pass: &$pass, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
+    ($auth:ident, $request:ident) => {
+        Target { auth: &$auth, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
     };
 }
 
@@ -48,7 +48,7 @@ impl Runs {
 
     async fn look(
         &self,
-        asked: (&Pass, &str),
+        asked: (&AuthContext, &str),
         run: &str,
         fresh: Freshness,
     ) -> Result<(v1::Run, v1::ReadInfo, Reserved), Status> {
@@ -64,7 +64,7 @@ impl Runs {
     /// Tells each change of the run until it has ended, the caller has gone or the node stops.
     async fn watch(
         self,
-        (pass, request): (Pass, v1::WatchRunRequest),
+        (auth, request): (AuthContext, v1::WatchRunRequest),
         out: mpsc::Sender<Result<v1::WatchRunResponse, Status>>,
     ) {
         let mut applied = self.0.core.applied();
@@ -74,7 +74,7 @@ impl Runs {
         let mut seen = None;
         loop {
             applied.mark_unchanged();
-            match self.look((&pass, &request.tenant), &request.run, Freshness { consistency, at_least: 0 }).await {
+            match self.look((&auth, &request.tenant), &request.run, Freshness { consistency, at_least: 0 }).await {
                 Ok((run, read, _)) => {
                     // Later looks are at this node's own state: the stream follows what it applies.
                     consistency = v1::Consistency::Stale as i32;
@@ -130,57 +130,57 @@ fn spec(number: usize, spec: v1::ShardSpec) -> Result<ShardSpec, Invalid> {
 #[tonic::async_trait]
 impl RunService for Runs {
     async fn create_run(&self, request: Request<v1::CreateRunRequest>) -> Reply<v1::RunResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = Op::CreateRun { metadata: request.metadata };
-        self.change(target!(pass, request), Ok(op)).await
+        self.change(target!(auth, request), Ok(op)).await
     }
 
     async fn register_shards(&self, request: Request<v1::RegisterShardsRequest>) -> Reply<v1::RunResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let shards: Result<Vec<_>, _> =
             request.shards.into_iter().enumerate().map(|(number, shard)| spec(number, shard)).collect();
         let op = shards.map(|shards| Op::RegisterShards { shards, start: request.start });
-        self.change(target!(pass, request), op).await
+        self.change(target!(auth, request), op).await
     }
 
     async fn start_run(&self, request: Request<v1::StartRunRequest>) -> Reply<v1::RunResponse> {
-        let (pass, request) = opened(request);
-        self.change(target!(pass, request), Ok(Op::StartRun)).await
+        let (auth, request) = split_request(request);
+        self.change(target!(auth, request), Ok(Op::StartRun)).await
     }
 
     async fn complete_run(&self, request: Request<v1::CompleteRunRequest>) -> Reply<v1::RunResponse> {
-        let (pass, request) = opened(request);
-        self.change(target!(pass, request), Ok(Op::CompleteRun)).await
+        let (auth, request) = split_request(request);
+        self.change(target!(auth, request), Ok(Op::CompleteRun)).await
     }
 
     async fn fail_run(&self, request: Request<v1::FailRunRequest>) -> Reply<v1::RunResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = Op::FailRun { reason: request.reason };
-        self.change(target!(pass, request), Ok(op)).await
+        self.change(target!(auth, request), Ok(op)).await
     }
 
     async fn cancel_run(&self, request: Request<v1::CancelRunRequest>) -> Reply<v1::RunResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = Op::CancelRun { reason: request.reason };
-        self.change(target!(pass, request), Ok(op)).await
+        self.change(target!(auth, request), Ok(op)).await
     }
 
     async fn delete_run(&self, request: Request<v1::DeleteRunRequest>) -> Reply<v1::DeleteRunResponse> {
-        let (pass, request) = opened(request);
-        match self.0.mutate(target!(pass, request), 0, Ok(Op::DeleteRun)).await? {
+        let (auth, request) = split_request(request);
+        match self.0.mutate(target!(auth, request), 0, Ok(Op::DeleteRun)).await? {
             (Answer::RunDeleted, write) => Ok(self.0.mutation_response(v1::DeleteRunResponse { write })),
             other => Err(surprise(&other)),
         }
     }
 
     async fn get_run(&self, request: Request<v1::GetRunRequest>) -> Reply<v1::GetRunResponse> {
-        let (pass, request) = opened(request);
-        let (run, read, room) = self.look((&pass, &request.tenant), &request.run, fresh!(request)).await?;
+        let (auth, request) = split_request(request);
+        let (run, read, room) = self.look((&auth, &request.tenant), &request.run, fresh!(request)).await?;
         Ok(read_response(&room, v1::GetRunResponse { run: Some(run), read: Some(read) }))
     }
 
     async fn list_runs(&self, request: Request<v1::ListRunsRequest>) -> Reply<v1::ListRunsResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let query = || -> Result<Query, Invalid> {
             let after = Some(&request.after).filter(|after| !after.is_empty());
             Ok(Query::Runs {
@@ -188,7 +188,7 @@ impl RunService for Runs {
                 limit: convert::page_size(request.page_size)?,
             })
         };
-        let read = self.0.read((&pass, &request.tenant), fresh!(request), query()).await?;
+        let read = self.0.read((&auth, &request.tenant), fresh!(request), query()).await?;
         let info = convert::read_info(&read, request.consistency);
         match read.view {
             View::Runs { runs, more } => {
@@ -205,7 +205,14 @@ impl RunService for Runs {
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Reply<Self::WatchRunStream> {
         // Whoever reads slowly hears of the newest change, not of all that came before it.
         let (out, stream) = mpsc::channel(1);
-        tokio::spawn(self.clone().watch(opened(request), out));
+        let (auth, request) = split_request(request);
+        let watch = self.clone().watch((auth.clone(), request), out.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = watch => {}
+                error = auth.revoked() => drop(out.send(Err(error)).await),
+            }
+        });
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }

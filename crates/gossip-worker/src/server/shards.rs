@@ -7,7 +7,7 @@ use gossip_proto::v1::shard_service_server::ShardService;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, cursor, lease, wire_child, wire_cursor, wire_grant, wire_shard};
-use super::{Gate, Target, opened, read_response, surprise, surprised_view};
+use super::{Gate, Target, read_response, split_request, surprise, surprised_view};
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -16,15 +16,15 @@ type Reply<T> = Result<Response<T>, Status>;
 pub struct Shards(pub Gate);
 
 macro_rules! target {
-    ($pass:ident, $request:ident) => {
-        Target { pass: &$pass, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
+    ($auth:ident, $request:ident) => {
+        Target { auth: &$auth, tenant: &$request.tenant, run: &$request.run, op_id: &$request.op_id }
     };
 }
 
 #[tonic::async_trait]
 impl ShardService for Shards {
     async fn acquire(&self, request: Request<v1::AcquireRequest>) -> Reply<v1::GrantResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = || -> Result<Op, Invalid> {
             Ok(Op::Acquire {
                 shard: ShardId::parse("shard", &request.shard)?,
@@ -32,26 +32,26 @@ impl ShardService for Shards {
                 lease_ms: request.lease_ms,
             })
         };
-        match self.0.mutate(target!(pass, request), request.wait_ms, op()).await? {
+        match self.0.mutate(target!(auth, request), request.wait_ms, op()).await? {
             (Answer::Granted(grant), write) => Ok(self.0.mutation_response(wire_grant(grant, write))),
             other => Err(surprise(&other)),
         }
     }
 
     async fn claim(&self, request: Request<v1::ClaimRequest>) -> Reply<v1::GrantResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let worker = WorkerId::parse("worker", &request.worker);
         let op = worker.map(|worker| Op::Claim { worker, lease_ms: request.lease_ms });
-        match self.0.mutate(target!(pass, request), request.wait_ms, op).await? {
+        match self.0.mutate(target!(auth, request), request.wait_ms, op).await? {
             (Answer::Granted(grant), write) => Ok(self.0.mutation_response(wire_grant(grant, write))),
             other => Err(surprise(&other)),
         }
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Reply<v1::RenewResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = lease(request.lease).map(|lease| Op::Renew { lease, lease_ms: request.lease_ms });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Renewed { granted, deadline }, write) => Ok(self.0.mutation_response(v1::RenewResponse {
                 granted_ms: granted.0,
                 deadline_ms: deadline.0,
@@ -62,10 +62,10 @@ impl ShardService for Shards {
     }
 
     async fn checkpoint(&self, request: Request<v1::CheckpointRequest>) -> Reply<v1::CheckpointResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let moved = request.cursor.ok_or_else(|| Invalid::new("cursor", "is missing")).map(cursor);
         let op = lease(request.lease).and_then(|lease| Ok(Op::Checkpoint { lease, cursor: moved? }));
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Checkpointed { cursor }, write) => {
                 Ok(self.0.mutation_response(v1::CheckpointResponse { cursor: Some(wire_cursor(cursor)), write }))
             }
@@ -74,38 +74,38 @@ impl ShardService for Shards {
     }
 
     async fn release(&self, request: Request<v1::ReleaseRequest>) -> Reply<v1::ReleaseResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = lease(request.lease).map(|lease| Op::Release { lease });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Released, write) => Ok(self.0.mutation_response(v1::ReleaseResponse { write })),
             other => Err(surprise(&other)),
         }
     }
 
     async fn complete(&self, request: Request<v1::CompleteRequest>) -> Reply<v1::CompleteResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let cursor = request.cursor.map(cursor);
         let op = lease(request.lease).map(|lease| Op::Complete { lease, cursor });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Completed, write) => Ok(self.0.mutation_response(v1::CompleteResponse { write })),
             other => Err(surprise(&other)),
         }
     }
 
     async fn park(&self, request: Request<v1::ParkRequest>) -> Reply<v1::ParkResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let reason = request.reason;
         let op = lease(request.lease).map(|lease| Op::Park { lease, reason });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Parked, write) => Ok(self.0.mutation_response(v1::ParkResponse { write })),
             other => Err(surprise(&other)),
         }
     }
 
     async fn unpark(&self, request: Request<v1::UnparkRequest>) -> Reply<v1::UnparkResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let op = ShardId::parse("shard", &request.shard).map(|shard| Op::Unpark { shard });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Unparked { fence }, write) => {
                 Ok(self.0.mutation_response(v1::UnparkResponse { fence: fence.0, write }))
             }
@@ -114,10 +114,10 @@ impl ShardService for Shards {
     }
 
     async fn split_replace(&self, request: Request<v1::SplitReplaceRequest>) -> Reply<v1::SplitReplaceResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let cuts = request.cuts.into_iter().map(Into::into).collect();
         let op = lease(request.lease).map(|lease| Op::SplitReplace { lease, cuts });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Replaced { children }, write) => Ok(self.0.mutation_response(v1::SplitReplaceResponse {
                 children: children.into_iter().map(wire_child).collect(),
                 write,
@@ -127,10 +127,10 @@ impl ShardService for Shards {
     }
 
     async fn split_residual(&self, request: Request<v1::SplitResidualRequest>) -> Reply<v1::SplitResidualResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let at = request.at.into();
         let op = lease(request.lease).map(|lease| Op::SplitResidual { lease, at });
-        match self.0.mutate(target!(pass, request), 0, op).await? {
+        match self.0.mutate(target!(auth, request), 0, op).await? {
             (Answer::Split { residual }, write) => {
                 Ok(self.0.mutation_response(v1::SplitResidualResponse { residual: Some(wire_child(residual)), write }))
             }
@@ -139,14 +139,14 @@ impl ShardService for Shards {
     }
 
     async fn get_shard(&self, request: Request<v1::GetShardRequest>) -> Reply<v1::GetShardResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let query = || -> Result<Query, Invalid> {
             Ok(Query::Shard {
                 run: RunId::parse("run", &request.run)?,
                 shard: ShardId::parse("shard", &request.shard)?,
             })
         };
-        let read = self.0.read((&pass, &request.tenant), fresh!(request), query()).await?;
+        let read = self.0.read((&auth, &request.tenant), fresh!(request), query()).await?;
         let info = convert::read_info(&read, request.consistency);
         match read.view {
             View::Shard(shard) => {
@@ -157,7 +157,7 @@ impl ShardService for Shards {
     }
 
     async fn list_shards(&self, request: Request<v1::ListShardsRequest>) -> Reply<v1::ListShardsResponse> {
-        let (pass, request) = opened(request);
+        let (auth, request) = split_request(request);
         let query = || -> Result<Query, Invalid> {
             let after = Some(&request.after).filter(|after| !after.is_empty());
             Ok(Query::Shards {
@@ -167,7 +167,7 @@ impl ShardService for Shards {
                 limit: convert::page_size(request.page_size)?,
             })
         };
-        let read = self.0.read((&pass, &request.tenant), fresh!(request), query()).await?;
+        let read = self.0.read((&auth, &request.tenant), fresh!(request), query()).await?;
         let info = convert::read_info(&read, request.consistency);
         match read.view {
             View::Shards { shards, more } => {

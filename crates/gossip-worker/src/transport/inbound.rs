@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::alive::{Alive, Heir};
 use super::presence::{Entry, Places, Presence, write_token};
 use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, who_is_at};
-use crate::auth::Pass;
+use crate::auth::AuthContext;
 use crate::driver::Handle;
 use crate::founding::is_restored;
 use crate::levels;
@@ -211,12 +211,12 @@ impl Inbound {
     }
 
     /// Whether the one that calls is the node that its hello names, and to which the group gave the hello's number.
-    fn check_name(&self, pass: &Pass, hello: &v1::PeerHello) -> Result<(), Status> {
-        pass.is_node(&hello.from_name)?;
+    fn check_name(&self, auth: &AuthContext, hello: &v1::PeerHello) -> Result<(), Status> {
+        auth.authorize_node(&hello.from_name)?;
         let members = self.roster.core.members();
         let members = members.borrow();
         let known = members.nodes.iter().find(|member| member.id == hello.from);
-        known.map_or(Ok(()), |member| pass.is_node(&member.name))
+        known.map_or(Ok(()), |member| auth.authorize_node(&member.name))
     }
 
     /// Ends the stream that this node had before, unless this is the later one of two processes with one identity.
@@ -328,7 +328,7 @@ impl Snapshot {
 #[tonic::async_trait]
 impl PeerService for Inbound {
     async fn messages(&self, request: Request<Streaming<v1::PeerMessage>>) -> Result<Response<v1::PeerClosed>, Status> {
-        let (presence, pass) = (Presence::read(request.metadata()), Pass::of(request.extensions()));
+        let (presence, auth) = (Presence::read(request.metadata()), AuthContext::of(request.extensions()));
         let mut stream = request.into_inner();
         let mut draining = self.draining.clone();
         let mut members = self.roster.core.members();
@@ -337,7 +337,7 @@ impl PeerService for Inbound {
                 .with("field", "hello")
                 .into_status());
         };
-        self.check_name(&pass, &hello)?;
+        self.check_name(&auth, &hello)?;
         self.admit(&hello, false).await?;
         self.roster.core.hear_level(hello.from, Level(hello.raise_to));
         tracing::debug!(peer = hello.from, name = hello.from_name, "peer connected");
@@ -375,10 +375,10 @@ impl PeerService for Inbound {
     }
 
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
-        let pass = Pass::of(request.extensions());
+        let auth = AuthContext::of(request.extensions());
         let v1::GreetRequest { hello, look } = request.into_inner();
         let hello = hello.unwrap_or_default();
-        self.check_name(&pass, &hello)?;
+        self.check_name(&auth, &hello)?;
         self.admit(&hello, look).await?;
         Ok(Response::new(v1::GreetResponse { level: Level::NEWEST.0 }))
     }

@@ -1,9 +1,10 @@
 //! Certificates for tests, made as users make them; and what `gossipctl certs` says.
 
+use std::ops::Range;
 use std::path::PathBuf;
 
 use gossip_client::Tls;
-use rcgen::{CertificateParams, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, SanType};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256, SanType};
 use tempfile::TempDir;
 use x509_parser::time::ASN1Time;
 
@@ -42,14 +43,21 @@ impl Certs {
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     }
 
-    /// One that `gossipctl certs` does not make: valid from and until so many days from now.
+    /// Issues a certificate that is valid from and until so many days from now.
     pub(crate) fn odd(&self, file: &str, role: &str, from: i64, until: i64) {
+        self.custom(file, &format!("gossip:{role}"), from * 86_400..until * 86_400, Vec::new());
+    }
+
+    /// Issues a certificate with any URI and usages. `valid` is in seconds from now.
+    pub(crate) fn custom(&self, file: &str, uri: &str, valid: Range<i64>, usages: Vec<ExtendedKeyUsagePurpose>) {
         let read = |name| std::fs::read_to_string(self.file(name)).unwrap();
         let ca = Issuer::from_ca_cert_pem(&read("ca.crt"), KeyPair::from_pem(&read("ca.key")).unwrap()).unwrap();
-        let day = |days| ASN1Time::from_timestamp(ASN1Time::now().timestamp() + days * 86_400).unwrap().to_datetime();
+        let at = |seconds| ASN1Time::from_timestamp(ASN1Time::now().timestamp() + seconds).unwrap().to_datetime();
         let mut params = CertificateParams::new(vec![gossip_tls::NODE.to_owned()]).unwrap();
-        params.subject_alt_names.push(SanType::URI(format!("gossip:{role}").try_into().unwrap()));
-        (params.not_before, params.not_after) = (day(from), day(until));
+        params.subject_alt_names.push(SanType::URI(uri.try_into().unwrap()));
+        params.not_before = at(valid.start);
+        params.not_after = at(valid.end);
+        params.extended_key_usages = usages;
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         std::fs::write(self.file(&format!("{file}.crt")), params.signed_by(&key, &ca).unwrap().pem()).unwrap();
         std::fs::write(self.file(&format!("{file}.key")), key.serialize_pem()).unwrap();
@@ -99,7 +107,7 @@ fn certificates_are_made_and_explained() {
         "{client}"
     );
     for (args, words, code) in [
-        (&["certs", "init", "--dir", &dir][..], "is there already", 255),
+        (&["certs", "init", "--dir", &dir][..], "already exists", 255),
         (&["certs", "client", "worker", "--dir", &dir], "ROLE: \"worker\" must be", 254),
         (&["certs", "client", "node/n1", "--dir", &dir], "ROLE: \"node/n1\" must be", 254),
         (&["certs", "node", "n/1", "--dir", &dir], "NAME: \"n/1\" must be", 254),
@@ -118,4 +126,45 @@ fn only_the_owner_can_read_a_key() {
     certs.make(&["node", "n1"]);
     let mode = |name| certs.file(name).metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!(["ca.key", "n1.key", "ca.crt", "n1.crt"].map(mode), [0o600, 0o600, 0o644, 0o644]);
+}
+
+#[test]
+fn only_a_renewal_overwrites_a_key() {
+    let certs = Certs::of_three_nodes();
+    let dir = certs.file("").display().to_string();
+    let read = |name: &str| std::fs::read(certs.file(name)).unwrap();
+    std::fs::write(certs.file("ssh.key"), "another program's key").unwrap();
+    let protected = ["ca.key", "ca.crt", "operator.key", "ssh.key", "n2.key"];
+    let before = protected.map(read);
+    let old_n1 = read("n1.key");
+
+    certs.make(&["node", "n1", "ca", "node-1"]);
+    assert_ne!(read("n1.key"), old_n1);
+    for (file, node) in [("node-ca.crt", "is node ca"), ("node-1.crt", "is node node-1")] {
+        assert!(said(&["certs", "show", &certs.file(file).display().to_string()]).0.contains(node), "{file}");
+    }
+    for args in [&["n2", "operator"][..], &["ssh"], &["node-ca"], &["*", "all"], &["n9", "--name", "ca"]] {
+        let (text, exit) = said(&[&["certs", "node", "--dir", &dir], args].concat());
+        assert!(exit != 0 && text.contains("--name"), "{args:?}: {exit}: {text}");
+    }
+    certs.make(&["node", "operator", "--name", "node-operator"]);
+    assert_eq!(protected.map(read), before);
+}
+
+#[test]
+fn certificates_are_signed_by_the_ca_of_a_bundle_that_matches_the_key() {
+    let old = Certs::new();
+    let new = Certs::new();
+    let read = |certs: &Certs| std::fs::read_to_string(certs.file("ca.crt")).unwrap();
+    let own = read(&new);
+    std::fs::write(new.file("ca.crt"), format!("{}\u{feff}{own}", read(&old).trim_end())).unwrap();
+    new.make(&["node", "n1"]);
+    std::fs::write(new.file("new-only.crt"), own).unwrap();
+    for ca in ["ca.crt", "new-only.crt"] {
+        let files = gossip_tls::Files { ca: new.file(ca), own: Some((new.file("n1.crt"), new.file("n1.key"))) };
+        gossip_tls::Credentials::node("gossip:node/n1".into(), files).unwrap();
+    }
+    std::fs::write(new.file("ca.crt"), read(&old)).unwrap();
+    let (text, exit) = said(&["certs", "node", "n2", "--dir", &new.file("").display().to_string()]);
+    assert!(exit == 255 && text.contains("matches ca.key"), "{text}");
 }

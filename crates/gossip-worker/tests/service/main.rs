@@ -25,6 +25,7 @@ mod pipeline;
 mod reflection;
 mod released;
 mod replace;
+mod revocation;
 mod rights;
 mod set_back;
 mod start_up;

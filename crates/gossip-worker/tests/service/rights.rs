@@ -194,6 +194,14 @@ async fn every_role_may_do_what_the_page_says_and_no_more() {
     assert_eq!(differences(&[]).await, Vec::<String>::new());
 }
 
+#[test]
+fn the_page_says_which_calls_are_audited() {
+    let table = table();
+    for (method, path) in calls() {
+        assert_eq!(gossip_worker::auth::rule(&path).unwrap().audited, table[&method][4] == "yes", "{method}");
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs a node with planted bugs in GOSSIP_TEST_WORKER: `tools/test` has one"]
 async fn a_check_that_is_left_out_is_found() {

@@ -66,7 +66,7 @@ async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
     let mut worker = ShardServiceClient::new(channel);
     worker.claim(claim("default")).await.expect("a worker may claim");
     let refused = worker.claim(claim("other")).await.unwrap_err();
-    let words = "ShardService/Claim takes gossip:worker/other, and this is gossip:worker/default";
+    let words = "ShardService/Claim requires gossip:worker/other, but the caller has gossip:worker/default";
     assert_eq!(refused.message(), words);
     assert!(cluster.nodes[leader].log().contains(words), "the leader has decided it");
 
@@ -76,7 +76,7 @@ async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
         let hello = v1::PeerHello { from, from_name: from_name.into(), ..v1::PeerHello::default() };
         let request = v1::GreetRequest { hello: Some(hello), look: true };
         let answer = PeerServiceClient::new(channel.clone()).greet(request).await.unwrap_err();
-        assert_eq!(answer.message().contains("speaks for node \"n1\""), refused, "{from} {from_name}: {answer}");
+        assert_eq!(answer.message().contains("claims to be node \"n1\""), refused, "{from} {from_name}: {answer}");
     }
 
     let flags = certs.flags("operator");
@@ -87,7 +87,7 @@ async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
     assert!(log.contains("create-run") && log.contains("who=gossip:operator/*"), "{log}");
 }
 
-async fn connect(certs: &Certs, name: &str, address: &str) -> Channel {
+pub(crate) async fn connect(certs: &Certs, name: &str, address: &str) -> Channel {
     let own = (certs.file(&format!("{name}.crt")), certs.file(&format!("{name}.key")));
     let credentials = Credentials::client(Files { ca: certs.file("ca.crt"), own: Some(own) }).unwrap();
     Dialer::new(credentials).connect(&Endpoint::from_shared(format!("http://{address}")).unwrap()).await.unwrap()
@@ -154,17 +154,17 @@ async fn another_ca_takes_over_while_all_go_on_and_half_a_change_counts_for_noth
     for node in ["n1", "n2", "n3"] {
         fs::copy(new.file(&format!("{node}.key")), old.file(&format!("{node}.key"))).unwrap();
     }
-    told("the old certificates stay", 1).await;
+    told("the previous version stays in use", 1).await;
     load.more(50).await;
     let both = [fs::read(old.file("ca.crt")).unwrap(), fs::read(new.file("ca.crt")).unwrap()].concat();
     fs::write(old.file("ca.crt"), both).unwrap();
     for name in ["n1.crt", "n2.crt", "n3.crt", "operator.key", "operator.crt"] {
         copy(name);
     }
-    told("new certificates count from now on", 1).await;
+    told("reloaded the certificates", 1).await;
     load.more(50).await;
     copy("ca.crt");
-    told("new certificates count from now on", 2).await;
+    told("reloaded the certificates", 2).await;
     load.more(50).await;
     load.stop().await;
     let again = client(&cluster, old.tls("operator"));
@@ -176,7 +176,7 @@ async fn another_ca_takes_over_while_all_go_on_and_half_a_change_counts_for_noth
         lost,
     );
     let refused = stranger.unwrap().status().await.unwrap_err();
-    assert!(refused.message.contains("not of the CA that is trusted here"), "{refused}");
+    assert!(refused.message.contains("not signed by a trusted CA"), "{refused}");
 }
 
 #[tokio::test]
@@ -197,9 +197,9 @@ async fn certificates_that_do_not_hold_are_refused_in_one_clear_line() {
     for (name, words) in [
         ("old", "--tls-cert: DIR/old.crt: the certificate has expired"),
         ("early", "--tls-cert: DIR/early.crt: the certificate is not valid yet"),
-        ("foreign", "--tls-cert: DIR/foreign.crt: the certificate is not of the CA"),
+        ("foreign", "--tls-cert: DIR/foreign.crt: the certificate is not signed by a trusted CA"),
         ("worker-n1", "--tls-cert: DIR/worker-n1.crt: the certificate is"),
-        ("n2", "--tls-cert: DIR/n2.crt: it must name this node by the URI gossip:node/n1"),
+        ("n2", "--tls-cert: DIR/n2.crt: the certificate must have this node's URI gossip:node/n1"),
         ("misfit", "--tls-key: DIR/misfit.key: it is not the key of"),
         ("empty", "--tls-cert: DIR/empty.crt: it holds no certificate"),
         ("missing", "--tls-cert: DIR/missing.crt: No such file"),
@@ -219,7 +219,7 @@ async fn certificates_that_do_not_hold_are_refused_in_one_clear_line() {
     for (name, from, words) in [
         ("late", &certs, "the certificate has expired"),
         ("king", &certs, "the certificate names no role"),
-        ("operator", &other, "the certificate is not of the CA"),
+        ("operator", &other, "the certificate is not signed by a trusted CA"),
     ] {
         let refused = client(&cluster, from.tls(name)).status().await.unwrap_err();
         assert!(refused.reason == "UNAUTHENTICATED" && refused.message.contains(words), "{name}: {refused}");
@@ -239,8 +239,8 @@ async fn flags_that_make_no_sense_together_are_refused() {
     let all = certs.flags("n1");
     for (flags, words) in [
         (vec!["--tls-cert", &cert], "--tls-key: is missing"),
-        (vec!["--plain", "allow"], "--plain: says something only beside --tls-cert"),
-        ([strs(&all), vec!["--insecure"]].concat(), "--insecure: contradicts --tls-cert"),
+        (vec!["--plain", "allow"], "--plain: requires --tls-cert"),
+        ([strs(&all), vec!["--insecure"]].concat(), "--insecure: cannot be used with --tls-cert"),
     ] {
         let ended = run_to_end(&[&usual[..], &flags].concat());
         let said = String::from_utf8(ended.stderr).unwrap();
@@ -249,7 +249,7 @@ async fn flags_that_make_no_sense_together_are_refused() {
 }
 
 #[tokio::test]
-async fn open_doors_are_warned_of_unless_they_are_meant() {
+async fn plaintext_listener_warns_without_insecure() {
     let folder = tempfile::tempdir().unwrap();
     for (name, flags, warns) in [("n1", &[][..], true), ("n2", &["--insecure"], false)] {
         let address = free_addresses(1).remove(0);

@@ -14,16 +14,16 @@ use serde_json::{Value, json};
 use crate::certs::Certs;
 use crate::kit::{Cluster, PATIENCE, RUN, gossipctl, run_to_end, until};
 
-const CRAWLER: &str = "system:serviceaccount:search:crawler";
+pub(crate) const CRAWLER: &str = "system:serviceaccount:search:crawler";
 
 /// Makes tokens, as Kubernetes does.
-struct Issuer {
+pub(crate) struct Issuer {
     key: Ed25519KeyPair,
     id: &'static str,
 }
 
 impl Issuer {
-    fn new(id: &'static str) -> Self {
+    pub(crate) fn new(id: &'static str) -> Self {
         let key = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).unwrap();
         Issuer { key: Ed25519KeyPair::from_pkcs8(key.as_ref()).unwrap(), id }
     }
@@ -34,7 +34,7 @@ impl Issuer {
     }
 
     /// A token that counts from and until so many seconds from now.
-    fn token(&self, subject: &str, audience: &str, from: i64, until: i64) -> String {
+    pub(crate) fn token(&self, subject: &str, audience: &str, from: i64, until: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
         let claims = json!({ "sub": subject, "aud": [audience], "nbf": now + from, "exp": now + until });
         let header = json!({ "alg": "EdDSA", "kid": self.id, "typ": "JWT" });
@@ -43,12 +43,12 @@ impl Issuer {
     }
 }
 
-fn keys(of: &[&Issuer]) -> String {
+pub(crate) fn keys(of: &[&Issuer]) -> String {
     json!({ "keys": of.iter().map(|issuer| issuer.public()).collect::<Vec<_>>() }).to_string()
 }
 
 /// A client without a certificate that shows the token in this file.
-fn client(cluster: &Cluster, certs: &Certs, token: &str) -> Client {
+pub(crate) fn client(cluster: &Cluster, certs: &Certs, token: &str) -> Client {
     let tls = Tls::open(certs.file("ca.crt"), None::<(PathBuf, PathBuf)>).unwrap().with_token(certs.file(token));
     let options = Options { deadline: PATIENCE, ..Options::default() };
     Client::lazy_tls(cluster.client.endpoints().to_vec(), options, tls.unwrap()).unwrap()
@@ -80,9 +80,9 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
         (issuer.token(CRAWLER, "gossip", -3600, -100), "the token has expired"),
         (issuer.token(CRAWLER, "gossip", 100, 3600), "the token is not valid yet"),
         (issuer.token(CRAWLER, "vault", -10, 3600), "its audience must be \"gossip\""),
-        (issuer.token("system:serviceaccount:search:king", "gossip", -10, 3600), "who may do nothing here"),
+        (issuer.token("system:serviceaccount:search:king", "gossip", -10, 3600), "has no role"),
         (next.token(CRAWLER, "gossip", -10, 3600), "a key that this node does not know"),
-        (Issuer::new("1").token(CRAWLER, "gossip", -10, 3600), "the token's signature is not that"),
+        (Issuer::new("1").token(CRAWLER, "gossip", -10, 3600), "the token's signature is invalid"),
         ("a.b.c".into(), "the token cannot be read"),
     ] {
         token("bad", text);
@@ -99,7 +99,7 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
     let names_subject = |line: &str| line.contains("cancel-run") && line.contains(CRAWLER);
     until("the audit event", async || cluster.nodes.iter().any(|node| node.log().lines().any(names_subject))).await;
     fs::write(certs.file("grants"), "half a li").unwrap();
-    let warns = "--grants: the files have changed and cannot be used";
+    let warns = "--grants: reload failed";
     until("a warning", async || cluster.nodes.iter().all(|node| node.log().contains(warns))).await;
     worker.get_run(RUN, Consistency::Stale).await.expect("the old grants stay");
 
@@ -123,10 +123,10 @@ async fn files_for_tokens_that_make_no_sense_are_refused() {
     let tls: Vec<&str> = tls.iter().map(String::as_str).collect();
     for (tls, flags, words) in [
         (&tls[..], vec!["--token-keys", &good], "--grants: is missing"),
-        (&tls, vec!["--token-audience", "a", "--grants", &grants], "--token-audience: says something only beside"),
-        (&tls, vec!["--token-keys", &bad, "--grants", &grants], "it is no JSON Web Key Set"),
+        (&tls, vec!["--token-audience", "a", "--grants", &grants], "--token-audience: requires --token-keys"),
+        (&tls, vec!["--token-keys", &bad, "--grants", &grants], "it is not a JSON Web Key Set"),
         (&tls, vec!["--token-keys", &good, "--grants", &king], "line 1: \"king/b\" must be"),
-        (&[], vec!["--token-keys", &good, "--grants", &grants], "--token-keys: says something only beside --tls-cert"),
+        (&[], vec!["--token-keys", &good, "--grants", &grants], "--token-keys: requires --tls-cert"),
     ] {
         let ended = run_to_end(&[&usual[..], tls, &flags].concat());
         let said = String::from_utf8(ended.stderr).unwrap();

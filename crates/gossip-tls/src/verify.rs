@@ -1,4 +1,4 @@
-//! What is asked of a certificate, and what is said of one that does not hold.
+//! Certificate verification, and the messages for its errors.
 
 use std::sync::Arc;
 
@@ -18,40 +18,44 @@ use crate::NODE;
 
 pub(crate) const VERSIONS: &[&SupportedProtocolVersion] = &[&rustls::version::TLS13, &rustls::version::TLS12];
 
-/// The URIs that a certificate names.
+/// The ALPN name of HTTP/2.
+pub(crate) const HTTP2: &[u8] = b"h2";
+
+/// A certificate's URI subject alternative names.
 pub(crate) fn uris(cert: &CertificateDer<'_>) -> Result<Vec<String>, String> {
     let cert = EndEntityCert::try_from(cert).map_err(|e| format!("the certificate cannot be read: {e}"))?;
     Ok(cert.valid_uri_names().map(str::to_owned).collect())
 }
 
-/// What is wrong with a certificate, in words for whoever has to mend it.
+/// Describes a verification error for an operator.
 pub(crate) fn explain(error: &Error) -> String {
     let Error::InvalidCertificate(problem) = error else { return error.to_string() };
     match problem {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "the certificate has expired".into(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            "the certificate is not valid yet: does this machine's clock go right?".into()
+            "the certificate is not valid yet: check this machine's clock".into()
         }
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "the certificate is not of the CA that is trusted here".into()
+            "the certificate is not signed by a trusted CA".into()
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             format!("the certificate is not a node's: it lacks the DNS name {NODE}")
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "the certificate is for another purpose: see its extended key usage".into()
+            "the certificate is missing an extended key usage: clients need clientAuth, and nodes also serverAuth"
+                .into()
         }
         CertificateError::BadEncoding => "the certificate cannot be read".into(),
         _ => error.to_string(),
     }
 }
 
-/// Lets everybody shake hands who has the key of the certificate that it shows, if it shows one. Whether the certificate counts is
-/// looked at in [`crate::names`]: whoever comes with one that has expired is to be told so, and not only hung up on.
+/// Checks only that a client has the key of the certificate it presents. [`crate::TlsConfig::verify_client`] checks the chain
+/// after the handshake, so that a client with an invalid certificate gets an explanation instead of a closed connection.
 #[derive(Debug)]
-struct Anybody(WebPkiSupportedAlgorithms);
+struct DeferredVerifier(WebPkiSupportedAlgorithms);
 
-impl ClientCertVerifier for Anybody {
+impl ClientCertVerifier for DeferredVerifier {
     fn client_auth_mandatory(&self) -> bool {
         false
     }
@@ -92,13 +96,14 @@ impl ClientCertVerifier for Anybody {
     }
 }
 
-/// How a node shakes hands.
-pub(crate) fn server(own: Arc<CertifiedKey>, provider: Arc<CryptoProvider>) -> Result<ServerConfig, Error> {
-    let anybody = Arc::new(Anybody(provider.signature_verification_algorithms));
+/// The configuration for accepting connections.
+pub(crate) fn server_config(own: Arc<CertifiedKey>, provider: Arc<CryptoProvider>) -> Result<ServerConfig, Error> {
+    let verifier = Arc::new(DeferredVerifier(provider.signature_verification_algorithms));
     let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(VERSIONS)?;
     let mut config =
-        config.with_client_cert_verifier(anybody).with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-    // Connections last, and each new one shows its certificate anew.
+        config.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+    config.alpn_protocols = vec![HTTP2.to_vec()];
+    // Without session resumption, every connection presents its current certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

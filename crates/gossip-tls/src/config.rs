@@ -1,0 +1,181 @@
+//! Builds and validates a TLS configuration from the contents of PEM files.
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, Error, RootCertStore, ServerConfig};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use crate::verify::{HTTP2, VERSIONS, explain, server_config, uris};
+use crate::{NODE, pem};
+
+/// The paths of the PEM files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Files {
+    /// The trusted CAs. There are several during a rotation.
+    pub ca: PathBuf,
+    /// Our certificate with its intermediates, and its key.
+    pub own: Option<(PathBuf, PathBuf)>,
+}
+
+/// An error in one of the files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// `ca`, `cert` or `key`.
+    pub field: &'static str,
+    /// A message that starts with the file's path.
+    pub text: String,
+}
+
+impl Problem {
+    pub(crate) fn new(field: &'static str, file: &Path, text: impl fmt::Display) -> Self {
+        Problem { field, text: format!("{}: {text}", file.display()) }
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.field, self.text)
+    }
+}
+
+impl std::error::Error for Problem {}
+
+/// The contents of [`Files`].
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) ca: Vec<u8>,
+    pub(crate) own: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+/// CAs, a certificate and a key that were validated together.
+#[derive(Debug)]
+pub struct TlsConfig {
+    /// The trusted CAs.
+    pub ca: Vec<CertificateDer<'static>>,
+    /// Our certificate, followed by its intermediates.
+    pub own: Vec<CertificateDer<'static>>,
+    /// Entries of the files that are not used.
+    pub ignored: Vec<Problem>,
+    pub(crate) client: Arc<ClientConfig>,
+    /// `None` without a certificate of our own.
+    server: Option<Arc<ServerConfig>>,
+    client_verifier: Arc<dyn ClientCertVerifier>,
+}
+
+/// rustls prefers aws-lc-rs for its post-quantum key exchange, but that takes minutes to build.
+#[allow(deprecated)]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+impl TlsConfig {
+    /// `node_uri` is set for a node, whose certificate must be valid in every way that its peers will check.
+    pub(crate) fn new(files: &Files, contents: &Contents, node_uri: Option<&str>) -> Result<TlsConfig, Problem> {
+        let bad_ca = |error: &dyn fmt::Display| Problem::new("ca", &files.ca, error);
+        let mut ignored = Vec::new();
+        let mut read_certificates = |field, file: &Path, bytes| {
+            let bundle = pem::certificates(bytes).map_err(|e| Problem::new(field, file, e))?;
+            ignored.extend(bundle.ignored.iter().map(|entry| Problem::new(field, file, entry)));
+            Ok::<_, Problem>(bundle.certificates)
+        };
+        let ca = read_certificates("ca", &files.ca, &contents.ca)?;
+        let mut roots = RootCertStore::empty();
+        for (number, root) in (1..).zip(&ca) {
+            roots.add(root.clone()).map_err(|e| bad_ca(&format!("entry {number}: {}", explain(&e))))?;
+        }
+        let roots = Arc::new(roots);
+        let client_verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider());
+        let client_verifier = client_verifier.build().map_err(|e| bad_ca(&e))?;
+
+        let mut own = None;
+        if let (Some((cert_file, key_file)), Some((cert, key))) = (&files.own, &contents.own) {
+            let certified = certified_key(cert_file, read_certificates("cert", cert_file, cert)?, key_file, key)?;
+            if let Some(node_uri) = node_uri {
+                verify_node(&certified.cert, node_uri, &roots, &*client_verifier)
+                    .map_err(|e| Problem::new("cert", cert_file, e))?;
+            }
+            own = Some(Arc::new(certified));
+        }
+
+        let client = ClientConfig::builder_with_provider(provider()).with_protocol_versions(VERSIONS);
+        let client = client.map_err(|e| bad_ca(&e))?.with_root_certificates(roots);
+        let mut client = match &own {
+            Some(own) => client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(own)))),
+            None => client.with_no_client_auth(),
+        };
+        client.alpn_protocols = vec![HTTP2.to_vec()];
+        let server = own.as_ref().map(|own| server_config(Arc::clone(own), provider()));
+        let server = server.transpose().map_err(|e| bad_ca(&e))?.map(Arc::new);
+        let own = own.map(|own| own.cert.clone()).unwrap_or_default();
+        Ok(TlsConfig { ca, own, ignored, client: Arc::new(client), server, client_verifier })
+    }
+
+    /// Performs the server's side of a handshake. Check the client's certificate with [`TlsConfig::verify_client`].
+    ///
+    /// # Errors
+    /// The handshake failed, or this configuration has no certificate.
+    pub async fn accept(&self, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let config = self.server.clone().ok_or_else(|| io::Error::other("no server certificate is configured"))?;
+        TlsAcceptor::from(config).accept(tcp).await
+    }
+
+    /// Verifies a client's certificate chain at the current time, and returns the certificate's URIs.
+    ///
+    /// # Errors
+    /// A message for the client.
+    pub fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, String> {
+        let (leaf, intermediates) = chain.split_first().ok_or("the client presented no certificate")?;
+        self.client_verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(|e| explain(&e))?;
+        uris(leaf)
+    }
+}
+
+/// A node is both a server and a client of its peers.
+fn verify_node(
+    chain: &[CertificateDer<'_>],
+    node_uri: &str,
+    roots: &Arc<RootCertStore>,
+    client_verifier: &dyn ClientCertVerifier,
+) -> Result<(), String> {
+    let (leaf, intermediates) = chain.split_first().ok_or("it holds no certificate")?;
+    let server_verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), provider());
+    let server_verifier = server_verifier.build().map_err(|e| e.to_string())?;
+    let name = ServerName::try_from(NODE).map_err(|e| e.to_string())?;
+    server_verifier.verify_server_cert(leaf, intermediates, &name, &[], UnixTime::now()).map_err(|e| explain(&e))?;
+    client_verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(|e| explain(&e))?;
+    let names = uris(leaf)?;
+    if !names.iter().any(|name| name == node_uri || name == "gossip:node/*") {
+        return Err(format!("the certificate must have this node's URI {node_uri}, but has {names:?}"));
+    }
+    Ok(())
+}
+
+fn certified_key(
+    cert_file: &Path,
+    chain: Vec<CertificateDer<'static>>,
+    key_file: &Path,
+    key: &[u8],
+) -> Result<CertifiedKey, Problem> {
+    let key = pem::private_key(key).map_err(|e| Problem::new("key", key_file, e))?;
+    CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
+        Error::InconsistentKeys(_) => Problem::new(
+            "key",
+            key_file,
+            format!("it is not the key of the first certificate in {}", cert_file.display()),
+        ),
+        Error::InvalidCertificate(_) => Problem::new("cert", cert_file, explain(&error)),
+        error => Problem::new("key", key_file, error),
+    })
+}

@@ -1,0 +1,126 @@
+//! A TLS configuration that is reloaded when its files change.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use crate::config::{Contents, Files, Problem, TlsConfig};
+
+/// A client reloads its files before it connects, but no more often than this.
+const CLIENT_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A reloadable [`TlsConfig`]. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Credentials(Arc<Inner>);
+
+/// The result of a reload. If one file is broken and another has a valid change, both fields are set.
+#[derive(Debug, Default)]
+pub struct Reload {
+    /// Whether a new configuration is in use.
+    pub changed: bool,
+    /// Why some of the files on disk are not in use.
+    pub problem: Option<Problem>,
+}
+
+struct Inner {
+    files: Files,
+    /// The URI that the certificate must have, if these are a node's credentials.
+    node_uri: Option<String>,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The source of `config`.
+    contents: Contents,
+    config: Arc<TlsConfig>,
+    last_reload: Instant,
+}
+
+impl fmt::Debug for Inner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").field("files", &self.files).finish_non_exhaustive()
+    }
+}
+
+fn read(field: &'static str, file: &Path) -> Result<Vec<u8>, Problem> {
+    std::fs::read(file).map_err(|e| Problem::new(field, file, e))
+}
+
+fn read_own(files: &Files) -> Result<Option<(Vec<u8>, Vec<u8>)>, Problem> {
+    files.own.as_ref().map(|(cert, key)| Ok((read("cert", cert)?, read("key", key)?))).transpose()
+}
+
+impl Credentials {
+    /// Loads a client's credentials.
+    ///
+    /// # Errors
+    /// A file cannot be used.
+    pub fn client(files: Files) -> Result<Self, Problem> {
+        Credentials::open(files, None)
+    }
+
+    /// Loads the credentials of the node with this URI. Its certificate must be valid now, as a server and as a client.
+    ///
+    /// # Errors
+    /// A file cannot be used.
+    pub fn node(uri: String, files: Files) -> Result<Self, Problem> {
+        Credentials::open(files, Some(uri))
+    }
+
+    fn open(files: Files, node_uri: Option<String>) -> Result<Self, Problem> {
+        let contents = Contents { own: read_own(&files)?, ca: read("ca", &files.ca)? };
+        let config = Arc::new(TlsConfig::new(&files, &contents, node_uri.as_deref())?);
+        let state = Mutex::new(State { contents, config, last_reload: Instant::now() });
+        Ok(Credentials(Arc::new(Inner { files, node_uri, state })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The latest valid configuration.
+    pub fn config(&self) -> Arc<TlsConfig> {
+        Arc::clone(&self.lock().config)
+    }
+
+    /// Rereads the files. If they are not valid together, it tries the new CA file alone, and then the new certificate and
+    /// key alone. So a broken key cannot delay the removal of a CA, nor a broken CA file a renewal.
+    pub fn reload(&self) -> Reload {
+        let Inner { files, node_uri, .. } = &*self.0;
+        self.lock().last_reload = Instant::now();
+        let old = self.lock().contents.clone();
+        let ca = read("ca", &files.ca);
+        let own = read_own(files);
+        let mut problem = own.as_ref().err().or(ca.as_ref().err()).cloned();
+        let ca = ca.unwrap_or_else(|_| old.ca.clone());
+        let own = own.unwrap_or_else(|_| old.own.clone());
+        let candidates = [
+            Contents { ca: ca.clone(), own: own.clone() },
+            Contents { ca, own: old.own.clone() },
+            Contents { ca: old.ca.clone(), own },
+        ];
+        for contents in candidates.into_iter().filter(|contents| *contents != old) {
+            match TlsConfig::new(files, &contents, node_uri.as_deref()) {
+                Ok(config) => {
+                    let mut state = self.lock();
+                    state.contents = contents;
+                    state.config = Arc::new(config);
+                    return Reload { changed: true, problem };
+                }
+                Err(error) => problem = problem.or(Some(error)),
+            }
+        }
+        Reload { changed: false, problem }
+    }
+
+    /// The configuration for a new connection. Clients reload here. Nodes reload in the background, and log the result.
+    pub(crate) fn for_connecting(&self) -> Arc<TlsConfig> {
+        let is_due = self.lock().last_reload.elapsed() >= CLIENT_RELOAD_INTERVAL;
+        if is_due && self.0.node_uri.is_none() {
+            // The files may be half written, so a failure is not an error.
+            self.reload();
+        }
+        self.config()
+    }
+}

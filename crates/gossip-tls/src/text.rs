@@ -1,0 +1,38 @@
+//! Decodes credential files as editors and shells save them.
+
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The result has `\n` line endings and no byte
+/// order marks, not even those of files that were appended.
+///
+/// # Errors
+/// The file has another encoding.
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
+    };
+    let text = match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        _ => String::from_utf8(bytes.to_vec()).ok(),
+    };
+    let text = text.filter(|text| !text.contains('\0')).ok_or("it is not UTF-8 text: save it in that encoding")?;
+    Ok(text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn common_encodings_and_line_endings_are_decoded() {
+        for bytes in
+            [&b"a\nb"[..], b"\xef\xbb\xbfa\r\n\xef\xbb\xbfb", b"a\rb", b"\xff\xfea\0\n\0b\0", b"\xfe\xff\0a\0\n\0b"]
+        {
+            assert_eq!(decode(bytes).as_deref(), Ok("a\nb"), "{bytes:?}");
+        }
+        for bytes in [&b"m\xfcller"[..], b"a\0b\0", b"\xff\xfea"] {
+            assert!(decode(bytes).unwrap_err().contains("UTF-8"), "{bytes:?}");
+        }
+    }
+}

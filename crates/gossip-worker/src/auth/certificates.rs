@@ -1,0 +1,95 @@
+//! Finds open connections whose client certificate has expired, or whose CA is no longer trusted.
+//!
+//! Such a connection is closed, with all of its streams. Every gRPC client then reconnects, and one with a renewed certificate
+//! carries on without an error.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use gossip_tls::{CertificateDer, Credentials, TlsConfig};
+use tokio::sync::oneshot;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The verified client certificates of all open connections. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ClientCertificates(Arc<Mutex<Vec<Entry>>>);
+
+#[derive(Debug)]
+struct Entry {
+    address: SocketAddr,
+    chain: Vec<CertificateDer<'static>>,
+    /// The configuration that last verified `chain`.
+    config: Arc<TlsConfig>,
+    /// The next time at which a certificate of `chain` expires, in seconds since 1970.
+    next_expiry: i64,
+    /// Dropping it closes the connection.
+    close: oneshot::Sender<()>,
+}
+
+impl ClientCertificates {
+    /// Registers a chain that `config` verified at `verified_at` or later. The receiver resolves when it is no longer valid.
+    pub(super) fn register(
+        &self,
+        address: SocketAddr,
+        chain: Vec<CertificateDer<'static>>,
+        config: Arc<TlsConfig>,
+        verified_at: i64,
+    ) -> oneshot::Receiver<()> {
+        let (close, closed) = oneshot::channel();
+        let next_expiry = next_expiry(&chain, verified_at);
+        self.lock().push(Entry { address, chain, config, next_expiry, close });
+        closed
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Never returns. It runs on the TLS thread, because a change of CAs costs a signature check for each connection.
+    pub(super) async fn watch(self, credentials: Credentials) {
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let config = credentials.config();
+            let now = unix_time();
+            self.lock().retain_mut(|entry| !entry.close.is_closed() && entry.is_valid(&config, now));
+        }
+    }
+}
+
+impl Entry {
+    fn is_valid(&mut self, config: &Arc<TlsConfig>, now: i64) -> bool {
+        let previous = std::mem::replace(&mut self.config, Arc::clone(config));
+        if now <= self.next_expiry && (Arc::ptr_eq(&previous, config) || previous.ca == config.ca) {
+            return true;
+        }
+        self.next_expiry = next_expiry(&self.chain, now);
+        let Err(problem) = config.verify_client(&self.chain) else { return true };
+        tracing::info!(from = %self.address, problem, "closing a connection whose certificate is no longer valid");
+        false
+    }
+}
+
+/// Seconds since 1970.
+pub(super) fn unix_time() -> i64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() as i64
+}
+
+fn expiries<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = i64> + 'a {
+    certificates.iter().filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1.validity().not_after.timestamp()))
+}
+
+/// If no time can be read, the chain is verified again at each check.
+fn next_expiry(chain: &[CertificateDer<'_>], now: i64) -> i64 {
+    expiries(chain).filter(|expiry| *expiry >= now).min().unwrap_or(now)
+}
+
+/// The time until this node's certificate, one of its intermediates or its last CA expires.
+pub(super) fn time_left(config: &TlsConfig) -> Option<Duration> {
+    // During a rotation, the old CA may expire.
+    let expiry = expiries(&config.own).min()?.min(expiries(&config.ca).max()?);
+    let expiry = UNIX_EPOCH + Duration::from_secs(u64::try_from(expiry).unwrap_or_default());
+    Some(expiry.duration_since(SystemTime::now()).unwrap_or_default())
+}

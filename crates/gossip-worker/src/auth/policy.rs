@@ -1,0 +1,163 @@
+//! The token keys and the grants. Each file is reloaded on its own, so an error in one does not delay a change to the other.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use gossip_common::roles::Role;
+use gossip_core::coordination::Invalid;
+use gossip_tls::MAX_TOKEN_BYTES;
+use sha2::{Digest, Sha256};
+
+use super::grants::Grants;
+use super::jwks::KeySet;
+use super::tokens::{self, VerifiedToken};
+
+const DEFAULT_AUDIENCE: &str = "gossip";
+
+/// The number of verified tokens to cache, so that a signature is not checked on every request.
+const CACHE_SIZE: usize = 10_000;
+
+/// Which tokens are valid, and which roles each subject has. Clones share it. The default has neither.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Policy(Option<Arc<Inner>>);
+
+struct Inner {
+    keys: Option<WatchedFile<KeySet>>,
+    grants: WatchedFile<Grants>,
+    audience: String,
+    /// By the token's SHA-256, because tokens can be large.
+    cache: Mutex<HashMap<[u8; 32], Arc<VerifiedToken>>>,
+}
+
+impl fmt::Debug for Inner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Policy").field("grants", &self.grants.path).finish_non_exhaustive()
+    }
+}
+
+impl Policy {
+    /// Loads the files that the flags name.
+    pub(super) fn open(
+        keys: Option<PathBuf>,
+        grants: Option<PathBuf>,
+        audience: Option<String>,
+    ) -> Result<Self, Invalid> {
+        if audience.is_some() && keys.is_none() {
+            return Err(Invalid::new("--token-audience", "requires --token-keys"));
+        }
+        let Some(grants) = grants else {
+            return match keys {
+                None => Ok(Policy::default()),
+                Some(_) => Err(Invalid::new("--grants", "is missing: it maps token subjects to roles")),
+            };
+        };
+        Ok(Policy(Some(Arc::new(Inner {
+            grants: WatchedFile::open("--grants", grants, Grants::parse)?,
+            keys: keys.map(|keys| WatchedFile::open("--token-keys", keys, KeySet::parse)).transpose()?,
+            audience: audience.unwrap_or_else(|| DEFAULT_AUDIENCE.into()),
+            cache: Mutex::default(),
+        }))))
+    }
+
+    fn keys(&self) -> Option<&WatchedFile<KeySet>> {
+        self.0.as_ref()?.keys.as_ref()
+    }
+
+    /// Rereads the grants, if there are any. Returns whether they changed. After an error, the old ones stay.
+    pub(super) fn reload_grants(&self) -> Option<Result<bool, Invalid>> {
+        Some(self.0.as_ref()?.grants.reload())
+    }
+
+    /// Like [`Policy::reload_grants`], for the token keys.
+    pub(super) fn reload_keys(&self) -> Option<Result<bool, Invalid>> {
+        Some(self.keys()?.reload())
+    }
+
+    /// The entries of the key set that cannot verify tokens.
+    pub(super) fn ignored_keys(&self) -> Vec<Invalid> {
+        let Some(file) = self.keys() else { return Vec::new() };
+        file.get().ignored.iter().map(|entry| invalid(file.flag, &file.path, entry)).collect()
+    }
+
+    /// The roles that the grants file gives a subject.
+    pub(super) fn granted(&self, subject: &str) -> Vec<Role> {
+        self.0.as_ref().map(|inner| inner.grants.get().of(subject).to_vec()).unwrap_or_default()
+    }
+
+    /// Verifies a token's signature and claims. Returns `None` if this node does not accept tokens.
+    pub(super) fn verify(&self, token: &str) -> Option<Result<Arc<VerifiedToken>, String>> {
+        let inner = self.0.as_ref()?;
+        let keys = self.keys()?.get();
+        if token.len() > MAX_TOKEN_BYTES {
+            return Some(Err(format!("the token has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len())));
+        }
+        let digest = Sha256::digest(token).into();
+        let mut cache = lock(&inner.cache);
+        if let Some(cached) = cache.get(&digest).filter(|cached| cached.recheck(&keys).is_ok()) {
+            return Some(Ok(Arc::clone(cached)));
+        }
+        let verified = tokens::verify(token, &keys, &inner.audience).map(Arc::new);
+        if let Ok(verified) = &verified {
+            if cache.len() >= CACHE_SIZE {
+                cache.clear();
+            }
+            cache.insert(digest, Arc::clone(verified));
+        }
+        Some(verified)
+    }
+
+    /// The current roles of a token that was verified earlier, or why it has none.
+    pub(super) fn token_roles(&self, token: &VerifiedToken) -> Result<Vec<Role>, String> {
+        token.recheck(&self.keys().ok_or("this node does not accept tokens")?.get())?;
+        let roles = self.granted(&token.subject);
+        if roles.is_empty() {
+            return Err(format!("the token's subject {:?} has no role in the node's --grants", token.subject));
+        }
+        Ok(roles)
+    }
+}
+
+/// The last valid contents of a text file.
+struct WatchedFile<T> {
+    flag: &'static str,
+    path: PathBuf,
+    parse: fn(&str) -> Result<T, String>,
+    current: Mutex<(String, Arc<T>)>,
+}
+
+impl<T> WatchedFile<T> {
+    fn open(flag: &'static str, path: PathBuf, parse: fn(&str) -> Result<T, String>) -> Result<Self, Invalid> {
+        let text = read(flag, &path)?;
+        let value = parse(&text).map_err(|problem| invalid(flag, &path, problem))?;
+        Ok(WatchedFile { flag, path, parse, current: Mutex::new((text, Arc::new(value))) })
+    }
+
+    fn get(&self) -> Arc<T> {
+        Arc::clone(&lock(&self.current).1)
+    }
+
+    fn reload(&self) -> Result<bool, Invalid> {
+        let text = read(self.flag, &self.path)?;
+        if lock(&self.current).0 == text {
+            return Ok(false);
+        }
+        let value = (self.parse)(&text).map_err(|problem| invalid(self.flag, &self.path, problem))?;
+        *lock(&self.current) = (text, Arc::new(value));
+        Ok(true)
+    }
+}
+
+fn read(flag: &str, path: &Path) -> Result<String, Invalid> {
+    let bytes = std::fs::read(path).map_err(|error| invalid(flag, path, error))?;
+    gossip_tls::text::decode(&bytes).map_err(|problem| invalid(flag, path, problem))
+}
+
+fn invalid(flag: &str, path: &Path, problem: impl fmt::Display) -> Invalid {
+    Invalid::new(flag, format!("{}: {problem}", path.display()))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,102 @@
+//! Reloads the TLS files, the token keys and the grants, and watches the expiry of this node's certificate.
+
+use std::time::{Duration, Instant};
+
+use gossip_core::coordination::Invalid;
+use gossip_tls::{Credentials, Problem};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::certificates::time_left;
+use super::policy::Policy;
+use crate::log_throttle::LogThrottle;
+
+/// With the one-second checks of open requests and connections, this makes a change take effect well within 10 s.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the same reload error is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// The node warns this long before a certificate expires.
+const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+/// Names the flag of a TLS file.
+pub(super) fn flag_error(problem: Problem) -> Invalid {
+    Invalid::new(format!("--tls-{}", problem.field), problem.text)
+}
+
+/// Starts one thread for each source, so that a hung network file system delays neither handshakes nor the other files.
+pub(super) fn start(credentials: &Credentials, policy: &Policy) -> std::io::Result<()> {
+    let split = |result: Result<bool, Invalid>| (result == Ok(true), result.err());
+    let certificates = credentials.clone();
+    let reload = move || {
+        let reload = certificates.reload();
+        Some((reload.changed, reload.problem.map(flag_error)))
+    };
+    let certificates = credentials.clone();
+    watch_source("certificates", reload, move || {
+        certificates.config().ignored.iter().cloned().map(flag_error).collect()
+    })?;
+    let keys = policy.clone();
+    let ignored = policy.clone();
+    watch_source("token-keys", move || keys.reload_keys().map(split), move || ignored.ignored_keys())?;
+    let grants = policy.clone();
+    watch_source("grants", move || grants.reload_grants().map(split), Vec::new)
+}
+
+/// `reload` returns whether something changed and any error, or `None` if the source is not configured. `ignored` lists the
+/// source's unused entries.
+fn watch_source(
+    source: &'static str,
+    reload: impl Fn() -> Option<(bool, Option<Invalid>)> + Send + 'static,
+    ignored: impl Fn() -> Vec<Invalid> + Send + 'static,
+) -> std::io::Result<()> {
+    let log_ignored = move || ignored().iter().for_each(|entry| tracing::warn!("{entry}"));
+    log_ignored();
+    let run = move || {
+        let mut throttle = LogThrottle::every(LOG_INTERVAL);
+        while let Some((changed, error)) = reload() {
+            metrics::gauge!("gossip_reload_failed", "source" => source).set(f64::from(u8::from(error.is_some())));
+            if changed {
+                log_ignored();
+            }
+            match error {
+                Some(Invalid { field, problem }) if throttle.is_new(source, &problem) || changed => {
+                    tracing::warn!(problem, "{field}: reload failed; the previous version stays in use");
+                }
+                Some(_) => {}
+                None if changed => {
+                    throttle.forget(source);
+                    tracing::info!("reloaded the {source}");
+                }
+                None => throttle.forget(source),
+            }
+            std::thread::sleep(RELOAD_INTERVAL);
+        }
+    };
+    std::thread::Builder::new().name("reload".into()).spawn(run).map(drop)
+}
+
+/// Reports the time left on this node's certificates, and sets `expired` while peers and clients would reject them.
+pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sender<bool>) {
+    let mut last_warning = None::<Instant>;
+    loop {
+        let config = credentials.config();
+        if let Some(left) = time_left(&config) {
+            metrics::gauge!("gossip_certificate_expires_seconds").set(left.as_secs_f64());
+            // The chain may include an expired intermediate that verification does not need.
+            let is_expired = left.is_zero() && config.verify_client(&config.own).is_err();
+            if expired.send_if_modified(|was| std::mem::replace(was, is_expired) != is_expired) && is_expired {
+                tracing::warn!("this node's certificate has expired: the node is not ready until it is renewed");
+            }
+            if left < EXPIRY_WARNING && last_warning.is_none_or(|at| at.elapsed() >= DAY) {
+                let days = left.as_secs() / DAY.as_secs();
+                tracing::warn!(days, "certificates expire soon: renew them with gossipctl certs");
+                last_warning = Some(Instant::now());
+            }
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}

@@ -1,0 +1,212 @@
+//! Access ends when it is withdrawn, also on connections and streams that are already open.
+
+use std::fs;
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, Cursor, Finish, LeaseGuard, LeaseOptions, OpId, Options};
+use gossip_proto::errors::ErrorDetail;
+use gossip_proto::v1;
+use gossip_proto::v1::run_service_client::RunServiceClient;
+use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
+use tokio::time::timeout;
+use tonic::Request;
+
+use crate::certs::Certs;
+use crate::kit::{Cluster, PATIENCE, RUN, free_addresses, scrape, until};
+use crate::tls::connect;
+use crate::tokens::{CRAWLER, Issuer, client, keys};
+
+const SPIFFE_ID: &str = "spiffe://example.org/worker";
+const LEASE: Duration = Duration::from_secs(600);
+
+/// One node with TLS, tokens, grants and metrics, and a run of one shard.
+struct Setup {
+    cluster: Cluster,
+    certs: Certs,
+    issuer: Issuer,
+    metrics: String,
+}
+
+impl Setup {
+    async fn new() -> Self {
+        let certs = Certs::of_three_nodes();
+        let issuer = Issuer::new("1");
+        let metrics = free_addresses(1).remove(0);
+        fs::write(certs.file("keys"), keys(&[&issuer])).unwrap();
+        fs::write(certs.file("grants"), format!("{CRAWLER} worker/default\n{SPIFFE_ID} worker/default\n")).unwrap();
+        let [keys, grants] = ["keys", "grants"].map(|name| certs.file(name).display().to_string());
+        let flags = ["--token-keys", &keys, "--grants", &grants, "--metrics-listen", &metrics];
+        let cluster = Cluster::start_as(1, &flags, certs.tls("operator"), |name| certs.flags(name)).await;
+        cluster.prepare(1).await;
+        Setup { cluster, certs, issuer, metrics }
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.certs.file("next"), text).unwrap();
+        fs::rename(self.certs.file("next"), self.certs.file(file)).unwrap();
+    }
+
+    /// Writes a token that the node accepts for this many seconds, including its 60 s of leeway.
+    fn write_token(&self, seconds: i64) {
+        self.write("token", &self.issuer.token(CRAWLER, "gossip", -3600, seconds - 60));
+    }
+
+    fn token_client(&self) -> Client {
+        client(&self.cluster, &self.certs, "token")
+    }
+
+    fn certificate_client(&self, certs: &Certs, name: &str) -> Client {
+        let options = Options { deadline: PATIENCE, ..Options::default() };
+        Client::lazy_tls(self.cluster.client.endpoints().into(), options, certs.tls(name)).unwrap()
+    }
+
+    async fn until_reload_failed(&self, source: &str, value: u8) {
+        let line = format!("gossip_reload_failed{{source=\"{source}\"}} {value}");
+        until(&line, async || scrape(&self.metrics).contains(&line)).await;
+    }
+}
+
+/// Opens a watch, runs `revoke`, and returns the message with which the watch ends. Later calls must fail too.
+async fn watch_ends_after(client: &Client, revoke: impl FnOnce()) -> String {
+    let mut watch = client.watch_run(RUN);
+    watch.next().await.unwrap().unwrap();
+    revoke();
+    let error = timeout(PATIENCE, watch.next()).await.expect("the watch is still open").unwrap().unwrap_err();
+    assert_eq!(error.reason, "UNAUTHENTICATED", "{error}");
+    assert_eq!(client.get_run(RUN, Consistency::Stale).await.unwrap_err().reason, "UNAUTHENTICATED");
+    error.message
+}
+
+#[tokio::test]
+async fn an_expired_certificate_or_token_ends_open_streams() {
+    let setup = Setup::new().await;
+    setup.certs.custom("short", "gossip:worker/default", -60..10, Vec::new());
+    setup.write_token(10);
+    let by_certificate = setup.certificate_client(&setup.certs, "short");
+    let by_token = setup.token_client();
+    let (certificate, token) =
+        tokio::join!(watch_ends_after(&by_certificate, || ()), watch_ends_after(&by_token, || ()));
+    assert_eq!([certificate, token], ["the certificate has expired", "the token has expired"]);
+}
+
+#[tokio::test]
+async fn a_removed_grant_ends_streams_and_queued_requests_although_the_key_file_is_broken() {
+    let setup = Setup::new().await;
+    setup.certs.custom("spiffe", SPIFFE_ID, -60..3600, Vec::new());
+    setup.write_token(3600);
+    setup.cluster.client.claim(OpId::random(), RUN, "holder", LEASE, Duration::ZERO).await.unwrap();
+    let by_token = setup.token_client();
+    let queued = tokio::spawn(async move { by_token.claim(OpId::random(), RUN, "w", LEASE, LEASE).await });
+    until("the queued claim", async || setup.cluster.client.status().await.unwrap().waiters == 1).await;
+
+    setup.write("keys", "");
+    let by_certificate = setup.certificate_client(&setup.certs, "spiffe");
+    let message = watch_ends_after(&by_certificate, || setup.write("grants", "# nobody")).await;
+    assert!(message.contains("names no role"), "{message}");
+    let error = timeout(PATIENCE / 2, queued).await.expect("the claim is still queued").unwrap().unwrap_err();
+    assert!(error.message.contains("has no role"), "{error}");
+    setup.until_reload_failed("token-keys", 1).await;
+    setup.until_reload_failed("grants", 0).await;
+    setup.write("keys", &keys(&[&setup.issuer]));
+    setup.until_reload_failed("token-keys", 0).await;
+}
+
+#[tokio::test]
+async fn a_removed_key_ends_streams_although_the_grants_file_is_broken() {
+    let setup = Setup::new().await;
+    setup.write_token(3600);
+    setup.write("grants", "svc operator/");
+    let revoke = || setup.write("keys", &keys(&[&Issuer::new("2")]));
+    assert!(watch_ends_after(&setup.token_client(), revoke).await.contains("does not know"));
+    setup.until_reload_failed("grants", 1).await;
+}
+
+#[tokio::test]
+async fn a_removed_ca_closes_connections_although_the_key_file_is_broken() {
+    let setup = Setup::new().await;
+    let other = Certs::of_three_nodes();
+    let ca = fs::read_to_string(setup.certs.file("ca.crt")).unwrap();
+    let both = format!("{ca}{}", fs::read_to_string(other.file("ca.crt")).unwrap());
+    setup.write("ca.crt", &both);
+    fs::write(other.file("ca.crt"), both).unwrap();
+    let client = setup.certificate_client(&other, "operator");
+    until("the second CA", async || client.status().await.is_ok()).await;
+    setup.write("n1.key", "");
+    assert!(watch_ends_after(&client, || setup.write("ca.crt", &ca)).await.contains("not signed by a trusted CA"));
+    setup.until_reload_failed("certificates", 1).await;
+}
+
+#[tokio::test]
+async fn a_node_rejects_a_renewal_without_client_auth_and_is_not_ready_while_its_certificate_is_expired() {
+    let setup = Setup::new().await;
+    let log_has = async |text| until(text, async || setup.cluster.nodes[0].log().contains(text)).await;
+    setup.certs.custom("n1", "gossip:node/n1", -60..3600, vec![ServerAuth]);
+    log_has("clientAuth").await;
+    assert!(setup.cluster.client.status().await.unwrap().certificate_expires_s.unwrap() > 3600);
+
+    setup.certs.custom("n1", "gossip:node/n1", -60..12, Vec::new());
+    until("not ready", async || scrape(&setup.metrics).contains("\ngossip_ready 0")).await;
+    assert!(!setup.cluster.client.status().await.unwrap().ready);
+    log_has("certificate has expired").await;
+    setup.certs.make(&["node", "n1"]);
+    until("ready", async || scrape(&setup.metrics).contains("\ngossip_ready 1")).await;
+}
+
+#[tokio::test]
+async fn only_a_member_can_forward_and_the_audit_log_names_it() {
+    let setup = Setup::new().await;
+    let node = &setup.cluster.nodes[0];
+    let mut n2 = RunServiceClient::new(connect(&setup.certs, "n2", &node.address).await);
+    let mut create = async |run: &str| {
+        let op_id = OpId::random().to_string();
+        let message = v1::CreateRunRequest { tenant: "default".into(), run: run.into(), op_id, ..Default::default() };
+        let mut request = Request::new(message);
+        request.metadata_mut().insert("gossip-behalf", "gossip:operator/*".parse().unwrap());
+        n2.create_run(request).await.map(drop).map_err(|status| ErrorDetail::from_status(&status).reason)
+    };
+    assert_eq!(create("before").await, Err("FORBIDDEN".into()));
+    setup.cluster.client.add_node("n2", &free_addresses(1)[0]).await.unwrap();
+    assert_eq!(create("forwarded").await, Ok(()));
+    let is_event = |line: &str| line.contains("run=\"forwarded\"") && line.contains("via=\"n2\"");
+    until("the audit event", async || node.log().lines().any(is_event)).await;
+    setup.cluster.client.remove_node("n2").await.unwrap();
+    assert_eq!(create("after").await, Err("FORBIDDEN".into()));
+}
+
+#[tokio::test]
+async fn a_worker_retries_while_its_token_is_being_renewed() {
+    let setup = Setup::new().await;
+    setup.write_token(3600);
+    let worker = setup.token_client();
+    let guard = LeaseGuard::next(&worker, RUN, "w", LeaseOptions::lease(LEASE)).await.unwrap().unwrap();
+    setup.write_token(-10);
+    until("the expired token", async || worker.status().await.is_err()).await;
+    let stranger = setup.token_client();
+    let first_claim = timeout(PATIENCE, LeaseGuard::next(&stranger, RUN, "w", LeaseOptions::lease(LEASE))).await;
+    assert_eq!(first_claim.expect("credentials that never worked fail at once").unwrap_err().reason, "UNAUTHENTICATED");
+
+    let work = async {
+        guard.checkpoint(OpId::random(), Cursor::at("k")).await?;
+        guard.finish(Finish::Complete).await
+    };
+    let renew = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        setup.write_token(3600);
+    };
+    let (finished, next, ()) =
+        tokio::join!(work, LeaseGuard::next(&worker, RUN, "idle", LeaseOptions::lease(LEASE)), renew);
+    assert_eq!(finished, Ok(true));
+    assert!(next.unwrap().is_none(), "the run has ended");
+}
+
+#[tokio::test]
+async fn a_token_of_64_kib_is_accepted() {
+    let setup = Setup::new().await;
+    let subject = "s".repeat(48_800);
+    setup.write("grants", &format!("{subject} reader/default"));
+    let token = setup.issuer.token(&subject, "gossip", -10, 3600);
+    assert!((65_000..=65_536).contains(&token.len()), "{}", token.len());
+    setup.write("token", &token);
+    let client = setup.token_client();
+    until("the grant", async || client.get_run(RUN, Consistency::Stale).await.is_ok()).await;
+}
