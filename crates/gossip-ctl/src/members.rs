@@ -1,6 +1,6 @@
 //! Changes of the cluster's members and leader.
 
-use gossip_client::{Client, Error, OpId};
+use gossip_client::{Client, Consistency, Error, OpId};
 use serde_json::json;
 
 use super::args::ClusterCommand;
@@ -33,21 +33,28 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
     Ok(under(op, report))
 }
 
-/// Removes a member that does not run, and adds it again where it was.
+/// Removes a stopped member, and adds it again at the same address.
 async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
-    let members = client.members().await?;
-    let Some(member) = members.into_iter().find(|member| member.node == name) else {
+    // A linearizable read brings the responding node's member list up to date.
+    client.list_tenants(None, 1, Consistency::Linearizable).await?;
+    let view = client.view().await?;
+    let current = view.members.iter().find(|member| member.node == name);
+    // An interrupted `replace` may have removed the node already. The gossip remembers it for a day.
+    let former = view.others.iter().filter(|member| member.node == name).max_by_key(|member| member.node_id);
+    let Some(member) = current.or(former) else {
         return Err(refused(format!("{name} is not a member: add it with gossipctl add")));
     };
-    let address = member.address;
-    if client.pinned(&address).status().await.is_ok_and(|there| there.node_id == member.node_id) {
-        return Err(refused(format!("{name} runs and has its data: stop it first")));
+    let address = member.address.clone();
+    if client.pinned(&address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
+        return Err(refused(format!("{name} is running and has its data: stop it first")));
     }
-    client.remove_node(name).await?;
+    if current.is_some() {
+        client.remove_node(name).await?;
+    }
     match client.add_node(name, &address).await {
         Ok(id) => Ok((id, address)),
         Err(error) => {
-            let message = format!("{}. {name} is removed: go on with gossipctl add {name} {address}", error.message);
+            let message = format!("{}. {name} is removed: continue with gossipctl add {name} {address}", error.message);
             Err(Error { message, ..error })
         }
     }

@@ -52,11 +52,14 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
+/// The contents of a certificate file and its key file.
+pub(crate) type CertAndKey = (Vec<u8>, Vec<u8>);
+
 /// The contents of [`Files`].
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Contents {
     pub(crate) ca: Vec<u8>,
-    pub(crate) own: Option<(Vec<u8>, Vec<u8>)>,
+    pub(crate) own: Option<CertAndKey>,
 }
 
 /// CAs, a certificate and a key that were validated together.

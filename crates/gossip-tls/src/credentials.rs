@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::config::{Contents, Files, Problem, TlsConfig};
+use crate::config::{CertAndKey, Contents, Files, Problem, TlsConfig};
 
 /// A client reloads its files before it connects, but no more often than this.
 const CLIENT_RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,7 +47,7 @@ fn read(field: &'static str, file: &Path) -> Result<Vec<u8>, Problem> {
     std::fs::read(file).map_err(|e| Problem::new(field, file, e))
 }
 
-fn read_own(files: &Files) -> Result<Option<(Vec<u8>, Vec<u8>)>, Problem> {
+fn read_own(files: &Files) -> Result<Option<CertAndKey>, Problem> {
     files.own.as_ref().map(|(cert, key)| Ok((read("cert", cert)?, read("key", key)?))).transpose()
 }
 

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -94,6 +94,17 @@ impl Seat {
 pub(crate) struct Guest {
     pub(crate) seat: Seat,
     pub(crate) caller: Caller,
+    pub(crate) bytes_read: BytesRead,
+}
+
+/// The number of bytes that a connection has received. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct BytesRead(Arc<AtomicU64>);
+
+impl BytesRead {
+    pub(crate) fn total(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
 }
 
 /// Counts a connection as long as it is open.
@@ -155,7 +166,10 @@ impl AsyncRead for Connection {
             self.first = later;
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.stream).poll_read(cx, buf)
+        let before = buf.filled().len();
+        let result = Pin::new(&mut self.stream).poll_read(cx, buf);
+        self.guest.bytes_read.0.fetch_add((buf.filled().len() - before) as u64, Ordering::Relaxed);
+        result
     }
 }
 
@@ -259,7 +273,7 @@ async fn welcome(
         Ok(Accepted { stream, buffered, caller, invalidated }) => {
             let leaves = (!seat.stays()).then(|| Box::pin(seat.clone().leaves()) as Pin<Box<_>>);
             let counted = Counted::new(&stream);
-            let guest = Guest { seat, caller };
+            let guest = Guest { seat, caller, bytes_read: BytesRead::default() };
             let connection =
                 Connection { stream, first: buffered, guest, leaves, invalidated, has_left: false, _counted: counted };
             let _ = connections.send(Ok(connection)).await;

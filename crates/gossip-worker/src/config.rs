@@ -371,6 +371,7 @@ impl NodeArgs {
                 snapshot_bytes: self.snapshot_mib << 20,
                 keep_entries: defaults.keep_entries.min(self.snapshot_entries / 2),
                 keep_bytes: (self.snapshot_mib << 20) / 4,
+                catch_up_bytes: 4 * (self.snapshot_mib << 20),
                 max_uncommitted_bytes: u64::from(self.in_flight_mib) << 20,
                 // By then an election is over, if there can be one. A caller that waits for a second hears why it fails.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),

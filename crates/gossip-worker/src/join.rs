@@ -240,6 +240,10 @@ pub async fn meet(settings: &Settings, addresses: &Addresses, card: &Card, membe
     Ok(())
 }
 
+pub(crate) fn member_from_wire(member: v1::Member) -> Member {
+    Member { id: member.node_id, name: member.node, address: member.address, voter: member.voter }
+}
+
 async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
     let mut said = LogThrottle::every(SAY_AGAIN);
     loop {
@@ -248,13 +252,7 @@ async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
                 Ok(answer) => {
                     let (cluster, id) = (answer.cluster_id, answer.node_id);
                     let identity = Identity::new(cluster, settings.id.clone(), id, String::new());
-                    let members = answer.members.into_iter().map(|member| Member {
-                        id: member.node_id,
-                        name: member.node,
-                        address: member.address,
-                        voter: member.voter,
-                    });
-                    return Ok((identity, members.collect()));
+                    return Ok((identity, answer.members.into_iter().map(member_from_wire).collect()));
                 }
                 Err((problem, true)) => return Err(Exit::Config(problem)),
                 Err((problem, false)) => {

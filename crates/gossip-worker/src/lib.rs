@@ -7,6 +7,7 @@ pub mod backup;
 pub mod clock;
 pub mod config;
 pub mod dev;
+mod discover;
 pub mod driver;
 mod exit;
 pub mod founding;

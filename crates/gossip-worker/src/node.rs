@@ -26,6 +26,7 @@ use tower::util::{MapRequestLayer, MapResponseLayer};
 use crate::accept;
 use crate::clock::Clock;
 use crate::config::Settings;
+use crate::discover;
 use crate::driver::{Driver, Handle, Parts, Stopped, Verdict, discard};
 pub use crate::exit::Exit;
 use crate::founding;
@@ -107,6 +108,12 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let parts =
         Stored { disk: opened.disk, recovered: opened.recovered, card: Arc::clone(&card), members: members.clone() };
     let (core, mut ended, outbound) = start_core(&settings, &local, &addresses, parts)?;
+    tokio::spawn(discover::until_initialized(
+        settings.cluster.seeds.clone(),
+        local.clone(),
+        core.clone(),
+        Arc::clone(&outbound),
+    ));
     let switches = Switches { draining: watch::channel(false).0, closing: watch::channel(false).0 };
     let clock = Clock::new(settings.clock_control.clone());
     let own = (&local, settings.address.as_str());

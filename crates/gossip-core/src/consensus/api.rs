@@ -74,6 +74,8 @@ pub enum Input<M: StateMachine> {
     Level(NodeId, Level),
     /// A snapshot sent to this node arrived (`true`) or was lost (`false`).
     SnapshotSent(NodeId, bool),
+    /// Another part of the snapshot for this node was sent. It restarts [`Config::snapshot_timeout`].
+    SnapshotProgressed(NodeId),
     /// The result of [`Output::Encode`].
     Encoded(Box<SnapshotRecord>),
 }
@@ -371,6 +373,8 @@ pub struct Config {
     pub keep_entries: u64,
     /// Bytes of entries kept behind it at most.
     pub keep_bytes: u64,
+    /// While a follower catches up from a snapshot, the leader postpones its next one until the log has grown by this many bytes.
+    pub catch_up_bytes: u64,
     /// Bytes of entries in the log that no majority has yet, before a new request is refused.
     pub max_uncommitted_bytes: u64,
     /// Bytes of entries in one message.
@@ -402,6 +406,7 @@ impl Default for Config {
             driver_encodes: false,
             keep_entries: 10_000,
             keep_bytes: 16 << 20,
+            catch_up_bytes: 0,
             max_uncommitted_bytes: 64 << 20,
             max_message_bytes: 1 << 20,
             max_inflight_messages: 256,

@@ -346,6 +346,7 @@ impl<M: StateMachine> Group<M> {
             Input::Cancel(token) => self.cancel(token),
             Input::Level(node, level) => self.hear_level(node, level),
             Input::Unreachable(node) => self.raft.report_unreachable(node),
+            Input::SnapshotProgressed(node) => self.restart_snapshot_timeout(node),
             Input::SnapshotSent(node, arrived) => {
                 let status = if arrived { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
                 self.raft.report_snapshot(node, status);

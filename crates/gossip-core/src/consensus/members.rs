@@ -1,6 +1,6 @@
 //! Changes of the group: who is in it, who leads it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::eraftpb::{ConfChange, ConfChangeType};
@@ -33,6 +33,8 @@ pub(super) struct Changes {
     transfer: Option<Transfer>,
     /// Snapshots under way to these nodes, and when they count as lost.
     sending: BTreeMap<NodeId, Time>,
+    /// Followers that were sent the current snapshot, and have not caught up since.
+    pub(super) catching_up: BTreeSet<NodeId>,
     /// When each node was heard last. Raft's own note of it starts anew with each election time-out, and would refuse at random.
     heard: BTreeMap<NodeId, Time>,
     /// Since when this node leads, or led last.
@@ -242,6 +244,10 @@ impl<M: StateMachine> Group<M> {
         let sending = |id: &NodeId| progress.get(*id).is_some_and(|p| p.state == ProgressState::Snapshot);
         let sending: Vec<NodeId> = self.members.nodes.iter().map(|m| m.id).filter(sending).collect();
         self.changes.sending.retain(|id, _| sending.contains(id));
+        self.changes.catching_up.extend(&sending);
+        let is_behind =
+            |id: &NodeId| progress.get(*id).is_some_and(|p| p.matched + self.config.keep_entries < self.applied);
+        self.changes.catching_up.retain(is_behind);
         for id in sending {
             let until = *self.changes.sending.entry(id).or_insert(self.now + self.config.snapshot_timeout);
             if until <= self.now {
@@ -250,6 +256,10 @@ impl<M: StateMachine> Group<M> {
                 self.jitter();
             }
         }
+    }
+
+    pub(super) fn restart_snapshot_timeout(&mut self, node: NodeId) {
+        self.changes.sending.remove(&node);
     }
 
     /// The leader's own part: makes a learner that has caught up a voter.

@@ -19,6 +19,12 @@ impl<M: StateMachine> Group<M> {
         if self.encoding || (!many && self.grown < due && !wanted) {
             return;
         }
+        // A new snapshot would replace the one being sent, and drop the entries that its receiver needs next.
+        let is_needed = self.raft.raft.state == raft::StateRole::Leader && !self.changes.catching_up.is_empty();
+        if is_needed && !wanted && self.grown < self.config.catch_up_bytes {
+            return;
+        }
+        self.changes.catching_up.clear();
         self.grown = 0;
         match self.freeze() {
             Ok(frozen) if self.config.driver_encodes => {

@@ -1,5 +1,6 @@
 //! The Raft group in a network of its own: elections, reads, snapshots, waiters, chaos.
 
+mod catch_up;
 mod image;
 mod incoming;
 mod levels;

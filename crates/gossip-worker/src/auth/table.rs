@@ -50,6 +50,7 @@ static TABLE: &[Rule] = &[
     row("ClusterService/Join",           Node,                 NO,      NO),
     row("PeerService/Greet",             Node,                 NO,      NO),
     row("PeerService/Messages",          Node,                 NO,      NO),
+    row("PeerService/Progress",          Node,                 NO,      NO),
     row("RunService/GetRun",             Tenant(Reader),       NO,      NO),
     row("RunService/ListRuns",           Tenant(Reader),       NO,      NO),
     row("RunService/WatchRun",           Tenant(Reader),       NO,      NO),

@@ -224,6 +224,11 @@ impl Handle {
         self.send(Event::SnapshotSent(node, arrived));
     }
 
+    /// Another part of the snapshot for `node` was sent.
+    pub fn snapshot_progressed(&self, node: NodeId) {
+        self.send(Event::SnapshotProgressed(node));
+    }
+
     /// The data of this node's snapshots. `None`: the core has ended.
     pub async fn snapshots(&self) -> Option<Snapshots> {
         let (reply, answer) = oneshot::channel();

@@ -60,6 +60,7 @@ pub(super) enum Event {
     Peer(Box<Message>, #[expect(dead_code, reason = "held for its end")] Bytes),
     Unreachable(NodeId),
     SnapshotSent(NodeId, bool),
+    SnapshotProgressed(NodeId),
     Level(NodeId, Level),
     Stored(Report),
     Encoded(Result<Box<SnapshotRecord>, StoreError>),
@@ -249,6 +250,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),
             Event::Unreachable(node) => inputs.push(ServiceInput::Unreachable(node)),
             Event::SnapshotSent(node, arrived) => inputs.push(ServiceInput::SnapshotSent(node, arrived)),
+            Event::SnapshotProgressed(node) => inputs.push(ServiceInput::SnapshotProgressed(node)),
             Event::Level(node, level) => inputs.push(ServiceInput::Level(node, level)),
             Event::Stored(Report::Durable(ticket)) => {
                 let ticket = self.writer.settled(ticket);

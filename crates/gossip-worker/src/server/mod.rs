@@ -139,7 +139,7 @@ impl Gate {
         query: Result<Query, Invalid>,
     ) -> Result<ReadAnswer, Status> {
         let (started, name) = (Instant::now(), query.as_ref().map_or("malformed", read_name));
-        let outcome = match pass.authorize(audit::Resource::tenant(tenant)) {
+        let outcome = match auth.authorize(audit::Resource::tenant(tenant)) {
             Ok(()) => self.look(auth, tenant, fresh, query).await,
             Err(refused) => Err(refused),
         };

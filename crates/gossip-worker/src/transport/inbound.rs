@@ -15,8 +15,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::alive::{Alive, Heir};
+use super::liveness::{self, Reports};
 use super::presence::{Entry, Places, Presence, write_token};
 use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, who_is_at};
+use crate::accept::Guest;
 use crate::auth::AuthContext;
 use crate::driver::Handle;
 use crate::founding::is_restored;
@@ -372,6 +374,14 @@ impl PeerService for Inbound {
                     .into_status());
             }
         }
+    }
+
+    type ProgressStream = Reports;
+
+    async fn progress(&self, request: Request<v1::ProgressRequest>) -> Result<Response<Reports>, Status> {
+        let connection = request.extensions().get::<Guest>();
+        let connection = connection.ok_or_else(|| broken("internal error: the request has no connection"))?;
+        Ok(Response::new(liveness::reports(connection.bytes_read.clone())))
     }
 
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {

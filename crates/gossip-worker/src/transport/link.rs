@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::codec::frame;
 use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
-use super::{Addresses, LIFE, Local, Refused, SET_BACK, codec, connect, greet, snapshot};
+use super::{Addresses, LIFE, Local, Refused, SET_BACK, codec, connect_link, greet, liveness, snapshot};
 use crate::driver::{Handle, Verdict};
 use crate::store::Card;
 use gossip_proto::errors::{ErrorDetail, reason};
@@ -32,6 +32,8 @@ const IN_FLIGHT: usize = 64;
 
 /// The same for the gossip, whose packets are better lost than late.
 const GOSSIP_IN_FLIGHT: usize = 4;
+
+const NO_RESPONSE: &str = "the peer stopped responding";
 
 /// A peer as the link sees it.
 #[derive(Clone, Debug)]
@@ -152,7 +154,7 @@ enum End {
 
 async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Waiting, core: &Handle) -> End {
     let opened = async {
-        let channel = connect(&peer.address, &local.auth.dialer()).await?;
+        let channel = connect_link(&peer.address, &local.auth.dialer()).await?;
         let knows = greet(channel.clone(), local.hello(peer.id), false).await?;
         let level = *core.level().borrow();
         if knows < level.0 { Err(Refused::Behind(level, knows)) } else { Ok(channel) }
@@ -161,6 +163,7 @@ async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Wa
         Ok(channel) => channel,
         Err(refused) => return End::Refused(refused),
     };
+    let Some(dead) = liveness::watch(channel.clone()).await else { return End::Lost(NO_RESPONSE.into()) };
     let (frames, stream) = mpsc::channel(IN_FLIGHT);
     if frames.try_send(frame(Frame::Hello(local.hello(peer.id)))).is_err() {
         return End::Lost("the stream has no room for a hello".into());
@@ -172,6 +175,7 @@ async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Wa
     let call = client.messages(request);
     tokio::select! {
         outcome = call => closed(outcome),
+        () = dead => End::Lost(NO_RESPONSE.into()),
         end = forward_raft(&mut queue.raft, &frames, core) => end,
         () = forward_gossip(&mut queue.gossip, &packets) => End::Lost("the stream broke".into()),
     }

@@ -8,6 +8,7 @@ mod alive;
 mod codec;
 mod inbound;
 mod link;
+mod liveness;
 mod outbound;
 mod presence;
 mod queue;
@@ -115,18 +116,27 @@ impl std::fmt::Display for Refused {
 /// How long a greeting may take, beyond the connection.
 const GREETING: Duration = Duration::from_secs(2);
 
-/// Connects to another node. Its side goes on being looked after by keep-alives.
+/// Connects to another node for small requests. The connection fails if a ping is not answered within 2 s.
 ///
 /// # Errors
-/// It cannot be reached.
+/// The node is unreachable.
 pub async fn connect(address: &str, dialer: &Dialer) -> Result<Channel, Refused> {
+    connect_with(address, dialer, Duration::from_secs(2)).await
+}
+
+/// Connects for a stream of Raft messages, which [`liveness`] watches. Pings only clean up an abandoned connection.
+async fn connect_link(address: &str, dialer: &Dialer) -> Result<Channel, Refused> {
+    connect_with(address, dialer, Duration::from_secs(10 * 60)).await
+}
+
+async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) -> Result<Channel, Refused> {
     let endpoint =
         Endpoint::from_shared(format!("http://{address}")).map_err(|e| Refused::Unreachable(e.to_string()))?;
     let endpoint = endpoint
         .connect_timeout(Duration::from_secs(1))
         .tcp_nodelay(true)
         .http2_keep_alive_interval(Duration::from_millis(500))
-        .keep_alive_timeout(Duration::from_secs(2))
+        .keep_alive_timeout(ping_timeout)
         .http2_max_concurrent_reset_streams(4096)
         .http2_max_local_error_reset_streams(LATE_FRAMES)
         .initial_stream_window_size(8 << 20)

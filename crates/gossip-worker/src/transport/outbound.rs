@@ -58,7 +58,8 @@ impl Outbound {
         outbound
     }
 
-    fn learn(&mut self, members: &[Member]) {
+    /// Records the addresses of these members.
+    pub fn learn(&mut self, members: &[Member]) {
         for member in members {
             if !self.knows(member) {
                 self.known.insert(member.id, member.address.as_str().into());

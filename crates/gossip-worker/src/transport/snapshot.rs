@@ -17,9 +17,12 @@ pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &
     let (snapshot, out) = (message.get_snapshot().clone(), frames.clone());
     let index = snapshot.get_metadata().index;
     tracing::info!(peer = message.to, index, "sending a snapshot");
+    let peer = message.to;
+    let reporter = core.clone();
+    let progress = move || reporter.snapshot_progressed(peer);
     let data = tokio::task::spawn_blocking(move || match snapshot.data.len() as u64 {
-        0 => store.read(index, PART).map_or(Ok(false), |(size, parts)| send_data(size, parts, &out)),
-        size => send_data(size, snapshot.data.chunks(PART).map(|part| Ok(part.to_vec())), &out),
+        0 => store.read(index, PART).map_or(Ok(false), |(size, parts)| send_data(size, parts, &out, &progress)),
+        size => send_data(size, snapshot.data.chunks(PART).map(|part| Ok(part.to_vec())), &out, &progress),
     });
     match data.await {
         Ok(Ok(true)) => sending.arrived = frames.send(frame(Frame::Raft(codec::encode(message)))).await.is_ok(),
@@ -34,6 +37,7 @@ fn send_data(
     size: u64,
     parts: impl Iterator<Item = Result<Vec<u8>, StoreError>>,
     out: &Sender<PeerMessage>,
+    progress: &dyn Fn(),
 ) -> Result<bool, StoreError> {
     let mut sent = 0;
     let parts = parts.map(|part| part.inspect(|part| sent += part.len() as u64).map(Frame::SnapshotPart));
@@ -41,6 +45,7 @@ fn send_data(
         if out.blocking_send(frame(next?)).is_err() {
             return Ok(false);
         }
+        progress();
     }
     Ok(sent == size)
 }

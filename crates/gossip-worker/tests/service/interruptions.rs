@@ -1,0 +1,151 @@
+//! Procedures finish although a process is killed halfway, or the link is slow.
+
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, OpId, Options, ShardSpec};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
+
+use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, gossipctl, until};
+use crate::membership::Load;
+
+async fn until_voter(cluster: &Cluster, name: &str) {
+    let is_voter = async || cluster.client.members().await.unwrap().iter().any(|m| m.node == name && m.voter);
+    until("a vote", is_voter).await;
+}
+
+/// Kills and restarts nodes after a delay that grows by a third each time, so that the kills hit different steps.
+async fn kill_repeatedly(nodes: &mut [Node]) {
+    let mut delay = Duration::from_millis(2);
+    while delay < Duration::from_secs(1) {
+        sleep(delay).await;
+        for node in &mut *nodes {
+            assert!(!node.has_ended(), "killed at {delay:?}:\n{}", node.log());
+            node.kill();
+            node.start();
+        }
+        delay += delay / 3;
+    }
+}
+
+/// Adds n2, and starts it where the leader cannot reach it. Returns once it has stored its identity and was killed.
+async fn join_without_snapshot(cluster: &Cluster) -> String {
+    let [address, unreachable] = free_addresses(2).try_into().unwrap();
+    cluster.client.add_node("n2", &address).await.unwrap();
+    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &address];
+    let node = Node::new(cluster.folder.path(), "n2", &unreachable, &flags);
+    until("its start", async || node.log().contains("starting")).await;
+    address
+}
+
+#[tokio::test]
+async fn a_node_that_restarts_before_its_first_snapshot_catches_up() {
+    let cluster = Cluster::start(1, &[]).await;
+    let address = join_without_snapshot(&cluster).await;
+    let _n2 = Node::new(cluster.folder.path(), "n2", &address, &["--join", &cluster.nodes[0].address]);
+    until_voter(&cluster, "n2").await;
+}
+
+#[tokio::test]
+async fn a_node_that_was_removed_before_its_first_snapshot_exits() {
+    let cluster = Cluster::start(1, &[]).await;
+    let address = join_without_snapshot(&cluster).await;
+    cluster.client.remove_node("n2").await.unwrap();
+    let mut n2 = Node::new(cluster.folder.path(), "n2", &address, &["--join", &cluster.nodes[0].address]);
+    assert!(n2.ended().success() && n2.log().contains("was removed"), "{}", n2.log());
+}
+
+#[tokio::test]
+async fn bootstrap_level_change_and_join_survive_repeated_kills() {
+    let folder = tempfile::tempdir().unwrap();
+    // While a node is down, an outgoing connection could take its port on 127.0.0.1.
+    let mut addresses: Vec<_> = free_addresses(4).iter().map(|free| free.replace("127.0.0.1", "127.0.0.2")).collect();
+    let fourth = addresses.remove(3);
+    let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
+    let peers = peers.join(",");
+    let start =
+        |(n, address): (u32, &String)| Node::new(folder.path(), &format!("n{n}"), address, &["--peers", &peers]);
+    let nodes = (1..).zip(&addresses).map(start).collect();
+    let client = Client::lazy(addresses.clone(), Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+    let mut cluster = Cluster { nodes, client, folder };
+    kill_repeatedly(&mut cluster.nodes).await;
+    cluster.ready().await;
+    cluster.prepare(100).await;
+    until("the level", async || cluster.client.status().await.unwrap().level > 0).await;
+
+    cluster.client.add_node("n4", &fourth).await.unwrap();
+    cluster.nodes.push(Node::new(cluster.folder.path(), "n4", &fourth, &["--join", &addresses.join(",")]));
+    kill_repeatedly(&mut cluster.nodes[3..]).await;
+    until_voter(&cluster, "n4").await;
+    cluster.ready().await;
+    assert_eq!(cluster.at(3).get_run(RUN, Consistency::Stale).await.unwrap().value.roots, 100);
+}
+
+#[tokio::test]
+async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
+    let mut cluster = Cluster::start(3, &[]).await;
+    for index in 0..2 {
+        let knows_n3 = async || {
+            let members = cluster.at(index).members().await.unwrap();
+            members.iter().any(|member| member.node == "n3" && !member.facts.is_empty())
+        };
+        until("the gossip", knows_n3).await;
+    }
+    let address = cluster.nodes.pop().unwrap().address.clone();
+    std::fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
+    cluster.client.remove_node("n3").await.unwrap();
+    let endpoints = &cluster.client.endpoints()[..2];
+    assert_eq!(gossipctl(endpoints, &["replace", "n33"]).status.code(), Some(1));
+    let replaced = gossipctl(endpoints, &["replace", "n3"]);
+    assert!(replaced.status.success(), "{replaced:?}");
+    let _n3 = Node::new(cluster.folder.path(), "n3", &address, &["--join", &endpoints.join(",")]);
+    until_voter(&cluster, "n3").await;
+}
+
+/// Copies 500 KB a second.
+async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
+    let mut buffer = vec![0; 16 << 10];
+    while let Ok(count @ 1..) = from.read(&mut buffer).await
+        && to.write_all(&buffer[..count]).await.is_ok()
+    {
+        sleep(Duration::from_micros(2 * count as u64)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_snapshot_arrives_over_a_slow_link_while_the_leader_keeps_writing() {
+    let cluster = Cluster::start(1, &["--snapshot-entries", "100"]).await;
+    cluster.prepare(1).await;
+    let shard = |n: u8| ShardSpec { metadata: vec![n; 16 << 10], ..ShardSpec::new(format!("s{n}"), [n], [n + 1]) };
+    cluster.client.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
+    cluster.client.register_shards(OpId::random(), "large", (0..200).map(shard).collect(), true).await.unwrap();
+
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let advertised = proxy.local_addr().unwrap().to_string();
+    let address = free_addresses(1).remove(0);
+    let target = address.clone();
+    tokio::spawn(async move {
+        while let Ok((caller, _)) = proxy.accept().await {
+            let Ok(node) = TcpStream::connect(&target).await else { continue };
+            let (from_caller, to_caller) = caller.into_split();
+            let (from_node, to_node) = node.into_split();
+            tokio::spawn(throttle(from_caller, to_node));
+            tokio::spawn(throttle(from_node, to_caller));
+        }
+    });
+    cluster.client.add_node("n2", &advertised).await.unwrap();
+    let flags = ["--join", &cluster.nodes[0].address, "--advertise", &advertised];
+    let _n2 = Node::new(cluster.folder.path(), "n2", &address, &flags);
+    until("the transfer", async || cluster.nodes[0].log().contains("sending a snapshot")).await;
+    // More than a quarter of the state, which would otherwise cause a new snapshot.
+    cluster.client.create_run(OpId::random(), "later", Vec::new()).await.unwrap();
+    cluster.client.register_shards(OpId::random(), "later", (0..60).map(shard).collect(), true).await.unwrap();
+    let load = Load::start(&cluster).await;
+    load.more(300).await;
+    load.stop().await;
+
+    let n2 = cluster.client.pinned(&address);
+    until("the catch-up", async || n2.get_run("later", Consistency::Stale).await.is_ok()).await;
+}
