@@ -1,4 +1,4 @@
-//! What can be typed.
+//! The command line.
 
 pub(crate) mod cluster;
 mod output;
@@ -10,9 +10,11 @@ use clap::{Args, Parser, Subcommand};
 use gossip_scan::bucket::Access;
 use gossip_scan::report::display;
 use gossip_scan::rules::Rules;
+use gossip_scan::scan::DEFAULT_ARCHIVE_DEPTH;
+use gossip_scan::source::history::read_list;
 use std::path::{Path, PathBuf};
 
-/// Finds leaked secrets in files
+/// Finds leaked secrets in files, buckets and git history
 ///
 /// Exit code: 0 nothing found, 1 secrets found, 2 incomplete scan (skipped files are listed)
 #[derive(Debug, Parser)]
@@ -26,58 +28,108 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Lists the rules and tries each on its own examples
+    /// List the rules and test each on its own examples
     Rules(RulesArgs),
-    /// Starts a scan on many machines; needs a gossip-rs cluster and shared folders or buckets
+    /// Start a distributed scan; needs a gossip-rs cluster, and a shared folder or bucket for the results
     Start(cluster::StartArgs),
-    /// Works on a shared scan until it has ended; run it on as many machines as you like
+    /// Work on a distributed scan until it ends; run it on any number of machines
     Work(cluster::WorkArgs),
-    /// Reports what a shared scan has found, finished or not
+    /// Report the findings of a distributed scan, finished or not
     Report(cluster::ReportArgs),
 }
+
+/// Holds the text of a rules file.
+const RULES_VARIABLE: &str = "GITLEAKS_CONFIG_TOML";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RulesArgs {
     /// Rules in the format of gitleaks.toml; "builtin" selects the built-in rules, and "all" adds the noisier ones
     ///
-    /// Without it: GITLEAKS_CONFIG, else .gitleaks.toml in the scanned folder, else the built-in rules
+    /// Without it: the text in GITLEAKS_CONFIG_TOML, else .gitleaks.toml in the scanned folder or repository, else the
+    /// built-in rules
     #[arg(long, short = 'c', visible_alias = "config", value_name = "FILE", env = "GITLEAKS_CONFIG")]
-    pub(crate) rules: Option<PathBuf>,
-}
-
-#[derive(Args, Clone, Debug)]
-pub(crate) struct EndpointArgs {
-    /// The URL of an S3-compatible store [default: from AWS_ENDPOINT_URL or the profile, else AWS]
-    #[arg(long, value_name = "URL")]
-    endpoint: Option<String>,
-}
-
-impl EndpointArgs {
-    pub(crate) fn access(&self) -> Access {
-        Access { endpoint: self.endpoint.clone(), region: None }
-    }
+    rules: Option<PathBuf>,
 }
 
 impl RulesArgs {
-    /// The rules to use, and the file they come from.
-    pub(crate) fn read(&self, folder: Option<&Path>) -> anyhow::Result<(Rules, Option<PathBuf>)> {
-        let in_folder = || folder.map(|folder| folder.join(".gitleaks.toml")).filter(|file| file.is_file());
-        let file = match &self.rules {
-            Some(name) if name.as_os_str() == "builtin" || name.as_os_str() == "all" => None,
-            Some(file) => Some(file.clone()),
-            None => in_folder(),
-        };
-        let rules = match &file {
-            Some(file) => Rules::read(file),
-            None => Rules::builtin(self.rules.as_ref().is_some_and(|name| name.as_os_str() == "all")),
+    fn inline() -> Option<String> {
+        let text = std::env::var_os(RULES_VARIABLE)?.to_string_lossy().into_owned();
+        (!text.trim().is_empty()).then_some(text)
+    }
+
+    /// Whether the user chose the rules, so that no `.gitleaks.toml` applies.
+    fn is_explicit(&self) -> bool {
+        self.rules.is_some() || Self::inline().is_some()
+    }
+
+    /// The rules to use, and the file that they come from.
+    fn read(&self, folder: Option<&Path>) -> anyhow::Result<(Rules, Option<PathBuf>)> {
+        let in_folder = folder.map(|folder| folder.join(".gitleaks.toml")).filter(|file| file.is_file());
+        let (rules, file) = match (&self.rules, Self::inline(), in_folder) {
+            (Some(name), ..) if name.as_os_str() == "builtin" => (Rules::builtin(false), None),
+            (Some(name), ..) if name.as_os_str() == "all" => (Rules::builtin(true), None),
+            (Some(file), ..) => (Rules::read(file), Some(file.clone())),
+            (None, Some(text), _) => (Rules::parse(RULES_VARIABLE, &text), None),
+            (None, None, Some(file)) => (Rules::read(&file), Some(file)),
+            (None, None, None) => (Rules::builtin(false), None),
         };
         let rules = rules.context("rules")?;
-        for warning in &rules.warnings {
-            eprintln!("warning: {}", display::plain(warning));
-        }
+        rules.warnings.iter().for_each(|warning| warn(warning));
         if let (Some(file), None) = (&file, &self.rules) {
             eprintln!("Rules: {}", display::plain(&file.display().to_string()));
         }
         Ok((rules, file))
     }
+}
+
+/// The options that local and distributed scans share.
+#[derive(Args, Debug)]
+struct SourceArgs {
+    /// The URL of an S3-compatible store [default: from AWS_ENDPOINT_URL or the profile, else AWS]
+    #[arg(long, value_name = "URL")]
+    endpoint: Option<String>,
+    #[command(flatten)]
+    rules: RulesArgs,
+    /// Exclude files and folders, with a pattern as in a .gitignore; can be repeated
+    #[arg(long, short = 'x', value_name = "PATTERN")]
+    exclude: Vec<String>,
+    /// Exclude untracked files that git ignores
+    #[arg(long, conflicts_with = "history")]
+    gitignore: bool,
+    /// Also report lines that contain gitleaks:allow
+    #[arg(long)]
+    ignore_gitleaks_allow: bool,
+    /// How deep archives may nest; compression does not count, and deeper archives are reported as unscanned
+    #[arg(long, value_name = "NUMBER", default_value_t = DEFAULT_ARCHIVE_DEPTH, value_parser = clap::value_parser!(u32).range(..=32))]
+    max_archive_depth: u32,
+    /// Scan the history of the git repositories in these folders or at these URLs, instead of the current files
+    #[arg(long)]
+    history: bool,
+    /// With --history, a file that lists more repositories: one URL or folder on each line
+    #[arg(long, value_name = "FILE", requires = "history")]
+    repos: Option<PathBuf>,
+}
+
+impl SourceArgs {
+    fn access(&self) -> Access {
+        Access { endpoint: self.endpoint.clone(), ..Access::default() }
+    }
+
+    /// The paths from the command line, followed by those in `--repos`.
+    fn paths(&self, given: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
+        let Some(file) = &self.repos else { return Ok(given.to_vec()) };
+        Ok([given, &read_list(file).with_context(|| format!("--repos {}", file.display()))?].concat())
+    }
+}
+
+/// The scanned folder, if exactly one was given.
+fn single_folder(paths: &[PathBuf]) -> Option<&Path> {
+    match paths {
+        [one] if one.is_dir() => Some(one),
+        _ => None,
+    }
+}
+
+fn warn(warning: &str) {
+    eprintln!("warning: {}", display::plain(warning));
 }

@@ -1,38 +1,74 @@
-//! One scan on many machines: a cluster of gossip-rs says who scans which part, a folder or bucket that all can reach has the results.
+//! One scan on many machines. A gossip-rs cluster assigns the shards, and a shared folder or bucket holds the results.
 
+mod planted;
 mod report;
 mod work;
 
-pub use report::{Standing, read};
+pub use report::{RunProgress, read};
 pub use work::{Worker, work};
 
-use crate::bucket::{Access, Address, BucketError};
+use crate::bucket::{Access, Address};
+use crate::engine::Engine;
 use crate::item::{SecretKey, from_hex, hex};
+use crate::page::{check_format, first_format};
 use crate::rules::{Rules, RulesError};
-use crate::source::Source;
-use crate::source::bucket::Objects;
-use crate::source::tree::Filter;
+use crate::scan::{DEFAULT_ARCHIVE_DEPTH, ENGINE_VERSION};
+use crate::source::history::{History, HistoryOptions, PinnedRepository};
+use crate::source::{self, Options, Source, SourceError};
 use crate::store::{PageStore, Place, StoreError};
 use gossip_client::{Client, Consistency, Reason, RunStatus, ShardSpec};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// Everything that a worker must know of a run. The cluster keeps it with the run.
+/// Everything that a worker needs to know about a scan. It is stored as the run's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mission {
-    /// The folder to scan, under the same path on each machine, or a bucket.
-    pub source: PathBuf,
-    /// Where the results are, likewise.
+pub struct ScanSpec {
+    #[serde(default = "first_format")]
+    pub format: u32,
+    /// The engine version of `start`. An older worker would miss findings, so it refuses to work.
+    #[serde(default = "first_format")]
+    pub engine: u32,
+    #[serde(flatten)]
+    pub target: Target,
+    /// A folder that has the same path on each machine, or a bucket.
     pub results: PathBuf,
-    /// Where the buckets are.
     #[serde(flatten)]
     pub access: Access,
     pub exclude: Vec<String>,
     pub gitignore: bool,
-    /// Leave lines alone that say `gitleaks:allow`.
+    /// Skip lines that contain `gitleaks:allow`.
     pub obey_marks: bool,
+    #[serde(default = "default_archive_depth")]
+    pub archive_depth: u32,
+}
+
+fn default_archive_depth() -> u32 {
+    DEFAULT_ARCHIVE_DEPTH
+}
+
+/// What a run scans. Format 1 requires the key `source`, so its readers reject a history scan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Target {
+    /// A folder that has the same path on each machine, or a bucket.
+    Source(PathBuf),
+    /// Git repositories. Their list is stored with the results, because it can exceed the limit on metadata.
+    History {
+        repositories: usize,
+        /// Use each repository's `.gitleaks.toml`, if it has one.
+        repository_rules: bool,
+    },
+}
+
+/// The files that `start` stores with the results.
+#[derive(Debug)]
+pub struct Inputs<'a> {
+    pub rules: &'a Rules,
+    /// The source's `.gitleaksignore`.
+    pub ignore_list: Option<&'a str>,
+    pub repositories: &'a [PinnedRepository],
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -42,48 +78,46 @@ pub enum ClusterError {
     #[error("{0}: {1}")]
     Io(String, io::Error),
     #[error(transparent)]
-    Bucket(#[from] BucketError),
+    Source(#[from] SourceError),
     #[error("{path} is empty here: is it mounted?", path = .0.display())]
     Empty(PathBuf),
-    #[error("run {0:?} is no scan")]
+    #[error("run {0:?} is not a scan")]
     NoScan(String),
+    #[error("{0}")]
+    TooNew(String),
     #[error("run {0:?}: the name must be a valid folder name")]
     Name(String),
     #[error(transparent)]
     Rules(#[from] RulesError),
-    #[error("--exclude: {0}")]
-    Exclude(#[from] ignore::Error),
     #[error(transparent)]
     Store(#[from] StoreError),
-    #[error("a page of results")]
+    #[error("cannot write a page of results")]
     Seal(#[from] crate::page::SealError),
-    #[error("the keywords of the rules")]
+    #[error("cannot compile the keywords of the rules")]
     Keywords(#[from] aho_corasick::BuildError),
 }
 
-/// Among the results of a run: findings that the user knows of.
-const IGNORED: &str = "gitleaksignore";
+const IGNORE_LIST: &str = "gitleaksignore";
+const REPOSITORIES: &str = "repositories.json";
 
 fn failed(what: impl ToString) -> impl Fn(io::Error) -> ClusterError {
     move |error| ClusterError::Io(what.to_string(), error)
 }
 
-impl Mission {
-    /// Makes the run, so that workers can begin. `ignored`: what the source has as its `.gitleaksignore`.
-    pub async fn start(
-        &self,
-        client: &Client,
-        run: &str,
-        rules: &Rules,
-        ignored: Option<&[u8]>,
-    ) -> Result<(), ClusterError> {
+impl ScanSpec {
+    /// Creates the run, so that workers can begin.
+    pub async fn start(&self, client: &Client, run: &str, inputs: &Inputs<'_>) -> Result<(), ClusterError> {
         if run.is_empty() || run.starts_with('.') || run.contains(['/', '\0']) {
             return Err(ClusterError::Name(run.to_owned()));
         }
-        self.source()?;
+        if let Target::Source(path) = &self.target {
+            self.open_path(path)?;
+        }
         let place = self.place(run)?;
-        let metadata = serde_json::to_vec(self).map_err(|error| failed(&place)(error.into()))?;
-        // Before its files: those of a scan that is there already must stay as they are.
+        let invalid = |error: serde_json::Error| failed(&place)(error.into());
+        let metadata = serde_json::to_vec(self).map_err(invalid)?;
+        let repositories = serde_json::to_string(inputs.repositories).map_err(invalid)?;
+        // The run is created first, so that the files of an existing scan are never overwritten.
         match client.create_run(client.op_id(), run, metadata.clone()).await {
             Err(error) if error.kind() == Reason::RunExists => {
                 let found = client.get_run(run, Consistency::Linearizable).await?.value;
@@ -95,40 +129,65 @@ impl Mission {
             created => drop(created?),
         }
         place.make(0o777).map_err(failed(&place))?;
-        let key: [u8; 32] = rand::random();
-        let (rules, key, ignored) = (rules.json.as_bytes(), hex(&key), ignored.map(|text| (IGNORED, text)));
-        for (name, text) in [("rules.json", rules), ("key", key.as_bytes())].into_iter().chain(ignored) {
-            place.write(name, text).map_err(failed(&place))?;
+        let key = hex(&rand::random::<[u8; 32]>());
+        let files = [
+            ("rules.json", Some(inputs.rules.json.as_str())),
+            ("key", Some(&key)),
+            (IGNORE_LIST, inputs.ignore_list),
+            (REPOSITORIES, Some(repositories.as_str()).filter(|_| !inputs.repositories.is_empty())),
+        ];
+        for (name, text) in files.into_iter().filter_map(|(name, text)| Some((name, text?))) {
+            place.write(name, text.as_bytes()).map_err(failed(&place))?;
         }
         client.register_shards(client.op_id(), run, vec![ShardSpec::new("files", "", "")], true).await?;
         Ok(())
     }
 
-    /// What a run is about, as its starter said.
+    /// Reads the spec of an existing run.
     pub async fn of(client: &Client, run: &str) -> Result<Self, ClusterError> {
         let info = client.get_run(run, Consistency::Linearizable).await?.value;
-        serde_json::from_slice(&info.metadata).map_err(|_| ClusterError::NoScan(run.to_owned()))
+        let spec: Self = serde_json::from_slice(&info.metadata).map_err(|_| ClusterError::NoScan(run.to_owned()))?;
+        check_format(spec.format).map_err(ClusterError::TooNew)?;
+        Ok(spec)
     }
 
-    /// The run's own place within the results.
+    /// The run's folder within the results.
     fn place(&self, run: &str) -> Result<Place, ClusterError> {
         Ok(Place::open(&self.results, &self.access).map_err(failed(self.results.display()))?.join(run))
     }
 
-    /// The files to scan. An empty folder is more likely a missing one: nothing found would be a lie.
-    pub fn source(&self) -> Result<Source, ClusterError> {
-        if let Some(address) = Address::parse(&self.source) {
-            let objects = Objects::open(&address, &self.access, &self.exclude, Some(&self.results));
-            return Ok(Source::Bucket(Box::new(objects.map_err(failed(address))?)));
+    pub fn source(&self, run: &str) -> Result<Box<dyn Source>, ClusterError> {
+        if self.engine > ENGINE_VERSION {
+            return Err(ClusterError::TooNew("a newer gossip-scan started this scan: upgrade this one".into()));
         }
-        let mut entries = fs::read_dir(&self.source).map_err(failed(self.source.display()))?;
-        if entries.next().is_none() {
-            return Err(ClusterError::Empty(self.source.clone()));
-        }
-        let filter = Filter::new(&self.source, &self.exclude, self.gitignore, Some(&self.results))?;
-        Ok(Source::Folder(self.source.clone(), filter))
+        let repository_rules = match &self.target {
+            Target::Source(path) => return self.open_path(path),
+            Target::History { repository_rules, .. } => *repository_rules,
+        };
+        let (text, file) = self.read(run, REPOSITORIES)?;
+        let repositories = serde_json::from_str(&text).map_err(|error| failed(&file)(error.into()))?;
+        let exclude = self.exclude.clone();
+        let options = HistoryOptions { exclude, repository_rules, obey_marks: self.obey_marks, ..Default::default() };
+        Ok(Box::new(History::new(repositories, options).map_err(failed(file))?))
     }
 
+    fn open_path(&self, path: &Path) -> Result<Box<dyn Source>, ClusterError> {
+        // An empty folder is usually a missing mount, and must not be reported as clean.
+        if Address::parse(path).is_none() && fs::read_dir(path).map_err(failed(path.display()))?.next().is_none() {
+            return Err(ClusterError::Empty(path.to_owned()));
+        }
+        let options = Options {
+            exclude: self.exclude.clone(),
+            gitignore: self.gitignore,
+            results: Some(self.results.clone()),
+            access: self.access.clone(),
+            relative_names: true,
+            ..Options::default()
+        };
+        source::open(path, &options).map_err(failed(path.display()))
+    }
+
+    /// The text of one of the run's files, and its name for error messages.
     fn read(&self, run: &str, name: &str) -> Result<(String, String), ClusterError> {
         let place = self.place(run)?;
         let file = format!("{place}/{name}");
@@ -136,9 +195,9 @@ impl Mission {
         Ok((text.map_err(failed(&file))?, file))
     }
 
-    pub fn rules(&self, run: &str) -> Result<Rules, ClusterError> {
+    pub fn engine(&self, run: &str) -> Result<Engine, ClusterError> {
         let (text, file) = self.read(run, "rules.json")?;
-        Ok(Rules::from_json(&file, &text)?)
+        Ok(Engine::new(Rules::from_json(&file, &text)?, self.obey_marks)?)
     }
 
     pub fn key(&self, run: &str) -> Result<SecretKey, ClusterError> {
@@ -147,15 +206,36 @@ impl Mission {
         key.map(SecretKey::new).ok_or_else(|| failed(&file)(io::ErrorKind::InvalidData.into()))
     }
 
-    /// The `.gitleaksignore` that the source had at the start: the report is the same on machines without the source.
-    pub fn ignored(&self, run: &str) -> Result<Option<Vec<u8>>, ClusterError> {
+    /// The source's `.gitleaksignore` at the start, so that the report does not need the source.
+    pub fn ignore_list(&self, run: &str) -> Result<Option<String>, ClusterError> {
         let place = self.place(run)?;
-        let seen = place.see(IGNORED).map_err(failed(format!("{place}/{IGNORED}")))?;
-        Ok(seen.map(|(text, _)| text))
+        let failed = failed(format!("{place}/{IGNORE_LIST}"));
+        let stored = place.see(IGNORE_LIST).map_err(&failed)?;
+        stored.map(|(bytes, _)| crate::text::whole(&bytes).map(String::from)).transpose().map_err(failed)
     }
 
     fn store(&self, run: &str) -> Result<PageStore, ClusterError> {
         let place = self.place(run)?.join("pages");
         PageStore::new(place.clone()).map_err(failed(place))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn format_1_is_read_and_a_history_scan_has_no_source_key() {
+        let old = r#"{"source":"/a","results":"/b","region":"x","exclude":[],"gitignore":false,"obey_marks":true}"#;
+        let spec: ScanSpec = serde_json::from_str(old).expect("format 1");
+        assert_eq!(
+            (spec.format, &spec.target, spec.access.region.as_deref()),
+            (1, &Target::Source("/a".into()), Some("x"))
+        );
+        assert_eq!(serde_json::to_value(&spec).expect("JSON")["source"], "/a");
+        let history = ScanSpec { target: Target::History { repositories: 2, repository_rules: true }, ..spec };
+        let json = serde_json::to_value(&history).expect("JSON");
+        assert!(json.get("source").is_none());
+        assert_eq!(serde_json::from_value::<ScanSpec>(json).expect("format 2"), history);
     }
 }

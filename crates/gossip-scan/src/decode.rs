@@ -1,180 +1,212 @@
-//! Secrets behind base64, as in the manifests of Kubernetes and in the headers of HTTP, and in the texts of programs for Windows.
+//! Finds secrets in encoded text: base64, hex, escape sequences, and UTF-16 inside binary files.
 //!
-//! The lines with such text are scanned once more with the text decoded in its place: a rule may need what stands before it.
+//! Each line with encoded text is scanned again with that text decoded in place, because a rule may need its context.
+
+mod escapes;
+mod runs;
 
 use crate::engine::{Hit, Lines, Scanner};
 use crate::rules::Place;
 use crate::text::Part;
-use base64::Engine as _;
-use base64::alphabet::{STANDARD, URL_SAFE};
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use std::collections::HashMap;
 use std::ops::Range;
 
-/// How often text can be encoded in encoded text.
-const MOST_NESTED: usize = 3;
-/// Shorter text is no secret, and there would be too much of it.
-const SHORTEST: usize = 16;
+/// The limit on encodings within encodings.
+const MAX_LAYERS: usize = 3;
 
-/// Text in which all that could be decoded is, line by line.
-#[derive(Default)]
-struct Decoded {
+/// A range of encoded text and its decoded form.
+struct Piece {
+    source: Range<usize>,
     text: String,
-    segments: Vec<Segment>,
+    /// Directly continues the previous piece: the line break between them is dropped.
+    continues: bool,
 }
 
-/// Where decoded text is now, and where it was before.
-struct Segment {
-    now: Range<usize>,
-    before: Range<usize>,
+impl Piece {
+    fn new(source: Range<usize>, text: String) -> Self {
+        Self { source, text, continues: false }
+    }
 }
 
-/// Secrets that only decoding brings to light, at the places of the encoded text.
-pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>) -> Vec<Hit> {
-    let mut found = Vec::new();
-    let mut lines = Lines::default();
-    for mut decoded in [decode(part.text), wide(part.text.as_bytes())].into_iter().flatten() {
-        for _ in 0..MOST_NESTED {
-            for mut hit in scanner.scan(place, &Part::whole(&decoded.text)) {
-                let end = hit.start + hit.matched.len();
-                let first = decoded.segments.partition_point(|segment| segment.now.end <= hit.start);
-                let segment = decoded.segments.get(first).filter(|segment| segment.now.start < end);
-                let Some(Segment { before, .. }) = segment else { continue };
-                if part.own.contains(&before.start) {
-                    hit.start = before.start;
-                    (hit.start_line, hit.start_column) = lines.place(part, before.start);
-                    (hit.end_line, hit.end_column) = lines.place(part, before.end - 1);
-                    found.push(hit);
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    /// A hit is reported at the first run that it overlaps.
+    Runs,
+    /// Like `Runs`, but the rest of each line is binary data, and is dropped.
+    Wide,
+    /// A hit is reported at its exact position. It may also just touch an escape, which hid a word boundary.
+    Escapes,
+}
+
+/// The lines that contain encoded text, with that text decoded.
+struct Decoded {
+    kind: Kind,
+    text: String,
+    /// For each piece, its range in `text` and its range in the source.
+    segments: Vec<(Range<usize>, Range<usize>)>,
+}
+
+impl Decoded {
+    fn new(source: &str, kind: Kind, pieces: impl Iterator<Item = Piece>) -> Self {
+        let mut this = Self { kind, text: String::new(), segments: Vec::new() };
+        let rest_of_line = |from: usize| match kind {
+            Kind::Wide => "",
+            _ => source[from..].split('\n').next().unwrap_or_default(),
+        };
+        let mut copied = 0;
+        for piece in pieces {
+            if !piece.continues {
+                let gap = if kind == Kind::Wide { "\n" } else { &source[copied..piece.source.start] };
+                let line_start = gap.rfind('\n').map_or(0, |end| end + 1);
+                if line_start > 0 && !this.segments.is_empty() {
+                    this.text.extend([rest_of_line(copied), "\n"]);
                 }
+                this.text.push_str(&gap[line_start..]);
             }
-            let Some(mut deeper) = decode(&decoded.text) else { break };
-            for segment in &mut deeper.segments {
-                // What can be decoded now was not there before, so it lies in what was decoded last.
-                let around = decoded.segments.partition_point(|outer| outer.now.start <= segment.before.start);
-                segment.before = decoded.segments[around.saturating_sub(1)].before.clone();
-            }
-            decoded = deeper;
+            copied = piece.source.end;
+            this.segments.push((this.text.len()..this.text.len() + piece.text.len(), piece.source));
+            this.text.push_str(&piece.text);
         }
+        if !this.segments.is_empty() {
+            this.text.push_str(rest_of_line(copied));
+        }
+        this
+    }
+
+    /// Maps a range of `text` to the source. Returns `None` if decoding did not affect it.
+    ///
+    /// An escape affects a range that is less than `margin` bytes away.
+    fn source_range(&self, range: &Range<usize>, margin: usize) -> Option<Range<usize>> {
+        let margin = if self.kind == Kind::Escapes { margin } else { 0 };
+        let first = self.segments.partition_point(|(decoded, _)| decoded.end + margin <= range.start);
+        let end = self.segments.partition_point(|(decoded, _)| decoded.start < range.end + margin);
+        let touched = self.segments.get(first..end)?;
+        if self.kind != Kind::Escapes {
+            return Some(touched.first()?.1.clone());
+        }
+        // Lines without escapes were dropped, so an offset is measured from an escape on its own line.
+        let is_one_line =
+            |range: Range<usize>| self.text.as_bytes().get(range).is_some_and(|gap| !gap.contains(&b'\n'));
+        let locate = |offset: usize| {
+            let (before, after) = touched.split_at(touched.partition_point(|(decoded, _)| decoded.end <= offset));
+            let previous = before.last().filter(|(decoded, _)| is_one_line(decoded.end..offset));
+            let next = after.first().filter(|(decoded, _)| is_one_line(offset..decoded.start));
+            let from_previous = previous.map(|(decoded, source)| source.end + (offset - decoded.end));
+            from_previous.or(next.map(|(decoded, source)| source.start - (decoded.start - offset)))
+        };
+        let start = locate(range.start).or(touched.first().map(|(_, source)| source.start))?;
+        Some(start..locate(range.end).or(touched.last().map(|(_, source)| source.end))?.max(start + 1))
+    }
+}
+
+/// Finds the secrets that only decoding reveals. `plain` holds the hits without decoding.
+pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>, plain: &[Hit]) -> Vec<Hit> {
+    let mut hits = scan_layer(scanner, place, part.text, None, plain, 1);
+    hits.retain(|hit| part.own.contains(&hit.start));
+    hits.sort_by_key(|hit| hit.start);
+    let mut lines = Lines::default();
+    for hit in &mut hits {
+        (hit.start_line, hit.start_column) = lines.place(part, hit.start);
+    }
+    // A separate pass, because positions on one line are cheap to compute only in ascending order.
+    for hit in &mut hits {
+        (hit.end_line, hit.end_column) = lines.place(part, hit.end.min(part.text.len()).saturating_sub(1));
+    }
+    hits
+}
+
+/// Returns hits with ranges in `text`. If `text` was itself decoded, only what that revealed is decoded further.
+fn scan_layer(
+    scanner: &mut Scanner<'_>,
+    place: Place<'_>,
+    text: &str,
+    outer: Option<&Decoded>,
+    plain: &[Hit],
+    layer: usize,
+) -> Vec<Hit> {
+    let (single, wrapped) = runs::pieces(text.as_bytes());
+    let wide = if outer.is_none() { wide_strings(text.as_bytes()) } else { Vec::new() };
+    let mut found: Vec<Hit> = Vec::new();
+    for (kind, pieces) in
+        [(Kind::Runs, wrapped), (Kind::Runs, single), (Kind::Wide, wide), (Kind::Escapes, escapes::pieces(text))]
+    {
+        // The lines of a wrapped block are kept or dropped together.
+        let mut is_new = true;
+        let pieces = pieces.into_iter().filter(|piece| {
+            if !piece.continues {
+                is_new = outer.is_none_or(|outer| outer.source_range(&piece.source, 1).is_some());
+            }
+            is_new
+        });
+        let decoded = Decoded::new(text, kind, pieces);
+        if decoded.segments.is_empty() {
+            continue;
+        }
+        let mut hits = scanner.scan(place, &Part::whole(&decoded.text));
+        if layer < MAX_LAYERS {
+            let mut deeper = scan_layer(scanner, place, &decoded.text, Some(&decoded), &hits, layer + 1);
+            hits.append(&mut deeper);
+        }
+        // Unescaping changes the text of a secret that was already found, so any overlap is a repeat.
+        let earlier = Coverage::new(found.iter().chain(plain).filter(|_| kind == Kind::Escapes));
+        let mut known = HashMap::<_, Vec<String>>::new();
+        found.iter().for_each(|hit| known.entry((hit.start, hit.rule)).or_default().push(hit.secret.clone()));
+        let relocate = |hit: Hit| {
+            // In a doubly escaped text such as `%253D`, the rest of the inner escape precedes the hit.
+            let margin = if hit.is_decoded { escapes::MAX_LENGTH } else { 1 };
+            let range = decoded.source_range(&(hit.start..hit.end), margin).filter(|range| !earlier.overlaps(range))?;
+            // One line of a wrapped block yields only the start of a secret that continues on the next line.
+            let secrets = known.get(&(range.start, hit.rule));
+            let is_repeat = secrets.is_some_and(|all| all.iter().any(|secret| secret.starts_with(&hit.secret)));
+            (!is_repeat).then_some(Hit { start: range.start, end: range.end, is_decoded: true, ..hit })
+        };
+        found.extend(hits.into_iter().filter_map(relocate));
     }
     found
 }
 
-/// Lines of UTF-16 between other bytes: programs for Windows keep their texts so. None: there are none.
-fn wide(bytes: &[u8]) -> Option<Decoded> {
+/// The ranges in which a secret has already been found.
+struct Coverage(Vec<Range<usize>>);
+
+impl Coverage {
+    fn new<'a>(hits: impl Iterator<Item = &'a Hit>) -> Self {
+        let mut ranges: Vec<_> = hits.map(|hit| hit.start..hit.end).collect();
+        ranges.sort_by_key(|range| range.start);
+        let mut end = 0;
+        for range in &mut ranges {
+            end = range.end.max(end);
+            range.end = end;
+        }
+        Self(ranges)
+    }
+
+    fn overlaps(&self, range: &Range<usize>) -> bool {
+        let before = &self.0[..self.0.partition_point(|other| other.start < range.end)];
+        before.last().is_some_and(|other| other.end > range.start)
+    }
+}
+
+/// UTF-16 strings among other bytes, as in Windows programs.
+fn wide_strings(bytes: &[u8]) -> Vec<Piece> {
     let is_text = |byte: u8| matches!(byte, b'\t' | b' '..=b'~');
-    let mut decoded = Decoded::default();
+    let mut pieces = Vec::new();
     let mut at = 1;
     while let Some(zero) = bytes.get(at..).and_then(|rest| memchr::memchr(0, rest)).map(|zero| at + zero) {
         let line = bytes[zero - 1..].chunks_exact(2).take_while(|pair| pair[1] == 0 && is_text(pair[0]));
         let length = line.clone().count();
-        if length >= SHORTEST {
-            let start = decoded.text.len();
-            decoded.text.extend(line.map(|pair| char::from(pair[0])));
-            let before = zero - 1..zero - 1 + 2 * length;
-            decoded.segments.push(Segment { now: start..decoded.text.len(), before });
-            decoded.text.push('\n');
+        if length >= runs::SHORTEST {
+            pieces.push(Piece::new(zero - 1..zero - 1 + 2 * length, line.map(|pair| char::from(pair[0])).collect()));
         }
         at = zero + (2 * length).max(1);
         at += bytes.get(at..).map_or(0, |rest| rest.iter().take_while(|byte| **byte == 0).count());
     }
-    (!decoded.segments.is_empty()).then_some(decoded)
-}
-
-/// None: there is nothing to decode.
-fn decode(text: &str) -> Option<Decoded> {
-    let mut decoded = Decoded::default();
-    let mut copied = 0;
-    for (range, plain) in segments(text.as_bytes()) {
-        // Where its line starts, if that is not the line of the segment before.
-        let line = memchr::memrchr(b'\n', &text.as_bytes()[copied..range.start]).map(|end| copied + end + 1);
-        if line.is_some() && !decoded.segments.is_empty() {
-            // The rest of the line with the segment before this one.
-            let end = memchr::memchr(b'\n', &text.as_bytes()[copied..]).map_or(text.len(), |end| copied + end);
-            decoded.text.push_str(&text[copied..end]);
-            decoded.text.push('\n');
-        }
-        decoded.text.push_str(&text[line.unwrap_or(copied)..range.start]);
-        let start = decoded.text.len();
-        decoded.text.push_str(&plain);
-        copied = range.end;
-        decoded.segments.push(Segment { now: start..decoded.text.len(), before: range });
-    }
-    let end = memchr::memchr(b'\n', &text.as_bytes()[copied..]).map_or(text.len(), |end| copied + end);
-    decoded.text.push_str(&text[copied..end]);
-    (!decoded.segments.is_empty()).then_some(decoded)
-}
-
-/// Of both alphabets. Asked of most bytes, so it is looked up.
-const BASE64: [bool; 256] = {
-    let mut letters = [false; 256];
-    let mut byte = 0;
-    while byte < 128 {
-        letters[byte] = (byte as u8).is_ascii_alphanumeric() || matches!(byte as u8, b'+' | b'/' | b'-' | b'_');
-        byte += 1;
-    }
-    letters
-};
-
-fn is_base64(byte: u8) -> bool {
-    BASE64[usize::from(byte)]
-}
-
-/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` on are. Looks at all of them at once.
-fn may_be_base64(eight: &[u8]) -> bool {
-    const EACH: u64 = 0x0101_0101_0101_0101;
-    let Ok(bytes) = eight.try_into().map(u64::from_le_bytes) else { return false };
-    let high = 0x80 * EACH;
-    let low = bytes & !high;
-    // The highest bit of each byte says whether it is at least so large.
-    let at_least = |least: u64| low + (0x80 - least) * EACH;
-    let letter = (low | (0x20 * EACH)) + (0x80 - 0x61) * EACH;
-    (letter | (at_least(0x2b) & !at_least(0x3a))) & !bytes & high == high
-}
-
-/// Runs of base64 that are printable text when decoded.
-fn segments(text: &[u8]) -> impl Iterator<Item = (Range<usize>, String)> {
-    let mut at = 0;
-    std::iter::from_fn(move || {
-        loop {
-            // A run that is long enough covers eight of these bytes, wherever they begin.
-            let inside = at + 8 * text.get(at..)?.chunks_exact(8).position(may_be_base64)?;
-            let ahead = text[inside..].iter().take_while(|byte| is_base64(**byte)).count();
-            let behind = text[at..inside].iter().rev().take_while(|byte| is_base64(**byte)).count();
-            if ahead + behind < SHORTEST {
-                at = inside + 8.max(ahead);
-                continue;
-            }
-            let end = inside + ahead;
-            let padding = text[end..].iter().take(2).take_while(|byte| **byte == b'=').count();
-            let range = inside - behind..end + padding;
-            at = range.end;
-            if let Some(plain) = plain(&text[range.clone()]) {
-                return Some((range, plain));
-            }
-        }
-    })
-}
-
-const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true);
-static PADDED: GeneralPurpose = GeneralPurpose::new(&STANDARD, CONFIG);
-static BARE: GeneralPurpose =
-    GeneralPurpose::new(&URL_SAFE, CONFIG.with_decode_padding_mode(DecodePaddingMode::RequireNone));
-
-fn plain(encoded: &[u8]) -> Option<String> {
-    let printable = |bytes: &[u8]| bytes.iter().all(|byte| (9..127).contains(byte));
-    // Most long words are no base64, and their first letters show it.
-    let mut first = [0; 16];
-    let start = &encoded[..8];
-    let length = BARE.decode_slice(start, &mut first).or_else(|_| PADDED.decode_slice(start, &mut first)).ok()?;
-    if !printable(&first[..length]) {
-        return None;
-    }
-    let decoded = PADDED.decode(encoded).or_else(|_| BARE.decode(encoded)).ok()?;
-    printable(&decoded).then(|| String::from_utf8(decoded).ok())?
+    pieces
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base64::Engine as _;
     use base64::prelude::BASE64_STANDARD;
 
     #[test]
@@ -182,31 +214,14 @@ mod tests {
         let secret = BASE64_STANDARD.encode("token: tok_0123456789abcdef");
         let text =
             format!("plain\nkey: {secret} # end\nmore\nsome_long_identifier_of_code\n\"{secret}\" and {secret}\nplain");
-        let decoded = decode(&text).expect("two lines");
+        let decoded = Decoded::new(&text, Kind::Runs, runs::pieces(text.as_bytes()).0.into_iter());
         let expected =
             "key: token: tok_0123456789abcdef # end\n\"token: tok_0123456789abcdef\" and token: tok_0123456789abcdef";
         assert_eq!(decoded.text, expected);
-        for Segment { now, before } in &decoded.segments {
+        for (now, before) in &decoded.segments {
             assert!(decoded.text[now.clone()].starts_with("token") && text[before.clone()] == secret);
         }
-        assert!(decode("nothing to decode here").is_none());
-    }
-
-    #[test]
-    fn each_run_is_found_wherever_it_begins() {
-        let run = BASE64_STANDARD.encode("token: tok_0");
-        for before in 0..40 {
-            for filler in [".,-()", "[]{};", "word an", "éß", "a1b2c3d "] {
-                let start: String = filler.chars().cycle().take(before).chain([' ']).collect();
-                let text = format!("{start}{run} and \"{run}\"");
-                let found: Vec<_> = segments(text.as_bytes()).map(|(range, _)| range.start).collect();
-                assert_eq!(found, [start.len(), start.len() + run.len() + 6], "{text}");
-            }
-        }
-        for byte in 0..=255u8 {
-            assert!(!is_base64(byte) || may_be_base64(&[byte; 8]), "{byte}");
-            assert!(!may_be_base64(&[b'a', b'a', b'a', b' ', b'a', b'a', byte, b'a']));
-        }
+        assert!(runs::pieces(b"nothing to decode here").0.is_empty());
     }
 
     #[test]
@@ -215,12 +230,12 @@ mod tests {
         let first = wide_text("key = tok_0123456789abcdef\r\nпароль: tok_fedcba9876543210\n");
         for before in [&b""[..], b"\0", b"\0\0\0", b"x\0", b"\x7f\x01\0\x02"] {
             let bytes = [before, &first, b"\0\0\x01abc\0d\0short"].concat();
-            let decoded = wide(&bytes).expect("two lines");
-            assert!(decoded.text.ends_with("key = tok_0123456789abcdef\n: tok_fedcba9876543210\n"), "{}", decoded.text);
-            for Segment { now, before } in &decoded.segments {
+            let decoded = Decoded::new("", Kind::Wide, wide_strings(&bytes).into_iter());
+            assert!(decoded.text.ends_with("key = tok_0123456789abcdef\n: tok_fedcba9876543210"), "{}", decoded.text);
+            for (now, before) in &decoded.segments {
                 assert_eq!(wide_text(&decoded.text[now.clone()]), bytes[before.clone()]);
             }
         }
-        assert!(wide(b"plain text").is_none() && wide(&[0; 100]).is_none() && wide(b"").is_none());
+        assert!([&b"plain text"[..], &[0; 100], b""].iter().all(|bytes| wide_strings(bytes).is_empty()));
     }
 }

@@ -5,6 +5,7 @@ use crate::rules::{Candidate, Line, LongLines, Pattern, Place, Rule, Rules};
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// A line with this text is left alone.
 const ALLOW_MARK: &str = "gitleaks:allow";
@@ -19,6 +20,8 @@ pub struct Engine {
     /// Rules without keywords, which see every text.
     always: Vec<usize>,
     obey_marks: bool,
+    /// Identifies the engine that a [`Scratch`] belongs to. Never 0.
+    id: u64,
 }
 
 /// A secret at a place. Lines and columns count from 1, columns in characters; the end belongs to it.
@@ -34,13 +37,16 @@ pub struct Hit {
     pub secret: String,
     /// All that the rule's expression matched.
     pub matched: String,
-    /// Where in its text the match starts.
+    /// The byte range in the scanned text. For a decoded hit, that of the encoded text.
     pub(crate) start: usize,
+    pub(crate) end: usize,
+    pub(crate) is_decoded: bool,
 }
 
 impl Engine {
     /// `obey_marks`: leave lines alone that say `gitleaks:allow`.
     pub fn new(rules: Rules, obey_marks: bool) -> Result<Self, aho_corasick::BuildError> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         let mut words: Vec<(&str, Vec<usize>)> = Vec::new();
         let mut always = Vec::new();
         let mut by_word = std::collections::BTreeMap::<&str, Vec<usize>>::new();
@@ -59,43 +65,62 @@ impl Engine {
         let all: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
         let keywords = (!all.is_empty()).then(|| Keywords::new(&all)).transpose()?;
         let rules_of = words.into_iter().map(|(_, rules)| rules).collect();
-        Ok(Self { keywords, rules_of, always, obey_marks, rules })
+        Ok(Self { keywords, rules_of, always, obey_marks, rules, id: NEXT_ID.fetch_add(1, Ordering::Relaxed) })
     }
 
     pub fn rules(&self) -> &Rules {
         &self.rules
     }
 
-    /// One for each thread: the expressions keep their state in it.
+    /// Each thread needs its own scanner.
     pub fn scanner(&self) -> Scanner<'_> {
-        let count = self.rules.as_slice().len();
-        Scanner {
-            engine: self,
-            caches: (0..count).map(|_| None).collect(),
-            cores: (0..count).map(|_| None).collect(),
-            spans: vec![Vec::new(); count],
-            touched: Vec::new(),
-        }
+        self.scanner_with(Scratch::default())
     }
+
+    /// Reuses the regex caches of an earlier scanner, if it belonged to this engine.
+    pub(crate) fn scanner_with(&self, mut scratch: Scratch) -> Scanner<'_> {
+        if scratch.engine != self.id {
+            let count = self.rules.as_slice().len();
+            scratch = Scratch {
+                engine: self.id,
+                caches: (0..count).map(|_| None).collect(),
+                cores: (0..count).map(|_| None).collect(),
+                spans: vec![Vec::new(); count],
+                touched: Vec::new(),
+            };
+        }
+        Scanner { engine: self, scratch }
+    }
+}
+
+/// One thread's caches and buffers.
+#[derive(Debug, Default)]
+pub struct Scratch {
+    engine: u64,
+    caches: Vec<Option<(Cache, Captures)>>,
+    cores: Vec<Option<Cache>>,
+    /// For each rule, where to search in the current text.
+    spans: Vec<Vec<Span>>,
+    touched: Vec<usize>,
 }
 
 #[derive(Debug)]
 pub struct Scanner<'e> {
     engine: &'e Engine,
-    caches: Vec<Option<(Cache, Captures)>>,
-    cores: Vec<Option<Cache>>,
-    /// For each rule where to search in the present text.
-    spans: Vec<Vec<Span>>,
-    touched: Vec<usize>,
+    scratch: Scratch,
 }
 
 impl Scanner<'_> {
-    /// Rules that the name of the file alone breaks.
+    pub(crate) fn into_scratch(self) -> Scratch {
+        self.scratch
+    }
+
+    /// Applies the rules that match only a path.
     pub fn scan_path(&self, place: Place<'_>) -> Vec<Hit> {
         let path = place.path;
         let found = |(number, rule): (usize, &Rule)| {
             let named =
-                rule.pattern.is_none() && !rule.silent && rule.path.as_ref().is_some_and(|regex| regex.is_match(path));
+                rule.pattern.is_none() && !rule.silent && rule.path.as_ref().is_some_and(|regex| place.matches(regex));
             (named && !rule.allowlists.iter().any(|list| list.allows_file(place))).then(|| Hit {
                 rule: number,
                 start_line: 0,
@@ -106,6 +131,8 @@ impl Scanner<'_> {
                 secret: String::new(),
                 matched: format!("file detected: {path}"),
                 start: 0,
+                end: 0,
+                is_decoded: false,
             })
         };
         self.engine.rules.as_slice().iter().enumerate().filter_map(found).collect()
@@ -117,17 +144,17 @@ impl Scanner<'_> {
         self.find_spans(part.text.as_bytes());
         let mut lines = Lines::default();
         let mut hits = Vec::new();
-        let mut touched = std::mem::take(&mut self.touched);
+        let mut touched = std::mem::take(&mut self.scratch.touched);
         touched.sort_unstable();
         for number in touched.drain(..) {
-            let spans = std::mem::take(&mut self.spans[number]);
+            let spans = std::mem::take(&mut self.scratch.spans[number]);
             let from = hits.len();
             self.search(number, place, part, &spans, &mut lines, &mut hits);
-            self.spans[number] = spans;
-            self.spans[number].clear();
+            self.scratch.spans[number] = spans;
+            self.scratch.spans[number].clear();
             self.keep_accompanied(number, place, part, &mut lines, &mut hits, from);
         }
-        self.touched = touched;
+        self.scratch.touched = touched;
         self.drop_generic(&mut hits);
         hits.retain(|hit| part.own.contains(&hit.start));
         hits.sort_by_key(|hit| (hit.start, hit.rule));
@@ -137,13 +164,13 @@ impl Scanner<'_> {
     /// Whether one rule alone finds something in a text, wherever the text may lie.
     pub fn finds(&mut self, rule: usize, text: &str) -> bool {
         if self.engine.rules.as_slice()[rule].pattern.is_none() {
-            return self.scan_path(Place { path: text, commit: None }).iter().any(|hit| hit.rule == rule);
+            return self.scan_path(Place::file(text)).iter().any(|hit| hit.rule == rule);
         }
         let part = Part::whole(text);
         self.find_spans(text.as_bytes());
         let mut hits = Vec::new();
-        for touched in std::mem::take(&mut self.touched) {
-            let spans = std::mem::take(&mut self.spans[touched]);
+        for touched in std::mem::take(&mut self.scratch.touched) {
+            let spans = std::mem::take(&mut self.scratch.spans[touched]);
             if touched == rule {
                 self.search(rule, None, &part, &spans, &mut Lines::default(), &mut hits);
             }
@@ -156,13 +183,13 @@ impl Scanner<'_> {
         let Engine { rules, keywords, rules_of, always, .. } = self.engine;
         let whole = Span { start: 0, end: text.len() };
         for &rule in always {
-            self.spans[rule].push(whole);
-            self.touched.push(rule);
+            self.scratch.spans[rule].push(whole);
+            self.scratch.touched.push(rule);
         }
         let Some(keywords) = keywords else { return };
         keywords.each(text, |found| {
             for &rule in &rules_of[found.number] {
-                let spans = &mut self.spans[rule];
+                let spans = &mut self.scratch.spans[rule];
                 let user = &rules.as_slice()[rule];
                 let reach = user.pattern.as_ref().and_then(|pattern| pattern.reach(&user.keywords));
                 let span = reach.map_or(whole, |reach| Span {
@@ -174,7 +201,7 @@ impl Scanner<'_> {
                     Some(_) => spans.push(span),
                     None => {
                         spans.push(span);
-                        self.touched.push(rule);
+                        self.scratch.touched.push(rule);
                     }
                 }
             }
@@ -193,7 +220,7 @@ impl Scanner<'_> {
     ) {
         let rule = &self.engine.rules.as_slice()[number];
         let elsewhere = |place: Place<'_>| {
-            rule.path.as_ref().is_some_and(|regex| !regex.is_match(place.path))
+            rule.path.as_ref().is_some_and(|regex| !place.matches(regex))
                 || rule.allowlists.iter().any(|list| list.allows_file(place))
         };
         if place.is_some_and(elsewhere) {
@@ -203,7 +230,7 @@ impl Scanner<'_> {
         let core = pattern.core();
         for span in spans {
             if let Some(core) = core {
-                let cache = self.cores[number].get_or_insert_with(|| core.create_cache());
+                let cache = self.scratch.cores[number].get_or_insert_with(|| core.create_cache());
                 let input = Input::new(part.text).span(*span).earliest(true);
                 if core.search_half_with(cache, &input).is_none() {
                     continue;
@@ -213,7 +240,7 @@ impl Scanner<'_> {
             let mut input = Input::new(part.text).span(*span);
             loop {
                 let (cache, _) =
-                    self.caches[number].get_or_insert_with(|| (regex.create_cache(), regex.create_captures()));
+                    self.scratch.caches[number].get_or_insert_with(|| (regex.create_cache(), regex.create_captures()));
                 let Some(found) = regex.search_with(cache, &input) else { break };
                 if !found.is_empty() {
                     hits.extend(self.judge(number, place, part, found.span(), lines));
@@ -248,7 +275,7 @@ impl Scanner<'_> {
         if engine.obey_marks && line.has(ALLOW_MARK, |line| line.contains(ALLOW_MARK)) {
             return None;
         }
-        let (cache, captures) = self.caches[number].as_mut()?;
+        let (cache, captures) = self.scratch.caches[number].as_mut()?;
         let secret = secret_in(rule, rule.pattern.as_ref()?, matched, cache, captures);
         let entropy = entropy(&matched[secret.range()]);
         if rule.entropy != 0.0 && entropy <= rule.entropy {
@@ -272,6 +299,8 @@ impl Scanner<'_> {
             secret: raw(secret),
             matched: raw(Span { start: 0, end: matched.len() }),
             start: found.start,
+            end: found.end,
+            is_decoded: false,
         })
     }
 

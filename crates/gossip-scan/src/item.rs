@@ -1,107 +1,238 @@
-//! What is known of one file after it was read: the row that results are made of.
+//! The result of scanning one entry: the record that stored results consist of.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::HashMap;
 use std::fmt::Write;
+use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
-/// A file's path below the root of its source, as bytes. Keys are in byte order everywhere.
+/// Replaces a secret in a report.
+pub(crate) const REDACTED: &str = "REDACTED";
+
+/// An entry's name within its source, such as a file's relative path. Keys are sorted as bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(pub Vec<u8>);
 
-/// One file, read once.
+impl Key {
+    /// Splits a key of a history scan into the repository's name and the rest.
+    pub(crate) fn split_repository(&self) -> (&[u8], &[u8]) {
+        memchr::memchr(0, &self.0).map_or((&self.0, &[]), |at| (&self.0[..at], &self.0[at + 1..]))
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        !self.0.contains(&0)
+    }
+}
+
+/// The result for one file or commit.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Item {
     pub key: Key,
-    /// How the file looked when it was read. None: read it again next time.
+    /// The version that was scanned. `None` means that the next scan must read it again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Version>,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub bytes: u64,
-    /// By place.
+    /// Sorted by position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub found: Vec<Found>,
-    /// Why it could not be read, or not wholly.
+    /// Why it was not scanned completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped: Option<String>,
+    /// In a history scan, the results by file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<Box<Revision>>,
 }
 
-/// Changes whenever a file does, because a user cannot set the change time back.
+/// The results for one entry of a repository.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Revision {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<Commit>,
+    /// The files that have findings or were not scanned. Their keys are paths in the repository.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub files: Vec<Item>,
+    /// The repository's own rules that the report needs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<RuleInfo>,
+    /// The repository's `.gitleaksignore`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ignore_list: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The properties of a rule that reports use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RuleInfo {
+    pub id: String,
+    /// Other ids under which baselines and ignore lists can name its findings.
+    pub aliases: Vec<String>,
+    pub description: String,
+    pub documentation: String,
+    pub tags: Vec<String>,
+}
+
+impl RuleInfo {
+    /// The id and the aliases.
+    pub fn ids(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.id).chain(&self.aliases).map(String::as_str)
+    }
+}
+
+/// An opaque value that changes whenever an entry's content does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    pub inode: u64,
-    pub size: u64,
-    /// In nanoseconds since 1970.
-    pub changed: i64,
+    inode: u64,
+    size: u64,
+    changed: i64,
 }
 
-/// A secret at a place. Lines and columns count from 1, columns in characters; the end belongs to it.
+/// File system clocks are coarse, so a file that changed more recently can change again unnoticed.
+const MIN_FILE_AGE: Duration = Duration::from_secs(2);
+
+impl Version {
+    /// Uses the change time, which a user cannot set back. Returns `None` for a file that has just changed.
+    pub fn of_file(file: &Metadata) -> Option<Self> {
+        let limit = (SystemTime::now() - MIN_FILE_AGE).duration_since(SystemTime::UNIX_EPOCH).ok()?.as_nanos();
+        let changed = file.ctime().checked_mul(1_000_000_000)?.checked_add(file.ctime_nsec())?;
+        (i128::from(changed) <= i128::try_from(limit).ok()?).then(|| Self {
+            inode: file.ino(),
+            size: file.len(),
+            changed,
+        })
+    }
+
+    /// Uses any bytes that identify the content, such as an ETag.
+    pub fn of_tag(tag: &[u8], size: u64) -> Self {
+        let inode = Sha256::digest(tag).iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
+        Self { inode, size, changed: 0 }
+    }
+
+    pub(crate) fn size(self) -> u64 {
+        self.size
+    }
+}
+
+/// A finding. Lines and columns start at 1, columns count characters, and the end is inclusive.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Found {
     pub rule: String,
-    /// 0: the file itself is the secret, by its name.
+    /// 0 if the rule matched the file's name.
     pub start_line: u64,
     pub end_line: u64,
     pub start_column: u64,
     pub end_column: u64,
     pub entropy: f64,
     pub secret: SecretId,
-    /// In an archive: the file within it.
+    /// See [`secret_check`]. Absent in format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub member: Option<String>,
-    /// The first commit that has it there, in the history of a repository.
+    pub check: Option<u16>,
+    /// In a history scan, how many copies of this secret precede it in the file.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub copy: u32,
+    /// The path inside an archive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Box<str>>,
+    /// The commit that added it. Stored once, in the [`Revision`].
     #[serde(skip)]
     pub commit: Option<Arc<Commit>>,
-    /// The words themselves, which are never stored.
+    /// The redacted text before the secret. Never stored.
     #[serde(skip)]
-    pub text: Option<Text>,
+    pub context: Option<Box<str>>,
+    /// Never stored.
+    #[serde(skip)]
+    pub text: Option<Box<Text>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// A commit or an annotated tag. Detected secrets are redacted from its fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Commit {
     pub id: String,
     pub author: String,
     pub email: String,
     pub date: String,
-    /// Its first line.
+    /// The first line.
     pub message: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Text {
     pub secret: String,
-    /// All that the rule's expression matched.
+    /// The whole match of the rule's regex.
     pub matched: String,
 }
 
 impl Item {
     pub fn new(key: Key) -> Self {
-        Self { key, version: None, bytes: 0, found: Vec::new(), skipped: None }
+        Self { key, version: None, bytes: 0, found: Vec::new(), skipped: None, revision: None }
     }
 
-    /// Whether a report has to mention it.
+    pub fn unscanned(key: Key, reason: String) -> Self {
+        Self { skipped: Some(reason), ..Self::new(key) }
+    }
+
+    /// This item, and the files of its revision.
+    pub fn files(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.revision.iter().flat_map(|revision| &revision.files))
+    }
+
+    /// The files of its revision, or else this item.
+    pub(crate) fn files_mut(&mut self) -> impl Iterator<Item = &mut Self> {
+        if self.revision.is_none() {
+            return std::slice::from_mut(self).iter_mut();
+        }
+        self.revision.as_mut().map(|revision| revision.files.iter_mut()).unwrap_or_default()
+    }
+
+    pub fn count_findings(&self) -> usize {
+        self.files().map(|file| file.found.len()).sum()
+    }
+
+    /// Whether everything in it was scanned.
+    pub fn is_complete(&self) -> bool {
+        self.files().all(|file| file.skipped.is_none())
+    }
+
     pub fn is_clean(&self) -> bool {
-        self.found.is_empty() && self.skipped.is_none()
+        self.count_findings() == 0 && self.is_complete()
     }
 
-    /// Takes out what an earlier state of the same file had, wherever in the file it was. Copies that were added stay.
+    /// Removes the findings that an earlier scan of the same entry had, even if they moved. Added copies remain.
     pub fn forget(&mut self, old: &Item) {
-        let mut old: Vec<_> = old.found.iter().map(|found| (&found.rule, found.secret)).collect();
-        self.found.retain(|found| match old.iter().position(|old| *old == (&found.rule, found.secret)) {
-            Some(at) => {
-                old.swap_remove(at);
-                false
+        let old: HashMap<&Key, &Item> = old.files().map(|file| (&file.key, file)).collect();
+        for file in self.files_mut() {
+            let mut known = HashMap::<SecretId, HashMap<&str, usize>>::new();
+            for found in old.get(&file.key).into_iter().flat_map(|old| &old.found) {
+                *known.entry(found.secret).or_default().entry(&found.rule).or_default() += 1;
             }
-            None => true,
-        });
+            file.found.retain(|found| {
+                let rules = known.get_mut(&found.secret).into_iter().flatten();
+                let left = rules.filter(|(rule, left)| **rule == found.rule && **left > 0).map(|(_, left)| left).next();
+                left.map(|left| *left -= 1).is_none()
+            });
+        }
     }
 }
 
-fn is_zero(number: &u64) -> bool {
-    *number == 0
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
-/// Tells equal secrets without saying what they are. Only who has the key can find out whether a guess is right.
+/// A checksum with which a redacted baseline tells one secret from another at the same position.
+///
+/// It is short, so that it cannot confirm a guess: 16 bits, or 8 for a secret with less than 80 bits of entropy.
+pub fn secret_check(secret: &str, entropy: f64) -> u16 {
+    let hash = Sha256::new().chain_update("gossip-scan check\0").chain_update(secret).finalize();
+    let is_long = secret.len() as f64 * entropy >= 80.0;
+    u16::from_le_bytes([hash[0], if is_long { hash[1] } else { 0 }])
+}
+
+/// A keyed hash of a secret. Testing a guess requires the key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SecretId([u8; 16]);
 
@@ -160,7 +291,7 @@ impl<'de> Deserialize<'de> for SecretId {
     }
 }
 
-/// A key in JSON: text where it is text, so that people can read it.
+/// A key in JSON: a string if it is UTF-8, otherwise hex.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
 enum Written<'a> {
@@ -197,9 +328,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_comes_back_as_it_was_without_the_secret() {
+    fn items_round_trip_without_the_secret() {
         let id = SecretKey::new([7; 32]).id("hunter2");
-        let text = Some(Text { secret: "hunter2".into(), matched: "pw=hunter2".into() });
+        let text = Some(Box::new(Text { secret: "hunter2".into(), matched: "pw=hunter2".into() }));
         let found = Found {
             rule: "pw".into(),
             start_line: 1,
@@ -209,7 +340,10 @@ mod tests {
             entropy: 2.5,
             secret: id,
             member: Some("inner".into()),
+            check: Some(7),
+            copy: 1,
             commit: None,
+            context: None,
             text,
         };
         for key in [&b"a/b"[..], b"na\xefve", b"back\\xef"] {

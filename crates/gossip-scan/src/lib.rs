@@ -1,14 +1,15 @@
-//! Finds leaked secrets in files.
+//! Finds leaked secrets in files, buckets and git history.
 //!
-//! [`Rules`](rules::Rules) say what a secret looks like, an [`Engine`](engine::Engine) finds them in text, and a
-//! [`Scan`](scan::Scan) takes a source through it. What it finds can be kept in [`Results`](results::Results), page by page.
+//! [`Rules`](rules::Rules) describe secrets, an [`Engine`](engine::Engine) finds them in text, and a
+//! [`Scan`](scan::Scan) runs the engine over a [`Source`](source::Source). [`Results`](results::Results) stores the
+//! findings in pages.
 
 mod archive;
 pub mod bucket;
 pub mod cluster;
 mod decode;
 pub mod engine;
-pub mod history;
+pub mod git;
 pub mod item;
 mod keywords;
 pub mod mutants;
@@ -21,4 +22,3 @@ pub mod scan;
 pub mod source;
 pub mod store;
 pub mod text;
-mod unpack;

@@ -1,14 +1,31 @@
-//! A page of results on its way to being counted.
+//! A page of results, and the steps that commit it.
 //!
-//! The way has one direction, which the types hold: a page that is [`Open`] takes items, one that is [`Sealed`] has a name
-//! made of its content, one that is [`Stored`] is durable, and only that one has a cursor to hand in as a checkpoint. When
-//! the checkpoint is accepted the page is [`Committed`] and counts. A page that no checkpoint reaches does not exist.
+//! The types enforce the order. An [`Open`] page accepts items. A [`Sealed`] page is named by the hash of its content.
+//! A [`Stored`] page is durable, and provides the cursor for a checkpoint. Once the checkpoint is accepted, the page is
+//! [`Committed`]. Reports ignore pages that no checkpoint reaches.
 //!
-//! Nothing here reads or writes: who does hands in what came of it.
+//! This module does no I/O.
 
 use crate::item::{Item, Key, hex};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+
+/// The format of pages, of the state file and of a distributed scan's description.
+///
+/// Format 1 has no format field. Format 2 adds history items and secret checks. Both can be read.
+pub const FORMAT: u32 = 2;
+
+pub(crate) fn first_format() -> u32 {
+    1
+}
+
+/// Rejects data from a newer version, in which this one could overlook findings.
+pub(crate) fn check_format(format: u32) -> Result<(), String> {
+    if format > FORMAT {
+        return Err(format!("it has format {format}, but this gossip-scan reads only up to {FORMAT}: upgrade it"));
+    }
+    Ok(())
+}
 
 /// Names a page by its content.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -40,6 +57,8 @@ pub struct Cursor {
 /// The first line of a page.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
+    #[serde(default = "first_format")]
+    pub format: u32,
     /// The run that the page belongs to.
     pub run: String,
     /// The page with the results before these.
@@ -54,7 +73,7 @@ pub struct Page<State> {
     state: State,
 }
 
-/// Takes items, in the order of their keys.
+/// Accepts items in key order.
 #[derive(Debug, Default)]
 pub struct Open {
     items: Vec<Item>,
@@ -62,20 +81,20 @@ pub struct Open {
     findings: usize,
 }
 
-/// Has its content and thereby its name.
+/// Immutable, and named by its content.
 #[derive(Debug)]
 pub struct Sealed {
     cursor: Cursor,
     content: Vec<u8>,
 }
 
-/// Is durable.
+/// Durable, but not yet checkpointed.
 #[derive(Debug)]
 pub struct Stored {
     cursor: Cursor,
 }
 
-/// Counts.
+/// Part of the results.
 #[derive(Debug)]
 pub struct Committed {
     cursor: Cursor,
@@ -101,7 +120,7 @@ impl Page<Open> {
             return Err(OutOfOrder(item.key));
         }
         self.state.bytes += item.bytes;
-        self.state.findings += item.found.len();
+        self.state.findings += item.count_findings();
         self.state.items.push(item);
         Ok(())
     }
@@ -115,7 +134,7 @@ impl Page<Open> {
         *bytes >= MOST_BYTES || *findings >= MOST_FINDINGS || items.len() >= MOST_ITEMS
     }
 
-    /// Closes the page behind the last one that counts. None: there is nothing in it.
+    /// Links the page to the last committed one. Returns `None` if it is empty.
     pub fn seal(self, run: &str, before: Option<&Cursor>) -> Result<Option<Page<Sealed>>, SealError> {
         let items = self.state.items;
         let (Some(first), Some(last)) = (items.first(), items.last()) else { return Ok(None) };
@@ -123,6 +142,7 @@ impl Page<Open> {
             return Err(OutOfOrder(first.key.clone()).into());
         }
         let header = Header {
+            format: FORMAT,
             run: run.to_owned(),
             before: before.map(|cursor| cursor.page.clone()),
             first: first.key.clone(),
@@ -162,19 +182,19 @@ impl Page<Sealed> {
         &self.state.content
     }
 
-    /// Hands the page to a store. Only a store that calls it durable turns it into one that can be committed.
+    /// Writes the page with `put`, which must confirm that it is durable.
     pub fn store<E>(self, put: impl FnOnce(&PageName, &[u8]) -> Result<Durable, E>) -> Result<Page<Stored>, E> {
         let Durable = put(self.name(), self.content())?;
         Ok(Page { state: Stored { cursor: self.state.cursor } })
     }
 }
 
-/// A store's word that a page will be there after a crash.
+/// Confirms that a page survives a crash.
 #[derive(Debug)]
 pub struct Durable;
 
 impl Page<Stored> {
-    /// What to hand in as the checkpoint.
+    /// The cursor for the checkpoint.
     pub fn cursor(&self) -> &Cursor {
         &self.state.cursor
     }
@@ -186,13 +206,13 @@ impl Page<Stored> {
 }
 
 impl Page<Committed> {
-    /// Where the next page goes on.
+    /// The cursor that the next page follows.
     pub fn into_cursor(self) -> Cursor {
         self.state.cursor
     }
 }
 
-/// A page as it is read again.
+/// A page that was read from a store.
 #[derive(Debug)]
 pub struct Written {
     pub header: Header,
@@ -215,8 +235,9 @@ impl Written {
         }
         let format = |reason: String| PageError::Format(name.0.clone(), reason);
         let mut lines = content.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-        let header =
+        let header: Header =
             serde_json::from_slice(lines.next().unwrap_or_default()).map_err(|error| format(error.to_string()))?;
+        check_format(header.format).map_err(format)?;
         let items = lines.map(serde_json::from_slice).collect::<Result<Vec<Item>, _>>();
         let this = Self { header, items: items.map_err(|error| format(error.to_string()))? };
         if this.header.items != this.items.len() {

@@ -1,17 +1,20 @@
-//! What a scan found, for people and programs.
+//! Reports of a scan, for people and for programs.
 
+mod collect;
 pub mod display;
+mod html;
 pub mod ignored;
 mod sarif;
 mod screen;
 mod sql;
 
-use crate::item::{Found, Item, Key};
-use crate::rules::Rules;
-use serde::{Deserialize, Serialize};
+pub use collect::Collector;
+
+use crate::item::{Found, Item, Key, REDACTED, RuleInfo};
+use serde::Serialize;
 use sql::Dialect;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
@@ -26,47 +29,89 @@ pub enum Format {
     Json,
     /// SARIF 2.1.0, for code hosts
     Sarif,
-    /// SQL that adds what is new: | sqlite3 secrets.db
+    /// SQL that inserts new findings: | sqlite3 secrets.db
     Sqlite,
-    /// SQL that adds what is new: | psql
+    /// SQL that inserts new findings: | psql
     Postgres,
+    /// One self-contained page with a filter
+    Html,
 }
 
-/// Stands where a secret would.
-const HIDDEN: &str = "REDACTED";
-
-/// What a report says of a rule.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RuleInfo {
-    pub id: String,
-    pub description: String,
-    pub documentation: String,
-    pub tags: Vec<String>,
-}
-
-/// What was found and what was not scanned, by path.
+/// The findings and the unscanned files, sorted by path.
 #[derive(Debug)]
 pub struct Report {
-    /// Where relative names start: a database has reports from many places.
+    /// The base of relative names. A database holds reports from many folders, so it needs absolute ones.
     root: Vec<u8>,
     rules: BTreeMap<String, RuleInfo>,
     items: Vec<Item>,
+    /// The number of findings that a baseline or ignore list removed.
+    accepted: usize,
+    warnings: BTreeSet<String>,
+}
+
+/// A finding, with the index of the first finding of the same secret.
+struct Grouped<'a> {
+    group: usize,
+    file: &'a Key,
+    found: &'a Found,
+}
+
+/// All findings, sorted by group.
+struct BySecret<'a>(Vec<Grouped<'a>>);
+
+impl<'a> BySecret<'a> {
+    /// No group is empty.
+    fn groups(&self) -> impl Iterator<Item = &[Grouped<'a>]> {
+        self.0.chunk_by(|a, b| a.group == b.group)
+    }
 }
 
 impl Report {
-    /// `root`: the folder or bucket in which relative names start.
+    /// `root` is the folder or bucket that relative names are based on.
     pub fn new(root: &Path, rules: Vec<RuleInfo>) -> Self {
         let rules = rules.into_iter().map(|rule| (rule.id.clone(), rule)).collect();
-        Self { root: root.as_os_str().as_bytes().to_vec(), rules, items: Vec::new() }
+        let root = root.as_os_str().as_bytes().to_vec();
+        Self { root, rules, items: Vec::new(), accepted: 0, warnings: BTreeSet::new() }
     }
 
-    /// Adds an item under the name that the report has for it. Clean ones need no place.
-    pub fn push(&mut self, mut name: Key, item: Item) {
+    /// Adds an item under its name in the report. Clean items are dropped.
+    pub fn push(&mut self, mut name: Key, mut item: Item) {
         if !item.is_clean() {
-            // A listing that failed midway ends its key in a byte that no name has.
+            // The key of a listing that failed midway ends with a zero byte.
             name.0.truncate(name.0.strip_suffix(b"\0").map_or(name.0.len(), <[u8]>::len));
+            name.0.extend(name.0.is_empty().then_some(b'.'));
+            item.found.shrink_to_fit();
             self.items.push(Item { key: name, ..item });
         }
+    }
+
+    pub fn accepted(&self) -> usize {
+        self.accepted
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.skipped().next().is_none()
+    }
+
+    /// Warnings about the inputs, and about the limits of the format's readers.
+    pub fn warnings(&self, format: Format) -> impl Iterator<Item = String> {
+        self.warnings.iter().cloned().chain((format == Format::Sarif).then(|| self.sarif_warning()).flatten())
+    }
+
+    fn by_secret(&self) -> BySecret<'_> {
+        let numbered = self.findings().enumerate();
+        let mut all: Vec<_> = numbered.map(|(group, (file, found))| Grouped { group, file, found }).collect();
+        // A finding for a whole file has no text to compare.
+        fn secret<'a>(one: &Grouped<'a>) -> impl Ord + use<'a> {
+            (one.found.secret, &one.found.rule, (one.found.start_line == 0).then_some(one.file))
+        }
+        all.sort_by_key(secret);
+        for same in all.chunk_by_mut(|a, b| secret(a) == secret(b)) {
+            let first = same[0].group;
+            same.iter_mut().for_each(|one| one.group = first);
+        }
+        all.sort_by_key(|one| one.group);
+        BySecret(all)
     }
 
     pub fn findings(&self) -> impl Iterator<Item = (&Key, &Found)> {
@@ -85,6 +130,7 @@ impl Report {
             Format::Json => self.write_json(out),
             Format::Sarif => self.write_sarif(out),
             Format::Sqlite => self.write_sql(Dialect::Sqlite, out),
+            Format::Html => self.write_html(out),
             Format::Postgres => self.write_sql(Dialect::Postgres, out),
         }
     }
@@ -113,7 +159,7 @@ impl Report {
         let (secret, matched): (&str, Cow<'_, str>) = match &found.text {
             _ if is_file => ("", format!("file detected: {path}").into()),
             Some(text) => (text.secret.as_str(), text.matched.as_str().into()),
-            None => (HIDDEN, HIDDEN.into()),
+            None => (REDACTED, REDACTED.into()),
         };
         Record {
             rule_id: &found.rule,
@@ -134,19 +180,8 @@ impl Report {
             date: commit.map_or("", |commit| commit.date.as_str()),
             message: commit.map_or("", |commit| commit.message.as_str()),
             tags: rule.map_or(&[][..], |rule| rule.tags.as_slice()),
+            secret_check: found.check,
         }
-    }
-}
-
-impl Rules {
-    pub fn infos(&self) -> Vec<RuleInfo> {
-        let info = |rule: &crate::rules::Rule| RuleInfo {
-            id: rule.id.clone(),
-            description: rule.description.clone(),
-            documentation: rule.documentation.clone(),
-            tags: rule.tags.clone(),
-        };
-        self.iter().map(info).collect()
     }
 }
 
@@ -174,4 +209,7 @@ struct Record<'a> {
     message: &'a str,
     tags: &'a [String],
     fingerprint: String,
+    /// Not in gitleaks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret_check: Option<u16>,
 }

@@ -1,8 +1,10 @@
-//! Results that outlive the program: a folder or bucket that an interrupted scan goes on from, and that the next one compares with.
+//! Stored results in a folder or bucket. An interrupted scan resumes from them, and the next scan compares with them.
 
-use crate::bucket::{Access, BucketError};
+use crate::bucket::Access;
 use crate::item::{Item, Key, SecretKey, from_hex, hex};
-use crate::page::{Cursor, Open, Page, PageName, SealError};
+use crate::page::{Cursor, FORMAT, Open, Page, PageName, SealError, check_format, first_format};
+use crate::scan::ENGINE_VERSION;
+use crate::source::SourceError;
 use crate::store::{HALF, PageStore, Place, Seen, StoreError};
 use fs4::fs_std::FileExt;
 use serde::{Deserialize, Serialize};
@@ -30,25 +32,37 @@ pub enum ResultsError {
     #[error("{0}/state.json: {1}")]
     State(String, serde_json::Error),
     #[error(transparent)]
-    Source(#[from] BucketError),
+    Source(#[from] SourceError),
+    #[error("{0}: {1}")]
+    Format(String, String),
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
     Seal(#[from] SealError),
 }
 
-/// What was scanned, and with which rules. Results of one plan say nothing about another.
+/// What was scanned, and how.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// The folder, without links and dots.
+    /// The canonical name of the source.
     pub source: Key,
-    /// A hash of the rules and options that decide what is found.
+    /// A hash of the rules and options that affect the findings.
     pub policy: String,
+    #[serde(default = "first_format")]
+    pub engine: u32,
+    /// See [`Source::snapshot`](crate::source::Source::snapshot).
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub snapshot: String,
 }
 
 impl Plan {
-    pub fn new(source: &[u8], policy: &str) -> Self {
-        Self { source: Key(source.to_vec()), policy: hex(&Sha256::digest(policy)) }
+    pub fn new(source: Key, policy: &str, snapshot: String) -> Self {
+        Self { source, policy: hex(&Sha256::digest(policy)), engine: ENGINE_VERSION, snapshot }
+    }
+
+    /// Whether an unchanged entry has the same findings under both plans.
+    fn is_compatible(&self, other: &Self) -> bool {
+        (&self.source, &self.policy, self.engine) == (&other.source, &other.policy, other.engine)
     }
 }
 
@@ -59,16 +73,21 @@ struct Run {
     cursor: Option<Cursor>,
 }
 
-/// The one file that says what counts. It is replaced as a whole.
+/// The content of the state file, which is replaced atomically.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct State {
-    /// The run under way, or the one that was interrupted.
+    #[serde(default = "first_format")]
+    format: u32,
+    /// The run that is in progress or was interrupted.
     current: Option<Run>,
+    /// An interrupted run whose source has changed since. Its items are reused, but its cursor is not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    superseded: Option<Run>,
     /// The oldest first.
     finished: Vec<Run>,
 }
 
-/// Open results. No other process has them: a folder has a lock, and in a bucket each change asks whether another was quicker.
+/// Results that this process holds exclusively: by a lock in a folder, and by conditional writes in a bucket.
 #[derive(Debug)]
 pub struct Results {
     place: Place,
@@ -79,7 +98,7 @@ pub struct Results {
     _lock: Option<File>,
 }
 
-/// The one file that says what counts.
+/// Names the committed pages.
 const STATE: &str = "state.json";
 
 impl Results {
@@ -87,7 +106,7 @@ impl Results {
     pub fn open(path: &Path, access: &Access) -> Result<Self, ResultsError> {
         let failed = |error| ResultsError::Io(path.display().to_string(), error);
         let place = Place::open(path, access).map_err(failed)?;
-        // The places of secrets are for the owner's eyes.
+        // The locations of secrets are sensitive too.
         place.make(0o700).map_err(failed)?;
         let state = place.see(STATE).map_err(failed)?;
         if state.is_none() && place.names().map_err(failed)?.iter().any(|name| is_foreign(name)) {
@@ -110,10 +129,11 @@ impl Results {
             }
             None => (State::default(), None),
         };
+        check_format(state.format).map_err(|reason| ResultsError::Format(place.to_string(), reason))?;
         let store = PageStore::new(place.join("pages")).map_err(failed)?;
         let key = read_key(&place).map_err(failed)?;
         let mut this = Self { place, store, state: State::default(), seen, key, _lock: lock };
-        this.save(state)?;
+        this.save(State { format: FORMAT, ..state })?;
         Ok(this)
     }
 
@@ -121,24 +141,28 @@ impl Results {
         &self.key
     }
 
-    /// Where to go on with this plan. Results of an interrupted run with another plan are dropped.
+    /// Starts or resumes a run, and returns where to continue. An interrupted run with another plan starts again.
     pub fn begin(&mut self, plan: &Plan) -> Result<Bound<Key>, ResultsError> {
         if let Some(run) = self.state.current.as_ref().filter(|run| run.plan == *plan) {
             return Ok(run.cursor.as_ref().map_or(Bound::Unbounded, |cursor| Bound::Excluded(cursor.key.clone())));
         }
         let number = self.state.finished.last().map_or(1, |run| run.number + 1);
         let current = Some(Run { number, plan: plan.clone(), cursor: None });
-        self.save(State { current, finished: self.state.finished.clone() })?;
+        let interrupted = [&self.state.current, &self.state.superseded].into_iter().flatten();
+        let reusable = interrupted.filter(|run| run.plan.is_compatible(plan));
+        let superseded = reusable.max_by_key(|run| run.cursor.as_ref().map(|cursor| &cursor.key)).cloned();
+        self.save(State { current, superseded, ..self.state.clone() })?;
         Ok(Bound::Unbounded)
     }
 
-    /// What the last finished run with this plan found, in order: files that did not change need not be read again.
-    pub fn earlier(
-        &self,
-        plan: &Plan,
-    ) -> Result<impl Iterator<Item = Result<Item, StoreError>> + Send + use<>, StoreError> {
-        let run = self.state.finished.last().filter(|run| run.plan == *plan);
-        self.items(run)
+    /// The reusable items of earlier runs, in key order. Unreadable pages only mean that more is scanned again.
+    pub fn earlier(&self, plan: &Plan) -> Result<impl Iterator<Item = Item> + Send + use<>, StoreError> {
+        let superseded = self.state.superseded.as_ref();
+        let covered = superseded.and_then(|run| run.cursor.as_ref()).map(|cursor| cursor.key.clone());
+        let finished = self.items(self.state.finished.last().filter(|run| run.plan.is_compatible(plan)))?;
+        let rest =
+            finished.map_while(Result::ok).filter(move |item| covered.as_ref().is_none_or(|key| item.key > *key));
+        Ok(self.items(superseded)?.map_while(Result::ok).chain(rest))
     }
 
     /// What the newest finished run found, and what the one before it found if it had the same source.
@@ -157,7 +181,7 @@ impl Results {
         Ok(self.store.items(self.store.chain(newest)?))
     }
 
-    /// Makes a page durable, and then makes it count.
+    /// Stores a page, then records it in the state file.
     fn commit(&mut self, page: Page<Open>) -> Result<(), ResultsError> {
         let Some(run) = &self.state.current else { return Ok(()) };
         let Some(sealed) = page.seal(&run.number.to_string(), run.cursor.as_ref())? else { return Ok(()) };
@@ -176,7 +200,7 @@ impl Results {
         let mut finished = self.state.finished.clone();
         finished.extend(self.state.current.clone());
         finished.drain(..finished.len().saturating_sub(KEPT));
-        self.save(State { current: None, finished })?;
+        self.save(State { format: FORMAT, current: None, superseded: None, finished })?;
         let mut keep = BTreeSet::<PageName>::new();
         for run in &self.state.finished {
             keep.extend(self.store.chain(run.cursor.as_ref().map(|cursor| &cursor.page))?);

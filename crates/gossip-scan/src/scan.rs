@@ -1,22 +1,24 @@
-//! Scans folders and files with all cores. The result does not depend on how many there are.
+//! Scans a source on several threads. The result does not depend on the number of threads.
 
-use crate::archive;
-use crate::bucket::BucketError;
-use crate::decode;
-use crate::engine::{Engine, Hit, Scanner};
-use crate::item::{Found, Item, Key, SecretKey, Text, Version};
+mod changes;
+mod content;
+
+use crate::engine::{Engine, Scratch};
+use crate::item::{Found, Item, SecretKey, Version};
 use crate::order::in_order;
 use crate::rules::{Place, Rules};
-use crate::source::{Next, Source, bucket, reason};
-use crate::text::{self, Parts};
-use std::fs::{File, Metadata};
-use std::io::{self, Read};
+use crate::source::{Content, Entry, KeyRange, Source, SourceError, listed_key, reason};
+use std::collections::HashMap;
 use std::ops::Bound;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Increase this whenever the same content and rules can produce different findings. Stored results of another
+/// version are not reused.
+pub const ENGINE_VERSION: u32 = 2;
+/// The default limit on archives within archives.
+pub const DEFAULT_ARCHIVE_DEPTH: u32 = 8;
 
 /// A scan's progress, for display.
 #[derive(Debug, Default)]
@@ -24,37 +26,23 @@ pub struct Progress {
     pub files: AtomicU64,
     pub bytes: AtomicU64,
     pub findings: AtomicU64,
-    /// How many files there are, once they are counted.
+    /// The number of files, or 0 until they are counted.
     pub total: AtomicU64,
     pub ended: AtomicBool,
 }
 
-/// Counts the files that a scan will see, beside it, so that a watcher knows how much is left.
-pub fn count(rules: &Rules, sources: &[Source], progress: &Progress) {
-    let files = sources.iter().flat_map(|source| source.list(rules, Bound::Unbounded));
+/// Counts the entries of the sources, for the progress bar. Runs concurrently with the scan.
+pub fn count(rules: &Rules, sources: &[Box<dyn Source>], progress: &Progress) {
+    let files = sources.iter().flat_map(|source| source.list(rules, KeyRange::ALL));
     let total = files.take_while(|_| !progress.ended.load(Ordering::Relaxed)).filter(Result::is_ok).count();
     progress.total.store(total as u64, Ordering::Relaxed);
 }
 
-/// Files that are part of the scan itself: the rules, the baseline, the report that is being written.
-#[derive(Debug, Default)]
-pub struct Own(Vec<(u64, u64)>);
-
-impl Own {
-    pub fn add(&mut self, path: &Path) {
-        self.0.extend(std::fs::metadata(path).ok().filter(Metadata::is_file).map(|file| (file.dev(), file.ino())));
-    }
-
-    fn has(&self, file: &Metadata) -> bool {
-        self.0.contains(&(file.dev(), file.ino()))
-    }
-}
-
-/// Keeps all threads together below a rate of reading.
+/// Limits the combined read rate of all threads.
 #[derive(Debug)]
 pub struct Limit {
     bytes_per_second: f64,
-    /// When all that was read may have been read at this rate.
+    /// The time at which the bytes read so far are within the limit.
     due: Mutex<Instant>,
 }
 
@@ -64,8 +52,8 @@ impl Limit {
         Self { bytes_per_second, due: Mutex::new(Instant::now()) }
     }
 
-    /// Waits as long as it takes to read this much. Time in which nothing was read is not made up for.
-    fn pass(&self, bytes: usize) {
+    /// Sleeps for the time that `bytes` take at this rate. Idle time does not accumulate.
+    fn wait(&self, bytes: usize) {
         let now = Instant::now();
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
         *due = due.max(now) + Duration::from_secs_f64(bytes as f64 / self.bytes_per_second);
@@ -75,180 +63,120 @@ impl Limit {
     }
 }
 
-/// How to scan.
+/// The keys that no thread of a scan has started yet.
+#[derive(Debug)]
+pub struct Remaining(Mutex<KeyRange>);
+
+impl Remaining {
+    pub fn new(range: KeyRange) -> Self {
+        Self(Mutex::new(range))
+    }
+
+    /// No entry is started while the lock is held, so the holder can safely give away the end of the range.
+    pub fn lock(&self) -> MutexGuard<'_, KeyRange> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The settings of a scan.
 #[derive(Clone, Copy, Debug)]
 pub struct Scan<'a> {
     pub engine: &'a Engine,
-    pub own: &'a Own,
     pub key: &'a SecretKey,
-    /// Keep the secrets themselves in memory, for a report that shows them.
+    /// Keep the secrets in memory, for a report that shows them.
     pub keep_text: bool,
+    /// Keep the redacted text that precedes each secret.
+    pub keep_context: bool,
+    pub archive_depth: u32,
     pub threads: usize,
     pub limit: Option<&'a Limit>,
     pub progress: &'a Progress,
 }
 
 impl Scan<'_> {
-    /// Scans the files from a key on, and hands each file's item to `sink` in the order of keys.
+    /// Scans a range of entries, and passes their items to `sink` in key order.
     ///
-    /// `earlier`: items of an earlier scan with the same rules, in order. Files that did not change since are not read again.
-    /// An error other than the sink's own means that the source as a whole cannot be read any more.
-    pub fn run<E: From<BucketError>>(
+    /// `earlier` holds the items of an earlier scan with the same rules, in key order. Unchanged entries are not read.
+    pub fn run<E: From<SourceError>>(
         &self,
-        source: &Source,
-        from: Bound<Key>,
+        source: &dyn Source,
+        remaining: &Remaining,
         earlier: impl Iterator<Item = Item> + Send,
         mut sink: impl FnMut(Item) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut earlier = earlier.peekable();
-        let jobs = source.list(self.engine.rules(), from).map(|next| {
-            next.map(|next| {
-                while earlier.next_if(|old| old.key < next.key).is_some() {}
-                let old = earlier.next_if(|old| old.key == next.key);
-                (next, old)
+        let range = remaining.lock().clone();
+        let listing = source.list(self.engine.rules(), range).take_while(|listed| {
+            let key = listed_key(listed);
+            let mut remaining = remaining.lock();
+            let is_ours = !remaining.ends_before(key);
+            if is_ours {
+                remaining.start = Bound::Excluded(key.clone());
+            }
+            is_ours
+        });
+        let jobs = listing.map(|listed| {
+            listed.map(|entry| {
+                while earlier.next_if(|old| old.key < entry.key).is_some() {}
+                let old = earlier.next_if(|old| old.key == entry.key);
+                (entry, old)
             })
         });
-        let work = |scanner: &mut Scanner<'_>, job| match job {
-            Ok((next, old)) => self.file(scanner, source, next, old),
-            Err(skipped) => skipped,
+        let work = |scratch: &mut Scratch, job| match job {
+            Ok((entry, old)) => self.entry(scratch, source, &entry, old),
+            Err(unscanned) => unscanned,
         };
-        in_order(
-            jobs,
-            self.threads,
-            || self.engine.scanner(),
-            work,
-            |item| match source.failure().filter(|_| item.skipped.is_some()) {
-                Some(failure) => Err(failure.clone().into()),
-                None => sink(item),
+        in_order(jobs, self.threads, Scratch::default, work, |item| {
+            item.skipped.as_ref().and_then(|_| source.failure()).map_or_else(|| sink(item), |error| Err(error.into()))
+        })?;
+        // A listing that failed may have ended early.
+        source.failure().map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    /// Reads an entry again to fill in the text and context of its findings, which are never stored.
+    pub fn reveal(&self, scratch: &mut Scratch, source: &dyn Source, item: &mut Item) {
+        let quiet = Scan { progress: &Progress::default(), ..*self };
+        let current = quiet.entry(scratch, source, &item.key.clone().into(), None);
+        let position = |found: &Found| (found.rule.clone(), found.start_line, found.start_column, found.secret);
+        let current: HashMap<_, _> =
+            current.files().flat_map(|file| &file.found).map(|found| (position(found), found)).collect();
+        for found in item.files_mut().flat_map(|file| &mut file.found) {
+            if let Some(current) = current.get(&position(found)) {
+                found.text.clone_from(&current.text);
+                found.context.clone_from(&current.context);
+            }
+        }
+    }
+
+    fn entry(&self, scratch: &mut Scratch, source: &dyn Source, entry: &Entry, old: Option<Item>) -> Item {
+        let mut old = old.filter(|old| old.version.is_some());
+        let mut unchanged = |version: Option<Version>| old.take_if(|old| old.version == version);
+        let mut item = Item { version: entry.version, ..Item::new(entry.key.clone()) };
+        let mut files = 1;
+        match unchanged(entry.version).ok_or_else(|| source.open(entry)) {
+            Ok(old) => {
+                files = u64::from(old.key.is_file());
+                item = old;
+            }
+            Err(Ok(Content::File(stream, version))) => match unchanged(version) {
+                Some(old) => item = old,
+                None => {
+                    item.version = version;
+                    let place = Place { prefix: source.rule_prefix(), ..Place::default() };
+                    self.file(scratch, place, stream, &mut item);
+                }
             },
-        )
-    }
-
-    /// Finds the secrets of an item again that was stored without them.
-    pub fn reveal(&self, scanner: &mut Scanner<'_>, source: &Source, item: &mut Item) {
-        let now = Scan { keep_text: true, ..*self }.file(scanner, source, item.key.clone().into(), None);
-        for found in &mut item.found {
-            let same =
-                |new: &&Found| (&new.rule, new.start_line, new.secret) == (&found.rule, found.start_line, found.secret);
-            found.text = now.found.iter().find(same).and_then(|new| new.text.clone());
-        }
-    }
-
-    fn file(&self, scanner: &mut Scanner<'_>, source: &Source, next: Next, old: Option<Item>) -> Item {
-        let mut item = Item { version: next.version, ..Item::new(next.key) };
-        match self.read(scanner, source, &mut item, old) {
-            Ok(Some(unchanged)) => item = unchanged,
-            Ok(None) => {}
-            Err(error) => {
-                item.version = None;
-                item.skipped = Some(reason(&error));
+            Err(Ok(Content::Changes(changes))) => {
+                files = changes.files.len() as u64;
+                self.changes(scratch, *changes, &mut item);
             }
+            Err(Err(error)) => item.skipped = Some(reason(&error)),
         }
-        self.progress.files.fetch_add(1, Ordering::Relaxed);
-        self.progress.findings.fetch_add(item.found.len() as u64, Ordering::Relaxed);
-        item
-    }
-
-    /// Reads a file into its item, or returns the old item if the file is what it was.
-    fn read(
-        &self,
-        scanner: &mut Scanner<'_>,
-        source: &Source,
-        item: &mut Item,
-        old: Option<Item>,
-    ) -> io::Result<Option<Item>> {
-        if let Source::Bucket(objects) = source {
-            if let Some(old) = old.filter(|old| old.version.is_some() && old.version == item.version) {
-                return Ok(Some(old));
-            }
-            if item.version.is_none_or(|version| version.size > 0) {
-                let mut object = objects.read(&item.key)?;
-                item.version = bucket::version(object.tag(), object.size());
-                let size = object.size();
-                self.content(scanner, None, &mut object, size, item)?;
-            }
-            return Ok(None);
-        }
-        let file = File::open(source.path(&item.key))?;
-        let metadata = file.metadata()?;
-        if self.own.has(&metadata) {
-            return Ok(None);
-        }
-        item.version = version(&metadata);
-        if let Some(old) = old.filter(|old| old.version.is_some() && old.version == item.version) {
-            return Ok(Some(old));
-        }
-        self.content(scanner, None, &mut &file, metadata.len(), item)?;
-        if version(&file.metadata()?) != item.version {
+        if !item.is_complete() {
             item.version = None;
         }
-        Ok(None)
+        self.progress.files.fetch_add(files, Ordering::Relaxed);
+        self.progress.findings.fetch_add(item.count_findings() as u64, Ordering::Relaxed);
+        item
     }
-
-    /// Scans a file's content into its item, and that of the files within it.
-    pub(crate) fn content(
-        &self,
-        scanner: &mut Scanner<'_>,
-        commit: Option<&str>,
-        content: &mut dyn Read,
-        size: u64,
-        item: &mut Item,
-    ) -> io::Result<()> {
-        let outer = text::readable(&item.key.0).into_owned();
-        archive::open(content, size, &mut |name, content| {
-            let path = if name.is_empty() { outer.clone() } else { format!("{outer}!{name}") };
-            let place = Place { path: &path, commit };
-            // The path of a file that lies in a folder was looked at when it was listed.
-            if (commit.is_some() || !name.is_empty()) && self.engine.rules().allow(place) {
-                return Ok(());
-            }
-            let before = item.found.len();
-            let mut parts = Parts::new(content, size)?;
-            let mut first = true;
-            while let Some(part) = parts.next_part()?.filter(|part| !part.text.is_empty()) {
-                let mut hits = if std::mem::take(&mut first) { scanner.scan_path(place) } else { Vec::new() };
-                // The holes of sparse files are larger than all else in them.
-                if part.raw.iter().any(|byte| *byte != 0) {
-                    hits.append(&mut scanner.scan(place, &part));
-                    hits.append(&mut decode::scan(scanner, place, &part));
-                }
-                hits.sort_by_key(|hit| hit.start);
-                item.found.extend(hits.into_iter().map(|hit| self.found(hit)));
-                item.bytes += part.own.len() as u64;
-                self.progress.bytes.fetch_add(part.own.len() as u64, Ordering::Relaxed);
-                if let Some(limit) = self.limit {
-                    limit.pass(part.own.len());
-                }
-            }
-            if !name.is_empty() {
-                item.found[before..].iter_mut().for_each(|found| found.member = Some(name.to_owned()));
-            }
-            Ok(())
-        })
-    }
-
-    fn found(&self, hit: Hit) -> Found {
-        Found {
-            rule: self.engine.rules().as_slice()[hit.rule].id.clone(),
-            start_line: hit.start_line,
-            end_line: hit.end_line,
-            start_column: hit.start_column,
-            end_column: hit.end_column,
-            entropy: hit.entropy,
-            secret: self.key.id(&hit.secret),
-            member: None,
-            commit: None,
-            text: self.keep_text.then_some(Text { secret: hit.secret, matched: hit.matched }),
-        }
-    }
-}
-
-/// A file that changed a moment ago may change again without a sign: clocks of file systems are coarse.
-const SETTLED: i128 = 2_000_000_000;
-
-fn version(file: &Metadata) -> Option<Version> {
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).ok()?.as_nanos();
-    let changed = file.ctime().checked_mul(1_000_000_000)?.checked_add(file.ctime_nsec())?;
-    let settled = i128::try_from(now).ok()? - i128::from(changed) >= SETTLED;
-    settled.then_some(Version { inode: file.ino(), size: file.len(), changed })
 }

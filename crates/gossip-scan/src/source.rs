@@ -1,148 +1,240 @@
-//! Where text comes from.
+//! Sources of content to scan: folders, buckets and git repositories.
+//!
+//! To add one, implement [`Source`] in a new module and register it in [`open`].
 
 pub mod bucket;
-pub mod tree;
+mod cache;
+pub mod folder;
+pub mod history;
+mod tree;
 
-use crate::bucket::BucketError;
-use crate::item::{Item, Key, Version};
+pub use cache::BlobCache;
+
+use crate::bucket::{Access, Address};
+use crate::engine::Engine;
+use crate::git::Remote;
+use crate::item::{Item, Key, Revision, Version};
 use crate::rules::Rules;
-use crate::text;
-use bucket::Objects;
+use folder::OwnFiles;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
-use std::ffi::OsStr;
-use std::io;
+use std::any::Any;
+use std::fmt::Debug;
+use std::io::{self, Read};
 use std::num::NonZero;
 use std::ops::{Bound, RangeBounds};
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
-use tree::{Filter, Walk};
+use std::sync::Arc;
 
-/// Files to scan.
-#[derive(Debug)]
-pub enum Source {
-    /// All below a folder.
-    Folder(PathBuf, Filter),
-    /// These, whose keys are their paths as the user typed them.
-    Files(Vec<Key>),
-    /// All below a path of a bucket.
-    Bucket(Box<Objects>),
+/// An ordered set of entries. Scans resume, split and skip unchanged entries through this interface alone.
+pub trait Source: Debug + Sync {
+    /// The canonical name under which results are stored. Only runs with the same name are compared.
+    fn name(&self) -> Key;
+
+    /// Lists the entries in a range, in key order.
+    fn list<'a>(&'a self, rules: &'a Rules, range: KeyRange) -> Listing<'a>;
+
+    fn open(&self, entry: &Entry) -> io::Result<Content>;
+
+    /// Suggests a key near the middle of a range, so that another worker can take the second half.
+    fn split_point(&self, _rules: &Rules, _range: &KeyRange) -> Option<Key> {
+        None
+    }
+
+    /// An entry's name in a report.
+    fn display_key(&self, key: &Key) -> Key {
+        key.clone()
+    }
+
+    /// An entry's name, independent of the path by which it was reached.
+    fn canonical_key(&self, key: &Key) -> Key {
+        self.display_key(key)
+    }
+
+    /// The prefix that paths in rules may include, besides the key.
+    fn rule_prefix(&self) -> &str {
+        ""
+    }
+
+    /// Identifies the listed state. An interrupted scan continues at its cursor only if this has not changed.
+    fn snapshot(&self) -> String {
+        String::new()
+    }
+
+    /// The error, if the whole source has failed rather than one entry.
+    fn failure(&self) -> Option<SourceError> {
+        None
+    }
+
+    /// The default number of scanning threads.
+    fn threads(&self) -> usize {
+        cores()
+    }
 }
 
-/// A file to scan.
+/// The whole source cannot be read any more.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct SourceError(pub String);
+
+/// Settings that all sources share.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Patterns in `.gitignore` syntax.
+    pub exclude: Vec<String>,
+    /// Exclude untracked files that git ignores.
+    pub gitignore: bool,
+    /// The results folder, which is never scanned.
+    pub results: Option<PathBuf>,
+    pub access: Access,
+    pub own_files: OwnFiles,
+    /// Report paths relative to the source rather than as they were given.
+    pub relative_names: bool,
+}
+
+/// Opens the folder or bucket at `path`.
+pub fn open(path: &Path, options: &Options) -> io::Result<Box<dyn Source>> {
+    if let Some(address) = Address::parse(path) {
+        return Ok(Box::new(bucket::Objects::open(&address, options)?));
+    }
+    if let Some(remote) = Remote::parse(path) {
+        let hint = "use --history for a git repository, or s3://BUCKET/PATH with --endpoint for a bucket";
+        return Err(io::Error::other(format!("{}: {hint}", remote.url())));
+    }
+    Ok(Box::new(folder::Folder::open(path, options)?))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRange {
+    pub start: Bound<Key>,
+    /// The first key after the range.
+    pub end: Option<Key>,
+}
+
+impl KeyRange {
+    pub const ALL: Self = Self { start: Bound::Unbounded, end: None };
+
+    pub fn start_key(&self) -> Option<&Key> {
+        match &self.start {
+            Bound::Unbounded => None,
+            Bound::Included(key) | Bound::Excluded(key) => Some(key),
+        }
+    }
+
+    pub fn ends_before(&self, key: &Key) -> bool {
+        self.end.as_ref().is_some_and(|end| end <= key)
+    }
+
+    pub fn contains(&self, key: &Key) -> bool {
+        (self.start.as_ref(), Bound::Unbounded).contains(key) && !self.ends_before(key)
+    }
+}
+
+/// A unit of work: a file, an object or a commit.
 #[derive(Clone, Debug)]
-pub struct Next {
+pub struct Entry {
     pub key: Key,
-    /// What the listing says of its content. None: only the file itself tells.
+    /// `None` if the version is only known after opening the entry.
     pub version: Option<Version>,
+    /// Keeps a resource that the entry needs, such as a temporary clone, alive until the entry has been scanned.
+    pub guard: Option<Arc<dyn Any + Send + Sync>>,
 }
 
-impl From<Key> for Next {
+impl From<Key> for Entry {
     fn from(key: Key) -> Self {
-        Self { key, version: None }
+        Self { key, version: None, guard: None }
     }
 }
 
-/// The next file, or what took its place because it cannot be listed.
-pub type Listed = Result<Next, Item>;
+/// An entry, or an unscanned item for something that could not be listed.
+pub type Listed = Result<Entry, Item>;
+pub type Listing<'a> = Box<dyn Iterator<Item = Listed> + Send + 'a>;
 
-impl Source {
-    pub fn files(paths: &[PathBuf]) -> Self {
-        let key = |path: &PathBuf| Key(without_dot(path.as_os_str().as_bytes()).to_vec());
-        let mut keys: Vec<Key> = paths.iter().map(key).collect();
-        keys.sort();
-        keys.dedup();
-        Self::Files(keys)
-    }
+pub(crate) fn listed_key(listed: &Listed) -> &Key {
+    listed.as_ref().map_or_else(|item| &item.key, |entry| &entry.key)
+}
 
-    /// The files from a key on, in order.
-    pub fn list<'a>(&'a self, rules: &'a Rules, from: Bound<Key>) -> Box<dyn Iterator<Item = Listed> + Send + 'a> {
-        match self {
-            Self::Folder(root, filter) => {
-                Box::new(Walk::new(root, filter, rules, from).map(|next| next.map(Next::from)))
-            }
-            Self::Files(keys) => {
-                let wanted = move |key: &&Key| {
-                    (from.clone(), Bound::Unbounded).contains(*key) && !rules.allow_path(&text::readable(&key.0))
-                };
-                Box::new(keys.iter().filter(wanted).cloned().map(|key| Ok(key.into())))
-            }
-            Self::Bucket(objects) => Box::new(objects.list(rules, from)),
-        }
-    }
+/// An opened entry.
+#[allow(missing_debug_implementations)]
+pub enum Content {
+    /// One file. A missing version means that the next scan must read it again.
+    File(Stream, Option<Version>),
+    /// Changes to several files. Only the secrets that they add are reported.
+    Changes(Box<ChangeSet>),
+}
 
-    /// Finds a split point between two keys, so that another worker can take the second half.
-    pub fn middle(&self, rules: &Rules, from: Bound<Key>, end: Option<&Key>) -> Option<Key> {
-        match self {
-            Self::Folder(root, filter) => {
-                let mut walk = Walk::new(root, filter, rules, from);
-                walk.next()?.ok()?;
-                walk.middle(end)
-            }
-            Self::Files(_) => None,
-            Self::Bucket(objects) => objects.middle(&from, end),
-        }
-    }
+#[allow(missing_debug_implementations)]
+pub struct Stream {
+    pub reader: Box<dyn Read>,
+    pub size: u64,
+}
 
-    /// Where a file is on this machine.
-    pub fn path(&self, key: &Key) -> PathBuf {
-        let path = Path::new(OsStr::from_bytes(&key.0));
-        match self {
-            Self::Folder(root, _) => root.join(path),
-            Self::Files(_) | Self::Bucket(_) => path.to_owned(),
-        }
-    }
-
-    /// The one name of a file, however it was reached.
-    pub fn place(&self, key: &Key) -> PathBuf {
-        if let Self::Bucket(objects) = self {
-            return PathBuf::from(OsStr::from_bytes(&objects.display_key(key).0));
-        }
-        let path = self.path(key);
-        path.canonicalize().unwrap_or(path)
-    }
-
-    /// Why no more files can be had, if the whole source has failed and not one file.
-    pub fn failure(&self) -> Option<&BucketError> {
-        let Self::Bucket(objects) = self else { return None };
-        objects.bucket().failure()
-    }
-
-    /// How many threads keep this machine busy. Those that read a bucket mostly wait for it.
-    pub fn threads(&self) -> usize {
-        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        if matches!(self, Self::Bucket(_)) { cores.max(16) } else { cores }
-    }
-
-    /// A file's name in a report: as the user would type it.
-    pub fn display_key(&self, key: &Key) -> Key {
-        let root = match self {
-            Self::Folder(root, _) => root,
-            Self::Files(_) => return key.clone(),
-            Self::Bucket(objects) => return objects.display_key(key),
-        };
-        let root = without_dot(root.as_os_str().as_bytes());
-        match root {
-            b"" | b"." => key.clone(),
-            _ if root.ends_with(b"/") => Key([root, &key.0].concat()),
-            _ => Key([root, b"/", &key.0].concat()),
-        }
+impl Stream {
+    fn empty() -> Self {
+        Self { reader: Box::new(io::empty()), size: 0 }
     }
 }
 
-/// Patterns as in a `.gitignore`. They are compared with keys, which have no root.
-fn excluded(patterns: &[String]) -> Result<Gitignore, ignore::Error> {
-    let mut excluded = GitignoreBuilder::new(".");
+/// The changes of one commit.
+#[derive(Debug)]
+pub struct ChangeSet {
+    /// The metadata, and the files that are already known to be unreadable.
+    pub revision: Revision,
+    /// The name under which to report the commit or tag message, and its text.
+    pub message: Option<(Key, Vec<u8>)>,
+    pub files: Vec<Blob>,
+    pub blobs: Box<dyn Blobs>,
+    /// Rules that replace those of the scan.
+    pub engine: Option<Arc<Engine>>,
+    /// See [`Source::rule_prefix`].
+    pub rule_prefix: String,
+}
+
+/// One version of a file.
+#[derive(Clone, Debug)]
+pub struct Blob {
+    pub path: Key,
+    pub id: String,
+}
+
+/// Reads the files of a [`ChangeSet`].
+pub trait Blobs: Debug {
+    fn open(&self, blob: &Blob) -> io::Result<Stream>;
+
+    /// The versions that a changed file had before, following renames.
+    fn previous(&self, blob: &Blob) -> Vec<Blob>;
+
+    /// Shared by all change sets that have the same rules.
+    fn cache(&self) -> &BlobCache;
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, NonZero::get)
+}
+
+/// Compiles `--exclude` patterns. They match paths relative to the source.
+fn exclusions(patterns: &[String]) -> io::Result<Gitignore> {
+    let invalid = |error| io::Error::other(format!("--exclude: {error}"));
+    let mut builder = GitignoreBuilder::new(".");
     for pattern in patterns {
-        excluded.add_line(None, pattern)?;
+        builder.add_line(None, pattern).map_err(invalid)?;
     }
-    excluded.build()
+    builder.build().map_err(invalid)
+}
+
+/// The prefix of the names below a folder in a report: empty, or the folder as it was given with a trailing slash.
+fn display_prefix(folder: &Path) -> Vec<u8> {
+    match without_dot(folder.as_os_str().as_encoded_bytes()) {
+        b"" | b"." => Vec::new(),
+        folder if folder.ends_with(b"/") => folder.to_vec(),
+        folder => [folder, b"/"].concat(),
+    }
 }
 
 fn without_dot(path: &[u8]) -> &[u8] {
     path.strip_prefix(b"./").unwrap_or(path)
 }
 
-/// An error in the words of a report.
+/// Describes an error for a report.
 pub(crate) fn reason(error: &io::Error) -> String {
     match error.kind() {
         io::ErrorKind::PermissionDenied => "no permission".into(),

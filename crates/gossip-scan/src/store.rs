@@ -1,6 +1,6 @@
 //! Where results are kept: a folder or a path in a bucket. What was written is there whole and durable, or it is not there.
 
-use crate::bucket::{Access, Address, Bucket, BucketError, When};
+use crate::bucket::{Access, Address, Bucket, BucketError, MAX_PAGE, Precondition};
 use crate::item::Item;
 use crate::page::{Durable, Header, PageError, PageName, Written};
 use flate2::Compression;
@@ -87,7 +87,7 @@ impl Place {
     pub fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
         match self {
             Self::Folder(folder) => replace(&folder.join(name), content),
-            Self::Bucket(bucket, path) => Ok(bucket.put(&key(path, name), content, When::Always).map(drop)?),
+            Self::Bucket(bucket, path) => Ok(bucket.put(&key(path, name), content, Precondition::Always).map(drop)?),
         }
     }
 
@@ -109,8 +109,8 @@ impl Place {
     /// Writes a file unless it has changed since we read it. Folders use a lock instead.
     pub(crate) fn swap(&self, name: &str, content: &[u8], seen: &mut Seen) -> io::Result<()> {
         let Self::Bucket(bucket, path) = self else { return self.write(name, content) };
-        let when = seen.as_deref().map_or(When::New, When::Is);
-        match bucket.put(&key(path, name), content, when) {
+        let precondition = seen.as_deref().map_or(Precondition::New, Precondition::Is);
+        match bucket.put(&key(path, name), content, precondition) {
             Ok(tag) => *seen = Some(tag),
             Err(BucketError::Changed) => return Err(io::ErrorKind::ResourceBusy.into()),
             Err(error) => return Err(error.into()),
@@ -127,7 +127,7 @@ impl Place {
             }
             Self::Bucket(bucket, path) => {
                 let root = key(path, "");
-                let entries = bucket.list(&root, "", 1_000)?.entries;
+                let entries = bucket.list(&root, "", MAX_PAGE).take(MAX_PAGE).collect::<Result<Vec<_>, _>>()?;
                 let names = entries.iter().filter_map(|entry| entry.key[root.len()..].split('/').next());
                 Ok(names.filter(|name| !name.is_empty()).map(str::to_owned).collect())
             }
@@ -264,15 +264,8 @@ impl PageStore {
             return Ok(self.place.names()?.iter().filter_map(|name| page(name)).collect());
         };
         let root = key(path, "");
-        let (mut pages, mut after) = (Vec::new(), String::new());
-        loop {
-            let listing = bucket.list(&root, &after, 1_000)?;
-            after = listing.entries.last().map_or(after, |entry| entry.key.clone());
-            pages.extend(listing.entries.iter().filter_map(|entry| page(&entry.key[root.len()..])));
-            if !listing.more {
-                return Ok(pages);
-            }
-        }
+        let names = bucket.list(&root, "", MAX_PAGE).map(|entry| entry.map(|entry| page(&entry.key[root.len()..])));
+        Ok(names.filter_map(Result::transpose).collect::<Result<_, _>>()?)
     }
 
     /// Removes all pages but these, and what was half written.

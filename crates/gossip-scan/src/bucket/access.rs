@@ -16,6 +16,9 @@ pub struct Access {
     pub endpoint: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
+    /// Whether the store lists the source in key order, if that has been checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sorted_listing: Option<bool>,
 }
 
 impl Access {
@@ -32,6 +35,7 @@ impl Access {
                 .or_else(|| variable("AWS_ENDPOINT_URL"))
                 .or_else(|| profile.get("s3.endpoint_url").or_else(|| profile.get("endpoint_url")).map(str::to_owned)),
             region: Some(region.or_else(|| profile.get("region").map(str::to_owned)).unwrap_or("us-east-1".into())),
+            sorted_listing: self.sorted_listing,
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Why a store does not give what it is asked for, in words that say what to change.
+//! Turns a store's error responses into messages that say what to change.
 
-use super::ask::{Ask, Method, Trouble};
+use super::request::{Failure, Method, Request};
 use super::sign::Keys;
-use super::{Answer, header};
+use super::{Response, header};
 use std::io::{self, Read};
 use std::time::{Duration, SystemTime};
 
@@ -31,30 +31,29 @@ impl From<BucketError> for io::Error {
 }
 
 /// No answer, or not all of one.
-pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Trouble {
-    let words = match error {
+pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Failure {
+    let message = match error {
         ureq::Error::Timeout(_) => format!("{server} does not answer in time: check --endpoint and the network"),
         ureq::Error::HostNotFound => format!("there is no host {server}: check --endpoint and the region"),
         error if error.to_string().contains("ertificate") => {
-            let words =
+            let message =
                 format!("no TLS connection to {server}: {error}. AWS_CA_BUNDLE can name a file of certificates");
-            return Trouble::Lasting(BucketError::Store(words));
+            return Failure::Permanent(BucketError::Store(message));
         }
         ureq::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-            let words = format!("{server} does not speak S3: {error}. Check --endpoint");
-            return Trouble::Lasting(BucketError::Store(words));
+            let message = format!("{server} does not speak S3: {error}. Check --endpoint");
+            return Failure::Permanent(BucketError::Store(message));
         }
         ureq::Error::Io(error) => format!("cannot reach {server}: {error}. Check --endpoint and the network"),
         error => format!("cannot ask {server}: {error}. Check --endpoint"),
     };
-    Trouble::Passing(words)
+    Failure::Transient(message)
 }
 
 /// More than this between two clocks, and a store takes no signature.
 const LARGEST_SKEW: Duration = Duration::from_secs(300);
 
-/// An answer that is none.
-pub(super) struct Refusal {
+pub(super) struct ErrorResponse {
     status: u16,
     code: String,
     message: String,
@@ -63,15 +62,15 @@ pub(super) struct Refusal {
     ahead: Result<Duration, Duration>,
 }
 
-impl Refusal {
-    pub(super) fn read(answer: Answer) -> Self {
+impl ErrorResponse {
+    pub(super) fn read(response: Response) -> Self {
         let now = SystemTime::now();
-        let clock = httpdate::parse_http_date(header(&answer, "date")).unwrap_or(now);
-        let region = header(&answer, "x-amz-bucket-region").to_owned();
-        let status = answer.status().as_u16();
+        let clock = httpdate::parse_http_date(header(&response, "date")).unwrap_or(now);
+        let region = header(&response, "x-amz-bucket-region").to_owned();
+        let status = response.status().as_u16();
         let mut body = Vec::new();
         // What cannot be read explains nothing.
-        _ = answer.into_body().into_reader().take(64 << 10).read_to_end(&mut body);
+        _ = response.into_body().into_reader().take(64 << 10).read_to_end(&mut body);
         let text = String::from_utf8_lossy(&body);
         let document = roxmltree::Document::parse(&text).ok();
         let field = |name: &str| {
@@ -88,26 +87,34 @@ impl Refusal {
         }
     }
 
-    pub(super) fn explain(&self, ask: &Ask<'_>, region: &str, keys: Option<&Keys>) -> Trouble {
+    /// The bucket's region, if the store names a valid one other than `region`.
+    pub(super) fn other_region(&self, region: &str) -> Option<&str> {
+        // The name becomes part of a host name.
+        let is_valid =
+            !self.region.is_empty() && self.region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        (matches!(self.status, 301 | 307 | 400) && is_valid && self.region != region).then_some(&self.region)
+    }
+
+    pub(super) fn explain(&self, request: &Request<'_>, region: &str, keys: Option<&Keys>) -> Failure {
         let Self { status, code, message, .. } = self;
-        let store = |words: String| Trouble::Lasting(BucketError::Store(words));
+        let store = |message: String| Failure::Permanent(BucketError::Store(message));
         let from = keys.map_or("", |keys| keys.from.as_str());
         let detail =
             [code.as_str(), message].iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(": ");
         let detail = if detail.is_empty() { format!("status {status}") } else { detail };
         match (*status, code.as_str()) {
             (_, "NoSuchBucket") => store("there is no such bucket: check its name, --endpoint and the region".into()),
-            (404, _) if ask.key.is_empty() => store(format!("the endpoint is not an S3 service ({detail}): check --endpoint")),
-            (404, _) => Trouble::Lasting(BucketError::Missing),
+            (404, _) if request.key.is_empty() => store(format!("the endpoint is not an S3 service ({detail}): check --endpoint")),
+            (404, _) => Failure::Permanent(BucketError::Missing),
             // Two writers at once; another content than before; or one that has become shorter.
-            (409 | 412 | 416, _) => Trouble::Lasting(BucketError::Changed),
+            (409 | 412 | 416, _) => Failure::Permanent(BucketError::Changed),
             (_, "ExpiredToken" | "TokenRefreshRequired" | "ExpiredTokenException") => {
-                Trouble::Expired(format!("the keys from {from} have expired: sign in again"))
+                Failure::Expired(format!("the keys from {from} have expired: sign in again"))
             }
             (500 | 502..=504 | 429, _) | (_, "RequestTimeout" | "SlowDown") => {
-                Trouble::Passing(format!("the store is overloaded or broken ({detail}): try later, or with fewer threads (-j)"))
+                Failure::Transient(format!("the store is overloaded or broken ({detail}): try later, or with fewer threads (-j)"))
             }
-            _ if !self.region.is_empty() && self.region != region => {
+            _ if self.other_region(region).is_some() => {
                 store(format!("the bucket is in region {0}, not {region}: set AWS_REGION={0}", self.region))
             }
             (301 | 307, _) => store(format!("the bucket is elsewhere ({detail}): check --endpoint and the region")),
@@ -126,16 +133,16 @@ impl Refusal {
                     .into(),
             ),
             (403, "InvalidObjectState") => {
-                Trouble::Lasting(BucketError::Object("is in an archive storage class: restore it first".into()))
+                Failure::Permanent(BucketError::Object("is in an archive storage class: restore it first".into()))
             }
-            (401 | 403, _) if ask.method != Method::Put && !ask.key.is_empty() => {
-                Trouble::Lasting(BucketError::Object("no permission".into()))
+            (401 | 403, _) if request.method != Method::Put && !request.key.is_empty() => {
+                Failure::Permanent(BucketError::Object("no permission".into()))
             }
             (401 | 403, _) => {
-                let right = if ask.method == Method::Put { "write to it (s3:PutObject)" } else { "list it (s3:ListBucket)" };
+                let right = if request.method == Method::Put { "write to it (s3:PutObject)" } else { "list it (s3:ListBucket)" };
                 store(format!("the keys from {from} do not give the right to {right}: ask for it, or take other keys"))
             }
-            _ if ask.method == Method::Get && !ask.key.is_empty() => Trouble::Lasting(BucketError::Object(detail)),
+            _ if request.method == Method::Get && !request.key.is_empty() => Failure::Permanent(BucketError::Object(detail)),
             _ => store(format!("the store refuses: {detail}")),
         }
     }

@@ -1,7 +1,7 @@
-//! An object as a stream. It comes in parts, and what breaks off goes on where it stopped.
+//! Reads an object in ranges, and resumes an interrupted download.
 
-use super::ask::{Ask, Method};
-use super::{Answer, Bucket, BucketError, header};
+use super::request::{Method, Request};
+use super::{Bucket, BucketError, Response, header};
 use std::io::{self, Read};
 use ureq::BodyReader;
 
@@ -13,7 +13,7 @@ const MOST_BREAKS: u32 = 5;
 pub struct Object {
     bucket: Bucket,
     key: String,
-    /// Of the first part: the others must be of the same content.
+    /// The ETag of the first range. The others must have the same.
     tag: String,
     size: u64,
     at: u64,
@@ -50,7 +50,7 @@ impl Object {
         self.size
     }
 
-    /// Another content has another one.
+    /// The object's ETag.
     pub fn tag(&self) -> &str {
         &self.tag
     }
@@ -61,31 +61,31 @@ impl Object {
         if !self.tag.is_empty() {
             headers.push(("if-match", self.tag.clone()));
         }
-        let ask = Ask { headers: &headers, ..Ask::new(Method::Get, &self.key) };
-        let answer = self.bucket.ask(&ask, Ok)?;
+        let request = Request { headers: &headers, ..Request::new(Method::Get, &self.key) };
+        let response = self.bucket.send(&request, Ok)?;
         let (from, size) =
-            range(&answer).ok_or_else(|| BucketError::Object("the store did not report its size".into()))?;
-        let tag = header(&answer, "etag").to_owned();
+            range(&response).ok_or_else(|| BucketError::Object("the store did not report its size".into()))?;
+        let tag = header(&response, "etag").to_owned();
         if from != self.at {
             return Err(BucketError::Object("the store returned the wrong byte range".into()));
         }
         if self.at > 0 && (size != self.size || tag != self.tag) {
             return Err(BucketError::Changed);
         }
-        let end = if answer.status() == 206 { (last + 1).min(size) } else { size };
+        let end = if response.status() == 206 { (last + 1).min(size) } else { size };
         (self.size, self.tag) = (size, tag);
-        self.part = Some((answer.into_body().into_with_config().limit(u64::MAX).reader(), end));
+        self.part = Some((response.into_body().into_with_config().limit(u64::MAX).reader(), end));
         Ok(())
     }
 }
 
 /// Where the answer begins in the object, and how large the object is.
-fn range(answer: &Answer) -> Option<(u64, u64)> {
-    if answer.status() != 206 {
+fn range(response: &Response) -> Option<(u64, u64)> {
+    if response.status() != 206 {
         // A store may send all of it.
-        return Some((0, header(answer, "content-length").parse().ok()?));
+        return Some((0, header(response, "content-length").parse().ok()?));
     }
-    let (range, size) = header(answer, "content-range").strip_prefix("bytes ")?.split_once('/')?;
+    let (range, size) = header(response, "content-range").strip_prefix("bytes ")?.split_once('/')?;
     Some((range.split_once('-')?.0.parse().ok()?, size.parse().ok()?))
 }
 

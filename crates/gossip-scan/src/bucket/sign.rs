@@ -33,7 +33,7 @@ pub(super) fn encode_query(query: &[(&str, &str)]) -> String {
 }
 
 /// What is signed of a question.
-pub(super) struct Question<'a> {
+pub(super) struct Unsigned<'a> {
     pub(super) method: &'a str,
     pub(super) host: &'a str,
     /// Both encoded.
@@ -42,7 +42,7 @@ pub(super) struct Question<'a> {
     pub(super) body: &'a [u8],
 }
 
-impl Question<'_> {
+impl Unsigned<'_> {
     /// The headers by which the store knows who asks. They hold for some minutes.
     pub(super) fn sign(&self, keys: &Keys, region: &str, now: SystemTime) -> Vec<(&'static str, String)> {
         let second = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
@@ -86,10 +86,10 @@ mod tests {
             from: String::new(),
         };
         let query = encode_query(&[("prefix", "J"), ("max-keys", "2")]);
-        let question =
-            Question { method: "GET", host: "examplebucket.s3.amazonaws.com", path: "/", query: &query, body: b"" };
+        let unsigned =
+            Unsigned { method: "GET", host: "examplebucket.s3.amazonaws.com", path: "/", query: &query, body: b"" };
         let now = humantime::parse_rfc3339("2013-05-24T00:00:00Z").expect("a time");
-        let headers = question.sign(&keys, "us-east-1", now);
+        let headers = unsigned.sign(&keys, "us-east-1", now);
         let (_, last) = headers.last().expect("headers");
         assert!(last.ends_with("Signature=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"), "{last}");
     }

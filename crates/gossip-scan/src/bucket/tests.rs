@@ -1,3 +1,4 @@
+use super::listing::parse_page;
 use super::*;
 use std::net::TcpListener;
 use std::time::Duration;
@@ -10,9 +11,10 @@ mod store;
 #[test]
 fn a_bucket_of_aws_has_a_host_of_its_own() {
     let place = |name: &str, endpoint: Option<&str>| {
-        let access = Access { endpoint: endpoint.map(str::to_owned), region: Some("eu-west-1".into()) };
+        let access =
+            Access { endpoint: endpoint.map(str::to_owned), region: Some("eu-west-1".into()), sorted_listing: None };
         let bucket = Bucket::open(name, &access).expect("a name");
-        format!("{}{}", bucket.0.server, bucket.0.root)
+        format!("{}{}", bucket.location().server, bucket.location().root)
     };
     let minio = Some("http://minio:80/s3/");
     assert_eq!(place("corpus", minio), "http://minio/s3/corpus/");
@@ -29,11 +31,11 @@ fn a_bucket_of_aws_has_a_host_of_its_own() {
 fn a_store_that_says_nothing_is_given_up_once_for_all() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("a port");
-    let access = Access { endpoint: Some(format!("http://{address}")), region: None };
+    let access = Access { endpoint: Some(format!("http://{address}")), ..Access::default() };
     let short = Duration::from_millis(100);
-    let patience = Patience { connect: short, answer: short, strange: short, ..Patience::default() };
-    let bucket = Bucket::with("corpus", &access, patience).expect("a name");
-    let error = bucket.list("", "", 1).expect_err("silence");
+    let timeouts = Timeouts { connect: short, response: short, unreached: short, ..Timeouts::default() };
+    let bucket = Bucket::with("corpus", &access, timeouts).expect("a name");
+    let error = bucket.list("", "", 1).next().expect("an error").expect_err("silence");
     assert!(error.to_string().contains("does not answer in time"), "{error}");
     assert_eq!(bucket.failure(), Some(&error));
     assert_eq!(bucket.get("a").expect_err("the same"), error);
@@ -44,12 +46,12 @@ fn one_broken_object_is_not_a_broken_store() {
     let store = Store::start(Troubles { broken: Some("a"), ..Troubles::default() });
     store.put("corpus/a", "x");
     store.put("corpus/b", "x");
-    let access = Access { endpoint: Some(store.endpoint()), region: None };
-    let patience = Patience { object: Duration::from_millis(100), ..Patience::default() };
-    let bucket = Bucket::with("corpus", &access, patience).expect("a name");
+    let access = Access { endpoint: Some(store.endpoint()), ..Access::default() };
+    let timeouts = Timeouts { object: Duration::from_millis(100), ..Timeouts::default() };
+    let bucket = Bucket::with("corpus", &access, timeouts).expect("a name");
     let keys = Keys { id: "somebody".into(), secret: "x".into(), token: None, from: String::new() };
     *bucket.0.keys.lock().expect("a lock") = Some(Some(keys));
-    assert!(matches!(bucket.get("a"), Err(BucketError::Object(words)) if words.contains("InternalError")));
+    assert!(matches!(bucket.get("a"), Err(BucketError::Object(message)) if message.contains("InternalError")));
     assert_eq!(bucket.get("b").expect("it is there").0, b"x");
 }
 
@@ -59,9 +61,9 @@ fn keys_in_listings_are_decoded_as_they_were_encoded() {
         let xml = format!(
             "<ListBucketResult xmlns=\"x\">{encoded}<Contents><Key>{key}</Key><Size>1</Size></Contents></ListBucketResult>"
         );
-        read_listing(xml.as_bytes()).expect("a listing").entries[0].key.clone()
+        parse_page(xml.as_bytes()).expect("a listing").entries[0].key.clone()
     };
     assert_eq!(listing("<EncodingType>url</EncodingType>", "a+b%2B%2F%C3%A9"), "a b+/é");
     assert_eq!(listing("", "a+b%2B"), "a+b%2B");
-    assert!(read_listing(b"<html></html>").is_err() && read_listing(b"hello").is_err());
+    assert!(parse_page(b"<html></html>").is_err() && parse_page(b"hello").is_err());
 }

@@ -1,20 +1,24 @@
 //! `gossip-scan start`, `work` and `report`: one scan on many machines.
 
-use super::{EndpointArgs, RulesArgs, output};
+use super::output::{self, INCOMPLETE, OutputArgs};
+use super::{SourceArgs, single_folder, warn};
 use anyhow::Context;
 use clap::Args;
 use gossip_client::{Client, Options, Tls};
-use gossip_scan::bucket::Address;
-use gossip_scan::cluster::{self, ClusterError, Mission, Standing, Worker};
-use gossip_scan::engine::Engine;
-use gossip_scan::item::Item;
-use gossip_scan::report::{Format, Report};
-use gossip_scan::scan::{Limit, Own, Progress, Scan};
+use gossip_scan::bucket::{Address, Bucket};
+use gossip_scan::cluster::{self, ClusterError, Inputs, RunProgress, ScanSpec, Target, Worker};
+use gossip_scan::engine::Scratch;
+use gossip_scan::git::Remote;
+use gossip_scan::item::{Item, Key};
+use gossip_scan::page::FORMAT;
+use gossip_scan::report::{Format, Report, display};
+use gossip_scan::scan::{ENGINE_VERSION, Limit, Progress, Scan};
+use gossip_scan::source::history::{self, HistoryOptions, PinnedRepository};
 use gossip_scan::store::StoreError;
 use indicatif::HumanBytes;
 use std::io::{BufWriter, Write};
 use std::num::NonZero;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -25,7 +29,7 @@ use crate::watch::{Watch, counted};
 
 #[derive(Args, Debug)]
 pub(crate) struct ClusterArgs {
-    /// Nodes to contact; one reachable node is enough
+    /// Nodes to contact; one reachable node is enough. TLS uses the same GOSSIP_TLS_* variables as gossipctl
     #[arg(
         long,
         env = "GOSSIP_ENDPOINTS",
@@ -68,56 +72,83 @@ impl ClusterArgs {
 pub(crate) struct StartArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// What to scan: a folder, under the same path on each machine, or s3://BUCKET/PATH
-    source: PathBuf,
-    /// Where the results go: a folder, under the same path on each machine, or s3://BUCKET/PATH
+    /// A folder that has the same path on each machine, s3://BUCKET/PATH, or with --history any number of git URLs
+    #[arg(value_name = "SOURCE", required_unless_present = "repos")]
+    paths: Vec<PathBuf>,
+    /// Where the results go: a folder that has the same path on each machine, or s3://BUCKET/PATH
     #[arg(long, value_name = "FOLDER")]
     results: PathBuf,
     #[command(flatten)]
-    endpoint: EndpointArgs,
-    #[command(flatten)]
-    rules: RulesArgs,
-    /// Leave out files and folders, with a pattern as in a .gitignore; can be repeated
-    #[arg(long, short = 'x', value_name = "PATTERN")]
-    exclude: Vec<String>,
-    /// Leave out what git ignores
-    #[arg(long)]
-    gitignore: bool,
-    /// Also report lines that say gitleaks:allow
-    #[arg(long)]
-    ignore_gitleaks_allow: bool,
+    source: SourceArgs,
 }
 
 pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
-    let (rules, _) = args.rules.read(Some(&args.source))?;
-    let mut access = args.endpoint.access();
-    if [&args.source, &args.results].iter().any(|path| Address::parse(path).is_some()) {
+    let paths = args.source.paths(&args.paths)?;
+    let folder = single_folder(&paths);
+    let (rules, _) = args.source.rules.read(folder)?;
+    let mut access = args.source.access();
+    if paths.iter().chain([&args.results]).any(|path| Address::parse(path).is_some()) {
         access = access.here()?;
     }
-    let whole = |path: &PathBuf| match Address::parse(path) {
-        Some(address) => Ok(address.to_path()),
-        None => path.canonicalize().with_context(|| format!("cannot read {}", path.display())),
+    // The results folder is created last, so that a failed start leaves nothing behind.
+    let repositories = if args.source.history { pin(&paths, &args.source)? } else { Vec::new() };
+    let target = match &paths[..] {
+        _ if args.source.history => {
+            Target::History { repositories: repositories.len(), repository_rules: !args.source.rules.is_explicit() }
+        }
+        [path] => {
+            if let Some(address) = Address::parse(path) {
+                // Checked once here, so that workers need not list the whole bucket.
+                access.sorted_listing =
+                    Some(Bucket::open(&address.bucket, &access)?.lists_in_order(&address.prefix())?);
+            }
+            Target::Source(absolute(path)?)
+        }
+        _ => anyhow::bail!("a distributed scan takes one folder or bucket, or repositories with --history"),
     };
-    // First all that can be wrong: a start that fails leaves no folder behind.
-    let source = whole(&args.source)?;
     let (runtime, client) = args.cluster.connect()?;
-    if Address::parse(&args.results).is_none() {
+    if Remote::parse(&args.results).is_none() {
         std::fs::create_dir_all(&args.results).with_context(|| format!("--results {}", args.results.display()))?;
     }
-    let mission = Mission {
+    let spec = ScanSpec {
+        format: FORMAT,
+        engine: ENGINE_VERSION,
+        target,
+        results: absolute(&args.results)?,
         access,
-        source,
-        results: whole(&args.results)?,
-        exclude: args.exclude.clone(),
-        gitignore: args.gitignore,
-        obey_marks: !args.ignore_gitleaks_allow,
+        exclude: args.source.exclude.clone(),
+        gitignore: args.source.gitignore,
+        obey_marks: !args.source.ignore_gitleaks_allow,
+        archive_depth: args.source.max_archive_depth,
     };
-    anyhow::ensure!(mission.source != mission.results, "--results must differ from the source");
-    let ignored =
-        output::ignore_file(&args.source).map(std::fs::read).transpose().context("cannot read .gitleaksignore")?;
-    args.cluster.named(runtime.block_on(mission.start(&client, &args.cluster.run, &rules, ignored.as_deref())))?;
+    anyhow::ensure!(spec.target != Target::Source(spec.results.clone()), "--results must differ from the source");
+    let ignore_list = folder.map(output::read_ignore_list).transpose()?.flatten().map(|(_, text)| text);
+    let inputs = Inputs { rules: &rules, ignore_list: ignore_list.as_deref(), repositories: &repositories };
+    args.cluster.named(runtime.block_on(spec.start(&client, &args.cluster.run, &inputs)))?;
     eprintln!("Started. Now, on each machine: {}", args.cluster.command("work"));
     Ok(ExitCode::SUCCESS)
+}
+
+fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
+    match (Address::parse(path), Remote::parse(path)) {
+        (Some(address), _) => Ok(address.to_path()),
+        (None, Some(remote)) => anyhow::bail!("{} is not a folder or bucket; git URLs need --history", remote.url()),
+        (None, None) => path.canonicalize().with_context(|| format!("cannot read {}", path.display())),
+    }
+}
+
+fn pin(paths: &[PathBuf], args: &SourceArgs) -> anyhow::Result<Vec<PinnedRepository>> {
+    let repositories = history::pin(paths, &HistoryOptions { exclude: args.exclude.clone(), ..Default::default() })?;
+    if repositories.iter().any(PinnedRepository::has_credentials) {
+        warn("credentials in URLs are not passed to the workers: give each worker a git credential helper");
+    }
+    for repository in &repositories {
+        if let Some(error) = repository.error() {
+            warn(&format!("{} will be reported as not scanned: {error}", display::path(&repository.name.0)));
+        }
+    }
+    anyhow::ensure!(repositories.iter().any(|repository| repository.error().is_none()), "no repository can be read");
+    Ok(repositories)
 }
 
 #[derive(Args, Debug)]
@@ -127,7 +158,7 @@ pub(crate) struct WorkArgs {
     /// The number of scanning threads [default: one per core, or 16 for a bucket]
     #[arg(long, short = 'j', value_name = "NUMBER")]
     threads: Option<NonZero<usize>>,
-    /// How long a dead worker's part waits for another worker: seconds, or a time such as 2m
+    /// How long a dead worker's shard waits for another worker: seconds, or a time such as 2m
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     lease: u64,
     /// Limit reads to this many MB per second, to spare a shared file server
@@ -178,17 +209,10 @@ pub(crate) fn work(args: &WorkArgs) -> anyhow::Result<ExitCode> {
 pub(crate) struct ReportArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// The report's format
-    #[arg(long, short = 'f', value_enum, default_value = "text")]
-    format: Format,
-    /// Leave out findings of an earlier report: JSON of gitleaks, or JSON lines of this program
-    #[arg(long, short = 'b', value_name = "FILE")]
-    baseline: Option<PathBuf>,
-    /// Read the secrets again from the files, and write them into the report
-    #[arg(long)]
-    show_secrets: bool,
-    /// List the files that were scanned instead, clean ones too: one JSON object a line
-    #[arg(long, conflicts_with_all = ["format", "baseline", "show_secrets"])]
+    #[command(flatten)]
+    output: OutputArgs,
+    /// List the scanned files or commits instead, including clean ones: one JSON object on each line
+    #[arg(long, conflicts_with_all = ["format", "report_path", "baseline", "show_secrets"])]
     files: bool,
     /// Plants a bug
     #[cfg(feature = "mutants")]
@@ -201,58 +225,74 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     args.mutant.into_iter().for_each(gossip_scan::mutants::plant);
     let (runtime, client) = args.cluster.connect()?;
     let run = &args.cluster.run;
-    let mission = args.cluster.named(runtime.block_on(Mission::of(&client, run)))?;
+    let spec = args.cluster.named(runtime.block_on(ScanSpec::of(&client, run)))?;
+    let (progress, items) = runtime.block_on(cluster::read(&client, run, &spec))?;
     if args.files {
-        let (standing, items) = runtime.block_on(cluster::read(&client, run, &mission))?;
-        return files(standing, items);
+        return list_files(progress, items);
     }
-    let engine = Engine::new(mission.rules(run)?, mission.obey_marks)?;
-    let key = mission.key(run)?;
-    let mut known = output::read_baseline_and_ignore(key.clone(), args.baseline.as_deref(), None)?;
-    if let Some(ignored) = mission.ignored(run)? {
-        // The start has named its odd lines.
-        known.read_ignore_text(&ignored).context(".gitleaksignore")?;
-    }
-    let mut report = Report::new(&mission.source, engine.rules().infos());
-    let (standing, items) = runtime.block_on(cluster::read(&client, run, &mission))?;
-    let source = args.show_secrets.then(|| mission.source()).transpose()?;
-    let (own, progress) = (Own::default(), Progress::default());
-    let (engine, key) = (&engine, &key);
-    let scan = Scan { engine, own: &own, key, keep_text: true, threads: 1, limit: None, progress: &progress };
-    let mut scanner = engine.scanner();
-    let (mut files, mut bytes, mut known_before) = (0, 0, 0);
+    let engine = spec.engine(run)?;
+    let key = spec.key(run)?;
+    let (root, repositories) = match &spec.target {
+        Target::Source(path) => (path.clone(), 0),
+        Target::History { repositories, .. } => (std::env::current_dir().unwrap_or_default(), *repositories),
+    };
+    let report = Report::new(&root, engine.rules().infos());
+    let ignore_list = spec.ignore_list(run)?.map(|text| (".gitleaksignore".to_owned(), text));
+    let mut collector = args.output.collector(report, &key, ignore_list, repositories == 1)?;
+    // Secrets are not stored, so showing them requires the source.
+    let source = args.output.show_secrets.then(|| spec.source(run)).transpose()?;
+    let scan = Scan {
+        engine: &engine,
+        key: &key,
+        keep_text: true,
+        keep_context: args.output.format() == Format::Html,
+        archive_depth: spec.archive_depth,
+        threads: 1,
+        limit: None,
+        progress: &Progress::default(),
+    };
+    let mut scratch = Scratch::default();
+    let mut entries = 0;
+    let mut bytes = 0;
     for item in items {
         let mut item = item?;
-        (files, bytes) = (files + 1, bytes + item.bytes);
-        known_before += known.remove(&item.key.clone(), &mut item);
-        if let Some(source) = source.as_ref().filter(|_| !item.found.is_empty()) {
-            scan.reveal(&mut scanner, source, &mut item);
+        entries += u64::from(!item.key.0.ends_with(b"\0"));
+        bytes += item.bytes;
+        if let Some(source) = source.as_ref().filter(|_| item.count_findings() > 0) {
+            scan.reveal(&mut scratch, source.as_ref(), &mut item);
         }
-        report.push(item.key.clone(), item);
+        if repositories > 0 { collector.add_history(item) } else { collector.add_file(item.key.clone(), item) }
     }
-    output::write(&report, args.format)?;
-    eprintln!("{}, {}: {}", counted(files), HumanBytes(bytes), output::verdict(&report, known_before));
-    Ok(if has_ended(standing) { output::exit_code(&report) } else { ExitCode::from(2) })
+    let mut report = collector.finish();
+    if !progress.ended {
+        // Recorded in the report too, so that a SARIF or HTML file does not look complete.
+        report.push(Key::default(), Item::unscanned(Key::default(), unfinished(progress)));
+    }
+    args.output.write(&report)?;
+    let entries = if repositories > 0 { format!("{entries} commits and tags") } else { counted(entries) };
+    eprintln!("{entries}, {}: {}", HumanBytes(bytes), output::summary(&report));
+    Ok(args.output.exit_code(&report))
 }
 
-fn has_ended(standing: Standing) -> bool {
-    if !standing.ended {
-        let open =
-            if standing.open == 1 { "1 part is open".into() } else { format!("{} parts are open", standing.open) };
-        eprintln!("The scan has not ended: {open}. This is what has been found so far.");
-    }
-    standing.ended
+fn unfinished(progress: RunProgress) -> String {
+    let open = if progress.open == 1 { "1 shard is open".into() } else { format!("{} shards are open", progress.open) };
+    format!("The scan has not ended: {open}. These are the findings so far.")
 }
 
-/// Writes down which files were scanned, with what the results have of each.
-fn files(standing: Standing, items: impl Iterator<Item = Result<Item, StoreError>>) -> anyhow::Result<ExitCode> {
+fn list_files(
+    progress: RunProgress,
+    items: impl Iterator<Item = Result<Item, StoreError>>,
+) -> anyhow::Result<ExitCode> {
     let mut out = BufWriter::new(std::io::stdout().lock());
-    let mut all_read = true;
+    let mut is_complete = progress.ended;
     for item in items {
         let item = item?;
-        all_read &= item.skipped.is_none();
+        is_complete &= item.is_complete();
         writeln!(out, "{}", serde_json::to_string(&item)?).context("cannot write the list")?;
     }
     out.flush().context("cannot write the list")?;
-    Ok(ExitCode::from(if has_ended(standing) && all_read { 0 } else { 2 }))
+    if !progress.ended {
+        eprintln!("{}", unfinished(progress));
+    }
+    Ok(ExitCode::from(if is_complete { 0 } else { INCOMPLETE }))
 }

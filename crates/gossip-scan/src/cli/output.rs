@@ -1,69 +1,124 @@
-//! How a report leaves the program.
+//! Reads the accepted findings, writes the report, and chooses the exit code.
 
+use super::warn;
 use anyhow::Context;
+use clap::{Args, ValueEnum};
 use gossip_scan::item::SecretKey;
 use gossip_scan::report::ignored::Ignored;
-use gossip_scan::report::{Format, Report, display};
+use gossip_scan::report::{Collector, Format, Report, display};
+use gossip_scan::text;
+use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Writes the report, and names on standard error what was not scanned.
-pub(super) fn write(report: &Report, format: Format) -> anyhow::Result<()> {
-    let mut out = BufWriter::new(std::io::stdout().lock());
-    report.write(format, &mut out).and_then(|()| out.flush()).context("cannot write the report")?;
-    for (file, reason) in report.skipped() {
-        eprintln!("not scanned: {}: {}", display::plain(&display::path(&file.0)), display::plain(reason));
+/// The exit code of an incomplete scan.
+pub(super) const INCOMPLETE: u8 = 2;
+
+#[derive(Args, Debug)]
+pub(super) struct OutputArgs {
+    /// The report's format [default: from the extension of --report-path, else text]
+    #[arg(long, short = 'f', visible_alias = "report-format", value_enum, ignore_case = true)]
+    format: Option<Format>,
+    /// Write the report to this file instead of standard output
+    #[arg(long, short = 'r', value_name = "FILE")]
+    report_path: Option<PathBuf>,
+    /// Omit the findings of an earlier JSON report from gitleaks or gossip-scan
+    #[arg(long, short = 'b', visible_alias = "baseline-path", value_name = "FILE")]
+    baseline: Option<PathBuf>,
+    /// Write the secrets themselves into the report
+    #[arg(long)]
+    pub(super) show_secrets: bool,
+    /// Accepted for compatibility with gitleaks: secrets are fully redacted by default
+    #[arg(long, value_name = "PERCENT", num_args = 0..=1, require_equals = true, conflicts_with = "show_secrets")]
+    redact: Option<Option<u8>>,
+    /// The exit code when secrets are found; an incomplete scan always exits with 2
+    #[arg(long, value_name = "CODE", default_value_t = 1)]
+    exit_code: u8,
+}
+
+impl OutputArgs {
+    fn file(&self) -> Option<&Path> {
+        self.report_path.as_deref().filter(|path| path.as_os_str() != "-")
     }
-    Ok(())
-}
 
-/// `known`: how many findings were left out because the user knows of them.
-pub(super) fn verdict(report: &Report, known: usize) -> String {
-    let (found, skipped) = (report.findings().count(), report.skipped().count());
-    let skipped = if skipped > 0 { format!(", {skipped} NOT SCANNED") } else { String::new() };
-    let known = if known > 0 { format!(", {known} known before") } else { String::new() };
-    format!("{found} found{skipped}{known}")
-}
-
-pub(super) fn exit_code(report: &Report) -> ExitCode {
-    ExitCode::from(match (report.skipped().next(), report.findings().next()) {
-        (Some(_), _) => 2,
-        (None, Some(_)) => 1,
-        (None, None) => 0,
-    })
-}
-
-/// What the user knows of: the baseline, and `.gitleaksignore` in the working directory and the scanned folder.
-pub(super) fn read_baseline_and_ignore(
-    key: SecretKey,
-    baseline: Option<&Path>,
-    folder: Option<&Path>,
-) -> anyhow::Result<Ignored> {
-    let mut known = read_ignore(key, Some(Path::new(".")))?;
-    if let Some(file) = baseline {
-        known.read_baseline(file).with_context(|| format!("--baseline {}", file.display()))?;
+    pub(super) fn format(&self) -> Format {
+        let by_extension = || Format::from_str(self.file()?.extension()?.to_str()?, true).ok();
+        self.format.or_else(by_extension).unwrap_or(Format::Text)
     }
-    if let Some(file) = folder.and_then(ignore_file) {
-        // Its odd lines are named when it is read on its own.
-        known.read_ignore(&file).with_context(|| format!("cannot read {}", file.display()))?;
+
+    /// The baseline and the report, which must not be scanned.
+    pub(super) fn own_files(&self) -> impl Iterator<Item = &Path> {
+        [self.baseline.as_deref(), self.file(), Some(Path::new("/dev/stdout"))].into_iter().flatten()
     }
-    Ok(known)
-}
 
-/// The list of a folder, where it has one.
-pub(super) fn ignore_file(folder: &Path) -> Option<PathBuf> {
-    Some(folder.join(".gitleaksignore")).filter(|file| file.is_file())
-}
-
-/// The `.gitleaksignore` of a folder alone.
-pub(super) fn read_ignore(key: SecretKey, folder: Option<&Path>) -> anyhow::Result<Ignored> {
-    let mut known = Ignored::new(key);
-    if let Some(file) = folder.and_then(ignore_file) {
-        let odd = known.read_ignore(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        for line in odd {
-            eprintln!("warning: {}: no fingerprint: {}", file.display(), display::plain(&line));
+    /// Reads the baseline, and the working directory's `.gitleaksignore`. `source_list` is that of the scanned folder.
+    pub(super) fn collector(
+        &self,
+        report: Report,
+        key: &SecretKey,
+        source_list: Option<(String, String)>,
+        is_single_repository: bool,
+    ) -> anyhow::Result<Collector> {
+        if let Some(file) = self.file() {
+            let has_folder = file.parent().is_some_and(|parent| parent.as_os_str().is_empty() || parent.is_dir());
+            anyhow::ensure!(has_folder, "--report-path {}: its folder does not exist", file.display());
         }
+        let mut accepted = Ignored::new(key.clone());
+        if let Some(file) = &self.baseline {
+            accepted.read_baseline(file).with_context(|| format!("--baseline {}", file.display()))?;
+        }
+        let mut warnings = Vec::new();
+        for (file, text) in read_ignore_list(Path::new(""))?.iter().chain(&source_list) {
+            let invalid = accepted.read_ignore_list(text);
+            warnings.extend(invalid.iter().map(|line| format!("{file}: not a fingerprint: {line}")));
+        }
+        let mut collector = Collector::new(report, key.clone(), accepted, is_single_repository);
+        warnings.into_iter().for_each(|warning| collector.warn(warning));
+        if let Some((file, text)) = source_list {
+            collector.use_ignore_list(&file, &text);
+        }
+        Ok(collector)
     }
-    Ok(known)
+
+    /// Writes the report, and lists the warnings and unscanned files on standard error.
+    pub(super) fn write(&self, report: &Report) -> anyhow::Result<()> {
+        let out: Box<dyn Write> = match self.file() {
+            Some(file) => Box::new(File::create(file).with_context(|| format!("--report-path {}", file.display()))?),
+            None => Box::new(std::io::stdout().lock()),
+        };
+        let mut out = BufWriter::new(out);
+        report.write(self.format(), &mut out).and_then(|()| out.flush()).context("cannot write the report")?;
+        report.warnings(self.format()).for_each(|warning| warn(&warning));
+        for (file, reason) in report.skipped() {
+            eprintln!("not scanned: {}: {}", display::plain(&display::path(&file.0)), display::plain(reason));
+        }
+        Ok(())
+    }
+
+    pub(super) fn exit_code(&self, report: &Report) -> ExitCode {
+        ExitCode::from(match report.findings().next() {
+            _ if !report.is_complete() => INCOMPLETE,
+            Some(_) => self.exit_code,
+            None => 0,
+        })
+    }
+}
+
+pub(super) fn summary(report: &Report) -> String {
+    let count = |number: usize, what: &str| if number > 0 { format!(", {number} {what}") } else { String::new() };
+    let skipped = count(report.skipped().count(), "NOT SCANNED");
+    format!("{} found{skipped}{}", report.findings().count(), count(report.accepted(), "known before"))
+}
+
+/// The name and text of a folder's `.gitleaksignore`, if it has one.
+pub(super) fn read_ignore_list(folder: &Path) -> anyhow::Result<Option<(String, String)>> {
+    let file = folder.join(".gitleaksignore");
+    if !file.is_file() {
+        return Ok(None);
+    }
+    let name = file.strip_prefix(".").unwrap_or(&file).display().to_string();
+    let text = std::fs::read(&file).and_then(|bytes| Ok(text::whole(&bytes)?.into_owned()));
+    let text = text.with_context(|| format!("cannot read {name}"))?;
+    Ok(Some((name, text)))
 }

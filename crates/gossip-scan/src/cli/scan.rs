@@ -1,25 +1,23 @@
-//! `gossip-scan FOLDER`: the scan of this machine's files.
+//! `gossip-scan PATH...`: a scan on this machine.
 
-use super::{EndpointArgs, RulesArgs, output};
+use super::output::{self, OutputArgs};
+use super::{SourceArgs, single_folder};
 use crate::watch::{Watch, counted};
 use anyhow::Context;
 use clap::Args;
-use gossip_scan::bucket::Address;
-use gossip_scan::engine::Engine;
-use gossip_scan::history::{self, Repositories};
-use gossip_scan::item::{Item, Key, SecretKey};
-use gossip_scan::report::ignored::Ignored;
+use gossip_scan::engine::{Engine, Scratch};
+use gossip_scan::git::{Remote, Selection};
+use gossip_scan::item::{Item, SecretKey};
 use gossip_scan::report::{Format, Report, display};
 use gossip_scan::results::{Plan, Recorder, Results};
-use gossip_scan::scan::{self, Own, Progress, Scan};
-use gossip_scan::source::Source;
-use gossip_scan::source::bucket::Objects;
-use gossip_scan::source::tree::Filter;
+use gossip_scan::scan::{self, Progress, Remaining, Scan};
+use gossip_scan::source::folder::Files;
+use gossip_scan::source::history::{self, History, HistoryOptions};
+use gossip_scan::source::{self, KeyRange, Options, Source};
 use indicatif::HumanBytes;
 use std::collections::HashSet;
 use std::num::NonZero;
 use std::ops::Bound;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -28,34 +26,22 @@ use std::time::Instant;
 
 #[derive(Args, Debug)]
 pub(crate) struct ScanArgs {
-    /// Folders and files to scan, buckets: s3://BUCKET/PATH, and - for standard input
-    #[arg(default_value = ".", value_name = "PATH")]
+    /// Folders, files, buckets (s3://BUCKET/PATH), git URLs with --history, or - for standard input [default: .]
+    #[arg(value_name = "PATH")]
     paths: Vec<PathBuf>,
     #[command(flatten)]
-    endpoint: EndpointArgs,
+    source: SourceArgs,
+    /// Scan only the commits in this range, such as origin/main..HEAD; implies --history
+    #[arg(long, value_name = "RANGE", conflicts_with = "gitignore")]
+    range: Option<String>,
+    /// Select commits with options of git log, as in gitleaks; implies --history
+    #[arg(long, value_name = "OPTIONS", allow_hyphen_values = true, conflicts_with_all = ["range", "gitignore"])]
+    log_opts: Option<String>,
+    /// Scan the changes in git's index, and report only the secrets that they add
+    #[arg(long, conflicts_with_all = ["history", "range", "log_opts", "gitignore", "results"])]
+    staged: bool,
     #[command(flatten)]
-    rules: RulesArgs,
-    /// The report's format
-    #[arg(long, short = 'f', value_enum, default_value = "text")]
-    format: Format,
-    /// Leave out findings of an earlier report: JSON of gitleaks, or JSON lines of this program
-    #[arg(long, short = 'b', visible_alias = "baseline-path", value_name = "FILE")]
-    baseline: Option<PathBuf>,
-    /// Leave out files and folders, with a pattern as in a .gitignore; can be repeated
-    #[arg(long, short = 'x', value_name = "PATTERN")]
-    exclude: Vec<String>,
-    /// Leave out what git ignores
-    #[arg(long)]
-    gitignore: bool,
-    /// Also report lines that say gitleaks:allow
-    #[arg(long)]
-    ignore_gitleaks_allow: bool,
-    /// Write the secrets themselves into the report
-    #[arg(long)]
-    show_secrets: bool,
-    /// Scan the history of the git repositories in these folders: every committed version instead of the current files
-    #[arg(long, conflicts_with_all = ["results", "exclude", "gitignore"])]
-    history: bool,
+    output: OutputArgs,
     /// Keep results in this folder or s3://BUCKET/PATH: an interrupted scan resumes, and unchanged files are skipped
     #[arg(long, value_name = "FOLDER")]
     results: Option<PathBuf>,
@@ -67,197 +53,195 @@ pub(crate) struct ScanArgs {
     threads: Option<NonZero<usize>>,
 }
 
+impl ScanArgs {
+    /// The part of each repository to scan. `None` for a scan of files.
+    fn selection(&self) -> anyhow::Result<Option<Selection>> {
+        if let Some(text) = &self.log_opts {
+            let options = shlex::split(text).context("--log-opts has an unclosed quote")?;
+            return Ok(Some(if options.is_empty() { Selection::All } else { Selection::LogOptions(options) }));
+        }
+        let range = self.range.clone().map(Selection::Range);
+        Ok(range.or(self.staged.then_some(Selection::Staged)).or(self.source.history.then_some(Selection::All)))
+    }
+}
+
 pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
-    let folder = match args.paths.as_slice() {
-        [one] if one.is_dir() => Some(one.as_path()),
-        _ => None,
-    };
-    let is_bucket = matches!(args.paths.as_slice(), [one] if Address::parse(one).is_some());
+    let started = Instant::now();
+    let mut paths = args.source.paths(&args.paths)?;
+    paths.extend(paths.is_empty().then(|| ".".into()));
+    let folder = single_folder(&paths);
+    let selection = args.selection()?;
+    let is_history = selection.is_some();
     anyhow::ensure!(
-        args.results.is_none() || folder.is_some() || is_bucket,
+        args.results.is_none()
+            || is_history
+            || matches!(&paths[..], [one] if one.is_dir() || Remote::parse(one).is_some()),
         "--results needs one folder or bucket to scan"
     );
-    let (rules, rules_file) = args.rules.read(folder)?;
-    let engine = Engine::new(rules, !args.ignore_gitleaks_allow)?;
-    let results = args
-        .results
-        .as_deref()
-        .map(|path| Results::open(path, &args.endpoint.access()))
-        .transpose()
-        .context("--results")?;
-    let sources = sources(args)?;
-    let mut own = Own::default();
-    for file in [rules_file.as_deref(), args.baseline.as_deref(), Some(Path::new("/dev/stdout"))].into_iter().flatten()
-    {
-        own.add(file);
-    }
+    let (rules, rules_file) = args.source.rules.read(folder)?;
+    let engine = Engine::new(rules, !args.source.ignore_gitleaks_allow)?;
+    let open_results = |path| Results::open(path, &args.source.access());
+    let mut results = args.results.as_deref().map(open_results).transpose().context("--results")?;
     let key = results.as_ref().map_or_else(|| SecretKey::new(rand::random()), |results| results.key().clone());
-    let known = output::read_baseline_and_ignore(key.clone(), args.baseline.as_deref(), folder)?;
-    let ignored = output::read_ignore(key.clone(), folder.filter(|folder| !args.history && *folder != Path::new(".")))?;
-    let plan = results.is_some().then(|| plan(args, &engine)).transpose()?;
-    let mut results = results.zip(plan);
+    let (sources, repositories) = match selection.clone() {
+        Some(selection) => open_history(args, &paths, selection, rules_file)?,
+        None => (open_files(args, &paths, rules_file.as_deref())?, 0),
+    };
+    let report = Report::new(&std::env::current_dir().unwrap_or_default(), engine.rules().infos());
+    let ignore_list = folder.map(output::read_ignore_list).transpose()?.flatten();
+    let mut collector = args.output.collector(report, &key, ignore_list, repositories == 1)?;
     let progress = Arc::new(Progress::default());
-    let threads = args.threads.map(NonZero::get).or_else(|| sources.iter().map(Source::threads).max()).unwrap_or(1);
     let scan = Scan {
         engine: &engine,
-        own: &own,
         key: &key,
-        keep_text: args.show_secrets,
-        threads,
+        keep_text: args.output.show_secrets,
+        keep_context: args.output.format() == Format::Html,
+        archive_depth: args.source.max_archive_depth,
+        threads: args.threads.map(NonZero::get).or(sources.iter().map(|source| source.threads()).max()).unwrap_or(1),
         limit: None,
         progress: &progress,
     };
 
-    let started = Instant::now();
-    let mut report = Report::new(&std::env::current_dir().unwrap_or_default(), engine.rules().infos());
-    let mut known_before = 0;
     let mut seen = HashSet::new();
-    let mut add = |source: &Source, mut item: Item, ignored: &Ignored| {
-        // A file may lie in two folders that were named, or be named besides its folder.
-        let can_be_twice = args.paths.len() > 1 && !args.history && !item.is_clean();
-        if can_be_twice && !seen.insert(source.place(&item.key)) {
-            return;
+    let mut add = |source: &dyn Source, item: Item| {
+        if is_history {
+            collector.add_history(item);
+        } else if !item.is_clean() && (paths.len() == 1 || seen.insert(source.canonical_key(&item.key))) {
+            // The check above skips a file that is in two of the given paths.
+            collector.add_file(source.display_key(&item.key), item);
         }
-        let name = source.display_key(&item.key);
-        known_before += known.remove(&name, &mut item);
-        // A list that lies in a folder or repository has names that begin there.
-        known_before += ignored.remove(&item.key.clone(), &mut item);
-        if args.history {
-            // So have reports of gitleaks.
-            known_before += known.remove(&item.key.clone(), &mut item);
-        }
-        report.push(name, item);
     };
     let watch = Watch::start(&progress);
     let outcome = std::thread::scope(|scope| -> anyhow::Result<()> {
-        if watch.is_seen() && !args.history {
+        if watch.is_seen() && !is_history {
             scope.spawn(|| scan::count(engine.rules(), &sources, &progress));
         }
-        let outcome = match (&mut results, sources.as_slice()) {
-            _ if args.history => histories(&scan, &sources, &mut add),
-            (Some((results, plan)), [source]) => record(&scan, source, results, plan, &watch)
-                .and_then(|()| replay(&scan, source, results, args, |item| add(source, item, &ignored))),
-            _ => sources.iter().try_for_each(|source| {
-                scan.run(source, Bound::Unbounded, std::iter::empty(), |item| {
-                    add(source, item, &ignored);
-                    Ok(())
-                })
+        let outcome = sources.iter().map(Box::as_ref).try_for_each(|source| match &mut results {
+            Some(results) => {
+                record(&scan, source, results, &plan(args, &engine, source, selection.as_ref()), &watch)?;
+                replay(&scan, source, results, args.new, |item| add(source, item))
+            }
+            None => scan.run(source, &Remaining::new(KeyRange::ALL), std::iter::empty(), |item| {
+                add(source, item);
+                Ok(())
             }),
-        };
+        });
         progress.ended.store(true, Relaxed);
         outcome
     });
     drop(watch);
     outcome?;
 
-    output::write(&report, args.format)?;
+    let report = collector.finish();
+    args.output.write(&report)?;
     eprintln!(
         "{}, {} read in {:.1} s: {}",
         counted(progress.files.load(Relaxed)),
         HumanBytes(progress.bytes.load(Relaxed)),
         started.elapsed().as_secs_f64(),
-        output::verdict(&report, known_before),
+        output::summary(&report),
     );
-    Ok(output::exit_code(&report))
+    Ok(args.output.exit_code(&report))
 }
 
-/// Each repository on its own.
-fn histories(scan: &Scan<'_>, sources: &[Source], add: &mut impl FnMut(&Source, Item, &Ignored)) -> anyhow::Result<()> {
-    let (mut all, mut repositories) = (Repositories::default(), Vec::new());
-    for source in sources {
-        let Source::Folder(folder, _) = source else { anyhow::bail!("--history needs folders with git repositories") };
-        repositories.extend(all.of(folder)?);
-    }
-    let is_one = repositories.len() == 1;
-    for repository in repositories {
-        let items = match history::scan(scan, &repository) {
-            // One that git cannot read does not keep the others from being scanned.
-            Err(error) if !is_one => vec![Item { skipped: Some(error.to_string()), ..Item::new(Key::default()) }],
-            items => items?,
-        };
-        let source = Source::Folder(repository.clone(), Filter::new(&repository, &[], false, None)?);
-        let ignored = output::read_ignore(scan.key.clone(), Some(&repository))?;
-        items.into_iter().for_each(|item| add(&source, item, &ignored));
-    }
-    Ok(())
+/// One source for all repositories, and their number.
+fn open_history(
+    args: &ScanArgs,
+    paths: &[PathBuf],
+    selection: Selection,
+    default_rules_file: Option<PathBuf>,
+) -> anyhow::Result<(Vec<Box<dyn Source>>, usize)> {
+    let options = HistoryOptions {
+        selection,
+        exclude: args.source.exclude.clone(),
+        repository_rules: !args.source.rules.is_explicit(),
+        default_rules_file,
+        obey_marks: !args.source.ignore_gitleaks_allow,
+    };
+    let repositories = history::pin(paths, &options)?;
+    let count = repositories.len();
+    Ok((vec![Box::new(History::new(repositories, options)?)], count))
 }
 
-/// Each folder on its own, then all single files together.
-fn sources(args: &ScanArgs) -> anyhow::Result<Vec<Source>> {
+/// One source for each folder or bucket, followed by one for all individual files.
+fn open_files(args: &ScanArgs, paths: &[PathBuf], rules_file: Option<&Path>) -> anyhow::Result<Vec<Box<dyn Source>>> {
+    let mut options = Options {
+        exclude: args.source.exclude.clone(),
+        gitignore: args.source.gitignore,
+        results: args.results.clone(),
+        access: args.source.access(),
+        ..Options::default()
+    };
+    args.output.own_files().chain(rules_file).for_each(|file| options.own_files.add(file));
     let mut sources = Vec::new();
     let mut files = Vec::new();
-    for path in &args.paths {
+    for path in paths {
         if path.as_os_str() == "-" {
             files.push("/dev/stdin".into());
-            continue;
-        }
-        if let Some(address) = Address::parse(path) {
-            anyhow::ensure!(!args.gitignore, "--gitignore is for folders, and {address} is a bucket");
-            let objects = Objects::open(&address, &args.endpoint.access(), &args.exclude, args.results.as_deref())?;
-            sources.push(Source::Bucket(Box::new(objects)));
-            continue;
-        }
-        let is_address = path.to_string_lossy().contains("://");
-        anyhow::ensure!(!is_address, "{}: write s3://BUCKET/PATH, and with --endpoint which store", path.display());
-        let metadata = std::fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
-        if metadata.is_dir() {
-            let filter =
-                Filter::new(path, &args.exclude, args.gitignore, args.results.as_deref()).context("--exclude")?;
-            sources.push(Source::Folder(path.clone(), filter));
+        } else if Remote::parse(path).is_some()
+            || path.metadata().with_context(|| format!("cannot read {}", path.display()))?.is_dir()
+        {
+            sources.push(source::open(path, &options)?);
         } else {
             files.push(path.clone());
         }
     }
     if !files.is_empty() {
-        sources.push(Source::files(&files));
+        sources.push(Box::new(Files::new(&files, &options)));
     }
     Ok(sources)
 }
 
-/// What decides the results: where the files are, and every option and rule that has a say in what is found.
-fn plan(args: &ScanArgs, engine: &Engine) -> anyhow::Result<Plan> {
-    let whole = |path: &PathBuf| match Address::parse(path) {
-        Some(address) => Ok(address.to_path()),
-        None => path.canonicalize(),
-    };
-    let folder = args.paths.first().map(whole).transpose()?.unwrap_or_default();
-    let options = (env!("CARGO_PKG_VERSION"), &args.exclude, args.gitignore, args.ignore_gitleaks_allow);
-    Ok(Plan::new(folder.as_os_str().as_bytes(), &format!("{options:?} {}", engine.rules().json)))
+/// The source, and every option and rule that affects the findings.
+fn plan(args: &ScanArgs, engine: &Engine, source: &dyn Source, selection: Option<&Selection>) -> Plan {
+    let SourceArgs { exclude, gitignore, ignore_gitleaks_allow, max_archive_depth, .. } = &args.source;
+    // Of the selections, only log options can change how a commit is compared with its parents.
+    let log_options = selection.filter(|selection| matches!(selection, Selection::LogOptions(_)));
+    let options = (exclude, gitignore, ignore_gitleaks_allow, max_archive_depth, source.rule_prefix(), log_options);
+    let policy = format!("{} {options:?} {}", env!("CARGO_PKG_VERSION"), engine.rules().json);
+    Plan::new(source.name(), &policy, source.snapshot())
 }
 
-/// Scans into the results folder, from where an interrupted scan stopped.
-fn record(scan: &Scan<'_>, source: &Source, results: &mut Results, plan: &Plan, watch: &Watch) -> anyhow::Result<()> {
-    let from = results.begin(plan)?;
-    if let Bound::Excluded(last) = &from {
+/// Scans into the results, and resumes an interrupted scan.
+fn record(
+    scan: &Scan<'_>,
+    source: &dyn Source,
+    results: &mut Results,
+    plan: &Plan,
+    watch: &Watch,
+) -> anyhow::Result<()> {
+    let start = results.begin(plan)?;
+    if let Bound::Excluded(last) = &start {
         watch.print(&format!("Resuming after {}", display::plain(&display::path(&source.display_key(last).0))));
     }
-    let earlier = results.earlier(plan)?.map_while(Result::ok);
+    let earlier = results.earlier(plan)?;
     let mut recorder = Recorder::new(results);
-    scan.run(source, from, earlier, |item| recorder.push(item))?;
+    let scan = Scan { keep_text: false, keep_context: false, ..*scan };
+    scan.run(source, &Remaining::new(KeyRange { start, end: None }), earlier, |item| recorder.push(item))?;
     Ok(recorder.finish()?)
 }
 
-/// Reads the results of the newest run; with `--new` without what the run before it had found.
+/// Reads the items of the newest run. `only_new` omits the findings of the run before it.
 fn replay(
     scan: &Scan<'_>,
-    source: &Source,
+    source: &dyn Source,
     results: &Results,
-    args: &ScanArgs,
+    only_new: bool,
     mut add: impl FnMut(Item),
 ) -> anyhow::Result<()> {
     let (newest, before) = results.newest()?;
     let mut before = before.peekable();
-    let mut scanner = scan.engine.scanner();
+    let mut scratch = Scratch::default();
     for item in newest {
         let mut item = item?;
-        if args.new && !item.found.is_empty() {
+        if only_new && item.count_findings() > 0 {
             while before.next_if(|old| old.as_ref().is_ok_and(|old| old.key < item.key)).is_some() {}
             if let Some(old) = before.next_if(|old| old.as_ref().is_ok_and(|old| old.key == item.key)) {
                 item.forget(&old?);
             }
         }
-        if args.show_secrets && !item.found.is_empty() {
-            scan.reveal(&mut scanner, source, &mut item);
+        if (scan.keep_text || scan.keep_context) && item.count_findings() > 0 {
+            scan.reveal(&mut scratch, source, &mut item);
         }
         add(item);
     }

@@ -1,6 +1,6 @@
 //! What a run has found so far: the pages that the shards' cursors reach.
 
-use super::{ClusterError, Mission};
+use super::{ClusterError, ScanSpec};
 use crate::item::{Item, Key};
 use crate::mutants::{self, Mutant};
 use crate::page::PageName;
@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 /// How far a run is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct RunProgress {
     pub ended: bool,
-    /// Parts that are not finished.
+    /// The number of unfinished shards.
     pub open: u64,
 }
 
@@ -20,12 +20,12 @@ pub struct Standing {
 pub async fn read(
     client: &Client,
     run: &str,
-    mission: &Mission,
-) -> Result<(Standing, impl Iterator<Item = Result<Item, StoreError>> + use<>), ClusterError> {
-    // Asked first: an ended run has its last cursors.
+    spec: &ScanSpec,
+) -> Result<(RunProgress, impl Iterator<Item = Result<Item, StoreError>> + use<>), ClusterError> {
+    // Read first: if the run has ended, the cursors below are final.
     let info = client.get_run(run, Consistency::Linearizable).await?.value;
-    let standing = Standing { ended: info.status == RunStatus::Done, open: info.counts.active + info.counts.parked };
-    let store = mission.store(run)?;
+    let progress = RunProgress { ended: info.status == RunStatus::Done, open: info.counts.active + info.counts.parked };
+    let store = spec.store(run)?;
     let mut seen = BTreeSet::<PageName>::new();
     let mut pages = BTreeSet::<(Key, PageName)>::new();
     let mut after = None;
@@ -49,5 +49,5 @@ pub async fn read(
             pages.insert((store.header(&name)?.first, name));
         }
     }
-    Ok((standing, store.items(pages.into_iter().map(|(_, name)| name).collect())))
+    Ok((progress, store.items(pages.into_iter().map(|(_, name)| name).collect())))
 }

@@ -1,43 +1,37 @@
-//! A worker: takes a part under a lease, scans it, commits page by page, gives away what others could do, takes the next.
+//! A worker: leases a shard, scans it, commits page by page, and splits it when other workers need work.
 
-use super::{ClusterError, Mission};
-use crate::bucket::BucketError;
-use crate::engine::Engine;
+use super::{ClusterError, ScanSpec, planted};
 use crate::item::{Item, Key};
-use crate::mutants::{self, Mutant};
-use crate::page::{Cursor, Durable, Open, Page, PageName, SealError};
-use crate::scan::{Limit, Own, Progress, Scan};
-use crate::source::Source;
+use crate::page::{Cursor, Open, Page, PageName, SealError};
+use crate::rules::Rules;
+use crate::scan::{Limit, Progress, Remaining, Scan};
+use crate::source::{KeyRange, Source, SourceError};
 use crate::store::PageStore;
 use gossip_client::{Client, Consistency, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId, ShardStatus};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
-/// How long results may wait for their page to fill: what the death of a worker can cost. At most a quarter of the lease.
-const LONGEST_PAGE: Duration = Duration::from_secs(2);
-/// Between two tries of a call whose outcome is unknown.
-const PAUSE: Duration = Duration::from_millis(200);
+/// How long results may stay uncommitted, which bounds the work that a crash loses. At most a quarter of the lease.
+const MAX_PAGE_AGE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// A worker's identity and settings.
 #[derive(Debug)]
 pub struct Worker {
-    /// Names this process; no two have the same one.
+    /// Unique to this process.
     pub name: String,
-    /// None: as many as suit the source.
+    /// `None` selects the source's default.
     pub threads: Option<usize>,
     /// How long a shard stays blocked after its worker dies.
     pub lease: Duration,
-    /// How fast it may read.
     pub limit: Option<Limit>,
 }
 
-/// Why a worker puts a part down.
+/// Why a worker stops scanning a shard early.
 enum Stop {
-    /// The lease is lost. Uncommitted results do not count.
-    Lost,
-    /// All that is left was given away.
-    End,
+    /// Uncommitted results are discarded.
+    LeaseLost,
     Failed(ClusterError),
 }
 
@@ -47,8 +41,8 @@ impl From<ClusterError> for Stop {
     }
 }
 
-impl From<BucketError> for Stop {
-    fn from(error: BucketError) -> Self {
+impl From<SourceError> for Stop {
+    fn from(error: SourceError) -> Self {
         Self::Failed(error.into())
     }
 }
@@ -59,7 +53,7 @@ impl From<SealError> for Stop {
     }
 }
 
-/// Works on a run until it has ended. Blocks; `runtime` must run on threads of its own.
+/// Works on a run until it ends. This blocks, so `runtime` must have its own threads.
 pub fn work(
     runtime: &Handle,
     client: &Client,
@@ -67,143 +61,113 @@ pub fn work(
     worker: &Worker,
     progress: &Progress,
 ) -> Result<(), ClusterError> {
-    // A guard that is dropped gives its lease back on this runtime.
+    // A dropped guard releases its lease on this runtime.
     let _entered = runtime.enter();
-    let mission = runtime.block_on(Mission::of(client, run))?;
-    let engine = Engine::new(mission.rules(run)?, mission.obey_marks)?;
-    let (source, store, key) = (mission.source()?, mission.store(run)?, mission.key(run)?);
-    let own = Own::default();
+    let spec = runtime.block_on(ScanSpec::of(client, run))?;
+    let engine = spec.engine(run)?;
+    let source = spec.source(run)?;
+    let store = spec.store(run)?;
     let scan = Scan {
         engine: &engine,
-        own: &own,
-        key: &key,
+        key: &spec.key(run)?,
         keep_text: false,
+        keep_context: false,
+        archive_depth: spec.archive_depth,
         threads: worker.threads.unwrap_or_else(|| source.threads()),
         limit: worker.limit.as_ref(),
         progress,
     };
     let options = LeaseOptions::lease(worker.lease);
     while let Some(guard) = runtime.block_on(LeaseGuard::next(client, run, &worker.name, options))? {
-        let longest_page = LONGEST_PAGE.min(worker.lease / 4);
-        let part = Part::new(runtime, client, &guard, &store, &source, &engine, longest_page);
-        match part.scan(&scan) {
-            Ok(()) | Err(Stop::Lost | Stop::End) => {}
-            Err(Stop::Failed(error)) => {
-                // So that another worker need not wait for the lease to end.
-                _ = runtime.block_on(guard.release());
-                return Err(error);
-            }
+        let cursor = resume_cursor(&guard);
+        let range = planted::resume_range(unscanned_range(&guard, cursor.as_ref()), source.as_ref(), engine.rules());
+        let shard = ShardScan {
+            runtime,
+            client,
+            guard: &guard,
+            store: &store,
+            source: source.as_ref(),
+            rules: engine.rules(),
+            remaining: &Remaining::new(range),
+            page: planted::first_page(&guard.range().start, cursor.is_some())?,
+            cursor,
+            page_started: Instant::now(),
+            max_page_age: MAX_PAGE_AGE.min(worker.lease / 4),
+        };
+        if let Err(Stop::Failed(error)) = shard.run(&scan) {
+            // Another worker can then take the shard without waiting for the lease to expire.
+            _ = runtime.block_on(guard.release());
+            return Err(error);
         }
     }
     Ok(())
 }
 
-/// A part of the source under a lease.
-struct Part<'a> {
+fn resume_cursor(guard: &LeaseGuard) -> Option<Cursor> {
+    let cursor = guard.grant().cursor.as_ref()?;
+    let page = PageName::parse(std::str::from_utf8(&cursor.token).ok()?)?;
+    Some(Cursor { key: Key(cursor.key.clone()), page })
+}
+
+fn unscanned_range(guard: &LeaseGuard, cursor: Option<&Cursor>) -> KeyRange {
+    let range = guard.range();
+    let start = match cursor {
+        Some(cursor) => Bound::Excluded(cursor.key.clone()),
+        None if range.start.is_empty() => Bound::Unbounded,
+        None => Bound::Included(Key(range.start.clone())),
+    };
+    KeyRange { start, end: (!range.end.is_empty()).then(|| Key(range.end.clone())) }
+}
+
+/// The scan of one leased shard.
+struct ShardScan<'a> {
     runtime: &'a Handle,
     client: &'a Client,
     guard: &'a LeaseGuard,
     store: &'a PageStore,
-    source: &'a Source,
-    engine: &'a Engine,
-    /// The newest page that counts.
+    source: &'a dyn Source,
+    rules: &'a Rules,
+    remaining: &'a Remaining,
+    /// The last committed page.
     cursor: Option<Cursor>,
-    /// The first key that is not ours, any more or ever.
-    end: Option<Key>,
     page: Page<Open>,
-    since: Instant,
-    longest_page: Duration,
+    page_started: Instant,
+    max_page_age: Duration,
 }
 
-impl<'a> Part<'a> {
-    fn new(
-        runtime: &'a Handle,
-        client: &'a Client,
-        guard: &'a LeaseGuard,
-        store: &'a PageStore,
-        source: &'a Source,
-        engine: &'a Engine,
-        longest_page: Duration,
-    ) -> Self {
-        let end = Some(guard.range().end.clone()).filter(|end| !end.is_empty()).map(Key);
-        let cursor = guard.grant().cursor.as_ref().and_then(|cursor| {
-            let page = PageName::parse(std::str::from_utf8(&cursor.token).ok()?)?;
-            Some(Cursor { key: Key(cursor.key.clone()), page })
-        });
-        let (page, since) = (Page::new(), Instant::now());
-        Self { runtime, client, guard, store, source, engine, cursor, end, page, since, longest_page }
+impl ShardScan<'_> {
+    fn run(mut self, scan: &Scan<'_>) -> Result<(), Stop> {
+        scan.run(self.source, self.remaining, std::iter::empty(), |item| self.push(item))?;
+        self.commit()?;
+        self.retry(|op| self.guard.complete(op, None))
     }
 
-    fn scan(mut self, scan: &Scan<'_>) -> Result<(), Stop> {
-        let start = &self.guard.range().start;
-        let mut from = match &self.cursor {
-            Some(cursor) => Bound::Excluded(cursor.key.clone()),
-            None if start.is_empty() => Bound::Unbounded,
-            None => Bound::Included(Key(start.clone())),
-        };
-        let source = self.source;
-        if mutants::is(Mutant::ScanResumesOneKeyLate) && self.cursor.is_some() {
-            let next = source.list(self.engine.rules(), from.clone()).next();
-            from = next.and_then(Result::ok).map_or(from, |next| Bound::Excluded(next.key));
-        }
-        if self.cursor.is_none() {
-            for item in mutants::kept(start) {
-                self.page.push(item).map_err(SealError::from)?;
-            }
-        }
-        let scanned = scan.run(source, from, std::iter::empty(), |item| self.take(item));
-        match scanned {
-            Ok(()) | Err(Stop::End) => self.commit()?,
-            Err(stop) => return Err(stop),
-        }
-        self.settle(|op| self.guard.complete(op, None))
-    }
-
-    fn take(&mut self, item: Item) -> Result<(), Stop> {
-        if self.end.as_ref().is_some_and(|end| item.key >= *end) {
-            return Err(Stop::End);
-        }
+    fn push(&mut self, item: Item) -> Result<(), Stop> {
         self.page.push(item).map_err(SealError::from)?;
-        if self.page.is_full() || self.since.elapsed() >= self.longest_page {
+        if self.page.is_full() || self.page_started.elapsed() >= self.max_page_age {
             self.commit()?;
-            self.share()?;
-            self.since = Instant::now();
+            self.split_if_needed()?;
+            self.page_started = Instant::now();
         }
         Ok(())
     }
 
-    /// Makes the page durable, then makes it count. The types allow no other order.
+    /// Stores the page, then checkpoints it.
     fn commit(&mut self) -> Result<(), Stop> {
         let page = std::mem::take(&mut self.page);
         let Some(sealed) = page.seal(self.guard.run(), self.cursor.as_ref())? else { return Ok(()) };
-        let mut owed = None;
-        let put = |name: &PageName, content: &[u8]| {
-            if mutants::is(Mutant::ScanCheckpointBeforeStore) {
-                owed = Some((name.clone(), content.to_vec()));
-                return Ok(Durable);
-            }
-            self.store.put(name, content)
-        };
-        let stored = sealed.store(put).map_err(super::failed(self.store.place()))?;
-        let cursor = stored.cursor();
-        let checkpoint =
-            gossip_client::Cursor { key: cursor.key.0.clone(), token: cursor.page.as_str().as_bytes().to_vec() };
-        let committed = self.settle(|op| self.guard.checkpoint(op, checkpoint.clone()));
-        if committed.is_err() && mutants::is(Mutant::ScanKeepsRefusedPage) {
-            mutants::keep(self.store.get(&cursor.page).map_or(Vec::new(), |page| page.items));
-        }
-        committed?;
-        if let Some((name, content)) = owed {
-            // Long enough for a worker to die meanwhile.
-            std::thread::sleep(self.longest_page);
-            self.store.put(&name, &content).map_err(super::failed(self.store.place()))?;
-        }
+        let store = planted::PageWriter::new(self.store, self.max_page_age);
+        let stored =
+            sealed.store(|name, content| store.put(name, content)).map_err(super::failed(self.store.place()))?;
+        let Cursor { key, page } = stored.cursor();
+        let checkpoint = gossip_client::Cursor { key: key.0.clone(), token: page.as_str().into() };
+        store.observe(page, self.retry(|op| self.guard.checkpoint(op, checkpoint.clone())))?;
         self.cursor = Some(stored.committed().into_cursor());
         Ok(())
     }
 
     /// Splits off half of the remaining work if no shard is free, so that the next worker finds some.
-    fn share(&mut self) -> Result<(), Stop> {
+    fn split_if_needed(&mut self) -> Result<(), Stop> {
         let listed = self.runtime.block_on(self.client.list_shards(
             self.guard.run(),
             Some(ShardStatus::Active),
@@ -211,35 +175,37 @@ impl<'a> Part<'a> {
             0,
             Consistency::Stale,
         ));
-        // Sharing is a favour: without an answer the work goes on.
+        // Splitting is optional, so the scan continues without a response.
         let Ok(listed) = listed else { return Ok(()) };
         let held = |deadline: u64| deadline > listed.lease_clock_ms;
         if listed.value.items.iter().any(|shard| !shard.lease.as_ref().is_some_and(|lease| held(lease.deadline_ms))) {
             return Ok(());
         }
-        let Some(cursor) = &self.cursor else { return Ok(()) };
-        let from = Bound::Excluded(cursor.key.clone());
-        let Some(cut) = self.source.middle(self.engine.rules(), from, self.end.as_ref()) else { return Ok(()) };
-        match self.settle(|op| self.guard.split_residual(op, cut.0.clone())) {
-            Ok(_) => self.end = Some(cut),
+        // Held until the outcome is known, so that no thread starts an entry that is given away.
+        let mut remaining = self.remaining.lock();
+        let Some(cut) = self.source.split_point(self.rules, &remaining).filter(|cut| remaining.contains(cut)) else {
+            return Ok(());
+        };
+        match self.retry(|op| self.guard.split_residual(op, cut.0.clone())) {
+            Ok(_) => remaining.end = Some(cut),
             Err(Stop::Failed(ClusterError::Service(error))) if error.definite => {}
             Err(stop) => return Err(stop),
         }
         Ok(())
     }
 
-    /// Calls until the outcome is known, under one op id: it takes place once.
-    fn settle<T, F>(&self, call: impl Fn(OpId) -> F) -> Result<T, Stop>
+    /// Retries a request with one operation id until its outcome is known, so that it takes effect at most once.
+    fn retry<T, F>(&self, request: impl Fn(OpId) -> F) -> Result<T, Stop>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let op = self.client.op_id();
         loop {
-            match self.runtime.block_on(call(op)) {
-                Ok(answer) => return Ok(answer),
-                Err(error) if error.is_lease_lost() || error.reason == LEASE_LOST => return Err(Stop::Lost),
-                // The lease ends this.
-                Err(error) if error.is_passing() => std::thread::sleep(PAUSE),
+            match self.runtime.block_on(request(op)) {
+                Ok(response) => return Ok(response),
+                Err(error) if error.is_lease_lost() || error.reason == LEASE_LOST => return Err(Stop::LeaseLost),
+                // The loop ends at the latest when the lease expires.
+                Err(error) if error.is_passing() => std::thread::sleep(RETRY_DELAY),
                 Err(error) => return Err(Stop::Failed(error.into())),
             }
         }

@@ -1,4 +1,4 @@
-//! Text from files, made harmless for a terminal: what is there is shown, and nothing of it is obeyed.
+//! Formats scanned text for display. Control characters are escaped, so a terminal does not interpret them.
 
 use crate::item::{Found, Key};
 use serde::Serialize;
@@ -30,6 +30,25 @@ pub fn path(bytes: &[u8]) -> Cow<'_, str> {
 pub fn place<'a>(file: &'a Key, found: &Found) -> Cow<'a, str> {
     let outer = path(&file.0);
     found.member.as_ref().map_or(outer.clone(), |member| format!("{outer}!{member}").into())
+}
+
+/// A finding's file and position, and its commit if it has one.
+pub(super) fn location(file: &Key, found: &Found) -> String {
+    let mut text = place(file, found).into_owned();
+    if found.start_line > 0 {
+        _ = write!(text, ":{}:{}", found.start_line, found.start_column);
+    }
+    if let Some(commit) = &found.commit {
+        _ = write!(text, " in {:.12} ({}, {})", commit.id, commit.author, commit.date);
+    }
+    text
+}
+
+/// The length of `scheme://host` at the start of a name, or 0 for a local path.
+pub(super) fn origin_length(name: &[u8]) -> usize {
+    let scheme = name.iter().take_while(|byte| byte.is_ascii_alphanumeric() || **byte == b'+').count();
+    let rest = name[scheme..].strip_prefix(b"://").filter(|_| scheme > 0);
+    rest.map_or(0, |rest| scheme + 3 + memchr::memchr(b'/', rest).unwrap_or(rest.len()))
 }
 
 /// Text for a terminal, on one line.

@@ -1,50 +1,85 @@
-//! Findings that the user knows of: a baseline, which is an earlier report, and `.gitleaksignore`.
+//! Findings that the user has accepted: a baseline, which is an earlier report, and `.gitleaksignore`.
 
-use super::{HIDDEN, display};
-use crate::item::{Found, Item, Key, SecretId, SecretKey};
+use super::display;
+use crate::item::{Found, Key, REDACTED, SecretId, SecretKey};
 use crate::text;
 use serde::Deserialize;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::Path;
 
-/// Names a finding as gitleaks does: commit, where there is one, file, rule and line.
+/// Identifies a finding as gitleaks does: by commit, if there is one, file, rule and line.
 pub fn fingerprint(path: &str, found: &Found) -> String {
-    let place = format!("{path}:{}:{}", found.rule, found.start_line);
-    found.commit.as_ref().map_or(place.clone(), |commit| format!("{}:{place}", commit.id))
+    let commit = found.commit.as_ref().map_or(String::new(), |commit| format!("{}:", commit.id));
+    format!("{commit}{path}:{}:{}", found.rule, found.start_line)
 }
 
 #[derive(Debug)]
 pub struct Ignored {
     key: SecretKey,
-    fingerprints: HashSet<String>,
-    /// File, rule and secret: still known when the lines before it change.
-    secrets: HashSet<(String, String, SecretId)>,
+    /// By file, then by rule id.
+    entries: HashMap<String, HashMap<String, HashSet<(Scope, Identity)>>>,
 }
 
-/// What a baseline must say of a finding. Reports have more.
+/// The scans in which an entry applies.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Scope {
+    Anywhere,
+    Commit(String),
+    /// Findings that have no commit.
+    CurrentFiles,
+}
+
+/// What an entry knows about its secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Identity {
+    /// The secret itself, which may move to another line.
+    Secret(SecretId),
+    Redacted {
+        line: u64,
+        entropy: Option<u32>,
+        check: Option<u16>,
+    },
+}
+
+/// The fields of a report that a baseline uses.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Entry {
+struct BaselineEntry {
     #[serde(rename = "RuleID")]
     rule_id: String,
     file: String,
     start_line: u64,
     #[serde(default)]
     secret: String,
+    #[serde(default)]
+    commit: String,
+    #[serde(default)]
+    entropy: f32,
+    secret_check: Option<u16>,
+}
+
+/// Rounds an entropy for comparison. Zero means that the report does not have it.
+fn rounded(entropy: f32) -> Option<u32> {
+    (entropy > 0.0).then(|| (entropy * 1e4).round() as u32)
 }
 
 impl Ignored {
     pub fn new(key: SecretKey) -> Self {
-        Self { key, fingerprints: HashSet::new(), secrets: HashSet::new() }
+        Self { key, entries: HashMap::new() }
     }
 
-    /// Reads a report of gitleaks (JSON) or of this program (JSON lines).
+    fn insert(&mut self, file: &str, rule: &str, scope: Scope, identity: Identity) {
+        let file = file.strip_prefix("./").unwrap_or(file).to_owned();
+        self.entries.entry(file).or_default().entry(rule.to_owned()).or_default().insert((scope, identity));
+    }
+
+    /// Reads a report in the format `json` or `jsonl`, from gitleaks or this program.
     pub fn read_baseline(&mut self, path: &Path) -> io::Result<()> {
         let bytes = std::fs::read(path)?;
         let text = text::whole(&bytes)?;
         let text = text.trim();
-        let entries: Result<Vec<Entry>, _> = if text.starts_with('[') {
+        let entries: Result<Vec<BaselineEntry>, _> = if text.starts_with('[') {
             serde_json::from_str(text)
         } else {
             serde_json::Deserializer::from_str(text).into_iter().collect()
@@ -55,49 +90,65 @@ impl Ignored {
                 format!("is not a report from gitleaks (json) or gossip-scan (jsonl): {error}"),
             )
         })?;
-        for Entry { rule_id, file, start_line, secret } in entries {
-            if secret.is_empty() || secret == HIDDEN || secret.ends_with("...") {
-                self.fingerprints.insert(format!("{file}:{rule_id}:{start_line}"));
+        for BaselineEntry { rule_id, file, start_line, secret, commit, entropy, secret_check } in entries {
+            let is_redacted = secret.is_empty() || secret == REDACTED || secret.ends_with("...");
+            let identity = if is_redacted {
+                Identity::Redacted { line: start_line, entropy: rounded(entropy), check: secret_check }
             } else {
-                let id = self.key.id(&secret);
-                self.secrets.insert((file, rule_id, id));
+                Identity::Secret(self.key.id(&secret))
+            };
+            let scope = if is_redacted && !commit.is_empty() { Scope::CurrentFiles } else { Scope::Anywhere };
+            self.insert(&file, &rule_id, scope, identity);
+            if !commit.is_empty() {
+                self.insert(&file, &rule_id, Scope::Commit(commit), identity);
             }
         }
         Ok(())
     }
 
-    /// Reads a `.gitleaksignore`: one fingerprint a line. Returns the lines that are none.
-    pub fn read_ignore(&mut self, path: &Path) -> io::Result<Vec<String>> {
-        self.read_ignore_text(&std::fs::read(path)?)
-    }
-
-    /// The same from the content of such a file.
-    pub fn read_ignore_text(&mut self, bytes: &[u8]) -> io::Result<Vec<String>> {
-        let mut odd = Vec::new();
-        for line in text::whole(bytes)?.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
-        {
+    /// Reads a `.gitleaksignore`, which has one fingerprint on each line. Returns the lines that are invalid.
+    pub fn read_ignore_list(&mut self, text: &str) -> Vec<String> {
+        let mut invalid = Vec::new();
+        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let mut parts = line.rsplitn(3, ':');
-            let (number, rule, file) = (parts.next(), parts.next(), parts.next());
-            match (number.map(str::parse::<u64>), rule, file) {
-                (Some(Ok(number)), Some(rule), Some(file)) => {
-                    self.fingerprints.insert(format!("{}:{rule}:{number}", file.replace('\\', "/")));
-                }
-                _ => odd.push(line.to_owned()),
-            }
+            let (Some(Ok(number)), Some(rule), Some(file)) = (parts.next().map(str::parse), parts.next(), parts.next())
+            else {
+                invalid.push(line.to_owned());
+                continue;
+            };
+            let is_commit = |id: &str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+            let (scope, file) = match file.split_once(':') {
+                Some((commit, file)) if is_commit(commit) => (Scope::Commit(commit.to_owned()), file),
+                _ => (Scope::Anywhere, file),
+            };
+            let identity = Identity::Redacted { line: number, entropy: None, check: None };
+            self.insert(&file.replace('\\', "/"), rule, scope, identity);
         }
-        Ok(odd)
+        invalid
     }
 
-    /// Takes known findings out of an item whose file has this name in reports. Returns how many they were.
-    pub fn remove(&self, name: &Key, item: &mut Item) -> usize {
-        let before = item.found.len();
-        item.found.retain(|found| {
-            let path = display::place(name, found);
-            !self.fingerprints.contains(&format!("{path}:{}:{}", found.rule, found.start_line))
-                && !self.fingerprints.contains(&fingerprint(&path, found))
-                && (self.secrets.is_empty()
-                    || !self.secrets.contains(&(path.to_string(), found.rule.clone(), found.secret)))
-        });
-        before - item.found.len()
+    pub(super) fn rule_ids(&self) -> BTreeSet<&str> {
+        self.entries.values().flat_map(HashMap::keys).map(String::as_str).collect()
+    }
+
+    /// Whether a finding in the file `name` is accepted under its rule id or one of the `aliases`.
+    ///
+    /// `by_commit` considers only entries that name the finding's commit, for a `name` that is ambiguous without it.
+    pub(super) fn contains(&self, name: &Key, found: &Found, aliases: &[String], by_commit: bool) -> bool {
+        let Some(rules) = self.entries.get(display::place(name, found).as_ref()) else { return false };
+        let own = found.commit.as_ref().map_or(Scope::CurrentFiles, |commit| Scope::Commit(commit.id.clone()));
+        let scopes = [own, Scope::Anywhere];
+        let redacted = |entropy, check| Identity::Redacted { line: found.start_line, entropy, check };
+        let entropy = rounded(found.entropy as f32);
+        let identities = [
+            Identity::Secret(found.secret),
+            redacted(None, None),
+            redacted(entropy, None),
+            redacted(entropy, found.check),
+        ];
+        std::iter::once(&found.rule).chain(aliases).filter_map(|id| rules.get(id)).any(|entries| {
+            let has = |scope: &Scope| identities.iter().any(|identity| entries.contains(&(scope.clone(), *identity)));
+            scopes[..if by_commit { 1 } else { 2 }].iter().any(has)
+        })
     }
 }

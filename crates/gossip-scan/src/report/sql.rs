@@ -1,7 +1,7 @@
 //! The report as SQL text for `sqlite3` and `psql`, so that the scanner needs no database driver.
 //!
-//! Each finding has an id made of its place. What is there already stays as it is, so a report can be sent again, and a later
-//! one adds what is new.
+//! A finding's id derives from its location and its secret's checksum. Existing rows are never changed, so loading a
+//! report twice is safe.
 
 use super::{Report, display};
 use crate::item::{Found, Key, hex};
@@ -29,6 +29,14 @@ CREATE TABLE IF NOT EXISTS gossip_not_scanned (
   id TEXT PRIMARY KEY, added_at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP,
   file TEXT NOT NULL, reason TEXT NOT NULL);
 ";
+
+/// Skips findings that an earlier release loaded. Its ids, in column 18, did not cover the secret.
+const UNLESS_LOADED: (&str, &str) = (
+    "SELECT column1,column2,column3,column4,column5,column6,column7,column8,column9,column10,column11,column12,\
+     column13,column14,column15,column16,column17 FROM (",
+    ") AS incoming WHERE NOT EXISTS\n\
+     (SELECT 1 FROM gossip_findings WHERE id = incoming.column18 AND abs(entropy - incoming.column10) < 1e-9)",
+);
 
 impl Dialect {
     /// Makes the program stop at the first error, and say nothing else.
@@ -72,6 +80,8 @@ struct Rows<'a> {
     dialect: Dialect,
     /// With its columns.
     table: &'static str,
+    /// The text before and after the list of rows.
+    around: (&'static str, &'static str),
     written: usize,
 }
 
@@ -79,7 +89,7 @@ impl Rows<'_> {
     fn push(&mut self, values: &[Value<'_>]) -> io::Result<()> {
         if self.written.is_multiple_of(ROWS) {
             self.end()?;
-            write!(self.out, "INSERT INTO {} VALUES\n(", self.table)?;
+            write!(self.out, "INSERT INTO {} {}VALUES\n(", self.table, self.around.0)?;
         } else {
             self.out.write_all(b",\n(")?;
         }
@@ -99,7 +109,7 @@ impl Rows<'_> {
     }
 
     fn end(&mut self) -> io::Result<()> {
-        if self.written > 0 { self.out.write_all(b"\nON CONFLICT (id) DO NOTHING;\n") } else { Ok(()) }
+        if self.written > 0 { writeln!(self.out, "{}\nON CONFLICT (id) DO NOTHING;", self.around.1) } else { Ok(()) }
     }
 }
 
@@ -108,12 +118,16 @@ impl Report {
         write!(out, "{}{TABLES}", dialect.head())?;
         let table = "gossip_findings (id,file,start_line,end_line,start_column,end_column,rule,description,tags,entropy,\
                      secret,matched,commit_id,author,email,commit_date,message)";
-        let mut rows = Rows { out, dialect, table, written: 0 };
+        let mut rows = Rows { out, dialect, table, around: UNLESS_LOADED, written: 0 };
         let mut ids = HashSet::new();
         for (file, found) in self.findings() {
             let file = self.whole(file);
             let record = self.record(&file, found);
-            let id = id(&file, found, &mut ids);
+            let location = location_id(&file, found, &mut ids);
+            let id = found.check.map_or(location.to_vec(), |check| {
+                let secret = format!("{check} {}", found.entropy as f32);
+                Sha256::new().chain_update(location).chain_update(secret).finalize()[..16].to_vec()
+            });
             let commit = |text| Value::Nullable(found.commit.as_ref().map(|_| text));
             let secret = |text| Value::Nullable(found.text.as_ref().map(|_| text));
             rows.push(&[
@@ -134,10 +148,12 @@ impl Report {
                 commit(record.email),
                 commit(record.date),
                 commit(record.message),
+                Value::Text(&hex(&location)),
             ])?;
         }
         rows.end()?;
-        let mut rows = Rows { out, dialect, table: "gossip_not_scanned (id,file,reason)", written: 0 };
+        let mut rows =
+            Rows { out, dialect, table: "gossip_not_scanned (id,file,reason)", around: ("", ""), written: 0 };
         for (file, reason) in self.skipped() {
             let file = self.whole(file);
             let id = hex(&Sha256::new().chain_update(&file.0).chain_update([0]).chain_update(reason).finalize()[..16]);
@@ -149,7 +165,7 @@ impl Report {
 
     /// A path that means the same wherever the report was made.
     fn whole(&self, file: &Key) -> Key {
-        if file.0.starts_with(b"/") || file.0.starts_with(b"s3://") {
+        if file.0.starts_with(b"/") || is_url(&file.0) {
             return file.clone();
         }
         let (mut root, mut file) = (self.root.as_slice(), file.0.as_slice());
@@ -161,8 +177,14 @@ impl Report {
     }
 }
 
-/// Names a finding by its place. Several at one place are told apart by their order.
-fn id(file: &Key, found: &Found, ids: &mut HashSet<[u8; 16]>) -> [u8; 16] {
+/// Whether a name starts with `scheme://` or `user@host:`.
+fn is_url(name: &[u8]) -> bool {
+    let first = name.split(|byte| *byte == b'/').next().unwrap_or_default();
+    display::origin_length(name) > 0 || (first.contains(&b'@') && first.contains(&b':'))
+}
+
+/// Identifies a finding by its location. Several at one location are numbered.
+fn location_id(file: &Key, found: &Found, ids: &mut HashSet<[u8; 16]>) -> [u8; 16] {
     let commit = found.commit.as_ref().map_or("", |commit| commit.id.as_str());
     let member = found.member.as_deref().unwrap_or_default();
     let mut hash = Sha256::new().chain_update(&file.0);

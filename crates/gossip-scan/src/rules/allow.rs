@@ -24,12 +24,32 @@ enum Target {
     Line,
 }
 
-/// Where a text is.
+/// Where a text is located.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Place<'a> {
+    /// Relative to the scanned folder.
     pub path: &'a str,
-    /// In the history of a repository: the commit.
+    /// The scanned folder as gitleaks would prefix it. Paths in rules match with or without it.
+    pub prefix: &'a str,
     pub commit: Option<&'a str>,
+}
+
+impl<'a> Place<'a> {
+    pub fn file(path: &'a str) -> Self {
+        Self { path, ..Self::default() }
+    }
+
+    /// Whether a rule's path matches.
+    pub(crate) fn matches(self, regex: &Expression) -> bool {
+        regex.is_match(self.path) || (!self.prefix.is_empty() && regex.is_match(&[self.prefix, self.path].concat()))
+    }
+
+    /// Whether an allowlist's path matches. A match in the prefix alone does not count: it would hide the whole folder
+    /// that the user asked to scan.
+    fn is_allowed_by(self, regex: &Expression) -> bool {
+        let folder = self.prefix.trim_end_matches('/');
+        regex.is_match(self.path) || (self.matches(regex) && !regex.is_match(self.prefix) && !regex.is_match(folder))
+    }
 }
 
 /// A possible finding, as allow-lists see it.
@@ -108,14 +128,17 @@ impl Allowlist {
         }
     }
 
+    pub(super) fn names_commit(&self, id: &str) -> bool {
+        self.commits.iter().any(|commit| commit == id)
+    }
+
     fn allows_path(&self, place: Place<'_>) -> Option<bool> {
-        self.paths.as_ref().map(|paths| paths.is_match(place.path))
+        self.paths.as_ref().map(|paths| place.is_allowed_by(paths))
     }
 
     /// A file that lies in a folder has no commit, so a list that asks for one does not hold.
     fn allows_commit(&self, place: Place<'_>) -> Option<bool> {
-        (!self.commits.is_empty())
-            .then(|| place.commit.is_some_and(|id| self.commits.iter().any(|commit| commit == id)))
+        (!self.commits.is_empty()).then(|| place.commit.is_some_and(|id| self.names_commit(id)))
     }
 
     pub(crate) fn allows(&self, found: Candidate<'_>) -> bool {

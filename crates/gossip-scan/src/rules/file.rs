@@ -1,13 +1,15 @@
 //! A `gitleaks.toml` as it is written: keys in any case, allow-lists in the old and the new form, `[extend]`.
 
-use super::{RulesError, builtin};
+use super::{ReadFile, RulesError, builtin};
 use crate::text;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The built-in rules that are off unless the user asks for them.
 const OPTIONAL: &str = "optional.toml";
+/// Keys that cannot affect findings, and need no warning.
+const INFORMATIONAL_KEYS: [&str; 4] = ["title", "description", "minversion", "betterleaksminversion"];
 /// How many files may extend one another.
 const MOST_FILES: usize = 8;
 
@@ -31,12 +33,21 @@ struct Extend {
     use_default: bool,
     #[serde(default, rename = "disabledrules")]
     disabled_rules: Vec<String>,
+    #[serde(flatten)]
+    other: BTreeMap<String, toml::Value>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(super) struct Rule {
     #[serde(default)]
     pub(super) id: String,
+    #[serde(default)]
+    pub(super) aliases: Vec<String>,
+    /// For an alias that covers only some of this rule's secrets, a regex that matches those.
+    #[serde(default)]
+    alias_secrets: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) builtin: bool,
     #[serde(default)]
     pub(super) description: String,
     /// Where the provider describes this kind of secret.
@@ -84,6 +95,8 @@ pub(super) struct Allowlist {
     pub(super) stopwords: Vec<String>,
     #[serde(default, rename = "targetrules")]
     pub(super) target_rules: Vec<String>,
+    #[serde(flatten, skip_serializing)]
+    other: BTreeMap<String, toml::Value>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -94,6 +107,8 @@ pub(super) struct Required {
     pub(super) within_lines: Option<u64>,
     #[serde(rename = "withincolumns")]
     pub(super) within_columns: Option<u64>,
+    #[serde(flatten, skip_serializing)]
+    other: BTreeMap<String, toml::Value>,
 }
 
 /// All rules of a file and of those that it extends, in the order in which they are listed.
@@ -103,32 +118,43 @@ pub(super) struct Merged {
     pub(super) allowlists: Vec<Allowlist>,
     #[serde(skip)]
     pub(super) warnings: Vec<String>,
+    /// Keys that have no effect, and how often each occurs.
+    #[serde(skip)]
+    pub(super) unknown_keys: BTreeMap<String, usize>,
+    /// Ids that are disabled or modified, but match no rule.
+    #[serde(skip)]
+    pub(super) unknown_ids: BTreeSet<String>,
 }
 
 impl Merged {
-    pub(super) fn read(path: &Path) -> Result<Self, RulesError> {
-        Self::read_at(path, 1)
-    }
-
     /// The built-in rules. `optional`: also those that report more than secrets.
     pub(super) fn builtin(optional: bool) -> Result<Self, RulesError> {
         let mut all = Self::default();
         for (name, source) in builtin::FILES.iter().filter(|(name, _)| optional || *name != OPTIONAL) {
-            let mut one = Self::parse(Path::new(name), source, 1)?;
-            all.rules.append(&mut one.rules);
-            all.allowlists.append(&mut one.allowlists);
-            all.warnings.append(&mut one.warnings);
+            let mut one = Self::parse(Path::new(name), source, &|_| Err(std::io::ErrorKind::NotFound.into()), 1)?;
+            all.rules.extend(one.rules.drain(..).map(|rule| Rule { builtin: true, ..rule }));
+            all.absorb(one);
         }
         Ok(all)
     }
 
-    fn read_at(path: &Path, depth: usize) -> Result<Self, RulesError> {
-        let failed = |source| RulesError::Read { path: path.to_owned(), source };
-        let bytes = std::fs::read(path).map_err(failed)?;
-        Self::parse(path, &text::whole(&bytes).map_err(failed)?, depth)
+    /// Takes everything but the rules from another file.
+    fn absorb(&mut self, other: Self) {
+        self.allowlists.extend(other.allowlists);
+        self.warnings.extend(other.warnings);
+        self.unknown_ids.extend(other.unknown_ids);
+        for (key, count) in other.unknown_keys {
+            *self.unknown_keys.entry(key).or_default() += count;
+        }
     }
 
-    pub(super) fn parse(path: &Path, source: &str, depth: usize) -> Result<Self, RulesError> {
+    pub(super) fn read(path: &Path, read: ReadFile<'_>, depth: usize) -> Result<Self, RulesError> {
+        let failed = |source| RulesError::Read { path: path.to_owned(), source };
+        let bytes = read(path).map_err(failed)?;
+        Self::parse(path, &text::whole(&bytes).map_err(failed)?, read, depth)
+    }
+
+    pub(super) fn parse(path: &Path, source: &str, read: ReadFile<'_>, depth: usize) -> Result<Self, RulesError> {
         let invalid = |reason: String| RulesError::File { path: path.to_owned(), reason };
         let table: toml::Table = source.parse().map_err(|error| invalid(words(&error, source)))?;
         let config = lower_case_keys(toml::Value::Table(table));
@@ -138,10 +164,9 @@ impl Merged {
             return Err(invalid("has both [allowlist], the old form, and [[allowlists]]: keep one".into()));
         }
         config.allowlists.extend(config.allowlist.take());
-        for known in ["title", "description", "minversion"] {
-            config.other.remove(known);
-        }
-        merged.unknown(path, "", &config.other);
+        merged.note_unknown(&config.other);
+        merged.note_unknown(&config.extend.other);
+        config.allowlists.iter().for_each(|list| merged.note_unknown(&list.other));
         for mut rule in config.rules {
             if rule.id.trim().is_empty() {
                 let hint = rule.regex.as_ref().or(rule.path.as_ref()).unwrap_or(&rule.description);
@@ -152,10 +177,12 @@ impl Merged {
                 return Err(invalid(format!("rule {id:?} has both allowlist, the old form, and allowlists: keep one")));
             }
             rule.allowlists.extend(rule.allowlist.take());
-            merged.unknown(path, &format!("rule {:?}: ", rule.id), &rule.other);
+            merged.note_unknown(&rule.other);
+            rule.allowlists.iter().for_each(|list| merged.note_unknown(&list.other));
+            rule.required.iter().for_each(|required| merged.note_unknown(&required.other));
             if let Some(same) = merged.rules.iter_mut().find(|other| other.id == rule.id) {
                 merged.warnings.push(format!(
-                    "{}: rule {:?} is there twice, the last one counts",
+                    "{}: rule {:?} is defined twice; the last definition is used",
                     path.display(),
                     rule.id
                 ));
@@ -165,56 +192,72 @@ impl Merged {
             }
         }
         merged.allowlists = config.allowlists;
-        merged.extend(path, config.extend, depth)?;
+        merged.extend(path, config.extend, read, depth)?;
         Ok(merged)
     }
 
-    fn unknown(&mut self, path: &Path, place: &str, other: &BTreeMap<String, toml::Value>) {
-        let path = path.display();
-        self.warnings
-            .extend(other.keys().map(|key| format!("{path}: {place}key {key:?} is not known and has no effect")));
+    fn note_unknown(&mut self, other: &BTreeMap<String, toml::Value>) {
+        for key in other.keys().filter(|key| !INFORMATIONAL_KEYS.contains(&key.as_str())) {
+            *self.unknown_keys.entry(key.clone()).or_default() += 1;
+        }
     }
 
-    fn extend(&mut self, path: &Path, extend: Extend, depth: usize) -> Result<(), RulesError> {
+    fn extend(&mut self, path: &Path, extend: Extend, read: ReadFile<'_>, depth: usize) -> Result<(), RulesError> {
         let invalid = |reason: &str| RulesError::File { path: path.to_owned(), reason: reason.into() };
         let mut base = match (&extend.path, extend.use_default) {
             (None, false) => return Ok(()),
             (Some(_), true) => return Err(invalid("[extend] has both path and useDefault: keep one")),
             (Some(_), false) if depth == MOST_FILES => {
-                return Err(invalid("[extend] path: too many files, or a circle"));
+                return Err(invalid("[extend] path: too many files, or a cycle"));
             }
-            // As typed from the working directory, which is what gitleaks does; else from the folder of this file.
-            (Some(base), false) if base.exists() => Self::read_at(base, depth + 1)?,
-            (Some(base), false) => Self::read_at(&path.with_file_name("").join(base), depth + 1)?,
+            // Relative to the working directory, as in gitleaks, or else to this file.
+            (Some(base), false) if read(base).is_ok() => Self::read(base, read, depth + 1)?,
+            (Some(base), false) => Self::read(&path.with_file_name("").join(base), read, depth + 1)?,
             (None, true) => Self::builtin(false)?,
         };
-        let missing = |id: &str, what: &str| {
-            format!("{}: {what} {id:?}, which is not among the rules it extends", path.display())
-        };
         for id in &extend.disabled_rules {
+            // An id that names a rule exactly does not also act as an alias.
             match base.rules.iter().position(|rule| rule.id == *id) {
-                Some(at) => drop(base.rules.remove(at)),
-                None => self.warnings.push(missing(id, "disables rule")),
+                Some(index) => drop(base.rules.remove(index)),
+                None if base.rules.iter().any(|rule| rule.has_id(id)) => base.rules.retain_mut(|rule| rule.disable(id)),
+                None => _ = self.unknown_ids.insert(id.clone()),
             }
         }
-        let ours = std::mem::replace(&mut self.rules, base.rules);
+        let ours = std::mem::replace(&mut self.rules, std::mem::take(&mut base.rules));
         for rule in ours {
-            if let Some(old) = self.rules.iter_mut().find(|old| old.id == rule.id) {
-                old.change(rule);
-            } else if extend.use_default && rule.regex.is_none() && rule.path.is_none() {
-                self.warnings.push(missing(&rule.id, "changes rule"));
-            } else {
+            let is_complete = rule.regex.is_some() || rule.path.is_some();
+            // A rule with its own regex keeps its id in reports, even if that id is an alias.
+            let by_alias = !is_complete && self.rules.iter().all(|old| old.id != rule.id);
+            let modifies = |old: &&mut Rule| old.id == rule.id || (by_alias && old.has_id(&rule.id));
+            let mut modified = false;
+            for old in self.rules.iter_mut().filter(modifies) {
+                old.change(rule.clone());
+                modified = true;
+            }
+            if !modified && extend.use_default && !is_complete {
+                self.unknown_ids.insert(rule.id);
+            } else if !modified {
                 self.rules.push(rule);
             }
         }
-        self.warnings.append(&mut base.warnings);
-        self.allowlists.append(&mut base.allowlists);
+        self.absorb(base);
         Ok(())
     }
 }
 
 impl Rule {
-    /// What another file says of a rule with the same id: single values replace, lists add.
+    pub(super) fn has_id(&self, id: &str) -> bool {
+        self.id == id || self.aliases.iter().any(|alias| alias == id)
+    }
+
+    /// Stops reporting the secrets that `id` covers. Returns whether the rule still has others to find.
+    fn disable(&mut self, id: &str) -> bool {
+        let Some(regex) = self.alias_secrets.get(id) else { return !self.has_id(id) };
+        self.allowlists.push(Allowlist { regexes: vec![regex.clone()], ..Allowlist::default() });
+        true
+    }
+
+    /// Applies an extending file's definition: single values replace, and lists are appended.
     fn change(&mut self, new: Rule) {
         if !new.description.is_empty() {
             self.description = new.description;

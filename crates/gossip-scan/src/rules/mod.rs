@@ -10,7 +10,9 @@ pub use allow::Place;
 pub(crate) use allow::{Allowlist, Candidate, Line, LongLines};
 pub(crate) use pattern::{Expression, Pattern};
 
+use crate::item::RuleInfo;
 use file::Merged;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Why rules could not be read. Nothing is scanned with half of them.
@@ -24,10 +26,19 @@ pub enum RulesError {
     Rule { path: PathBuf, rule: String, reason: String },
 }
 
+/// Returns the content of a rules file.
+pub type ReadFile<'a> = &'a dyn Fn(&Path) -> std::io::Result<Vec<u8>>;
+
+/// The id under which gitleaks reports secrets that it has no specific rule for.
+const GITLEAKS_GENERIC: &str = "generic-api-key";
+
 /// One kind of secret.
 #[derive(Debug)]
 pub struct Rule {
     pub id: String,
+    /// The ids of the gitleaks rules that find the same secrets.
+    pub aliases: Vec<String>,
+    is_builtin: bool,
     pub description: String,
     /// Where the provider describes this kind of secret; may be empty.
     pub documentation: String,
@@ -75,12 +86,17 @@ impl Rules {
 
     /// A file in the format of `gitleaks.toml`.
     pub fn read(path: &Path) -> Result<Self, RulesError> {
-        Self::compile(path, Merged::read(path)?)
+        Self::read_with(path, &|path| std::fs::read(path))
+    }
+
+    /// Like [`Rules::read`], but `read` provides the content of the file and of those that it extends.
+    pub fn read_with(path: &Path, read: ReadFile<'_>) -> Result<Self, RulesError> {
+        Self::compile(path, Merged::read(path, read, 1)?)
     }
 
     /// The text of such a file. `name` stands for it in errors.
     pub fn parse(name: &str, text: &str) -> Result<Self, RulesError> {
-        Self::compile(Path::new(name), Merged::parse(Path::new(name), text, 1)?)
+        Self::compile(Path::new(name), Merged::parse(Path::new(name), text, &|path| std::fs::read(path), 1)?)
     }
 
     /// Rules that another process wrote down as [`Rules::json`].
@@ -103,8 +119,16 @@ impl Rules {
         self.allowlists.iter().any(|list| list.allows_file(place))
     }
 
-    pub fn allow_path(&self, path: &str) -> bool {
-        self.allow(Place { path, commit: None })
+    /// Whether any allowlist treats this commit specially.
+    pub(crate) fn names_commit(&self, id: &str) -> bool {
+        self.allowlists
+            .iter()
+            .chain(self.rules.iter().flat_map(|rule| &rule.allowlists))
+            .any(|list| list.names_commit(id))
+    }
+
+    pub fn infos(&self) -> Vec<RuleInfo> {
+        self.iter().map(Rule::info).collect()
     }
 
     fn compile(path: &Path, merged: Merged) -> Result<Self, RulesError> {
@@ -114,13 +138,13 @@ impl Rules {
             // Nothing would be found, and that would look like "clean".
             return Err(RulesError::File { path: path.to_owned(), reason: "has no rules".into() });
         }
-        let ids: Vec<&str> = merged.rules.iter().map(|rule| rule.id.as_str()).collect();
         let mut rules = Vec::with_capacity(merged.rules.len());
         for rule in &merged.rules {
             let invalid = |reason| RulesError::Rule { path: path.to_owned(), rule: rule.id.clone(), reason };
-            rules.push(Rule::compile(rule, &ids).map_err(invalid)?);
+            rules.push(Rule::compile(rule, &merged.rules).map_err(invalid)?);
         }
-        let mut this = Self { allowlists: Vec::new(), warnings: merged.warnings, json, rules };
+        let mut this = Self { allowlists: Vec::new(), warnings: Vec::new(), json, rules };
+        let mut unknown_ids: BTreeSet<String> = merged.unknown_ids.clone();
         for (number, list) in merged.allowlists.iter().enumerate() {
             let invalid = |reason| RulesError::File {
                 path: path.to_owned(),
@@ -130,20 +154,41 @@ impl Rules {
                 this.allowlists.push(Allowlist::new(list).map_err(invalid)?);
             }
             for id in &list.target_rules {
-                match this.rules.iter_mut().find(|rule| rule.id == *id) {
-                    Some(rule) => rule.allowlists.push(Allowlist::new(list).map_err(invalid)?),
-                    None => this
-                        .warnings
-                        .push(format!("{}: an allowlist is for rule {id:?}, which does not exist", path.display())),
+                let mut is_known = false;
+                for (rule, _) in this.rules.iter_mut().zip(&merged.rules).filter(|(_, rule)| rule.has_id(id)) {
+                    rule.allowlists.push(Allowlist::new(list).map_err(invalid)?);
+                    is_known = true;
                 }
+                unknown_ids.extend((!is_known).then(|| id.clone()));
             }
+        }
+        this.warnings = merged.warnings;
+        for (key, count) in merged.unknown_keys {
+            let count = if count > 1 { format!(" ({count} times)") } else { String::new() };
+            this.warnings.push(format!("{}: key {key:?} is not known and has no effect{count}", path.display()));
+        }
+        if !unknown_ids.is_empty() {
+            let ids = Vec::from_iter(unknown_ids).join(", ");
+            this.warnings.push(format!("{}: these ids match no rule: {ids}", path.display()));
         }
         Ok(this)
     }
 }
 
 impl Rule {
-    fn compile(rule: &file::Rule, ids: &[&str]) -> Result<Self, String> {
+    pub fn info(&self) -> RuleInfo {
+        let mut aliases = self.aliases.clone();
+        aliases.extend((self.is_builtin && aliases.is_empty()).then(|| GITLEAKS_GENERIC.to_owned()));
+        RuleInfo {
+            id: self.id.clone(),
+            aliases,
+            description: self.description.clone(),
+            documentation: self.documentation.clone(),
+            tags: self.tags.clone(),
+        }
+    }
+
+    fn compile(rule: &file::Rule, all: &[file::Rule]) -> Result<Self, String> {
         let keywords: Vec<String> = rule.keywords.iter().map(|keyword| keyword.to_lowercase()).collect();
         let given = |source: &Option<String>| source.clone().filter(|source| !source.is_empty());
         let pattern = given(&rule.regex).map(|regex| Pattern::new(&regex)).transpose();
@@ -158,7 +203,8 @@ impl Rule {
             return Err(format!("secretGroup is {}, but the regex has {groups} groups", rule.secret_group));
         }
         let required = rule.required.iter().map(|required| {
-            let at = ids.iter().position(|id| *id == required.id);
+            let at = all.iter().position(|rule| rule.id == required.id);
+            let at = at.or_else(|| all.iter().position(|rule| rule.has_id(&required.id)));
             let at = at.ok_or_else(|| format!("requires rule {:?}, which does not exist", required.id))?;
             Ok(Required { rule: at, within_lines: required.within_lines, within_columns: required.within_columns })
         });
@@ -170,6 +216,8 @@ impl Rule {
                 .map(|list| Allowlist::new(list).map_err(|reason| format!("allowlist: {reason}")))
                 .collect::<Result<_, _>>()?,
             id: rule.id.clone(),
+            aliases: rule.aliases.clone(),
+            is_builtin: rule.builtin,
             description: rule.description.clone(),
             documentation: rule.documentation.clone(),
             tags: rule.tags.clone(),

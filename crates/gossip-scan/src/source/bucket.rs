@@ -1,106 +1,154 @@
-//! Objects below a path of a bucket, in the order of their keys. A store lists them from any key on.
+//! The objects below a path in a bucket.
 
-use super::{Listed, Next, excluded};
-use crate::bucket::{Access, Address, Bucket, BucketError, Entry, Object};
-use crate::item::{Item, Key, Version};
-use crate::rules::Rules;
+use super::{Content, Entry, KeyRange, Listing, Options, Source, SourceError, Stream, cores, exclusions};
+use crate::bucket::{self, Address, Bucket, BucketError, MAX_PAGE};
+use crate::item::{Key, Version};
+use crate::rules::{Place, Rules};
 use ignore::gitignore::Gitignore;
-use sha2::{Digest, Sha256};
 use std::io;
-use std::ops::{Bound, RangeBounds};
-use std::path::Path;
+use std::ops::Bound;
 
-/// As many as a store gives at once.
-const PAGE: usize = 1_000;
-/// Comes after everything that begins like what stands before it.
+/// Sorts after every key with the same prefix.
 const LAST: char = char::MAX;
+/// Threads that read a bucket mostly wait for it.
+const MIN_THREADS: usize = 16;
 
 #[derive(Debug)]
 pub struct Objects {
+    address: Address,
     bucket: Bucket,
-    /// What stands before each key: empty, or with a slash at the end.
+    /// The prefix of all keys: empty, or with a trailing slash.
     root: String,
-    /// The one object that was named.
-    only: Option<String>,
+    /// The whole listing, sorted. Only for a single object, or a store that lists in another order.
+    loaded: Option<Vec<bucket::Entry>>,
     excluded: Gitignore,
-    /// Where the results are, if they are below the root.
-    apart: Option<String>,
+    /// The prefix of the results, if they are below the root.
+    results: Option<String>,
 }
 
 impl Objects {
-    /// Looks whether there is anything. `exclude`: patterns as in a `.gitignore`. `apart`: where the results are.
-    pub fn open(address: &Address, access: &Access, exclude: &[String], apart: Option<&Path>) -> io::Result<Self> {
-        let bucket = Bucket::open(&address.bucket, access)?;
-        let excluded = excluded(exclude).map_err(io::Error::other)?;
-        let folder = if address.path.is_empty() { String::new() } else { format!("{}/", address.path) };
-        let apart = apart.and_then(Address::parse).filter(|apart| apart.bucket == address.bucket);
-        let apart = apart.and_then(|apart| Some(format!("{}/", apart.path.strip_prefix(&folder)?)));
-        let mut this = Self { bucket, root: folder, only: None, excluded, apart };
-        if this.bucket.list(&this.root, "", 1)?.entries.is_empty() && !address.path.is_empty() {
-            let first = this.bucket.list(&address.path, "", 1)?.entries.into_iter().next();
-            if first.is_none_or(|first| first.key != address.path) {
-                return Err(io::Error::other(format!("there is nothing at {address}")));
-            }
-            let name = address.path.rfind('/').map_or(0, |slash| slash + 1);
-            this.only = Some(address.path[name..].to_owned());
-            this.root = address.path[..name].to_owned();
+    pub fn open(address: &Address, options: &Options) -> io::Result<Self> {
+        if options.gitignore {
+            return Err(io::Error::other(format!("--gitignore is for folders, and {address} is a bucket")));
         }
-        Ok(this)
+        let bucket = Bucket::open(&address.bucket, &options.access)?;
+        let excluded = exclusions(&options.exclude)?;
+        let mut root = address.prefix();
+        let results =
+            options.results.as_deref().and_then(Address::parse).filter(|other| other.bucket == address.bucket);
+        let results = results.and_then(|results| Some(format!("{}/", results.path.strip_prefix(&root)?)));
+        let mut loaded = None;
+        if bucket.list(&root, "", 1).next().transpose()?.is_none() && !root.is_empty() {
+            let mut candidates = bucket.list(&address.path, "", MAX_PAGE);
+            let object = candidates.find(|entry| entry.as_ref().map_or(true, |entry| entry.key == address.path));
+            loaded = Some(vec![object.ok_or_else(|| io::Error::other(format!("there is nothing at {address}")))??]);
+            root.truncate(address.path.rfind('/').map_or(0, |slash| slash + 1));
+        } else if !options.access.sorted_listing.map_or_else(|| bucket.lists_in_order(&root), Ok)? {
+            let mut entries = bucket.list(&root, "", MAX_PAGE).collect::<Result<Vec<_>, _>>()?;
+            entries.sort_by(|a, b| a.key.cmp(&b.key));
+            entries.dedup_by(|a, b| a.key == b.key);
+            loaded = Some(entries);
+        }
+        Ok(Self { address: address.clone(), bucket, root, loaded, excluded, results })
     }
 
-    pub fn bucket(&self) -> &Bucket {
-        &self.bucket
+    /// The objects after a key, which need not exist, in key order. A failure ends the listing and fails the source.
+    fn after(&self, key: &str, page_size: usize) -> Box<dyn Iterator<Item = bucket::Entry> + Send + '_> {
+        let mut previous = if key.is_empty() { String::new() } else { format!("{}{key}", self.root) };
+        if let Some(entries) = &self.loaded {
+            return Box::new(entries[entries.partition_point(|entry| entry.key <= previous)..].iter().cloned());
+        }
+        Box::new(self.bucket.list(&self.root, &previous, page_size).map_while(move |entry| {
+            let entry = entry.map_err(|error| self.bucket.fail(&error.to_string())).ok()?;
+            if entry.key <= previous {
+                self.bucket.fail("the store stopped listing objects in key order: start the scan again");
+                return None;
+            }
+            previous.clone_from(&entry.key);
+            Some(entry)
+        }))
     }
 
-    /// An object's name in a report.
-    pub(super) fn display_key(&self, key: &Key) -> Key {
-        Key([b"s3://", self.bucket.name().as_bytes(), b"/", self.root.as_bytes(), &key.0].concat())
+    /// As in a folder, an excluded folder excludes everything below it. `last_folder` caches that check.
+    fn is_excluded(&self, rules: &Rules, key: &str, last_folder: &mut (String, bool)) -> bool {
+        let folder = key.rfind('/').map_or("", |slash| &key[..slash]);
+        if last_folder.0 != folder {
+            let ends = folder.match_indices('/').map(|(at, _)| at).chain([folder.len()]);
+            let is_allowed = ends.filter(|end| *end > 0).any(|end| rules.allow(Place::file(&folder[..end])));
+            *last_folder = (folder.to_owned(), is_allowed);
+        }
+        last_folder.1
+            || rules.allow(Place::file(key))
+            || self.results.as_ref().is_some_and(|results| key.starts_with(results.as_str()))
+            || self.excluded.matched_path_or_any_parents(key.trim_start_matches('/'), false).is_ignore()
+    }
+}
+
+impl Source for Objects {
+    fn name(&self) -> Key {
+        Key(self.address.to_string().into_bytes())
     }
 
-    pub(crate) fn read(&self, key: &Key) -> Result<Object, BucketError> {
-        let key = std::str::from_utf8(&key.0).map_err(|_| BucketError::Missing)?;
-        self.bucket.read(&format!("{}{key}", self.root))
-    }
-
-    pub(super) fn list<'a>(&'a self, rules: &'a Rules, from: Bound<Key>) -> Walk<'a> {
-        let start = match &from {
+    fn list<'a>(&'a self, rules: &'a Rules, range: KeyRange) -> Listing<'a> {
+        let start = match &range.start {
             Bound::Unbounded => String::new(),
             Bound::Excluded(key) => text(key).to_owned(),
             Bound::Included(key) => before(text(key)),
         };
-        Walk { objects: self, rules, from, start, page: Vec::new().into_iter(), more: true, folder: None }
+        let end = range.clone();
+        let mut last_folder = (String::new(), false);
+        let objects = self.after(&start, MAX_PAGE).map(|entry| (Key(entry.key[self.root.len()..].into()), entry));
+        Box::new(objects.take_while(move |(key, _)| !end.ends_before(key)).filter_map(move |(key, entry)| {
+            // Stores list an empty folder as an empty object.
+            let is_folder = entry.size == 0 && (key.0.is_empty() || key.0.ends_with(b"/"));
+            let is_wanted =
+                !is_folder && range.contains(&key) && !self.is_excluded(rules, text(&key), &mut last_folder);
+            is_wanted.then(|| Ok(Entry { key, version: version(&entry.tag, entry.size), guard: None }))
+        }))
     }
 
-    /// The next objects behind a key, which need not exist.
-    fn page(&self, after: &str, most: usize) -> Result<(Vec<Entry>, bool), BucketError> {
-        if let Some(only) = &self.only {
-            let key = format!("{}{only}", self.root);
-            let found = if after < only.as_str() { self.bucket.list(&key, "", 1)?.entries } else { Vec::new() };
-            return Ok((found.into_iter().filter(|entry| entry.key == key).collect(), false));
+    fn open(&self, entry: &Entry) -> io::Result<Content> {
+        if entry.version.is_some_and(|version| version.size() == 0) {
+            return Ok(Content::File(Stream::empty(), entry.version));
         }
-        let start = if after.is_empty() { String::new() } else { format!("{}{after}", self.root) };
-        let listing = self.bucket.list(&self.root, &start, most)?;
-        Ok((listing.entries, listing.more))
+        let key = std::str::from_utf8(&entry.key.0).map_err(|_| BucketError::Missing)?;
+        let object = self.bucket.read(&format!("{}{key}", self.root))?;
+        let version = version(object.tag(), object.size());
+        Ok(Content::File(Stream { size: object.size(), reader: Box::new(object) }, version))
     }
 
-    /// An existing key that parts what comes after `from` and before `end`.
-    pub(super) fn middle(&self, from: &Bound<Key>, end: Option<&Key>) -> Option<Key> {
-        let (Bound::Included(from) | Bound::Excluded(from)) = from else { return None };
-        let next = |after: &str| -> Option<String> {
-            let (page, _) = self.page(after, 1).ok()?;
-            let key = page.into_iter().next()?.key.split_off(self.root.len());
-            end.is_none_or(|end| key.as_bytes() < end.0.as_slice()).then_some(key)
+    fn split_point(&self, _: &Rules, range: &KeyRange) -> Option<Key> {
+        let next = |after: &str| {
+            let key = self.after(after, 1).next()?.key.split_off(self.root.len());
+            (!range.ends_before(&Key(key.clone().into_bytes()))).then_some(key)
         };
-        halve(text(from), next).map(|key| Key(key.into_bytes()))
+        halve(text(range.start_key()?), next).map(|key| Key(key.into_bytes()))
+    }
+
+    fn display_key(&self, key: &Key) -> Key {
+        Key([b"s3://", self.bucket.name().as_bytes(), b"/", self.root.as_bytes(), &key.0].concat())
+    }
+
+    fn failure(&self) -> Option<SourceError> {
+        self.bucket.failure().map(|error| SourceError(error.to_string()))
+    }
+
+    fn threads(&self) -> usize {
+        cores().max(MIN_THREADS)
     }
 }
 
-/// Keys of objects are UTF-8. Of another one, what is: a listing that begins too early leaves out what it must.
+/// Returns `None` if the store has no ETag for an object that is not empty.
+fn version(tag: &str, size: u64) -> Option<Version> {
+    (!tag.is_empty() || size == 0).then(|| Version::of_tag(tag.as_bytes(), size))
+}
+
+/// The key's longest UTF-8 prefix. A listing that starts too early is filtered afterwards.
 fn text(key: &Key) -> &str {
     key.0.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }
 
-/// A text before which nearly all smaller keys come, and this one after it.
+/// A string that sorts just before the key.
 fn before(key: &str) -> String {
     let mut before = key.to_owned();
     if let Some(last) = before.pop().filter(|last| *last > '\0') {
@@ -109,13 +157,13 @@ fn before(key: &str) -> String {
     before
 }
 
-/// The character of this number, or the one behind the gap that numbers of characters have.
+/// The character with this code point, or the last one before the surrogates.
 fn neighbour(number: u32) -> char {
     char::from_u32(number).unwrap_or('\u{d7ff}')
 }
 
-/// Finds a key that has others on both sides, near the middle if keys are spread evenly. `next` gives the first key behind a
-/// text: that is all that a store can tell. Asks some twenty times, however many keys there are.
+/// Finds a key that has others on both sides, near the middle if keys are spread evenly. `next` returns the first
+/// key after a string. It is called about twenty times, regardless of the number of keys.
 fn halve(from: &str, next: impl Fn(&str) -> Option<String>) -> Option<String> {
     let first = next(from)?;
     let chars: Vec<char> = first.chars().collect();
@@ -142,75 +190,6 @@ fn halve(from: &str, next: impl Fn(&str) -> Option<String>) -> Option<String> {
     }
     let middle = u32::from(*start) + (last - u32::from(*start)).div_ceil(2);
     next(&format!("{}{LAST}", at(middle - 1)))
-}
-
-#[derive(Debug)]
-pub(super) struct Walk<'a> {
-    objects: &'a Objects,
-    rules: &'a Rules,
-    from: Bound<Key>,
-    /// Behind what the next page begins.
-    start: String,
-    page: std::vec::IntoIter<Entry>,
-    more: bool,
-    /// The folder of the last key, and whether all in it is left out.
-    folder: Option<(String, bool)>,
-}
-
-impl Walk<'_> {
-    /// As in a folder of files: what a rule or the user leaves out by its name is left out with all below it.
-    fn leaves_out(&mut self, key: &str) -> bool {
-        let folder = key.rfind('/').map_or("", |slash| &key[..slash]);
-        if self.folder.as_ref().is_none_or(|(last, _)| last != folder) {
-            let ends = folder.match_indices('/').map(|(at, _)| at).chain([folder.len()]);
-            let out = ends.filter(|end| *end > 0).any(|end| self.rules.allow_path(&folder[..end]));
-            self.folder = Some((folder.to_owned(), out));
-        }
-        self.folder.as_ref().is_some_and(|(_, out)| *out)
-            || self.rules.allow_path(key)
-            || self.objects.apart.as_ref().is_some_and(|apart| key.starts_with(apart.as_str()))
-            || self.objects.excluded.matched_path_or_any_parents(key.trim_start_matches('/'), false).is_ignore()
-    }
-}
-
-impl Iterator for Walk<'_> {
-    type Item = Listed;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let Some(entry) = self.page.next() else {
-                if !self.more {
-                    return None;
-                }
-                match self.objects.page(&self.start, PAGE) {
-                    Ok((page, more)) => (self.page, self.more) = (page.into_iter(), more),
-                    // The bucket has failed, so the caller must stop requesting objects.
-                    Err(error) => {
-                        self.more = false;
-                        let key = Key(self.start.clone().into_bytes());
-                        return Some(Err(Item { skipped: Some(error.to_string()), ..Item::new(key) }));
-                    }
-                }
-                continue;
-            };
-            let Some(key) = entry.key.strip_prefix(&self.objects.root) else { continue };
-            key.clone_into(&mut self.start);
-            // Stores show an empty folder as an empty object.
-            let is_folder = entry.size == 0 && (key.is_empty() || key.ends_with('/'));
-            let key = Key(key.as_bytes().to_vec());
-            if is_folder || !(self.from.clone(), Bound::Unbounded).contains(&key) || self.leaves_out(text(&key)) {
-                continue;
-            }
-            return Some(Ok(Next { key, version: version(&entry.tag, entry.size) }));
-        }
-    }
-}
-
-/// What a store says of a content. None: it says nothing.
-pub(crate) fn version(tag: &str, size: u64) -> Option<Version> {
-    let hash = Sha256::digest(tag);
-    let inode = hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
-    (!tag.is_empty()).then_some(Version { inode, size, changed: 0 })
 }
 
 #[cfg(test)]
@@ -246,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn even_keys_are_parted_in_the_middle_with_few_questions() {
+    fn even_keys_are_split_in_the_middle_with_few_requests() {
         let keys: BTreeSet<String> = (0..100_000).map(|number| format!("logs/2026/host-{number:05}.log")).collect();
         let (cut, asked) = halved(&keys, "logs/2026/host-00100.log");
         assert_eq!((cut.as_deref(), asked < 25), (Some("logs/2026/host-50000.log"), true), "{asked}");

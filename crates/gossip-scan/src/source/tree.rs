@@ -1,11 +1,13 @@
-//! Files below a folder, in the byte order of their paths. So a listing can start anywhere, and two workers agree where.
+//! Lists the files below a folder in the byte order of their paths, so that a listing can start at any key.
 
-use super::{excluded, reason};
+use super::{Options, exclusions, reason};
+use crate::git::{self, Repository};
 use crate::item::{Item, Key};
 use crate::mutants::{self, Mutant};
-use crate::rules::Rules;
+use crate::rules::{Place, Rules};
 use crate::text;
 use ignore::gitignore::Gitignore;
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
@@ -13,31 +15,56 @@ use std::ops::Bound;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
-/// What a listing leaves out.
+/// Decides what a listing excludes.
 #[derive(Debug)]
-pub struct Filter {
-    /// The root without links and dots: what lists of other folders are compared with.
+pub(super) struct Filter {
+    /// The canonical root.
     root: PathBuf,
+    pub(super) rule_prefix: String,
     excluded: Gitignore,
-    /// A folder that is not part of the source, such as that of the results.
-    apart: Option<PathBuf>,
-    /// The `.gitignore` files of the folders above the root, the outermost first.
+    /// The results folder, if it is below the root.
+    results: Option<PathBuf>,
+    /// With `--gitignore`, the `.gitignore` files above the root, the outermost first.
     above: Option<Vec<Gitignore>>,
+    /// With `--gitignore`, the files that git tracks, relative to the root.
+    tracked: BTreeSet<Vec<u8>>,
 }
 
 impl Filter {
-    /// `exclude`: patterns as in a `.gitignore`. `gitignore`: leave out what git leaves out. `apart`: a folder to leave out.
-    pub fn new(root: &Path, exclude: &[String], gitignore: bool, apart: Option<&Path>) -> Result<Self, ignore::Error> {
-        let root = fs::canonicalize(root).unwrap_or_else(|_| root.to_owned());
-        let above = gitignore.then(|| {
-            let repository = root.ancestors().position(|folder| folder.join(".git").exists()).unwrap_or(0);
-            let mut above: Vec<_> = root.ancestors().skip(1).take(repository).map(read_gitignore).collect();
+    pub(super) fn new(root: &Path, rule_prefix: String, options: &Options) -> io::Result<Self> {
+        let root = fs::canonicalize(root)?;
+        let depth = root.ancestors().position(|folder| folder.join(".git").exists());
+        let above = options.gitignore.then(|| {
+            let mut above: Vec<_> = root.ancestors().skip(1).take(depth.unwrap_or(0)).map(read_gitignore).collect();
             above.reverse();
             above
         });
-        let apart =
-            apart.and_then(|folder| fs::canonicalize(folder).ok()?.strip_prefix(&root).ok().map(Path::to_owned));
-        Ok(Self { excluded: excluded(exclude)?, apart, above, root })
+        let excluded = exclusions(&options.exclude)?;
+        let mut tracked = BTreeSet::new();
+        if options.gitignore {
+            let nested = git::nested_repositories(&root, |folder| excluded.matched(folder, true).is_ignore());
+            let nested = nested.into_iter().map(|(folder, _)| folder).filter(|folder| folder.join(".git").exists());
+            for folder in depth.map(|_| root.clone()).into_iter().chain(nested).collect::<BTreeSet<_>>() {
+                let git_dir = folder.ancestors().map(|folder| folder.join(".git")).find(|path| path.exists());
+                if git_dir.is_some_and(|path| path.is_dir() && !path.join("index").exists()) {
+                    continue;
+                }
+                let files = Repository::open(&folder).and_then(|repository| repository.tracked_files());
+                let failed = |error| io::Error::other(format!("--gitignore: {}: {error}", folder.display()));
+                let relative = folder.strip_prefix(&root).unwrap_or(&folder);
+                let key = |file: &Vec<u8>| relative.join(OsStr::from_bytes(file)).into_os_string().into_vec();
+                tracked.extend(files.map_err(failed)?.iter().map(key));
+            }
+        }
+        let results = options.results.as_ref().and_then(|folder| fs::canonicalize(folder).ok());
+        let results = results.and_then(|folder| folder.strip_prefix(&root).ok().map(Path::to_owned));
+        Ok(Self { root, rule_prefix, excluded, results, above, tracked })
+    }
+
+    /// Whether git tracks this file, or any file in this folder.
+    fn is_tracked(&self, key: &[u8], is_folder: bool) -> bool {
+        let next = self.tracked.range::<[u8], _>((Bound::Included(key), Bound::Unbounded)).next();
+        next.is_some_and(|next| if is_folder { next.starts_with(key) } else { next == key })
     }
 }
 
@@ -46,9 +73,9 @@ fn read_gitignore(folder: &Path) -> Gitignore {
     if file.is_file() { Gitignore::new(file).0 } else { Gitignore::empty() }
 }
 
-/// The files below a root. Links are not followed: what they lead to within the root is listed in its own place.
+/// Iterates over the files below a root. Symbolic links are not followed.
 #[derive(Debug)]
-pub struct Walk<'a> {
+pub(super) struct Walk<'a> {
     root: &'a Path,
     filter: &'a Filter,
     rules: &'a Rules,
@@ -66,6 +93,8 @@ struct Folder {
     /// Where in `names` each entry is, the next one last.
     entries: Vec<Entry>,
     gitignore: Option<Gitignore>,
+    /// git ignores the folder, so only its tracked files are listed.
+    is_ignored: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,14 +106,12 @@ struct Entry {
 
 impl<'a> Walk<'a> {
     /// `from`: where the listing begins.
-    pub fn new(root: &'a Path, filter: &'a Filter, rules: &'a Rules, from: Bound<Key>) -> Self {
+    pub(super) fn new(root: &'a Path, filter: &'a Filter, rules: &'a Rules, from: Bound<Key>) -> Self {
         Self { root, filter, rules, from, stack: Vec::new(), started: false }
     }
 
-    /// A key that parts what follows from what has been listed, near the middle of what is left before `end`.
-    ///
-    /// Goes by the names in the folders that are open, and reads no others.
-    pub fn middle(&self, end: Option<&Key>) -> Option<Key> {
+    /// A key near the middle of the remaining keys before `end`, estimated from the folders that are open.
+    pub(super) fn middle(&self, end: Option<&Key>) -> Option<Key> {
         let left = |folder: &Folder| -> Vec<Key> {
             let keys = folder.entries.iter().rev().map(|entry| Key(folder.key(entry)));
             keys.take_while(|key| end.is_none_or(|end| key < end)).collect()
@@ -107,7 +134,7 @@ impl<'a> Walk<'a> {
                 self.stack.push(folder);
                 Ok(())
             }
-            Err(error) => Err(Item { skipped: Some(reason(&error)), ..Item::new(Key(prefix)) }),
+            Err(error) => Err(Item::unscanned(Key(prefix), reason(&error))),
         }
     }
 
@@ -137,22 +164,25 @@ impl<'a> Walk<'a> {
         if self.filter.above.is_some() {
             let path = self.filter.root.join(OsStr::from_bytes(prefix));
             folder.gitignore = Some(read_gitignore(&path));
+            folder.is_ignored = !prefix.is_empty() && self.is_ignored(prefix, true);
         }
         Ok(folder)
     }
 
-    /// Whether the listing leaves this out, by the rules or at the user's wish.
-    fn leaves_out(&self, key: &[u8], is_folder: bool) -> bool {
+    fn is_excluded(&self, key: &[u8], is_folder: bool) -> bool {
         let bare = key.strip_suffix(b"/").unwrap_or(key);
         let path = Path::new(OsStr::from_bytes(bare));
-        if self.rules.allow_path(&text::readable(bare)) || self.filter.excluded.matched(path, is_folder).is_ignore() {
-            return true;
-        }
-        if self.filter.apart.as_deref() == Some(path) {
-            return true;
-        }
+        self.rules.allow(Place { path: &text::readable(bare), prefix: &self.filter.rule_prefix, commit: None })
+            || self.filter.excluded.matched(path, is_folder).is_ignore()
+            || self.filter.results.as_deref() == Some(path)
+            || (self.is_ignored(key, is_folder) && !self.filter.is_tracked(key, is_folder))
+    }
+
+    /// Whether `--gitignore` is set and a pattern matches this entry of the current folder.
+    fn is_ignored(&self, key: &[u8], is_folder: bool) -> bool {
         let Some(above) = &self.filter.above else { return false };
-        if bare.ends_with(b".git") && (bare.len() == 4 || bare[bare.len() - 5] == b'/') {
+        let path = Path::new(OsStr::from_bytes(key.strip_suffix(b"/").unwrap_or(key)));
+        if path.ends_with(".git") || self.stack.last().is_some_and(|folder| folder.is_ignored) {
             return true;
         }
         let full = self.filter.root.join(path);
@@ -187,7 +217,7 @@ impl<'a> Walk<'a> {
             Some(start) if *start > skipped.key => {
                 let folder = text::readable(&skipped.key.0).into_owned();
                 let reason = format!("what follows in {folder}: {}", skipped.skipped.unwrap_or_default());
-                Some(Item { skipped: Some(reason), ..Item::new(Key([&start.0[..], b"\0"].concat())) })
+                Some(Item::unscanned(Key([&start.0[..], b"\0"].concat()), reason))
             }
             _ => Some(skipped),
         }
@@ -222,7 +252,7 @@ impl Iterator for Walk<'_> {
                 continue;
             };
             let key = folder.key(&entry);
-            if self.is_passed(&key, entry.folder) || self.leaves_out(&key, entry.folder) {
+            if self.is_passed(&key, entry.folder) || self.is_excluded(&key, entry.folder) {
                 continue;
             }
             if !entry.folder {
@@ -238,7 +268,7 @@ impl Iterator for Walk<'_> {
     }
 }
 
-/// Whether a folder is where git keeps its history, compressed: there is no text in it to read.
+/// Whether a folder is git's object store, which only a history scan can read.
 fn is_git_objects(root: &Path, key: &[u8]) -> bool {
     if !key.ends_with(b"objects/") {
         return false;

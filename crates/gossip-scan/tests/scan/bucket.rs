@@ -61,6 +61,21 @@ fn ten_thousand_objects_give_the_report_of_ten_thousand_files() {
 }
 
 #[test]
+fn a_store_with_another_listing_order_is_scanned_into_results_in_another_region() {
+    let folder = folder();
+    let store =
+        Store::start(Troubles { lists_by_folder: true, results_region: Some("eu-west-1"), ..Troubles::default() });
+    let mut keys: Vec<String> = (0..10).map(|number| format!("report/{number}")).chain(["report.rs".into()]).collect();
+    keys.iter().for_each(|key| store.put(&format!("corpus/{key}"), "tok_0123456789abcdef"));
+    keys.sort();
+    let expected: String = keys.iter().map(|key| format!("    s3://corpus/{key}:1:1\n")).collect();
+    for results in [&[][..], &["--results", "s3://sec/audit"]] {
+        let (code, report, errors) = scan(folder.path(), &store, &[&["s3://corpus"], results].concat());
+        assert!(code == 1 && report.contains(&expected), "{report}{errors}");
+    }
+}
+
+#[test]
 fn a_large_object_comes_in_parts_though_the_connection_breaks() {
     let folder = folder();
     let store = Store::start(Troubles { cut: Some(3), ..Troubles::default() });

@@ -1,8 +1,9 @@
 //! Workers of a shared scan, killed at any moment: the report has each file once and is the one of a single machine.
 
 use crate::node::Node;
+use crate::sandbox::{Sandbox, token};
 use gossip_client::{Client, Options};
-use gossip_scan::cluster::{Mission, read};
+use gossip_scan::cluster::{ScanSpec, read};
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
@@ -75,9 +76,9 @@ fn killed_workers_lose_and_repeat_nothing() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let seen: Vec<String> = runtime.block_on(async {
         let client = Client::connect(vec![node.to_string()], Options::default()).await.expect("a node");
-        let mission = Mission::of(&client, "r").await.expect("a scan");
-        let (standing, items) = read(&client, "r", &mission).await.expect("a report");
-        assert!(standing.ended);
+        let spec = ScanSpec::of(&client, "r").await.expect("a scan");
+        let (progress, items) = read(&client, "r", &spec).await.expect("a report");
+        assert!(progress.ended);
         items.map(|item| String::from_utf8(item.expect("a page").key.0).expect("text")).collect()
     });
     assert!(seen.is_sorted() && seen.len() == names.len() && seen.into_iter().collect::<BTreeSet<_>>() == names);
@@ -100,4 +101,59 @@ fn a_source_that_is_not_there_is_not_clean() {
     fs::write(folder.join("src/a"), "clean").expect("a file");
     assert_eq!(scan(&["work", "--run", "r"]), Some(0));
     assert_eq!(scan(&["report", "--run", "r"]), Some(0));
+}
+
+#[test]
+fn a_worker_reads_each_file_once_although_it_splits() {
+    let sandbox = Sandbox::new();
+    (0..120).for_each(|number| sandbox.write(&format!("src/{number:03}"), "a line of text\n".repeat(2_000)));
+    let cluster = Node::start(&sandbox.path(""));
+    let run = |args: &str| sandbox.scan("", &format!("{args} --run r --cluster {}", cluster.1));
+    assert_eq!(run("start --results shared src").code, 0);
+    let worked = run("work -j 16 --lease 8 --max-rate 0.7");
+    assert!(worked.stderr.contains("This worker read 120 files"), "{worked:?}");
+    assert_eq!(run("report --files").stdout.lines().count(), 120);
+}
+
+#[test]
+fn a_distributed_history_scan_pins_refs_and_equals_the_local_scan() {
+    let sandbox = Sandbox::new();
+    let mut list = String::from("\u{feff}# all repositories\r\n\r\n");
+    for number in 0..16 {
+        let name = format!("repositories/{number}");
+        sandbox.init(&name);
+        sandbox.write(&format!("{name}/filler"), "a line of text\n".repeat(10_000));
+        sandbox.write(&format!("{name}/.gitleaksignore"), if number == 3 { "a.env:token:1" } else { "" });
+        sandbox.commit(&name, "a.env", token(number));
+        sandbox.commit(&name, "a.env", token(100 + number));
+        list += &format!("{}\r\n", sandbox.url(&name));
+    }
+    sandbox.write("repos.txt", list + &sandbox.url("missing"));
+    let local = sandbox.scan("", "--history --repos repos.txt --format jsonl");
+    assert_eq!((local.code, local.stdout.lines().count()), (2, 30), "{local:?}");
+
+    let cluster = Node::start(&sandbox.path(""));
+    let command = |args: &str| format!("{args} --run r --cluster {}", cluster.1);
+    assert_eq!(sandbox.scan("", &command("start --history --repos repos.txt --results shared")).code, 0);
+    sandbox.commit("repositories/9", "late.env", token(999));
+    sandbox.git("repositories/8", "reset -q --hard HEAD~1");
+    let work = || {
+        let mut work = sandbox.command("", &command("work --lease 2 -j 1 --max-rate 0.3"));
+        work.stderr(Stdio::null()).spawn().expect("it runs")
+    };
+    let mut workers = [work(), work(), work()];
+    for worker in &mut workers {
+        std::thread::sleep(Duration::from_millis(1_200));
+        worker.kill().expect("a child");
+        worker.wait().expect("a child");
+        *worker = work();
+    }
+    assert!(workers.iter_mut().all(|worker| worker.wait().expect("a child").success()));
+    let report = sandbox.scan("", &command("report --format jsonl"));
+    assert_eq!((report.code, &report.stdout), (2, &local.stdout), "{report:?}");
+    assert!(report.stderr.contains("missing/: git cannot read it"), "{report:?}");
+    let entries = sandbox.scan("", &command("report --files")).json_lines();
+    let keys: BTreeSet<_> = entries.iter().map(|entry| entry["key"].as_str()).collect();
+    assert_eq!((entries.len(), keys.len()), (16 * 3 + 1, 16 * 3 + 1));
+    assert!(sandbox.scan("", &command("report --show-secrets")).stdout.contains(&token(109)));
 }

@@ -13,7 +13,7 @@ fn engine(rules: &str) -> Engine {
 fn find(rules: &str, path: &str, text: &str) -> Vec<(String, String)> {
     let engine = engine(rules);
     let ids: Vec<_> = engine.rules().iter().map(|rule| rule.id.clone()).collect();
-    let hits = engine.scanner().scan(Place { path, commit: None }, &Part::whole(text));
+    let hits = engine.scanner().scan(Place::file(path), &Part::whole(text));
     hits.into_iter().map(|hit| (ids[hit.rule].clone(), hit.secret)).collect()
 }
 

@@ -51,4 +51,9 @@ fn a_report_can_be_sent_again_and_a_later_one_adds_what_is_new() {
     export(folder, &[]);
     assert_eq!(ask("SELECT rule, secret IS NULL FROM gossip_findings WHERE file LIKE '%/src/new';"), "it's|1\n");
     assert_eq!(ask("SELECT count(*) FROM gossip_findings;"), "3004\n");
+
+    // Another secret at the same position is a new row.
+    fs::write(folder.join("src/new"), "tok_now!").expect("a file");
+    export(folder, &[]);
+    assert_eq!(ask("SELECT count(*) FROM gossip_findings WHERE file LIKE '%/src/new';"), "2\n");
 }

@@ -26,6 +26,10 @@ pub(crate) struct Troubles {
     pub(crate) broken: Option<&'static str>,
     /// Gets another content after its first part was read.
     pub(crate) changes: Option<&'static str>,
+    /// Lists `a/b` before `a.c`, in short pages of which every second one is empty.
+    pub(crate) lists_by_folder: bool,
+    /// The bucket `sec` rejects requests that are signed for another region.
+    pub(crate) results_region: Option<&'static str>,
 }
 
 #[derive(Default)]
@@ -192,12 +196,21 @@ impl State {
         if !["corpus", "sec"].contains(&bucket.as_str()) {
             return Answer::error(404, "NoSuchBucket");
         }
+        if let Some(region) = troubles.results_region.filter(|_| bucket == "sec")
+            && !headers["authorization"].contains(&format!("/{region}/s3/"))
+        {
+            return Answer {
+                headers: format!("x-amz-bucket-region: {region}\r\n"),
+                ..Answer::error(301, "PermanentRedirect")
+            };
+        }
         let mut objects = self.objects.lock().expect("a lock");
         let name = format!("{bucket}/{key}");
         let there = objects.get(&name).map(|content| tag(content));
         let wrong = headers.get("if-match").is_some_and(|wanted| there.as_ref() != Some(wanted))
             || (headers.contains_key("if-none-match") && there.is_some());
         match method.as_str() {
+            "GET" if key.is_empty() && troubles.lists_by_folder => list_by_folder(&objects, bucket, &request.query),
             "GET" if key.is_empty() => list(&objects, bucket, &request.query),
             _ if wrong => Answer::error(412, "PreconditionFailed"),
             "GET" if troubles.vanishes == Some(key) => Answer::error(404, "NoSuchKey"),
@@ -251,4 +264,21 @@ fn list(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<Stri
     }
     write!(xml, "<IsTruncated>{}</IsTruncated></ListBucketResult>", found.next().is_some()).expect("memory");
     Answer::new(200, String::new(), xml)
+}
+
+/// Can be continued only with its tokens, which count pages.
+fn list_by_folder(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<String, String>) -> Answer {
+    let objects =
+        objects.iter().filter_map(|(name, content)| Some((name.strip_prefix(bucket)?.strip_prefix('/')?, content)));
+    let mut objects: Vec<_> = objects.filter(|(key, _)| key.starts_with(&query["prefix"])).collect();
+    objects.sort_by_key(|(key, _)| key.split('/').collect::<Vec<_>>());
+    let page: usize = query.get("continuation-token").map_or(0, |token| token.parse().expect("our token"));
+    let mut xml = String::from("<ListBucketResult>");
+    for (key, content) in objects.iter().skip(page / 2 * 3).take(page % 2 * 3) {
+        write!(xml, "<Contents><Key>{key}</Key><Size>{}</Size></Contents>", content.len()).expect("memory");
+    }
+    let more = page.div_ceil(2) * 3 < objects.len();
+    write!(xml, "<IsTruncated>{more}</IsTruncated><NextContinuationToken>{}</NextContinuationToken>", page + 1)
+        .expect("memory");
+    Answer::new(200, String::new(), xml + "</ListBucketResult>")
 }

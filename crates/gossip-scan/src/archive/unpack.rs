@@ -1,8 +1,7 @@
-//! Streams that are packed as a whole: gzip, bzip2, xz and zstd. Several of them one after the other count as one, as in logs that
-//! were packed day by day.
+//! Compressed streams. Concatenated streams are read as one, as in logs that were compressed day by day.
 
 use bzip2::read::MultiBzDecoder;
-use flate2::read::MultiGzDecoder;
+use flate2::read::{MultiGzDecoder, ZlibDecoder};
 use lzma_rust2::XzReader;
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
@@ -12,16 +11,18 @@ use std::io::{self, BufRead, BufReader, Read};
 const MOST_KIB: u32 = 128 << 10;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Packing {
+pub(super) enum Packing {
     Gzip,
+    Zlib,
     Bzip2,
     Xz,
     Zstd,
 }
 
-pub(crate) fn unpack<'a>(packing: Packing, content: &'a mut dyn Read) -> Box<dyn Read + 'a> {
+pub(super) fn unpack<'a>(packing: Packing, content: &'a mut dyn Read) -> Box<dyn Read + 'a> {
     match packing {
         Packing::Gzip => Box::new(MultiGzDecoder::new(content)),
+        Packing::Zlib => Box::new(ZlibDecoder::new(content)),
         Packing::Bzip2 => Box::new(MultiBzDecoder::new(content)),
         Packing::Xz => Box::new(XzReader::new_mem_limit(BufReader::new(content), true, MOST_KIB)),
         Packing::Zstd => Box::new(Zstd { content: BufReader::new(content), frame: FrameDecoder::new() }),

@@ -1,0 +1,75 @@
+//! Tar archives, including sparse members, concatenated archives, and the members after a damaged header.
+
+use super::{Limited, Position, Walker};
+use std::io::{self, Cursor, Read};
+
+const BLOCK: usize = 512;
+
+/// Whether a block is a header with a valid checksum.
+pub(super) fn is_header(block: &[u8]) -> bool {
+    const CHECKSUM: std::ops::Range<usize> = 148..156;
+    let Some(block) = block.get(..BLOCK) else { return false };
+    let digits = std::str::from_utf8(&block[CHECKSUM]).unwrap_or_default().trim_matches([' ', '\0']);
+    let byte = |(index, byte): (usize, &u8)| u32::from(if CHECKSUM.contains(&index) { b' ' } else { *byte });
+    u32::from_str_radix(digits, 8).is_ok_and(|checksum| checksum == block.iter().enumerate().map(byte).sum::<u32>())
+}
+
+impl Walker<'_> {
+    pub(super) fn tar(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
+        let mut header = Vec::new();
+        while let Err(error) = self.tar_members(&mut Cursor::new(header).chain(&mut *content), at) {
+            self.check(at.name, Err(io::Error::other(format!("the tar archive is damaged: {}", cause(&error)))));
+            let mut gap = UntilHeader { content: &mut *content, block: Cursor::default(), header: Vec::new() };
+            (self.visit)(at.name, &mut gap)?;
+            io::copy(&mut gap, &mut io::sink())?;
+            header = gap.header;
+            if header.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn tar_members(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
+        let mut archive = ::tar::Archive::new(content);
+        archive.set_ignore_zeros(true);
+        for entry in archive.entries()? {
+            let mut entry = entry?;
+            let name = entry.path_bytes().into_owned();
+            if entry.header().entry_type().is_gnu_sparse() {
+                self.member(&mut Limited { content: entry, budget: self.sparse_budget }, at, &name);
+            } else if entry.size() > 0 {
+                self.member(&mut entry, at, &name);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The tar crate appends the bytes of an invalid header to its message. They may be part of a secret.
+fn cause(error: &io::Error) -> String {
+    error.to_string().split(':').next().unwrap_or_default().to_owned()
+}
+
+/// Reads the blocks before the next valid header.
+struct UntilHeader<'a> {
+    content: &'a mut dyn Read,
+    block: Cursor<Vec<u8>>,
+    /// The header, once it is found.
+    header: Vec<u8>,
+}
+
+impl Read for UntilHeader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.header.is_empty() && self.block.position() == self.block.get_ref().len() as u64 {
+            let mut block = Vec::with_capacity(BLOCK);
+            self.content.take(BLOCK as u64).read_to_end(&mut block)?;
+            if is_header(&block) {
+                self.header = block;
+            } else {
+                self.block = Cursor::new(block);
+            }
+        }
+        self.block.read(buffer)
+    }
+}

@@ -1,0 +1,204 @@
+//! Finds runs of base64 or hex that decode to text, on one line or wrapped over several.
+
+use super::Piece;
+use crate::item::from_hex;
+use crate::text;
+use base64::Engine as _;
+use base64::alphabet::{STANDARD, URL_SAFE};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use std::ops::Range;
+
+/// Shorter runs hold no secret, and are too common.
+pub(super) const SHORTEST: usize = 16;
+/// The narrowest width at which a run counts as wrapped.
+const MIN_WIDTH: usize = 32;
+
+/// The letters of both alphabets. A table, because most bytes are tested.
+const BASE64: [bool; 256] = {
+    let mut letters = [false; 256];
+    let mut byte = 0;
+    while byte < 128 {
+        letters[byte] = (byte as u8).is_ascii_alphanumeric() || matches!(byte as u8, b'+' | b'/' | b'-' | b'_');
+        byte += 1;
+    }
+    letters
+};
+
+fn is_base64(byte: u8) -> bool {
+    BASE64[usize::from(byte)]
+}
+
+/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` on are. Looks at all of them at once.
+fn may_be_base64(eight: &[u8]) -> bool {
+    const EACH: u64 = 0x0101_0101_0101_0101;
+    let Ok(bytes) = eight.try_into().map(u64::from_le_bytes) else { return false };
+    let high = 0x80 * EACH;
+    let low = bytes & !high;
+    // The highest bit of each byte says whether it is at least so large.
+    let at_least = |least: u64| low + (0x80 - least) * EACH;
+    let letter = (low | (0x20 * EACH)) + (0x80 - 0x61) * EACH;
+    (letter | (at_least(0x2b) & !at_least(0x3a))) & !bytes & high == high
+}
+
+/// The runs of base64 letters that are long enough, including their padding.
+fn candidates(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        loop {
+            // A run that is long enough covers one of these groups of eight bytes.
+            let inside = at + 8 * text.get(at..)?.chunks_exact(8).position(may_be_base64)?;
+            let ahead = text[inside..].iter().take_while(|byte| is_base64(**byte)).count();
+            let behind = text[at..inside].iter().rev().take_while(|byte| is_base64(**byte)).count();
+            if ahead + behind >= SHORTEST {
+                at = run_end(text, inside + ahead);
+                return Some(inside - behind..at);
+            }
+            at = inside + 8.max(ahead);
+        }
+    })
+}
+
+/// The end of the run at `start`, including its padding.
+fn run_end(text: &[u8], start: usize) -> usize {
+    let end = start + text[start..].iter().take_while(|byte| is_base64(**byte)).count();
+    end + text[end..].iter().take(2).take_while(|byte| **byte == b'=').count()
+}
+
+/// The runs decoded one by one, and the wrapped blocks decoded as a whole.
+///
+/// Both are needed: consecutive lines of equal width can also be unrelated values.
+pub(super) fn pieces(text: &[u8]) -> (Vec<Piece>, Vec<Piece>) {
+    let mut single = Vec::new();
+    let mut wrapped = Vec::new();
+    let mut block_end = 0;
+    for run in candidates(text).filter(|run| starts_like_text(&text[run.clone()])) {
+        if run.start >= block_end {
+            let lines = wrapped_lines(text, run.clone());
+            // The last line can be an unrelated word.
+            let mut blocks = [&lines[..], &lines[..lines.len() - 1]].into_iter().filter(|lines| lines.len() > 1);
+            let block = blocks.find_map(|lines| decode_block(text, lines));
+            block_end = block.as_ref().and_then(|block| block.last()).map_or(block_end, |last| last.source.end);
+            // Without this, each line of an undecodable block would start another attempt.
+            block_end = block_end.max(if lines.len() > 8 { lines[lines.len() - 2].start } else { 0 });
+            wrapped.extend(block.into_iter().flatten());
+        }
+        single.extend(decode(&text[run.clone()]).map(|plain| Piece::new(run, plain)));
+    }
+    (single, wrapped)
+}
+
+/// The lines of the block that starts with `first`. All but the first and the last have the same width.
+fn wrapped_lines(text: &[u8], first: Range<usize>) -> Vec<Range<usize>> {
+    let mut last = first.clone();
+    let mut lines = vec![first];
+    let mut width = None;
+    while text[last.end - 1] != b'=' && width.is_none_or(|width| last.len() == width) {
+        let Some(start) = next_line(text, last.end) else { break };
+        let line = start..run_end(text, start);
+        let expected = *width.get_or_insert(line.len().max(last.len()));
+        if line.is_empty() || line.len() > expected || expected < MIN_WIDTH {
+            break;
+        }
+        lines.push(line.clone());
+        last = line;
+    }
+    lines
+}
+
+/// Skips a line break, real or escaped, and the indentation after it.
+fn next_line(text: &[u8], end: usize) -> Option<usize> {
+    let breaks: [&[u8]; 5] = [b"\n", b"\r\n", b"\\n", b"\\r\\n", b"\\\n"];
+    let start = end + breaks.iter().find(|line_break| text[end..].starts_with(line_break))?.len();
+    Some(start + text[start..].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count())
+}
+
+/// Decodes a block, and assigns each line its share of the text.
+fn decode_block(text: &[u8], lines: &[Range<usize>]) -> Option<Vec<Piece>> {
+    let encoded: Vec<u8> = lines.iter().flat_map(|line| &text[line.clone()]).copied().collect();
+    let plain = decode(&encoded)?;
+    let total = encoded.iter().filter(|byte| **byte != b'=').count();
+    let mut consumed = 0;
+    let mut start = 0;
+    let piece = |(index, line): (usize, &Range<usize>)| {
+        consumed += line.len();
+        let share = (plain.len() * consumed).div_ceil(total).min(plain.len());
+        let end = (share..plain.len()).find(|end| plain.is_char_boundary(*end)).unwrap_or(plain.len());
+        let text = plain[std::mem::replace(&mut start, end)..end].to_owned();
+        Piece { continues: index > 0, ..Piece::new(line.clone(), text) }
+    };
+    Some(lines.iter().enumerate().map(piece).collect())
+}
+
+const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
+    .with_decode_allow_trailing_bits(true)
+    .with_decode_padding_mode(DecodePaddingMode::Indifferent);
+static ENGINES: [GeneralPurpose; 2] = [GeneralPurpose::new(&STANDARD, CONFIG), GeneralPurpose::new(&URL_SAFE, CONFIG)];
+
+fn hex_digits(run: &[u8]) -> Option<&str> {
+    let digits = run.strip_prefix(b"0x").unwrap_or(run);
+    std::str::from_utf8(digits).ok().filter(|_| digits.iter().all(u8::is_ascii_hexdigit))
+}
+
+/// A quick test that rejects most identifiers.
+fn starts_like_text(run: &[u8]) -> bool {
+    let mut bytes = [0; SHORTEST];
+    let start = &run[..SHORTEST];
+    let length = ENGINES.iter().find_map(|engine| engine.decode_slice(start, &mut bytes).ok());
+    length.is_some_and(|length| is_text(&bytes[..length]) || is_utf16(&bytes[..length])) || hex_digits(start).is_some()
+}
+
+fn decode(run: &[u8]) -> Option<String> {
+    let hex = hex_digits(run).and_then(from_hex).and_then(into_text);
+    // A single letter after the last complete group encodes nothing.
+    let run = &run[..run.len() - usize::from(run.len() % 4 == 1)];
+    hex.or_else(|| into_text(ENGINES.iter().find_map(|engine| engine.decode(run).ok())?))
+}
+
+fn into_text(bytes: Vec<u8>) -> Option<String> {
+    if is_utf16(&bytes) {
+        return Some(encoding_rs::UTF_16LE.decode(&bytes).0.into_owned());
+    }
+    is_text(&bytes)
+        .then(|| String::from_utf8(bytes).unwrap_or_else(|error| text::readable(error.as_bytes()).into_owned()))
+}
+
+fn is_control(byte: u8) -> bool {
+    byte < b'\t' || byte == 0x7f
+}
+
+/// UTF-8, which may be cut off, or mostly ASCII in a legacy code page.
+fn is_text(bytes: &[u8]) -> bool {
+    let is_utf8 = || std::str::from_utf8(bytes).err().is_none_or(|error| error.error_len().is_none());
+    let is_legacy =
+        || bytes.iter().filter(|byte| !matches!(byte, b'\t' | b'\n' | b'\r' | b' '..=b'~')).count() * 6 <= bytes.len();
+    !bytes.iter().any(|byte| is_control(*byte)) && (is_utf8() || is_legacy())
+}
+
+/// Mostly Latin UTF-16LE, as in PowerShell's encoded commands.
+fn is_utf16(bytes: &[u8]) -> bool {
+    let latin = bytes.chunks_exact(2).filter(|pair| pair[1] == 0 && !is_control(pair[0])).count();
+    latin * 5 >= bytes.len() * 2
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::prelude::BASE64_STANDARD;
+
+    #[test]
+    fn each_run_is_found_wherever_it_begins() {
+        let run = BASE64_STANDARD.encode("token: tok_0");
+        for before in 0..40 {
+            for filler in [".,-()", "[]{};", "word an", "éß", "a1b2c3d "] {
+                let start: String = filler.chars().cycle().take(before).chain([' ']).collect();
+                let text = format!("{start}{run} and \"{run}\"");
+                let found: Vec<_> = pieces(text.as_bytes()).0.iter().map(|piece| piece.source.start).collect();
+                assert_eq!(found, [start.len(), start.len() + run.len() + 6], "{text}");
+            }
+        }
+        for byte in 0..=255u8 {
+            assert!(!is_base64(byte) || may_be_base64(&[byte; 8]), "{byte}");
+            assert!(!may_be_base64(&[b'a', b'a', b'a', b' ', b'a', b'a', byte, b'a']));
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Files and flags that were written for gitleaks keep their effect.
+
+use crate::sandbox::{Outcome, RULES, Sandbox, token};
+use gossip_scan::rules::Rules;
+
+/// An example that a built-in rule finds.
+fn example(id: &str) -> String {
+    Rules::builtin(false).expect("valid rules").iter().find(|rule| rule.id == id).expect(id).examples[0].clone()
+}
+
+#[test]
+fn gitleaks_rule_ids_work_in_every_file() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/a.env", example("github-personal-access-token"));
+    let code = |file: &str, content: &str, args: &str| {
+        sandbox.write(file, content);
+        let outcome = sandbox.scan_with_own_rules("src", args);
+        std::fs::remove_file(sandbox.path(file)).expect("a file");
+        assert!(!outcome.stderr.contains("warning"), "{outcome:?}");
+        outcome.code
+    };
+    assert_eq!(code("src/.gitleaksignore", "a.env:gitlab-pat:1", ""), 1);
+    assert_eq!(code("src/.gitleaksignore", "a.env:github-pat:1", ""), 0);
+    assert_eq!(code("old.json", r#"[{"RuleID":"github-pat","File":"a.env","StartLine":1}]"#, "-b ../old.json"), 0);
+    for config in [
+        "disabledRules = ['github-pat']",
+        "[[rules]]\nid = 'github-pat'\n[[rules.allowlists]]\npaths = ['a.env']",
+        "[[allowlists]]\ntargetRules = ['github-pat']\npaths = ['a.env']",
+    ] {
+        assert_eq!(code("src/.gitleaks.toml", &format!("[extend]\nuseDefault = true\n{config}"), ""), 0, "{config}");
+    }
+}
+
+#[test]
+fn disabling_an_alias_keeps_the_other_secrets_of_its_rule() {
+    let sandbox = Sandbox::new();
+    sandbox.write("rules.toml", "[extend]\nuseDefault = true\ndisabledRules = ['digitalocean-pat']");
+    let digits = "0123456789abcdef".repeat(4);
+    sandbox.write("src/a", format!("dop_v1_{digits}\ndoo_v1_{digits}\n"));
+    sandbox.expect("src", "", 1, &["a:2"]);
+}
+
+#[test]
+fn unknown_ids_and_keys_are_reported_once() {
+    let sandbox = Sandbox::new();
+    let rule = |number| {
+        format!(
+            "[[rules]]\nid = 'r{number}'\nregex = 'x'\nfilter = 'y'\n[[rules.allowlists]]\nstopwords = ['z']\nnovel = 1\n"
+        )
+    };
+    let rules: String = (0..50).map(rule).collect();
+    sandbox.write(
+        "rules.toml",
+        format!("[extend]\nuseDefault = true\nurl = 'u'\ndisabledRules = ['gone', 'lost']\n{rules}"),
+    );
+    sandbox.write("src/.gitleaksignore", "a:absent:1\nb:absent:2\n");
+    let outcome = sandbox.scan("src", "");
+    for name in ["\"filter\"", "\"novel\"", "\"url\"", "gone, lost", "absent"] {
+        assert_eq!(outcome.stderr.matches(name).count(), 1, "{name}: {outcome:?}");
+    }
+    assert_eq!(outcome.stderr.matches("warning").count(), 5, "{outcome:?}");
+}
+
+#[test]
+fn rule_paths_match_with_or_without_the_scanned_folder() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/a.conf", token(1));
+    sandbox.write("src/tests/b.conf", token(2));
+    for (config, expected) in [
+        ("path = '^src/a'", &["src/a.conf:1"][..]),
+        ("path = '^a'", &["src/a.conf:1"]),
+        ("[allowlist]\npaths = ['^src/tests/']", &["src/a.conf:1"]),
+        ("[allowlist]\npaths = ['^tests/']", &["src/a.conf:1"]),
+        // The folder that the user asked for is never hidden as a whole.
+        ("[allowlist]\npaths = ['src']", &["src/a.conf:1", "src/tests/b.conf:1"]),
+    ] {
+        sandbox.write("rules.toml", format!("{RULES}{config}"));
+        sandbox.expect("", "src", 1, expected);
+    }
+}
+
+#[test]
+fn gitleaks_flags_and_variables_are_accepted() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/a", token(1));
+    let mut command = sandbox.command("src", "--redact --report-path out.json --exit-code 7");
+    let outcome = Outcome::from(
+        command.env_remove("GITLEAKS_CONFIG").env("GITLEAKS_CONFIG_TOML", RULES).output().expect("it runs"),
+    );
+    assert_eq!((outcome.code, outcome.stdout.as_str()), (7, ""), "{outcome:?}");
+    let report: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(sandbox.path("src/out.json")).expect("a report")).expect("JSON");
+    assert_eq!(report[0]["Secret"], "REDACTED");
+    let outcome = sandbox.scan("src", "--redact=50 --report-path - --report-format sarif --exit-code 0");
+    assert!(outcome.code == 0 && outcome.stdout.contains("\"ruleId\":\"token\""), "{outcome:?}");
+    assert_eq!(sandbox.scan("src", "--report-path no/such/folder.json").code, 2);
+    sandbox.write("src/b.7z", b"7z\xbc\xaf\x27\x1c");
+    assert_eq!(sandbox.scan("src", "--exit-code 0").code, 2);
+}
