@@ -182,7 +182,9 @@ impl<P: Clone + Debug> Broadcast<P> {
         }
         if linked && silent && self.lacks(from) {
             self.send(from, Ask::None);
-        } else if brought || (linked && self.lacks(from)) {
+        }
+        // The other nodes need the payloads that a reconnected node brings, even if nothing is published later.
+        if brought || (linked && self.lacks(from)) {
             self.schedule_flush();
         }
         self.heard_from(from, view, Said { hears_hub, brought, probes: ask == Ask::Reply });

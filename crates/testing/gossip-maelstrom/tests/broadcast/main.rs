@@ -144,6 +144,64 @@ fn overlapping_majorities_converge_when_whole_again_and_change_hubs_at_a_bounded
     }
 }
 
+/// Partitions and heals a loaded network like Maelstrom's nemesis. Returns the longest time for which a payload was missing on a
+/// node of a whole network, not counting the time to reconnect.
+fn slowest_after_heals(nodes: u32, latency: u64, rate: u64, config: &Config, seed: u64) -> Duration {
+    let mut net = Net::new(nodes, seed, History::All, config.clone());
+    net.latency = (latency, 0);
+    let mut whole = Vec::new();
+    for round in 0..3 {
+        let side: Vec<u32> = (0..nodes).filter(|_| net.draw(2) == 0).collect();
+        let hub = net.nodes[0].view().hub;
+        match net.draw(3) {
+            0 => net.split(&side),
+            1 => net.split(&[hub]),
+            // Each node reaches only a majority around itself on a ring.
+            _ => {
+                let is_far = |(a, b): &(u32, u32)| a.abs_diff(*b).min(nodes - a.abs_diff(*b)) > nodes / 4;
+                net.cut.extend((0..nodes).flat_map(|a| (0..nodes).map(move |b| (a, b))).filter(is_far));
+            }
+        }
+        let seconds = 1 + net.draw(10);
+        net.load(10_000 * round, rate, seconds);
+        net.cut.clear();
+        let healed = net.now;
+        // As in Maelstrom, the last heal is followed by no load.
+        let seconds = 1 + net.draw(12);
+        if round < 2 {
+            net.load(10_000 * round + 5000, rate, seconds)
+        } else {
+            net.run(30 * SECOND)
+        }
+        whole.push((healed + config.reconnect_time(), net.now));
+    }
+    assert_eq!(net.missing(), 0, "seed {seed}");
+    let mut slowest = Duration::ZERO;
+    for (payload, published) in &net.published {
+        let arrived = net.have.iter().map(|have| have[payload]).max().expect("a node");
+        for (from, to) in whole.iter().map(|&(from, to)| (from.max(*published), to.min(arrived))) {
+            if from < to {
+                slowest = slowest.max(to - from);
+            }
+        }
+    }
+    slowest
+}
+
+/// The bound of the Maelstrom report. At a low rate no later payload hides one that was not passed on.
+#[test]
+fn after_a_heal_every_payload_arrives_within_log_n_windows() {
+    for (nodes, latency, rate, millis, seeds) in
+        [(5, 0, 2, 300, 70..=135), (5, 0, 20, 300, 1..=5), (25, 100, 5, 300, 1..=2), (25, 100, 5, 1300, 1..=2)]
+    {
+        let bound = Duration::from_millis(millis * 4 / 5 + latency) * u32::next_power_of_two(nodes).ilog2();
+        for seed in seeds {
+            let slowest = slowest_after_heals(nodes, latency, rate, &batch(millis), seed);
+            assert!(slowest <= bound, "{nodes} nodes, rate {rate}, batch {millis} ms, seed {seed}: {slowest:?}");
+        }
+    }
+}
+
 /// How many payloads some node lacks ten seconds after a load under loss and reordering.
 fn lost_under_loss(seed: u64, planted: Planted) -> usize {
     let mut net = Net::with_bug(10, seed, History::All, batch(300), planted);
