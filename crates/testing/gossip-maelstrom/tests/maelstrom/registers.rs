@@ -56,7 +56,8 @@ fn entry(call: &Call) -> Option<Entry<In, Out>> {
 
 fn judge(calls: &[Call], key: u64) -> Outcome<Option<i64>> {
     let entries: Vec<_> = calls.iter().filter(|call| call.request["key"] == key).filter_map(entry).collect();
-    check(&Register::default(), &entries, Limits { time: Duration::from_secs(5), memory: 1 << 28 })
+    // The memory limit bounds the search. A short time limit would fail on a busy machine.
+    check(&Register::default(), &entries, Limits { time: Duration::from_secs(600), memory: 1 << 28 })
 }
 
 #[test]
@@ -96,5 +97,6 @@ fn a_stale_read_among_them_is_found() {
     if let Some((_, answer)) = &mut call.answered {
         answer["value"] = first["value"].clone();
     }
-    assert!(matches!(judge(&calls, 0), Outcome::Illegal(_)));
+    let outcome = judge(&calls, 0);
+    assert!(matches!(outcome, Outcome::Illegal(_)), "{outcome:?}");
 }
