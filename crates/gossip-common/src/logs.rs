@@ -1,7 +1,7 @@
-//! The way of log lines to stderr: a queue with a bound, and one thread that writes.
+//! Non-blocking logging to stderr, through a bounded queue and a writer thread.
 //!
-//! stderr may be a file on a full disk, a pipe whose reader has gone, or one whose reader hangs. No other thread waits for it or
-//! fails with it: a line that finds no room, or cannot be written, is dropped and counted.
+//! stderr may be a file on a full disk, or a closed or blocked pipe. A line that cannot be queued or written is dropped
+//! and counted.
 
 use std::io::{self, ErrorKind, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,21 +11,21 @@ use std::time::{Duration, Instant};
 
 use crate::memory::{MemoryBudget, Reserved};
 
-/// Bytes that may wait: tens of thousands of lines.
+/// The queue's size in bytes.
 const QUEUE: u64 = 8 << 20;
 
-/// How long the end of a process waits for its last lines to be written.
-const FAREWELL: Duration = Duration::from_secs(1);
+/// How long an exiting process waits for its last lines.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Between two lines that say how many were lost.
-const SAY_AGAIN: Duration = Duration::from_secs(10);
+/// How often the number of lost lines is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Before the next try where stderr takes nothing at the moment and says so, as a pipe does that another process made non-blocking.
+/// The retry delay if stderr is a full, non-blocking pipe.
 const FULL: Duration = Duration::from_millis(10);
 
 static STDERR: LazyLock<Log> = LazyLock::new(|| Log::to(io::stderr()));
 
-/// One event of `tracing` on its way to the queue.
+/// The writer for `tracing` events.
 #[derive(Clone, Copy, Debug)]
 pub struct Line;
 
@@ -40,14 +40,14 @@ impl Write for Line {
     }
 }
 
-/// Says what has no form of its own, behind everything that was logged before.
+/// Queues a line of plain text.
 pub fn say(text: &str) {
     STDERR.push(format!("{text}\n").as_bytes());
 }
 
-/// Waits until what was said so far is written, if that takes no longer than a moment. Before the end of the process.
+/// Flushes the queue, with a timeout. Call it before exiting.
 pub fn finish() {
-    STDERR.flush(FAREWELL);
+    STDERR.flush(FLUSH_TIMEOUT);
 }
 
 /// How many lines were lost so far.
@@ -64,7 +64,7 @@ struct Log {
 
 #[derive(Debug)]
 enum Item {
-    Text(Vec<u8>, #[expect(dead_code, reason = "held for its end")] Reserved),
+    Text(Vec<u8>, #[expect(dead_code, reason = "released when dropped")] Reserved),
     /// Everything before it was written, or dropped.
     Mark(Sender<()>),
 }
@@ -105,7 +105,7 @@ fn run(mut stderr: impl Write, items: &Receiver<Item>, lost: &AtomicU64) {
         let text = match item {
             Item::Text(text, _) => text,
             Item::Mark(written) => {
-                // Whoever waited may have given up.
+                // The flush may have timed out.
                 let _ = written.send(());
                 continue;
             }
@@ -118,8 +118,8 @@ fn run(mut stderr: impl Write, items: &Receiver<Item>, lost: &AtomicU64) {
         }
         torn = false;
         let lines = lost.load(Ordering::Relaxed);
-        if lines > told && last_told.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
-            tracing::warn!(lines = lines - told, "log lines were lost: stderr did not take them");
+        if lines > told && last_told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            tracing::warn!(lines = lines - told, "log lines were lost: stderr was blocked or failed");
             (told, last_told) = (lines, Some(Instant::now()));
         }
     }
@@ -185,11 +185,11 @@ mod tests {
         for line in ["one\n", "two, torn\n", "three\n"] {
             log.push(line.as_bytes());
         }
-        log.flush(FAREWELL);
+        log.flush(FLUSH_TIMEOUT);
         assert_eq!(log.lost.load(Ordering::Relaxed), 2);
         disk.make_room(1_000);
         log.push(b"four\n");
-        log.flush(FAREWELL);
+        log.flush(FLUSH_TIMEOUT);
         assert_eq!(disk.text(), "one\ntwo, \nfour\n");
     }
 

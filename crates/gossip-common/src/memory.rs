@@ -1,13 +1,12 @@
-//! Bytes that are counted while this node holds them for others, so that there is a bound to them.
+//! Memory budgets.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is not larger than this is not counted: so small a request is never refused for its bytes, and as many streams as one
-/// connection may have hold little with it.
+/// Messages up to this size are not charged. The limit on streams already bounds their memory.
 pub const SMALL: usize = 4 << 10;
 
-/// A number of bytes, taken and given back. Clones share it.
+/// A budget of bytes. Clones share it.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget(Arc<Counts>);
 
@@ -30,7 +29,8 @@ impl MemoryBudget {
         MemoryBudget(Arc::new(Counts { used: AtomicU64::new(0), all }))
     }
 
-    /// Takes these bytes; `None`: there is not room for them. What is larger than the whole budget may go alone.
+    /// Reserves bytes, or returns `None` if they do not fit. A request larger than the budget succeeds if nothing else
+    /// is reserved.
     pub fn try_take(&self, bytes: usize) -> Option<Reserved> {
         let bytes = (bytes as u64).min(self.0.all);
         let fits = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.0.all);
@@ -38,7 +38,7 @@ impl MemoryBudget {
         Some(Reserved { budget: self.clone(), bytes })
     }
 
-    /// Takes these bytes whatever there is: they are here already. Nothing else finds room before they are given back.
+    /// Reserves bytes that are already allocated, even beyond the budget.
     pub fn take(&self, bytes: usize) -> Reserved {
         let bytes = bytes as u64;
         self.0.used.fetch_add(bytes, Ordering::Relaxed);
@@ -52,7 +52,7 @@ impl MemoryBudget {
 }
 
 impl Reserved {
-    /// Of the same budget, as many bytes as there really are now.
+    /// A new reservation of the actual size, from the same budget.
     pub fn resized(&self, bytes: usize) -> Reserved {
         self.budget.take(bytes)
     }

@@ -154,7 +154,7 @@ pub struct Check {
     /// How long to apply load
     #[arg(long, value_name = "TIME", value_parser = parse::some_time, default_value = "60s")]
     pub r#for: Duration,
-    /// The election time-out that the nodes were started with
+    /// The election timeout that the nodes were started with
     #[arg(long, env = "GOSSIP_ELECTION_TIMEOUT_MS", value_name = "MS", default_value_t = ELECTION_TIMEOUT_MS)]
     pub election_timeout_ms: u64,
 }

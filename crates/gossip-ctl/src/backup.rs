@@ -14,7 +14,7 @@ use super::{Failure, print, show};
 /// Writes a backup to `file`, or to `out` where that is `-`.
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let unwritable = |e: std::io::Error| Failure::Own(format!("cannot write {}: {e}", file.display()));
-    // First: a path that is wrong costs the cluster nothing.
+    // Create the file first, so that a wrong path costs the cluster nothing.
     let mut target = if file == Path::new("-") { None } else { Some(AtomicFile::create(file).map_err(unwritable)?) };
     let consistency = if global.stale { Consistency::Stale } else { Consistency::Linearizable };
     let (mut stream, mut check, mut size) = (client.backup(consistency).await?, Check::default(), 0);

@@ -26,7 +26,7 @@ use args::{Cli, Command, Global, RunCommand};
 use call::{Answers, Call};
 use show::Report;
 
-/// How a command ended, as the process's exit code. `--help` says the same.
+/// The exit codes, as `--help` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Exit {
@@ -46,7 +46,7 @@ pub enum Exit {
     Terminated = 143,
     /// The command line is wrong.
     Usage = 254,
-    /// Not the cluster's doing.
+    /// gossipctl itself failed.
     Broken = 255,
 }
 
@@ -60,22 +60,22 @@ impl Exit {
     }
 }
 
-/// Why a command did not end well.
+/// Why a command failed.
 #[derive(Debug)]
 enum Failure {
     Call {
         error: Box<Error>,
-        /// Of a mutation.
+        /// Set for a mutation.
         op: Option<OpId>,
     },
-    /// Not every node answered; what did is printed.
+    /// Some nodes did not respond. The other responses were printed.
     Partial,
     /// The machines are too slow; how slow is printed.
     TooSlow,
     Output(io::Error),
     /// The command line or the environment is wrong.
     Line(String),
-    /// This program could not do its part.
+    /// gossipctl itself failed.
     Own(String),
     Stopped(Signal),
 }
@@ -92,10 +92,10 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// What is wrong with the command line. Like the client's own reasons it never travels.
+/// The reason for an invalid command line. No node sends it.
 const USAGE: &str = "USAGE";
 
-/// Not the cluster's doing either: this program could not do its part.
+/// The reason for a failure of gossipctl itself.
 const BROKEN: &str = "BROKEN";
 
 /// Runs `gossipctl` with the arguments of this process.
@@ -119,7 +119,7 @@ fn run(line: Vec<std::ffi::OsString>, out: &mut dyn Write, err: &mut dyn Write) 
         Err(error) if asks_json(&line) => {
             return own_failure(USAGE, &error.to_string(), true, Exit::Usage, err);
         }
-        // clap's words have the form of a usage.
+        // clap's message includes the usage text.
         Err(error) => return print_error(err, &error.to_string(), Exit::Usage),
     };
     let json = cli.global.json;
@@ -153,7 +153,7 @@ fn client(global: &Global) -> Result<Client, Failure> {
 
 async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
     let Cli { global, command } = cli;
-    // Made where it is needed: some commands need no cluster, and none of the certificates that the flags name.
+    // Created on demand, because some commands need neither a cluster nor the TLS files.
     let client = || client(&global);
     let call = match command {
         Command::Status => {
@@ -236,7 +236,7 @@ fn fail(failure: &Failure, json: bool, err: &mut dyn Write) -> Exit {
         // The reader has closed the pipe, as `| head` does.
         Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
         Failure::Output(error) => {
-            own_failure(BROKEN, &format!("cannot write the answer: {error}"), json, Exit::Broken, err)
+            own_failure(BROKEN, &format!("cannot write the output: {error}"), json, Exit::Broken, err)
         }
         Failure::Line(why) => own_failure(USAGE, why, json, Exit::Usage, err),
         Failure::Own(why) => own_failure(BROKEN, why, json, Exit::Broken, err),
@@ -249,7 +249,7 @@ fn fail(failure: &Failure, json: bool, err: &mut dyn Write) -> Exit {
     }
 }
 
-/// Whether a line that cannot be read as a whole asks for JSON.
+/// Whether an invalid command line asks for JSON.
 fn asks_json(line: &[std::ffi::OsString]) -> bool {
     line.iter().take_while(|word| *word != "--").any(|word| word == "--json")
 }

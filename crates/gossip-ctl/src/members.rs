@@ -26,7 +26,7 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
         ClusterCommand::Replace { name } => {
             let (id, address) = replace(client, &name).await.map_err(read)?;
             let text =
-                format!("{name} may come back to {address} with an empty folder (number {id}); start it with --join");
+                format!("{name} can rejoin at {address} with an empty folder (number {id}); start it with --join");
             return Ok(show::done(text, json!({ "node": name, "node_id": id, "address": address })));
         }
     };

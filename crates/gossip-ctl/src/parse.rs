@@ -1,4 +1,4 @@
-//! Arguments as people write them, and keys as they can be written.
+//! Parses and prints durations, keys and shard specifications.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -13,7 +13,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|e| format!("{e}; write for example 500ms, 30s, 5m"))
 }
 
-/// A time within which something can happen.
+/// A duration greater than zero.
 pub(super) fn some_time(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
     if time.is_zero() { Err("must be more than zero; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }

@@ -1,4 +1,4 @@
-//! What was learnt, as a table for people and as JSON for programs.
+//! Formats results as text and as JSON.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     lines.join("\n")
 }
 
-/// One thing, a line for each of its sides; empty ones are left out.
+/// One line for each field that is not empty.
 fn facts(pairs: &[(&str, String)]) -> String {
     let pairs: Vec<_> = pairs.iter().filter(|(_, value)| !value.is_empty()).collect();
     let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
@@ -95,7 +95,7 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
     Report { json: json!({ "nodes": json.collect::<Vec<_>>() }), text: table(&HEAD, &rows) }
 }
 
-/// The cluster's level, and what the node itself goes along with if that is another one.
+/// The cluster's level, and the highest level that the node accepts if that differs.
 fn level(status: &NodeStatus) -> String {
     match status.levels.get(&status.node) {
         Some(own) if *own != status.level => format!("{} (ready for {own})", status.level),

@@ -1,8 +1,8 @@
-//! How connections come in, in TLS or not. One is handed on only when its first bytes are those of HTTP/2: hyper waits for them without
-//! end, and whoever opens connections and says nothing would take a file descriptor each, for good.
+//! Accepts connections. One goes to the server only after its HTTP/2 preface has arrived, because hyper would wait for
+//! it forever, and silent connections would use up the file descriptors.
 //!
-//! Some descriptors are kept for the other nodes: callers with many connections must not keep a node from coming back. Once the rest
-//! is taken a connection may stay only if it is a node's.
+//! Some descriptors are reserved for peers, so that clients cannot keep a node from reconnecting. Once the others are
+//! used up, only connections from peers are kept.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -23,64 +23,67 @@ use tonic::transport::server::Connected;
 
 use crate::auth::{Accepted, Auth, Caller, HANDSHAKE, PREFACE};
 
-/// For the first bytes. A connection that goes silent later is found by its pings.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The timeout for the preface. Pings detect a connection that goes silent later.
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same where only nodes may stay, which speak at once; and for their first call.
-const SHORT_PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for the preface, and then for the first call, while only peers are accepted.
+const PROBATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Connections that have not shown yet whether they are a node's, where only nodes may stay. The next one takes the place of the
-/// first, which has had at least [`CHANCE`] to speak.
-const CROWD: usize = 16;
-const CHANCE: Duration = Duration::from_millis(50);
+/// While only peers are accepted, this many unidentified connections may wait. A new one evicts the oldest, once that
+/// has had [`MIN_PROBATION`] to identify itself.
+const MAX_ON_PROBATION: usize = 16;
+const MIN_PROBATION: Duration = Duration::from_millis(50);
 
-/// Between two lines that say that there is no room for callers.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+/// How often the warning about too many connections is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Before the second look at a preface that has begun to come; it doubles. It is one packet but for odd networks, and for whoever
-/// wants to keep this node looking.
-const LOOK: Duration = Duration::from_millis(10);
+/// The first delay before peeking again at an incomplete preface. It doubles.
+const FIRST_PEEK_DELAY: Duration = Duration::from_millis(10);
 
-/// The connections that are open.
+/// The number of open connections.
 #[derive(Debug, Default)]
-struct Room(AtomicUsize);
+struct OpenCount(AtomicUsize);
 
-/// A connection's part in it. Clones are of the same connection.
+/// One connection's share of the count. Clones refer to the same connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Seat(Arc<Taken>);
+pub(crate) struct Slot(Arc<SlotState>);
 
 #[derive(Debug)]
-struct Taken {
-    room: Arc<Room>,
-    /// It was there when there was room for callers, or a node has called through it.
+struct SlotState {
+    open_count: Arc<OpenCount>,
+    /// The connection arrived below the limit, or a peer has used it.
     stays: AtomicBool,
-    /// Somebody else needs its place.
+    /// Evicts the connection.
     leave: Notify,
 }
 
-impl Drop for Taken {
+impl Drop for SlotState {
     fn drop(&mut self) {
-        self.room.0.fetch_sub(1, Ordering::Relaxed);
+        self.open_count.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-impl Seat {
-    fn take(room: &Arc<Room>, callers: usize) -> Self {
-        let open = room.0.fetch_add(1, Ordering::Relaxed);
-        Seat(Arc::new(Taken { room: Arc::clone(room), stays: AtomicBool::new(open < callers), leave: Notify::new() }))
+impl Slot {
+    fn take(open_count: &Arc<OpenCount>, callers: usize) -> Self {
+        let open = open_count.0.fetch_add(1, Ordering::Relaxed);
+        Slot(Arc::new(SlotState {
+            open_count: Arc::clone(open_count),
+            stays: AtomicBool::new(open < callers),
+            leave: Notify::new(),
+        }))
     }
 
     fn stays(&self) -> bool {
         self.0.stays.load(Ordering::Relaxed)
     }
 
-    /// Returns when a connection that may not stay has to go.
+    /// Resolves when a connection above the limit must be closed.
     async fn leaves(self) {
-        // In time, or when it is asked to: both are the same.
-        let _ = timeout(SHORT_PATIENCE, self.0.leave.notified()).await;
+        // A timeout and an eviction have the same effect.
+        let _ = timeout(PROBATION_TIMEOUT, self.0.leave.notified()).await;
     }
 
-    /// Whether a call of this path is let in.
+    /// Whether a request for this path is accepted on the connection.
     pub(crate) fn admits(&self, path: &str) -> bool {
         if path.starts_with("/gossip.v1.PeerService/") {
             self.0.stays.store(true, Ordering::Relaxed);
@@ -89,10 +92,10 @@ impl Seat {
     }
 }
 
-/// Whose call it is: comes with each request of a connection.
+/// Attached to each request of a connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Guest {
-    pub(crate) seat: Seat,
+pub(crate) struct ConnectionInfo {
+    pub(crate) slot: Slot,
     pub(crate) caller: Caller,
     pub(crate) bytes_read: BytesRead,
 }
@@ -124,39 +127,39 @@ impl Drop for Counted {
     }
 }
 
-/// A connection that ends by itself if it may not stay.
+/// A connection that closes itself when it is evicted or its certificate becomes invalid.
 pub(crate) struct Connection {
     stream: MaybeTlsStream,
-    /// What was read of it already and is still to be handed on.
+    /// Bytes that were read before the server got the connection.
     first: &'static [u8],
-    guest: Guest,
+    info: ConnectionInfo,
     leaves: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     /// Resolves when the client's certificate is no longer valid.
     invalidated: Option<oneshot::Receiver<()>>,
-    has_left: bool,
+    is_closed: bool,
     _counted: Counted,
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Guest;
+    type ConnectInfo = ConnectionInfo;
 
-    fn connect_info(&self) -> Guest {
-        self.guest.clone()
+    fn connect_info(&self) -> ConnectionInfo {
+        self.info.clone()
     }
 }
 
 impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.guest.seat.stays() {
+        if self.info.slot.stays() {
             self.leaves = None;
         } else if self.leaves.as_mut().is_some_and(|leaves| leaves.as_mut().poll(cx).is_ready()) {
-            (self.leaves, self.has_left) = (None, true);
+            (self.leaves, self.is_closed) = (None, true);
         }
         if self.invalidated.as_mut().is_some_and(|invalidated| Pin::new(invalidated).poll(cx).is_ready()) {
             self.invalidated = None;
-            self.has_left = true;
+            self.is_closed = true;
         }
-        if self.has_left {
+        if self.is_closed {
             // As if the other side had closed it.
             return Poll::Ready(Ok(()));
         }
@@ -168,7 +171,7 @@ impl AsyncRead for Connection {
         }
         let before = buf.filled().len();
         let result = Pin::new(&mut self.stream).poll_read(cx, buf);
-        self.guest.bytes_read.0.fetch_add((buf.filled().len() - before) as u64, Ordering::Relaxed);
+        self.info.bytes_read.0.fetch_add((buf.filled().len() - before) as u64, Ordering::Relaxed);
         result
     }
 }
@@ -199,35 +202,35 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// Of this many file descriptors those that callers may take. The store and the links to the other nodes need some too.
+/// The number of file descriptors that clients may use. The store and the peers need the rest.
 fn for_callers(files: usize) -> usize {
     files.saturating_sub((files / 4).clamp(64, 512))
 }
 
-/// Connections that have said what they are, of which `files` may be open. Ends when nobody takes them any more.
+/// Yields connections that speak HTTP/2, using at most `files` descriptors. It stops when the receiver is dropped.
 pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mpsc::Receiver<io::Result<Connection>> {
     let (connections, incoming) = mpsc::channel(64);
-    let (room, callers) = (Arc::new(Room::default()), for_callers(files));
-    let (mut said, mut crowd) = (None::<Instant>, VecDeque::new());
+    let (open_count, callers) = (Arc::new(OpenCount::default()), for_callers(files));
+    let (mut last_warning, mut on_probation) = (None::<Instant>, VecDeque::new());
     for tls in ["no", "yes"] {
-        // So that it can be seen to be none.
+        // Export the gauge even while it is zero.
         metrics::gauge!("gossip_connections", "tls" => tls).set(0.0);
     }
     tokio::spawn(async move {
         while !connections.is_closed() {
             match listener.accept().await {
                 Ok((connection, from)) => {
-                    let seat = Seat::take(&room, callers);
-                    if !seat.stays() {
-                        make_way(&mut crowd, &seat).await;
-                        if said.is_none_or(|at| at.elapsed() >= SAY_AGAIN) {
-                            said = Some(Instant::now());
-                            tracing::warn!(open = callers, "too many connections: only other nodes are let in");
+                    let slot = Slot::take(&open_count, callers);
+                    if !slot.stays() {
+                        start_probation(&mut on_probation, &slot).await;
+                        if last_warning.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+                            last_warning = Some(Instant::now());
+                            tracing::warn!(open = callers, "too many connections: accepting only other nodes");
                         }
                     }
-                    tokio::spawn(welcome((connection, from), seat, auth.clone(), connections.clone()));
+                    tokio::spawn(prepare((connection, from), slot, auth.clone(), connections.clone()));
                 }
-                // Out of file descriptors, most likely: others close theirs in time.
+                // Most likely there is no free file descriptor. Wait for other connections to close.
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection");
                     sleep(Duration::from_millis(100)).await;
@@ -238,52 +241,51 @@ pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mp
     incoming
 }
 
-/// Lets `seat` into the crowd, in which there is room for a few. Those that come meanwhile wait in the system's queue.
-async fn make_way(crowd: &mut VecDeque<(Instant, Weak<Taken>)>, seat: &Seat) {
-    crowd.retain(|(_, other)| other.upgrade().is_some_and(|other| !other.stays.load(Ordering::Relaxed)));
-    if crowd.len() >= CROWD
-        && let Some((since, first)) = crowd.pop_front()
+/// Adds a connection to those that have not identified themselves. New ones wait in the kernel's backlog meanwhile.
+async fn start_probation(on_probation: &mut VecDeque<(Instant, Weak<SlotState>)>, slot: &Slot) {
+    on_probation.retain(|(_, other)| other.upgrade().is_some_and(|other| !other.stays.load(Ordering::Relaxed)));
+    if on_probation.len() >= MAX_ON_PROBATION
+        && let Some((since, first)) = on_probation.pop_front()
     {
-        sleep(CHANCE.saturating_sub(since.elapsed())).await;
+        sleep(MIN_PROBATION.saturating_sub(since.elapsed())).await;
         if let Some(first) = first.upgrade() {
             first.leave.notify_one();
         }
     }
-    crowd.push_back((Instant::now(), Arc::downgrade(&seat.0)));
+    on_probation.push_back((Instant::now(), Arc::downgrade(&slot.0)));
 }
 
-async fn welcome(
+async fn prepare(
     (connection, from): (TcpStream, SocketAddr),
-    seat: Seat,
+    slot: Slot,
     auth: Auth,
     connections: mpsc::Sender<io::Result<Connection>>,
 ) {
-    // Latency counts for more than packets.
     let _ = connection.set_nodelay(true);
-    let comes_in = come_in(connection, from, &auth);
-    let came = if seat.stays() {
-        timeout(PATIENCE, comes_in).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    let negotiation = negotiate(connection, from, &auth);
+    let came = if slot.stays() {
+        timeout(PREFACE_TIMEOUT, negotiation).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     } else {
         tokio::select! {
-            came = comes_in => came,
-            () = seat.clone().leaves() => Err(io::ErrorKind::TimedOut.into()),
+            came = negotiation => came,
+            () = slot.clone().leaves() => Err(io::ErrorKind::TimedOut.into()),
         }
     };
     match came {
         Ok(Accepted { stream, buffered, caller, invalidated }) => {
-            let leaves = (!seat.stays()).then(|| Box::pin(seat.clone().leaves()) as Pin<Box<_>>);
+            let leaves = (!slot.stays()).then(|| Box::pin(slot.clone().leaves()) as Pin<Box<_>>);
             let counted = Counted::new(&stream);
-            let guest = Guest { seat, caller, bytes_read: BytesRead::default() };
+            let info = ConnectionInfo { slot, caller, bytes_read: BytesRead::default() };
             let connection =
-                Connection { stream, first: buffered, guest, leaves, invalidated, has_left: false, _counted: counted };
+                Connection { stream, first: buffered, info, leaves, invalidated, is_closed: false, _counted: counted };
             let _ = connections.send(Ok(connection)).await;
         }
-        Err(problem) => tracing::debug!(%from, %problem, "a connection was closed before it spoke HTTP/2"),
+        Err(problem) => tracing::debug!(%from, %problem, "closed a connection that sent no HTTP/2 preface"),
     }
 }
 
-/// The connection once it speaks HTTP/2, what was read of it, and who it is.
-async fn come_in(connection: TcpStream, from: SocketAddr, auth: &Auth) -> io::Result<Accepted> {
+/// Performs the TLS handshake if the client starts one, and waits for the HTTP/2 preface.
+async fn negotiate(connection: TcpStream, from: SocketAddr, auth: &Auth) -> io::Result<Accepted> {
     if auth.has_tls() {
         let mut seen = [0];
         if connection.peek(&mut seen).await? == 1 && seen == [HANDSHAKE] {
@@ -291,22 +293,22 @@ async fn come_in(connection: TcpStream, from: SocketAddr, auth: &Auth) -> io::Re
         }
     }
     if !speaks_http2(&connection).await {
-        return Err(io::Error::other("these are other words"));
+        return Err(io::Error::other("the client does not speak HTTP/2"));
     }
     Ok(auth.accept_plaintext(from, connection))
 }
 
-/// Whether the preface came; what was read of it stays to be read.
+/// Waits for the preface without consuming it.
 async fn speaks_http2(connection: &TcpStream) -> bool {
     let mut seen = [0; PREFACE.len()];
-    let mut look = LOOK;
+    let mut look = FIRST_PEEK_DELAY;
     loop {
         match connection.peek(&mut seen).await {
             Ok(count) if count > 0 && PREFACE.starts_with(&seen[..count]) => {
                 if count == PREFACE.len() {
                     return true;
                 }
-                // These bytes stay there, so that the next look would not wait for others.
+                // The bytes stay in the socket, so an immediate peek would return the same ones.
                 sleep(look).await;
                 look *= 2;
             }

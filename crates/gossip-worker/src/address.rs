@@ -1,4 +1,4 @@
-//! Names and addresses of nodes as operators write them. One that cannot be dialled is refused before anybody is told: a cluster would keep it.
+//! Validates node names and addresses. An unusable address is rejected before the cluster records it.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -12,7 +12,7 @@ pub fn check_address(field: &str, address: &str) -> Result<(), Invalid> {
     problem(address).map_or(Ok(()), |problem| Err(Invalid::new(field, problem)))
 }
 
-/// Whether two addresses are one, as far as their text shows: `[0:0::1]:7` is `[::1]:7`, and `N1:7` is `n1:7`.
+/// Whether two addresses are equal after normalization: `[0:0::1]:7` is `[::1]:7`, and `N1:7` is `n1:7`.
 pub fn same_address(one: &str, other: &str) -> bool {
     one == other || plain_form(one) == plain_form(other)
 }
@@ -41,8 +41,8 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let text = text.trim();
     let port = text.rsplit_once(':').filter(|(host, _)| format!("{host}:0").parse::<SocketAddr>().is_ok());
     text.parse().map_err(|_| match (bare_ipv6(text), port) {
-        (Some(right), _) => format!("an IPv6 address stands in brackets: {right}"),
-        (None, Some((_, port))) => format!("{port:?} is no port: it must be a number up to 65535"),
+        (Some(right), _) => format!("an IPv6 address goes in brackets: {right}"),
+        (None, Some((_, port))) => format!("{port:?} is not a port: it must be a number up to 65535"),
         (None, None) => {
             "it must be ADDR:PORT with an IP address of this machine, for example 0.0.0.0:7001 for all of them".into()
         }
@@ -51,7 +51,7 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
 
 fn problem(address: &str) -> Option<String> {
     if let Some(right) = bare_ipv6(address) {
-        return Some(format!("{address:?} must be HOST:PORT, and an IPv6 address stands in brackets: {right}"));
+        return Some(format!("{address:?} must be HOST:PORT, and an IPv6 address goes in brackets: {right}"));
     }
     let port = |port: &str| port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok_and(|port| port > 0);
     let Some((host, _)) = address.rsplit_once(':').filter(|(host, text)| !host.is_empty() && port(text)) else {
@@ -60,14 +60,14 @@ fn problem(address: &str) -> Option<String> {
     let ip = match host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
         Some(inside) => match inside.parse::<Ipv6Addr>() {
             Ok(ip) => Some(ip.to_canonical()),
-            Err(_) => return Some(format!("{address:?} must be HOST:PORT, and {inside:?} is no IPv6 address")),
+            Err(_) => return Some(format!("{address:?} must be HOST:PORT, and {inside:?} is not an IPv6 address")),
         },
         None => host.parse::<Ipv4Addr>().ok().map(IpAddr::from),
     };
     match ip {
         Some(ip) => unreachable_ip(ip).map(|why| format!("{address} is {why}")),
         None if is_name(host) => None,
-        None => Some(format!("{address:?} must be HOST:PORT, and {host:?} is neither an IP address nor a host's name")),
+        None => Some(format!("{address:?} must be HOST:PORT, and {host:?} is neither an IP address nor a host name")),
     }
 }
 
@@ -84,16 +84,14 @@ fn bare_ipv6(text: &str) -> Option<String> {
 fn unreachable_ip(ip: IpAddr) -> Option<&'static str> {
     let link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
     match ip {
-        _ if ip.is_unspecified() => Some("an address to listen on, at which nobody can be reached"),
-        _ if ip.is_multicast() || ip == IpAddr::V4(Ipv4Addr::BROADCAST) => {
-            Some("an address of many, at which no node can be reached")
-        }
-        _ if link_local => Some("an address of one link, which cannot be dialled without the name of an interface"),
+        _ if ip.is_unspecified() => Some("an address to listen on; other nodes cannot connect to it"),
+        _ if ip.is_multicast() || ip == IpAddr::V4(Ipv4Addr::BROADCAST) => Some("a multicast or broadcast address"),
+        _ if link_local => Some("a link-local address, which needs an interface name"),
         _ => None,
     }
 }
 
-/// As far as resolvers take it. What looks like an IPv4 address is none of a name.
+/// Whether resolvers accept this host name. A malformed IPv4 address does not count.
 fn is_name(host: &str) -> bool {
     let label = |label: &str| {
         (1..=63).contains(&label.len()) && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
@@ -128,13 +126,13 @@ mod tests {
             ("2001:db8::5:7001", "in brackets: [2001:db8::5]:7001"),
             ("::1", "in brackets: [::1]:7001"),
             ("fe80::1%eth0:7001", "is neither"),
-            ("[fe80::1%eth0]:7001", "no IPv6 address"),
-            ("[fe80::1]:7001", "an address of one link"),
+            ("[fe80::1%eth0]:7001", "not an IPv6 address"),
+            ("[fe80::1]:7001", "link-local"),
             ("[::]:7001", "an address to listen on"),
             ("[::ffff:0.0.0.0]:7001", "an address to listen on"),
             ("0.0.0.0:7001", "an address to listen on"),
-            ("255.255.255.255:7001", "an address of many"),
-            ("224.0.0.1:7001", "an address of many"),
+            ("255.255.255.255:7001", "multicast or broadcast"),
+            ("224.0.0.1:7001", "multicast or broadcast"),
             ("300.1.1.1:7001", "is neither"),
             ("10.0.0:7001", "is neither"),
             ("7001:7001", "is neither"),

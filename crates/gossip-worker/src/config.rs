@@ -1,4 +1,4 @@
-//! What the operator says at start: flags and environment, checked as a whole before anything is touched.
+//! The flags and environment variables. They are validated before anything is written.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -31,28 +31,26 @@ const EXAMPLES: &str = "Examples:
   gossip-worker --id n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001,127.0.0.1:7002 --data /tmp/gossip/n4
 
 Exit codes: 0 stopped when asked, or removed from the cluster; 2 the command line, a port or the data folder is wrong (nothing
-was changed), or this node lost its data and the cluster does not take it; 3 the node cannot trust its disk or cannot go on.";
+was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error.";
 
 const IN_FLIGHT_MIB: u32 = 64;
 
-/// One node of a gossip-rs cluster: hands out shards under leases with fencing epochs.
+/// One node of a gossip-rs cluster: assigns shards to workers under fenced leases.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-worker", version, after_help = EXAMPLES, args_conflicts_with_subcommands = true)]
 pub struct Cli {
-    /// Instead of a node of a cluster.
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// A node of a cluster.
     #[command(flatten)]
     pub node: NodeArgs,
 }
 
-/// What can be started beside a node of a cluster.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start one node in a temporary folder and print what to type first
     Dev {
-        /// Where to serve; port 0: a free one
+        /// The address to listen on; port 0 picks a free one
         #[arg(long, env = "GOSSIP_LISTEN", default_value = DEFAULT_ENDPOINT, value_parser = listen_address)]
         listen: SocketAddr,
     },
@@ -90,10 +88,10 @@ pub struct Restore {
 /// How logs are written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable lines
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line
     Json,
 }
 
@@ -103,7 +101,7 @@ pub struct NodeArgs {
     /// This node's name, unique in the cluster, for example n1
     #[arg(long, env = "GOSSIP_ID", value_name = "NAME")]
     pub id: Option<String>,
-    /// Where to serve clients and peers
+    /// The address to listen on, for clients and peers
     #[arg(long, env = "GOSSIP_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub listen: Option<SocketAddr>,
     /// All founders and their current addresses. Use the same list on each, and never change the names
@@ -115,7 +113,7 @@ pub struct NodeArgs {
     /// Where other nodes and clients reach this node, if not at its --peers entry or --listen address
     #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
-    /// This node's data folder, made if it is missing
+    /// This node's data folder, created if it is missing
     #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
     pub data: Option<PathBuf>,
     #[command(flatten)]
@@ -150,13 +148,13 @@ pub struct NodeArgs {
     /// Runs that one tenant may have, ended ones included. Fixed at founding; must match on all founders
     #[arg(long, env = "GOSSIP_RUNS_PER_TENANT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs_per_tenant: u64,
-    /// Allow what only tests need
+    /// Enable the flags for fault injection
     #[arg(long, env = "GOSSIP_UNSAFE_TESTING")]
     pub unsafe_testing: bool,
-    /// Bend the clocks as this file says (needs --unsafe-testing)
+    /// Skew the clocks as this file specifies (needs --unsafe-testing)
     #[arg(long, env = "GOSSIP_CLOCK_CONTROL", value_name = "FILE", hide = true)]
     pub clock_control: Option<PathBuf>,
-    /// Dial these peers elsewhere, through a test's proxy (needs --unsafe-testing)
+    /// Connect to these peers through a test's proxy (needs --unsafe-testing)
     #[arg(long, env = "GOSSIP_PEER_VIA", value_name = "NAME=HOST:PORT,…", hide = true)]
     pub peer_via: Option<String>,
     /// Plant this bug (needs --unsafe-testing)
@@ -165,16 +163,16 @@ pub struct NodeArgs {
     pub mutant: Option<String>,
 }
 
-/// How the node finds its cluster. It has one of the two, or both.
+/// How the node finds its cluster. At least one field is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// With whom it founds one.
+    /// From `--peers`.
     pub founders: Option<Members>,
-    /// Where to ask in a running one that has added it.
+    /// From `--join`.
     pub seeds: Vec<String>,
 }
 
-/// A command line that makes sense.
+/// The validated flags.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The node's name.
@@ -189,35 +187,35 @@ pub struct Settings {
     pub cluster: Cluster,
     /// Its folder.
     pub data: PathBuf,
-    /// Whom it lets in, and how.
+    /// TLS and authentication.
     pub auth: Auth,
     /// Where to serve metrics.
     pub metrics_listen: Option<SocketAddr>,
-    /// The group's settings; the seed is not drawn yet.
+    /// The consensus settings, without the random seed.
     pub group: Config,
-    /// Of the founding state.
+    /// The quotas of a new cluster.
     pub quotas: Quotas,
-    /// Bytes of mutations, of reads, and of requests on their way in, each, before a new one is refused.
+    /// The size of each memory budget: arriving requests, mutations and reads.
     pub in_flight_bytes: u32,
-    /// The file that bends the clocks.
+    /// The file that skews the clocks in tests.
     pub clock_control: Option<PathBuf>,
-    /// Detours to peers.
+    /// The addresses of a test's proxies, by peer name.
     pub detours: BTreeMap<String, String>,
     /// The planted bug.
     pub planted: Planted,
 }
 
-/// Quotes stay where no shell reads a line, as in a file of variables: the node would begin anew in a folder of such a name.
+/// An environment file keeps quotes that a shell would remove. The node would then start empty in a new folder.
 fn check_folder(data: &Path) -> Result<(), Invalid> {
     let text = data.to_string_lossy();
     let edge = |c: char| c.is_whitespace() || matches!(c, '"' | '\'');
     if text.starts_with(edge) || text.ends_with(edge) {
-        return Err(Invalid::new("--data", format!("{text:?} has quotes or blanks around it: leave them out")));
+        return Err(Invalid::new("--data", format!("{text:?} has quotes or spaces around it: remove them")));
     }
     Ok(())
 }
 
-/// What stands between commas, as people type it.
+/// Splits a comma-separated list.
 fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
@@ -256,7 +254,7 @@ pub fn founders(id: &str, peers: &str) -> Result<(Members, Member), Invalid> {
     Ok((Members { next_id: nodes.len() as u64 + 1, nodes }, own))
 }
 
-/// Where a process on this machine reaches what listens there.
+/// The address at which a local process reaches `listen`.
 fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
@@ -340,13 +338,13 @@ impl NodeArgs {
                 return Err(Invalid::new("--join", "names no address"));
             }
             cluster.seeds.iter().try_for_each(|seed| check_address("--join", seed))?;
-            // With such an address it would be added, and nobody could reach it.
+            // The node would join, but no peer could connect to it.
             if address == listen.to_string() && (listen.ip().is_unspecified() || listen.port() == 0) {
-                return Err(Invalid::new("--advertise", format!("is missing: nobody can reach {listen}")));
+                return Err(Invalid::new("--advertise", format!("is missing: other nodes cannot connect to {listen}")));
             }
         }
         if cluster == Cluster::default() {
-            return Err(Invalid::new("--peers", "give --peers to found a cluster, --join to join one"));
+            return Err(Invalid::new("--peers", "give --peers to create a cluster, or --join to join one"));
         }
         #[cfg(feature = "mutants")]
         let planted = planted(self.mutant.as_deref(), self.unsafe_testing)?;
@@ -373,7 +371,8 @@ impl NodeArgs {
                 keep_bytes: (self.snapshot_mib << 20) / 4,
                 catch_up_bytes: 4 * (self.snapshot_mib << 20),
                 max_uncommitted_bytes: u64::from(self.in_flight_mib) << 20,
-                // By then an election is over, if there can be one. A caller that waits for a second hears why it fails.
+                // Long enough for an election, and short enough that a client with a one-second timeout gets the
+                // reason.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),
                 raise_to: self.hold_level.map_or(Level::NEWEST, |level| Level(level).min(Level::NEWEST)),
                 ..defaults
@@ -441,7 +440,7 @@ mod tests {
                 "--advertise: 0.0.0.0:1 is an address to",
             ),
             ("w --id n1 --listen 0.0.0.0:1 --data d --peers n1=[::]:1", "--peers: [::]:1 is an address to"),
-            ("w --id n1 --listen 127.0.0.1:1 --data d", "--peers: give --peers to found a cluster"),
+            ("w --id n1 --listen 127.0.0.1:1 --data d", "--peers: give --peers to create a cluster"),
             ("w --id n1 --listen 127.0.0.1:1 --data \"d\" --peers n1=a:1", "--data: \"\\\"d\\\"\" has quotes"),
             (&format!("{THREE} --id n4"), "--id: n4 is not among --peers"),
             (&format!("{THREE} --id n/1"), "--id: \"n/1\" must be"),

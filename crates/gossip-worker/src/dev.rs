@@ -9,22 +9,22 @@ use crate::config::{LogFormat, NodeArgs};
 use crate::node::{self, Exit};
 use crate::telemetry;
 
-/// Runs the node until it is told to stop; its folder goes with it.
+/// Runs the node until it is stopped, and then deletes its folder.
 ///
 /// # Errors
 /// [`Exit`].
 pub fn run(listen: SocketAddr) -> Result<(), Exit> {
     let listen = free_port(listen)?;
     let folder = tempfile::Builder::new().prefix("gossip-dev-").tempdir();
-    let folder = folder.map_err(|e| Exit::Config(format!("no temporary folder: {e}")))?;
+    let folder = folder.map_err(|e| Exit::Config(format!("cannot create a temporary folder: {e}")))?;
     let data = folder.path().display().to_string();
-    // Not by way of a command line: the environment may hold flags that are meant for a real node.
+    // Bypass clap, because the environment may have flags for a real node.
     let flags = NodeArgs::alone("dev", listen, folder.path());
     let settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
     telemetry::start_logs("warn", LogFormat::Text).map_err(|e| Exit::Config(e.to_string()))?;
     let mut greet = |serving| {
         let text = welcome(serving, &data);
-        // A reader that has gone is no reason for the node to go, nor one that hangs for it to wait.
+        // A closed or blocked stdout must not stop the node.
         let write = move || drop(std::io::stdout().write_all(text.as_bytes()));
         let _ = std::thread::Builder::new().name("greeting".into()).spawn(write);
     };
@@ -38,7 +38,7 @@ fn free_port(listen: SocketAddr) -> Result<SocketAddr, Exit> {
 }
 
 fn welcome(serving: SocketAddr, data: &str) -> String {
-    // What gossipctl asks without being told.
+    // gossipctl needs no flag for its default endpoint.
     let export = match serving.to_string() {
         usual if usual == DEFAULT_ENDPOINT => String::new(),
         other => format!("  export GOSSIP_ENDPOINTS={other}\n"),

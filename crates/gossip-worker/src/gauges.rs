@@ -1,4 +1,4 @@
-//! What the metrics say of the node's state, looked at now and then rather than with each request.
+//! Samples the gauges that describe the node's state.
 
 use std::time::Duration;
 
@@ -7,12 +7,11 @@ use metrics::gauge;
 use crate::driver::{Handle, StatusPage};
 use crate::memory::MemoryBudget;
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Keeps the gauges true until the core is gone. `arriving` counts what is on its way in, `store_bytes` tells the size of the store.
+/// Updates the gauges until the node stops. `arriving` is the budget of requests that are being received.
 pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn() -> u64) {
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = tokio::time::interval(POLL_INTERVAL);
     look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         look.tick().await;

@@ -1,4 +1,4 @@
-//! The driver of the gossip: publishes what this node is, keeps the view of all. Nothing here decides a lease.
+//! Runs the gossip protocol: publishes this node's status and collects that of the others. It has no effect on leases.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,11 +15,11 @@ use crate::clock::Clock;
 use crate::driver::{Handle, StatusPage};
 use crate::transport::{Local, Outbound, Packets};
 
-/// Between two looks at what there is to publish.
+/// How often this node publishes its status.
 const PUBLISH: Duration = Duration::from_millis(250);
 
-/// A node that lost its leader does not believe others of the same term for this long. They may not have noticed yet, and a dead
-/// leader is suspected by then: a round of probes of a small cluster takes less.
+/// After losing its leader, a node ignores hints of the same term for this long. By then the gossip suspects a dead
+/// leader.
 const DOUBT: Duration = Duration::from_secs(10);
 
 /// What this node's gossip knows. Clones share it.
@@ -47,7 +47,7 @@ impl GossipView {
         self.lock().view.members.clone()
     }
 
-    /// Who leads, as far as anybody says: a hint, for when consensus here knows none in its `term`.
+    /// The leader according to other nodes. It is a hint for clients while this node knows none in `term`.
     pub fn leader(&self, term: u64) -> Option<u64> {
         let knowledge = self.lock();
         let just_lost = knowledge.led.is_some_and(|(led, at)| led == term && at.elapsed() < DOUBT);
@@ -55,7 +55,7 @@ impl GossipView {
     }
 }
 
-/// Gossip that waits here beyond this is lost, which it allows for.
+/// Further incoming packets are dropped.
 const QUEUE: usize = 256;
 
 /// The gossip of one node.
@@ -108,7 +108,7 @@ impl Gossip {
         Ok((gossip, packets, known))
     }
 
-    /// Runs until `leaving` turns true and the farewell is said.
+    /// Runs until `leaving` is set and the departure is announced.
     pub async fn run(mut self, mut leaving: watch::Receiver<bool>) {
         let mut pages = pages(self.core.clone());
         while !self.departed {
@@ -118,7 +118,7 @@ impl Gossip {
                     Ok(Some((from, bytes))) => match Message::decode(&bytes) {
                         Ok(message) => Input::Packet { from, message },
                         Err(error) => {
-                            tracing::debug!(from, %error, "gossip refused");
+                            tracing::debug!(from, %error, "ignoring invalid gossip input");
                             continue;
                         }
                     },
@@ -144,14 +144,14 @@ impl Gossip {
     fn handle(&mut self, input: Input) {
         let now = self.clock.now();
         if let Err(error) = self.node.handle(now, input) {
-            tracing::debug!(%error, "gossip refused");
+            tracing::debug!(%error, "ignoring invalid gossip input");
         }
         let mut changed = false;
         while let Some(output) = self.node.poll() {
             match output {
                 Output::Send { to, message } => {
                     let address = self.node.address(to).map(str::to_owned);
-                    // Before the lock, for which the core waits too.
+                    // Encode before locking, because consensus needs the lock too.
                     let packet = message.encode();
                     let mut outbound = self.outbound.lock().unwrap_or_else(PoisonError::into_inner);
                     outbound.gossip(to, address, packet);
@@ -170,7 +170,7 @@ impl Gossip {
     fn note(&mut self, event: &Event) {
         match event {
             Event::MemberSuspect(node) => tracing::debug!(node, "suspected"),
-            Event::MemberDead(node) => tracing::info!(node, "taken for dead"),
+            Event::MemberDead(node) => tracing::info!(node, "gossip considers a node dead"),
             Event::MemberAlive(node) => tracing::debug!(node, "alive"),
             Event::Departed => self.departed = true,
             Event::MemberLeft(_) | Event::MemberForgotten(_) | Event::FactChanged { .. } => {}
@@ -192,8 +192,8 @@ impl Gossip {
     }
 }
 
-/// The core's word on itself each [`PUBLISH`], until nobody listens. A task of its own: gossip answers in time also while the core
-/// is busy, or others would hold a slow disk for a dead node.
+/// Polls the node's status in a separate task. Gossip must respond while consensus is busy, or a slow disk would look
+/// like a dead node.
 fn pages(core: Handle) -> mpsc::Receiver<StatusPage> {
     let (sender, pages) = mpsc::channel(1);
     tokio::spawn(async move {
@@ -211,11 +211,11 @@ fn pages(core: Handle) -> mpsc::Receiver<StatusPage> {
     pages
 }
 
-/// All members each time, so that the removed are called no longer, and one that was away for so long that it is forgotten is.
+/// Passes the full list, so that the gossip drops removed members and contacts forgotten ones.
 fn join(node: &mut Node, members: &[Member], clock: &mut Clock) {
     let peers = members.iter().map(|member| Peer { id: member.id, address: member.address.clone() }).collect();
     if let Err(error) = node.handle(clock.now(), Input::Join { peers }) {
-        tracing::debug!(%error, "gossip refused");
+        tracing::debug!(%error, "ignoring invalid gossip input");
     }
 }
 
@@ -227,7 +227,7 @@ fn facts(name: &str, page: &StatusPage) -> [(&'static str, String); 7] {
         Role::PreCandidate | Role::Candidate => "candidate",
         Role::Learner => "learner",
     };
-    // Empty where there is none: what was said of the last one is withdrawn.
+    // An empty value withdraws the previous hint.
     let leader = status.leader.map(|leader| LeaderHint { term: status.term, leader }.to_string());
     [
         (NAME, name.to_owned()),

@@ -1,9 +1,8 @@
-//! How a node learns who it is: from its folder, from the founding list, or from the cluster that added it; and how founders meet.
+//! Determines a node's identity: from its data folder, from `--peers`, or from the cluster that added it.
 //!
-//! A founder that lost its data would vote and acknowledge a second time for what it has forgotten, and a majority of such promises
-//! is none. So each data folder has a *life*, drawn when it is made. A founder takes no part before every other founder has written
-//! its life down, and a node that remembers another life of it says so. As long as one folder of the founders is left, no other one
-//! can be emptied unnoticed.
+//! A founder that lost its data could vote twice or forget what it acknowledged. So each data folder has a random id,
+//! its `life`. A founder does not participate until every other founder has stored that id, and peers reject a node
+//! whose id has changed. While one founder's folder survives, no other can be emptied unnoticed.
 
 use std::time::{Duration, Instant};
 
@@ -22,45 +21,43 @@ use crate::log_throttle::LogThrottle;
 use crate::store::{Card, Identity, clear, look};
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
-/// Between two rounds of asking.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
-/// Between two rounds of founders that look for each other. Short: nobody is served before.
-const MEET_AGAIN: Duration = Duration::from_millis(50);
-const MEET_SLOWEST: Duration = Duration::from_secs(1);
-/// How long a founder with an empty folder asks whether it has lived before.
-const LOOK_BACK: Duration = Duration::from_secs(2);
-/// Between two lines that say the same.
-const SAY_AGAIN: Duration = Duration::from_secs(30);
-/// Founders that have not met by then are waited for aloud.
-const LATE: Duration = Duration::from_secs(10);
+/// The retry interval for `--join`.
+const JOIN_RETRY: Duration = Duration::from_millis(500);
+/// The first retry interval for contacting founders. It is short, because no client is served until then.
+const FIRST_GREETING_RETRY: Duration = Duration::from_millis(50);
+const MAX_GREETING_RETRY: Duration = Duration::from_secs(1);
+/// How long a founder with an empty folder waits to hear whether it had data before.
+const DATA_LOSS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often the same warning is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// The node warns of founders that are still missing after this long.
+const WARN_AFTER: Duration = Duration::from_secs(10);
 
-/// Who a node is, and whom it knows before its log is read.
+/// A node's identity, and the members it knows before it reads its log.
 #[derive(Debug)]
 pub struct Bootstrap {
-    /// Who it is.
     pub identity: Identity,
-    /// The others.
     pub members: Vec<Member>,
-    /// What it founds or has founded.
+    /// `None` if the node joined an existing cluster.
     pub founding: Option<Founding>,
 }
 
-/// Settles who the node is. Writes nothing: a start that is refused here has changed nothing. A node that joins asks until it is told.
+/// Determines the node's identity. A node that joins retries until it is admitted.
 ///
 /// # Errors
-/// The folder belongs to someone else or cannot be used, or the cluster does not take this node.
+/// The folder is unusable or belongs to another node, or the cluster rejects this node.
 pub async fn settle(settings: &Settings) -> Result<Bootstrap, Exit> {
     let found = look(&settings.data)?;
     let Some(members) = &settings.cluster.founders else { return join(settings, found).await };
     let joins = !settings.cluster.seeds.is_empty();
     if joins && found.as_ref().is_some_and(|identity| identity.founding.is_empty()) {
-        // It has taken this founder's place before.
+        // This node has already replaced the founder of its name.
         return join(settings, found).await;
     }
     let founding = Founding::of(members, &settings.quotas);
     let others = members.nodes.clone();
     let identity = match found {
-        // Whoever never took part may still learn that it is late.
+        // A founder that has never participated may still find that it needs to be replaced.
         Some(identity) if identity.met || identity.restored || !joins => check_founder(settings, &founding, identity)?,
         found => {
             let is_new = found.is_none();
@@ -68,7 +65,7 @@ pub async fn settle(settings: &Settings) -> Result<Bootstrap, Exit> {
                 Some(identity) => check_founder(settings, &founding, identity)?,
                 None => new_founder(settings, &founding, members),
             };
-            match look_back(settings, &identity, &others).await {
+            match check_for_data_loss(settings, &identity, &others).await {
                 Err(problem) if joins => {
                     let id = &settings.id;
                     tracing::warn!(%problem, "this founder has no data: it joins once it is replaced (gossipctl replace {id})");
@@ -92,14 +89,14 @@ fn new_founder(settings: &Settings, founding: &Founding, members: &Members) -> I
     Identity { met: members.nodes.len() == 1, ..identity }
 }
 
-/// A node that was added to a running cluster, with what its folder says.
+/// The identity of a node that was added to a running cluster.
 async fn join(settings: &Settings, found: Option<Identity>) -> Result<Bootstrap, Exit> {
     let (identity, members) = match found {
         Some(identity) => {
             check_name(settings, &identity)?;
             if !identity.met {
                 return Err(Exit::Config(format!(
-                    "data folder {} is that of a founder that never took part: empty it to join",
+                    "data folder {} belongs to a founder that never started its cluster: empty it to join",
                     settings.data.display()
                 )));
             }
@@ -115,14 +112,14 @@ fn check_name(settings: &Settings, identity: &Identity) -> Result<(), Exit> {
         return Ok(());
     }
     Err(Exit::Config(format!(
-        "data folder {} is that of node {}, not {}",
+        "data folder {} belongs to node {}, not {}",
         settings.data.display(),
         identity.node,
         settings.id
     )))
 }
 
-/// The identity that was found, if these flags may go on with it. What never took part may still be founded otherwise.
+/// Checks the stored identity against the flags. A founder that has never participated may change its flags.
 fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identity) -> Result<Identity, Exit> {
     check_name(settings, &identity)?;
     if !identity.met && !identity.restored {
@@ -132,14 +129,14 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
     }
     if identity.founding.is_empty() {
         return Err(Exit::Config(format!(
-            "data folder {} is that of a node that joined cluster {} later: start it with --join",
+            "data folder {} belongs to a node that joined cluster {} later: start it with --join",
             settings.data.display(),
             identity.cluster
         )));
     }
     if !founding.same_names(&identity.founding) {
         return Err(Exit::Config(format!(
-            "--peers: data folder {} belongs to cluster {}, which was founded with other names: {}. Addresses may change, names not",
+            "--peers: data folder {} belongs to cluster {}, which was founded with other names: {}. Addresses may change, but names may not",
             settings.data.display(),
             identity.cluster,
             identity.founding
@@ -148,7 +145,7 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
     Ok(identity)
 }
 
-/// What the node of this identity says of itself.
+/// How this node identifies itself to peers.
 pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
     Local {
         cluster: identity.cluster.clone(),
@@ -166,9 +163,9 @@ async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, lookin
     greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), looking).await.map(drop)
 }
 
-/// Asks the others, before anything is written, whether this founder with an empty folder has lived before. No answer is no objection:
-/// then it will not take part before it has met them.
-async fn look_back(settings: &Settings, identity: &Identity, others: &[Member]) -> Result<(), Exit> {
+/// Asks the other founders whether this node had a data folder before. Silence is safe, because the node does not
+/// participate until it has reached all of them.
+async fn check_for_data_loss(settings: &Settings, identity: &Identity, others: &[Member]) -> Result<(), Exit> {
     let local = local(settings, identity, Start::default());
     let addresses = Addresses::new(&settings.detours, None, &[]);
     let mut asked = tokio::task::JoinSet::new();
@@ -186,10 +183,10 @@ async fn look_back(settings: &Settings, identity: &Identity, others: &[Member]) 
         }
         Ok(())
     };
-    tokio::time::timeout(LOOK_BACK, answers).await.unwrap_or(Ok(()))
+    tokio::time::timeout(DATA_LOSS_CHECK_TIMEOUT, answers).await.unwrap_or(Ok(()))
 }
 
-/// What ends a founder that has not taken part yet. Two that differ and are both new are for somebody to mend.
+/// The message of a rejection that stops a new founder. If two new founders merely disagree, both wait for an operator.
 fn objection(detail: &ErrorDetail) -> Option<String> {
     let founded = detail.metadata.get("founded").is_some_and(|founded| founded == "true");
     let ends = matches!(&detail.reason[..], "NODE_REPLACED" | "NODE_REMOVED" | "LEVEL_UNKNOWN")
@@ -197,15 +194,15 @@ fn objection(detail: &ErrorDetail) -> Option<String> {
     ends.then(|| detail.message.clone())
 }
 
-/// Meets the other founders: returns once each of them has written this life down, and so has this node's folder.
+/// Returns once every other founder has stored this node's `life`, and this node has recorded that.
 ///
 /// # Errors
-/// One of them remembers another life of this node.
+/// A founder knows this node with another data folder.
 pub async fn meet(settings: &Settings, addresses: &Addresses, card: &Card, members: &[Member]) -> Result<(), Exit> {
     let identity = card.identity();
     let local = local(settings, &identity, card.start());
     let mut left: Vec<&Member> = members.iter().filter(|member| member.id != identity.id).collect();
-    let (mut pause, mut said) = (MEET_AGAIN, LogThrottle::every(SAY_AGAIN));
+    let (mut pause, mut throttle) = (FIRST_GREETING_RETRY, LogThrottle::every(LOG_INTERVAL));
     let mut waiting = Instant::now();
     while !left.is_empty() {
         let mut still = Vec::new();
@@ -215,28 +212,30 @@ pub async fn meet(settings: &Settings, addresses: &Addresses, card: &Card, membe
                 Err(Refused::By(detail)) if objection(&detail).is_some() => return Err(Exit::Config(detail.message)),
                 Err(refused @ Refused::By(_)) => {
                     let problem = refused.to_string();
-                    if said.is_new(&member.name, &problem) {
-                        tracing::warn!(peer = member.name, %problem, "a founder does not take this one");
+                    if throttle.is_new(&member.name, &problem) {
+                        tracing::warn!(peer = member.name, %problem, "a founder rejected this node");
                     }
                 }
-                Err(refused) => tracing::debug!(peer = member.name, %refused, "not met yet"),
+                Err(refused) => tracing::debug!(peer = member.name, %refused, "cannot reach a founder yet"),
             }
             still.push(member);
         }
         left = still;
         if !left.is_empty() {
-            // Only founders that take long are worth a line.
-            if waiting.elapsed() >= LATE {
+            if waiting.elapsed() >= WARN_AFTER {
                 waiting = Instant::now();
                 let names: Vec<&str> = left.iter().map(|member| &member.name[..]).collect();
-                tracing::warn!(waiting_for = names.join(", "), "a cluster begins once all its founders have met");
+                tracing::warn!(
+                    waiting_for = names.join(", "),
+                    "waiting for the other founders: the first start needs all of them"
+                );
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MEET_SLOWEST);
+            pause = (pause * 2).min(MAX_GREETING_RETRY);
         }
     }
     card.set_met()?;
-    tracing::info!(node = %identity.node, "has met all founders");
+    tracing::info!(node = %identity.node, "connected to all founders");
     Ok(())
 }
 
@@ -245,10 +244,10 @@ pub(crate) fn member_from_wire(member: v1::Member) -> Member {
 }
 
 async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
-    let mut said = LogThrottle::every(SAY_AGAIN);
+    let mut throttle = LogThrottle::every(LOG_INTERVAL);
     loop {
         for seed in &settings.cluster.seeds {
-            match ask_one(settings, seed).await {
+            match request_join(settings, seed).await {
                 Ok(answer) => {
                     let (cluster, id) = (answer.cluster_id, answer.node_id);
                     let identity = Identity::new(cluster, settings.id.clone(), id, String::new());
@@ -256,18 +255,18 @@ async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
                 }
                 Err((problem, true)) => return Err(Exit::Config(problem)),
                 Err((problem, false)) => {
-                    if said.is_new(seed, &problem) {
-                        tracing::warn!(seed, %problem, "--join: waiting to be let in");
+                    if throttle.is_new(seed, &problem) {
+                        tracing::warn!(seed, %problem, "--join: waiting to be admitted");
                     }
                 }
             }
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        tokio::time::sleep(JOIN_RETRY).await;
     }
 }
 
-/// Asks one node of the cluster. A failure comes with whether it is final.
-async fn ask_one(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (String, bool)> {
+/// Sends one join request. The flag in an error says whether it is permanent.
+async fn request_join(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (String, bool)> {
     let later = |problem: String| (problem, false);
     let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| later(e.to_string()))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(1)).timeout(Duration::from_secs(2));
@@ -277,7 +276,7 @@ async fn ask_one(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (S
     let answer = ClusterServiceClient::new(channel).join(request).await;
     answer.map(tonic::Response::into_inner).map_err(|status| {
         let detail = ErrorDetail::from_status(&status);
-        // A founder waits until somebody has replaced it.
+        // A founder waits until an operator has replaced it.
         let lost = detail.reason == "NODE_REPLACED" && settings.cluster.founders.is_none();
         let ends = lost || detail.reason == "LEVEL_UNKNOWN";
         (detail.message, ends)

@@ -1,11 +1,11 @@
-//! What the log said last, so that it does not repeat itself all the time.
+//! Suppresses repeated log lines.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 #[derive(Debug)]
 pub(crate) struct LogThrottle {
-    /// Between two equal lines about one subject.
+    /// The minimum time between equal lines about one subject.
     pause: Duration,
     last: BTreeMap<String, (String, Instant)>,
 }
@@ -15,7 +15,7 @@ impl LogThrottle {
         LogThrottle { pause, last: BTreeMap::new() }
     }
 
-    /// Whether `text` is worth a line about `subject` now. It counts as said from then on.
+    /// Whether to log `text` now. If so, it is recorded as logged.
     pub(crate) fn is_new(&mut self, subject: &str, text: &str) -> bool {
         let now = Instant::now();
         if self.last.get(subject).is_some_and(|(last, when)| last == text && now - *when < self.pause) {
@@ -25,7 +25,7 @@ impl LogThrottle {
         true
     }
 
-    /// The subject is in order again: what is said next is new.
+    /// Call this after a recovery, so that the next error is logged at once.
     pub(crate) fn forget(&mut self, subject: &str) {
         self.last.remove(subject);
     }
@@ -37,13 +37,13 @@ mod tests {
 
     #[test]
     fn a_line_is_repeated_once_it_is_old_or_after_another_one() {
-        let mut said = LogThrottle::every(Duration::from_secs(60));
-        assert!(said.is_new("n1", "refused") && said.is_new("n2", "refused"));
-        assert!(!said.is_new("n1", "refused"));
-        assert!(said.is_new("n1", "gone") && said.is_new("n1", "refused"));
-        said.forget("n1");
-        assert!(said.is_new("n1", "refused") && !said.is_new("n2", "refused"));
-        let mut said = LogThrottle::every(Duration::ZERO);
-        assert!(said.is_new("n1", "refused") && said.is_new("n1", "refused"));
+        let mut throttle = LogThrottle::every(Duration::from_secs(60));
+        assert!(throttle.is_new("n1", "refused") && throttle.is_new("n2", "refused"));
+        assert!(!throttle.is_new("n1", "refused"));
+        assert!(throttle.is_new("n1", "gone") && throttle.is_new("n1", "refused"));
+        throttle.forget("n1");
+        assert!(throttle.is_new("n1", "refused") && !throttle.is_new("n2", "refused"));
+        let mut throttle = LogThrottle::every(Duration::ZERO);
+        assert!(throttle.is_new("n1", "refused") && throttle.is_new("n1", "refused"));
     }
 }

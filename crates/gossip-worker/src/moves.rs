@@ -1,5 +1,4 @@
-//! Nodes that are at other addresses than before. Each says where it is with every stream; the leader writes it into the log, and
-//! clients are sent there.
+//! Address changes. Each node advertises its address when it connects, and the leader records a new one in the log.
 
 use std::time::{Duration, Instant};
 
@@ -9,24 +8,23 @@ use crate::config::Settings;
 use crate::driver::Handle;
 use crate::transport::{Addresses, Local, who_is_at};
 
-/// Between two looks.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A node that has heard of no leader for this long may be where the others do not look for it, or they where it does not.
+/// After this long without a leader, a node suspects that addresses have changed.
 const LOST: Duration = Duration::from_secs(3);
 
-/// What a node's flags say of addresses, if that may be news: `founders` as `--peers` has them now, `moved` if they were elsewhere.
+/// The addresses from the flags that may differ from those in the log. `moved` says whether `--peers` has changed.
 pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addresses {
     let own = (settings.advertised || moved).then_some(&settings.address[..]);
     Addresses::new(&settings.detours, own, if moved { founders } else { &[] })
 }
 
-/// Between two tries of a node to reach itself where it says that it is.
+/// How often a node tries to reach itself at its advertised address.
 const CHECK_AGAIN: Duration = Duration::from_secs(30);
 
-/// Keeps the group's addresses true until the core is gone.
+/// Keeps the recorded addresses up to date until the node stops.
 pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Addresses) {
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = tokio::time::interval(POLL_INTERVAL);
     look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut led, mut checked) = (Instant::now(), None::<Instant>);
     loop {
@@ -48,7 +46,7 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
             }
             find(seeds, &local, &addresses).await;
         }
-        // The leader hears of its own address from its flags alone. Who has no leader may have given a wrong one.
+        // No peer verifies the leader's address. A node without a leader may have advertised a wrong one.
         if (leads || lost)
             && let Some(own) = addresses.own().filter(|own| addresses.said_by(local.id).as_ref() != Some(own))
             && checked.is_none_or(|at| at.elapsed() >= CHECK_AGAIN)
@@ -66,21 +64,23 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
         if let Some((member, address)) = moved {
             let change = Change::MoveNode { node: member.id, address: address.to_string() };
             match core.change(change).await {
-                Ok(_) => tracing::info!(node = member.name, %address, before = member.address, "a node has moved"),
-                // Another change is under way, or the lead is gone.
-                Err(failure) => tracing::debug!(node = member.name, %failure, "a node has moved, not written yet"),
+                Ok(_) => {
+                    tracing::info!(node = member.name, %address, before = member.address, "recorded a node's new address")
+                }
+                // Another change is in progress, or leadership was lost.
+                Err(failure) => tracing::debug!(node = member.name, %failure, "cannot record a node's new address yet"),
             }
         }
     }
 }
 
-/// Looks for the cluster where `--join` says.
+/// Looks for members at the `--join` addresses.
 async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
     for seed in seeds {
         match who_is_at(seed, local).await {
             Ok(node) if node != local.id => addresses.found(node, seed),
             Ok(_) => {}
-            Err(problem) => tracing::debug!(%seed, %problem, "--join: nobody there knows this cluster"),
+            Err(problem) => tracing::debug!(%seed, %problem, "--join: no node of this cluster at this address"),
         }
     }
 }
@@ -89,10 +89,10 @@ async fn check_own(own: &str, local: &Local, addresses: &Addresses) {
     match who_is_at(own, local).await {
         Ok(node) if node == local.id => addresses.found(node, own),
         Ok(node) => {
-            tracing::warn!(address = own, there = node, "--advertise: another node is where this one says that it is")
+            tracing::warn!(address = own, there = node, "--advertise: another node already uses this address")
         }
         Err(problem) => {
-            tracing::warn!(address = own, %problem, "--advertise: this node cannot be reached where it says that it is")
+            tracing::warn!(address = own, %problem, "--advertise: this node is unreachable at its advertised address")
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A whole node: store, core, transport and services, from start to clean stop.
+//! Starts a node's store, consensus, transport and services, and shuts them down cleanly.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -44,55 +44,50 @@ use crate::store::{Card, Disk, Opened, watch_size};
 use crate::telemetry;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
-/// How long a stop waits for leadership to be handed over and for answers to leave.
+/// How long a shutdown waits for the leadership transfer and the last responses.
 const DRAIN: Duration = Duration::from_secs(3);
 
-/// What turns as the node goes down.
+/// The signals of a shutdown.
 #[derive(Debug)]
 struct Switches {
-    /// No new mutations, no more watching.
+    /// Rejects new mutations and ends watches.
     draining: watch::Sender<bool>,
-    /// No more messages of peers.
+    /// Ends the streams from peers.
     closing: watch::Sender<bool>,
 }
 
-/// Runs a node to its end: one thread for the core and all connections, beside the store's. `started` hears where it serves.
-///
-/// # Errors
-/// [`Exit`].
+/// Runs a node until it stops. Consensus and all connections share one thread. `started` receives the listening
+/// address.
 pub fn run_to_end(settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Result<(), Exit> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|e| Exit::Fatal(format!("the system gives no runtime: {e}")))?;
+    let runtime = runtime.map_err(|e| Exit::Fatal(format!("cannot start the async runtime: {e}")))?;
     let outcome = runtime.block_on(run(settings, started));
-    // The store is closed. What may still be under way is a look-up of a peer's name, which can take its time.
+    // The store is closed. Only DNS lookups can still be running, and they may be slow.
     runtime.shutdown_background();
     outcome
 }
 
 /// Runs a node until it is told to stop.
 async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Result<(), Exit> {
-    let mut signals = Signals::new().map_err(|e| Exit::Fatal(format!("the system gives no signals: {e}")))?;
-    // Not listened at yet: nobody is kept waiting at it while this node asks others who it is.
+    let mut signals = Signals::new().map_err(|e| Exit::Fatal(format!("cannot install signal handlers: {e}")))?;
+    // Bind without listening, so that no client waits while this node looks for its cluster.
     let port = bind(settings.listen)?;
     if let Some(listen) = settings.metrics_listen {
         telemetry::start_metrics(listen).map_err(|e| Exit::Config(e.to_string()))?;
     }
     let files = raise_file_limit();
-    settings.auth.start().map_err(|e| Exit::Fatal(format!("the system gives no thread: {e}")))?;
+    settings.auth.start().map_err(|e| Exit::Fatal(format!("cannot start a thread: {e}")))?;
     settings.auth.warn_if_open(settings.listen);
     let known = tokio::select! {
         known = join::settle(&settings) => known?,
         () = signals.asked() => return Ok(()),
     };
-    // Two processes may bind one port, and one of them may listen at it. So this comes before anything is written.
+    // Two processes can bind one port, but only one can listen. So listen before writing anything.
     let listener = port.listen(1024).map_err(|e| cannot_listen(settings.listen, &e))?;
     let serving = listener.local_addr().map_err(|e| cannot_listen(settings.listen, &e))?;
     let vain = founding::quotas_in_vain(&settings.quotas, &known.identity.founding);
     if !vain.is_empty() {
-        tracing::warn!(
-            flags = vain.join(", "),
-            "these flags count only at the founding of a cluster, and this one was founded before"
-        );
+        tracing::warn!(flags = vain.join(", "), "ignoring flags that apply only when a cluster is first created");
     }
     let opened = open(&settings, &known)?;
     let card = opened.card;
@@ -145,7 +140,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     }
     core.stop();
     server.abort();
-    // It closes the store: what is left to write is written, and synced.
+    // The driver writes and syncs what is left, and closes the store.
     if !ended.is_finished() {
         let _ = ended.await;
     }
@@ -215,13 +210,13 @@ fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored:
     let shared = Arc::clone(&outbound);
     let met = stored.card.met();
     let send = move |message, members: &[_]| {
-        // Who has not met all founders makes no promise.
+        // A founder must not vote or acknowledge before all founders have recorded its data folder.
         if !*met.borrow() {
             return;
         }
         shared.lock().unwrap_or_else(PoisonError::into_inner).send(message, members);
     };
-    let system = |e: std::io::Error| Exit::Fatal(format!("the system gives no thread: {e}"));
+    let system = |e: std::io::Error| Exit::Fatal(format!("cannot start a thread: {e}"));
     let (driver, core) = Driver::new(
         group,
         Parts {
@@ -237,7 +232,7 @@ fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored:
     Ok((core, tokio::spawn(driver.run()), outbound))
 }
 
-/// Waits for a reason to stop: a signal, the node's removal, what another node says of it, or a core that cannot go on.
+/// Waits for a signal, this node's removal, its rejection by a peer, or a fatal error.
 async fn wait(core: &Handle, card: &Card, ended: &mut JoinHandle<Stopped>, signals: &mut Signals) -> Result<(), Exit> {
     tokio::select! {
         () = signals.asked() => {}
@@ -254,11 +249,11 @@ async fn wait(core: &Handle, card: &Card, ended: &mut JoinHandle<Stopped>, signa
             Ok(Stopped::Store(error)) => error.to_string(),
             Ok(Stopped::Group(line)) => line,
             Ok(Stopped::SetBack(line)) => {
-                // Another leader might take the folder for a good one.
+                // Mark the folder, because another leader might accept it.
                 card.give_up(&line)?;
                 line
             }
-            Ok(Stopped::Asked) | Err(_) => "the core ended by itself".into(),
+            Ok(Stopped::Asked) | Err(_) => "the consensus task stopped unexpectedly".into(),
         })),
     }
     Ok(())
@@ -270,7 +265,7 @@ async fn removed(core: &Handle) {
         if core.status().await.is_some_and(|page| page.removed) {
             return;
         }
-        // A removal takes readiness away; the timer is for one that was applied before we looked.
+        // A removal changes readiness. The timer covers a removal that was applied before we subscribed.
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { return std::future::pending().await },
             () = tokio::time::sleep(Duration::from_secs(1)) => {}
@@ -278,13 +273,13 @@ async fn removed(core: &Handle) {
     }
 }
 
-/// Hands leadership over and lets answers out, so that no caller is left guessing.
+/// Transfers leadership and finishes requests in flight, so that no client gets an indefinite error.
 async fn drain(core: &Handle, forwarder: &Forwarder, switches: &Switches) {
     switches.draining.send_replace(true);
     let leads = core.status().await.is_some_and(|page| page.status.role == Role::Leader && !page.removed);
     let handover = async {
         if leads && let Err(failure) = core.change(Change::TransferLeader { to: None }).await {
-            tracing::info!(%failure, "leadership was not handed over");
+            tracing::info!(%failure, "leadership transfer failed");
         }
         while core.status().await.is_some_and(|page| page.status.in_flight > 0) {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -292,10 +287,10 @@ async fn drain(core: &Handle, forwarder: &Forwarder, switches: &Switches) {
         forwarder.idle().await;
     };
     if tokio::time::timeout(DRAIN, handover).await.is_err() {
-        tracing::warn!("stopping with requests under way");
+        tracing::warn!("stopping with requests in flight");
     }
     switches.closing.send_replace(true);
-    // The last answers are on their way through the connections.
+    // Give the connections time to send the last responses.
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
@@ -316,7 +311,7 @@ async fn services(
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let known = "the build made these descriptors";
+    let known = "the build generated valid descriptors";
     let mut routes = tonic::service::RoutesBuilder::default();
     routes
         .add_service(RunServiceServer::new(Runs(gate.clone())).max_decoding_message_size(LARGEST_REQUEST))
@@ -326,7 +321,7 @@ async fn services(
         .add_service(PeerServiceServer::new(inbound).max_decoding_message_size(MAX_MESSAGE))
         .add_service(health_service.max_decoding_message_size(SMALL))
         .add_service(reflection().build_v1().expect(known).max_decoding_message_size(SMALL))
-        // What older tools ask for.
+        // For older tools.
         .add_service(reflection().build_v1alpha().expect(known).max_decoding_message_size(SMALL));
     routes.routes()
 }
@@ -341,16 +336,15 @@ async fn serve(
     let server = Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
-        // As many as the node takes up at all. All of a process's waits in line share its connection with its renewals, which must
-        // not stand behind them.
+        // The node's own limit on requests. A client's queued claims share a connection with its renewals, and must not
+        // block them.
         .max_concurrent_streams(4096)
-        // A caller may drop as many calls at once, while this node stands still; and each answer to a dropped call is a late frame.
-        // Past these numbers the whole connection would be closed, renewals included.
+        // A client may cancel that many calls while this node is paused. Lower limits would close the connection, with
+        // its renewals.
         .http2_max_pending_accept_reset_streams(Some(4096))
         .http2_max_local_error_reset_streams(Some(LATE_FRAMES))
         .http2_max_header_list_size(MAX_HEADERS_WITH_TOKEN as u32)
-        // A connection holds no more than this of what no service reads. Callers' requests are read as they come; it is for a stream
-        // of a peer: 2 MiB on their way are 200 Mbit/s at a round trip of 80 ms.
+        // The limit on unread data. It is sized for peers: 2 MiB in flight allow 200 Mbit/s at a round trip of 80 ms.
         .initial_stream_window_size(2 << 20)
         .initial_connection_window_size(4 << 20)
         .layer(MapResponseLayer::new(finished))
@@ -359,7 +353,7 @@ async fn serve(
         .add_routes(routes)
         .serve_with_incoming(ReceiverStream::new(connections));
     if let Err(error) = server.await {
-        tracing::error!(%error, "the server ended");
+        tracing::error!(%error, "the gRPC server failed");
     }
 }
 
@@ -384,14 +378,14 @@ async fn report_health(
     }
 }
 
-/// Each connection takes a file descriptor, and many systems give 1,024 unless asked. Returns how many there are.
+/// Each connection needs a file descriptor, and the soft limit is often 1,024. Returns the new limit.
 fn raise_file_limit() -> usize {
     use nix::sys::resource::{Resource, getrlimit, setrlimit};
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return 1_024 };
     let files = match setrlimit(Resource::RLIMIT_NOFILE, hard, hard) {
         Ok(()) => hard,
         Err(error) => {
-            tracing::info!(%error, soft, "the limit of open files stays as it is");
+            tracing::info!(%error, soft, "cannot raise the limit on open files");
             soft
         }
     };

@@ -5,21 +5,20 @@ use std::io::{self, IsTerminal};
 use gossip_common::signals::is_ignored;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What asks a process to stop.
 #[derive(Debug)]
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    /// Of the terminal that the node was started from. Without one it asks a server to read its settings again, and there is nothing to read.
+    /// Stops the node only if it was started from a terminal.
     hangup: Signal,
     has_terminal: bool,
 }
 
 impl Signals {
     pub(crate) fn new() -> io::Result<Self> {
-        // A log or a store that may not grow any more: the write fails instead of the process.
+        // At the file size limit, the write should fail instead of killing the process.
         let _ = signal(SignalKind::from_raw(nix::libc::SIGXFSZ))?;
-        // First: who listens to a signal no longer ignores it.
+        // Check this first, because installing a handler stops ignoring the signal.
         let has_terminal = io::stdin().is_terminal() && !is_ignored(nix::libc::SIGHUP);
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,
@@ -39,7 +38,7 @@ impl Signals {
                     if self.has_terminal {
                         return tracing::info!("SIGHUP: stopping");
                     }
-                    tracing::info!("SIGHUP: nothing to read again");
+                    tracing::info!("SIGHUP: ignored; credential files are reloaded automatically");
                 }
             }
         }

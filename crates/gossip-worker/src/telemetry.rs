@@ -11,37 +11,36 @@ use tracing_subscriber::EnvFilter;
 use crate::config::LogFormat;
 use crate::logs;
 
-/// `inof` would be taken for the name of a program's part, and nothing would be logged.
+/// A typo such as `inof` would be read as a module name, and nothing would be logged.
 fn check_filter(filter: &str) -> Result<(), Invalid> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     let is_level = |word: &str| {
         LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word)) || word.parse::<u8>().is_ok_and(|level| level <= 5)
     };
-    // Parts have a path or an underscore in their names, but for these libraries.
+    // Module names have a path or an underscore, except for these libraries.
     let is_part = |word: &str| {
         word.contains([':', '_', '[']) || ["raft", "sled", "tonic", "h2", "hyper", "tower"].contains(&word)
     };
     let words = filter.split(',').map(str::trim).filter(|word| !word.is_empty() && !word.contains('='));
     match words.into_iter().find(|word| !is_level(word) && !is_part(word)) {
         None if filter.trim().is_empty() => {
-            Err(Invalid::new("--log", "is empty: say off, error, warn, info, debug or trace"))
+            Err(Invalid::new("--log", "is empty: use off, error, warn, info, debug or trace"))
         }
         None => Ok(()),
         Some(word) => Err(Invalid::new("--log", format!("{word:?} must be off, error, warn, info, debug or trace"))),
     }
 }
 
-/// Starts logging to stderr, by way of [`logs`].
+/// Starts logging to stderr through [`logs`].
 ///
 /// # Errors
-/// `filter` is none.
+/// `filter` is invalid.
 pub fn start_logs(filter: &str, format: LogFormat) -> Result<(), Invalid> {
     check_filter(filter)?;
     let filter = EnvFilter::try_new(filter).map_err(|e| Invalid::new("--log", e.to_string()))?;
     let builder =
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| logs::Line).log_internal_errors(false);
     match format {
-        // Colours are for eyes, not for files.
         LogFormat::Text => builder.with_target(false).with_ansi(std::io::stderr().is_terminal()).init(),
         LogFormat::Json => builder.json().flatten_event(true).init(),
     }
@@ -53,7 +52,7 @@ pub fn start_logs(filter: &str, format: LogFormat) -> Result<(), Invalid> {
 /// # Errors
 /// The address cannot be used.
 pub fn start_metrics(listen: SocketAddr) -> Result<(), Invalid> {
-    // The exporter itself reports a port in use only when it is too late to say so.
+    // The exporter detects a port in use only after startup.
     std::net::TcpListener::bind(listen)
         .map_err(|e| Invalid::new("--metrics-listen", format!("cannot listen on {listen}: {e}")))?;
     let in_use = |e: metrics_exporter_prometheus::BuildError| {
@@ -71,63 +70,60 @@ pub fn start_metrics(listen: SocketAddr) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Bounds of histograms of times: from a write on a fast disk to a long wait in line.
+/// Histogram buckets for durations.
 const SECONDS: [f64; 15] =
     [0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 60.0];
-/// Of counts.
+/// Histogram buckets for batch sizes.
 const COUNTS: [f64; 10] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0];
 
-/// What each metric is, as `/metrics` and `docs/reference.md` say it.
+/// Sets the help text of each metric.
 fn describe() {
     for (name, help) in [
-        ("gossip_operations_total", "Calls answered, by reason of the error table, OK for success."),
-        ("gossip_peer_dropped_messages_total", "Messages dropped for a peer that cannot keep up or cannot be reached."),
+        ("gossip_operations_total", "Completed requests, by operation and outcome (OK or the error reason)."),
+        ("gossip_peer_dropped_messages_total", "Raft messages dropped for a slow or unreachable peer."),
         ("gossip_peer_dropped_packets_total", "Outgoing gossip packets that were dropped."),
         ("gossip_peer_late_packets_total", "Incoming gossip packets that were dropped."),
         ("gossip_forwarded_requests_total", "Requests forwarded to the leader."),
         ("gossip_pipelined_calls_total", "Calls that arrived over a Pipeline stream."),
-        ("gossip_peer_refused_messages_total", "Messages of peers that made no sense."),
-        ("gossip_log_lines_lost_total", "Log lines that stderr did not take."),
-        ("gossip_refused_callers_total", "Calls refused for want of a certificate or a role."),
+        ("gossip_peer_refused_messages_total", "Invalid messages from peers."),
+        ("gossip_log_lines_lost_total", "Log lines dropped because stderr was blocked or failed."),
+        ("gossip_refused_callers_total", "Requests denied as UNAUTHENTICATED or FORBIDDEN."),
     ] {
         describe_counter!(name, help);
     }
     for (name, help) in [
-        ("gossip_operation_seconds", "From a call's coming to its answer, waits in line included."),
-        ("gossip_store_write_seconds", "One group commit."),
-        ("gossip_store_group_writes", "Writes that shared a group commit."),
-        ("gossip_core_batch_inputs", "Inputs that the core took together."),
+        ("gossip_operation_seconds", "Request latency, including queueing."),
+        ("gossip_store_write_seconds", "Latency of a disk write, including the sync."),
+        ("gossip_store_group_writes", "Writes per disk sync."),
+        ("gossip_core_batch_inputs", "Requests and messages per consensus batch."),
     ] {
         describe_histogram!(name, help);
     }
     for (name, help) in [
         ("gossip_ready", "1 while the node can serve."),
-        ("gossip_raft_is_leader", "1 while the node leads."),
-        ("gossip_raft_term", "Raft's term."),
-        ("gossip_raft_commit_index", "The last entry known to be committed."),
-        ("gossip_raft_applied_index", "The last entry applied."),
-        ("gossip_raft_snapshot_index", "The entry of the newest snapshot."),
-        ("gossip_raft_log_entries", "Entries of the log in memory."),
-        ("gossip_raft_log_bytes", "Bytes of these entries."),
-        ("gossip_requests_in_flight", "Requests under way at this node."),
-        (
-            "gossip_requests_bytes",
-            "Bytes held for callers: of what is on its way in, of mutations and of reads with their answers.",
-        ),
-        ("gossip_waiters", "Requests that wait in line."),
+        ("gossip_raft_is_leader", "1 while the node is the leader."),
+        ("gossip_raft_term", "The current Raft term."),
+        ("gossip_raft_commit_index", "The index of the last committed log entry."),
+        ("gossip_raft_applied_index", "The index of the last applied log entry."),
+        ("gossip_raft_snapshot_index", "The log index of the newest snapshot."),
+        ("gossip_raft_log_entries", "Log entries in memory."),
+        ("gossip_raft_log_bytes", "The size of the log entries in memory."),
+        ("gossip_requests_in_flight", "Requests in flight on this node."),
+        ("gossip_requests_bytes", "Memory reserved for requests, by budget: arriving, mutations or reads."),
+        ("gossip_waiters", "Requests queued for a lease."),
         ("gossip_runs", "Runs that were not deleted."),
-        ("gossip_shards", "Shards of these runs by status."),
+        ("gossip_shards", "Shards, by status."),
         ("gossip_leases", "Leases that are live as of the last applied entry."),
-        ("gossip_oldest_cursor_seconds", "How long the cursor has stood that moved longest ago under a live lease."),
+        ("gossip_oldest_cursor_seconds", "The longest time since a leased shard's cursor moved."),
         ("gossip_level", "The cluster's level."),
-        ("gossip_connections", "Open connections, in TLS or not."),
-        ("gossip_certificate_expires_seconds", "Until the first of the node's certificates expires."),
+        ("gossip_connections", "Open connections, with and without TLS."),
+        ("gossip_certificate_expires_seconds", "Time until the node's certificate or its CA expires."),
         (
             "gossip_reload_failed",
             "1 while the files of this source cannot be reloaded, and their previous version is in use.",
         ),
-        ("gossip_op_log_entries", "Answers kept for replays."),
-        ("gossip_store_bytes", "Bytes of the data folder."),
+        ("gossip_op_log_entries", "Responses kept for retried requests."),
+        ("gossip_store_bytes", "The size of the data folder."),
     ] {
         describe_gauge!(name, help);
     }

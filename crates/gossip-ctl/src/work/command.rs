@@ -30,7 +30,7 @@ pub(super) enum Ended {
         code: Option<i32>,
         reason: String,
     },
-    /// Because the lease may be lost, or the supervisor was killed: another worker goes on.
+    /// Because the lease may be lost, or the supervisor was killed: another worker will continue.
     Left,
     /// This process received a signal.
     Stopped(Signal),

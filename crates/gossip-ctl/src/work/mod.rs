@@ -60,7 +60,9 @@ pub(super) async fn work(client: &Client, global: &Global, work: Work) -> Result
         let ended = command::run(&guard, notice, client, &work.command, &mut signals).await.map_err(own)?;
         let shard = &guard.lease().shard;
         match ended {
-            Ended::Left => log_outcome(global, shard, "left", "the lease could not be kept; another worker goes on"),
+            Ended::Left => {
+                log_outcome(global, shard, "left", "the lease could not be kept; another worker will continue")
+            }
             Ended::Stopped(signal) => {
                 give_back(global, &guard).await;
                 return Err(Failure::Stopped(signal));
@@ -131,8 +133,10 @@ fn with_way_out(report: Report, run: &RunInfo) -> Report {
     if run.counts.parked == 0 {
         return report;
     }
-    let hint =
-        format!("`gossipctl shard list {} --status parked` names them, `gossipctl unpark` brings them back", run.run);
+    let hint = format!(
+        "`gossipctl shard list {} --status parked` lists them, and `gossipctl unpark` reactivates them",
+        run.run
+    );
     Report { text: format!("{}. {hint}", report.text), ..report }
 }
 

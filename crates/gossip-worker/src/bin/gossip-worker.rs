@@ -19,7 +19,7 @@ fn main() -> ExitCode {
     let cli = match gossip_flags::parse::<Cli>(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
-            // Whoever asked may have read enough.
+            // The reader may have closed the pipe.
             let _ = error.print();
             return ExitCode::SUCCESS;
         }
@@ -41,13 +41,13 @@ fn main() -> ExitCode {
     }
 }
 
-/// A bug that would leave the node half alive ends it: its disk is good for any moment's end.
+/// A panic in any thread ends the process. The store survives a crash at any moment.
 fn end_with(panic: &PanicHookInfo<'_>) -> ! {
-    // sled's way of saying that it cannot read its files.
+    // sled panics when it cannot read its files.
     if is_opening() || panic.location().is_some_and(|at| at.file().contains("/sled-")) {
         let payload = panic.payload();
         let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref().copied());
-        let words: Vec<&str> = text.unwrap_or("the database gave up").split_whitespace().collect();
+        let words: Vec<&str> = text.unwrap_or("the database panicked").split_whitespace().collect();
         let exit = Exit::Fatal(format!("the store is damaged: {}", words.join(" ")));
         tell(&exit);
         std::process::exit(exit.code().into());
@@ -75,7 +75,7 @@ fn start(args: NodeArgs) -> Result<(), Exit> {
     node::run_to_end(settings, &mut |_| {})
 }
 
-/// What is wrong and what would be right, without the usage.
+/// clap's message on one line, without the usage text.
 fn in_one_line(text: &str) -> String {
     let lines = text.lines().take_while(|line| !line.starts_with("Usage") && !line.starts_with("For more"));
     let words: Vec<_> = lines.map(str::trim).filter(|line| !line.is_empty()).collect();

@@ -1,10 +1,10 @@
-//! How much may be under way, so that nothing queues without end: requests by number and bytes, messages of peers by bytes.
+//! Admission control. Requests are limited by count and size, and peer messages by size.
 //!
-//! Mutations and reads have bytes of their own, as many each: pages that nobody takes from this node do not keep leases from being
-//! renewed. An answer that is not small is counted with its kind until it is written.
+//! Mutations and reads have separate budgets, so that unread list pages cannot block lease renewals. A large response
+//! stays charged until it is written.
 //!
-//! A request past its budget is refused before it is queued: definitely, with a time to come back. A message of a peer waits at its
-//! stream, which makes the peer wait.
+//! A request over budget is rejected with a definite error and a retry delay. A peer's message waits instead, which
+//! slows the peer down.
 
 use std::sync::Arc;
 
@@ -32,11 +32,11 @@ pub(super) struct Budget {
 
 /// A request's place in the queue, given back when the core takes it.
 #[derive(Debug)]
-pub(super) struct Place(#[expect(dead_code, reason = "held for its end")] OwnedSemaphorePermit);
+pub(super) struct QueueSlot(#[expect(dead_code, reason = "released when dropped")] OwnedSemaphorePermit);
 
 /// The bytes of a peer's message, given back when the core takes it.
 #[derive(Debug)]
-pub(super) struct Bytes(#[expect(dead_code, reason = "held for its end")] OwnedSemaphorePermit);
+pub(super) struct Bytes(#[expect(dead_code, reason = "released when dropped")] OwnedSemaphorePermit);
 
 impl Budget {
     pub(super) fn new(bytes: u32) -> Self {
@@ -48,23 +48,23 @@ impl Budget {
         }
     }
 
-    /// Takes up a mutation of this size; `None`: too much is under way. The bytes are given back when it is answered or given up.
-    pub(super) fn admit(&self, bytes: usize) -> Option<(Place, Reserved)> {
+    /// Admits a mutation of this size, or returns `None` if the budget is exhausted.
+    pub(super) fn admit(&self, bytes: usize) -> Option<(QueueSlot, Reserved)> {
         self.enter(&self.mutations, bytes)
     }
 
-    /// Takes up a read whose answer may be this large.
-    pub(super) fn admit_read(&self, bytes: usize) -> Option<(Place, Reserved)> {
+    /// Admits a read whose response may be this large.
+    pub(super) fn admit_read(&self, bytes: usize) -> Option<(QueueSlot, Reserved)> {
         self.enter(&self.reads, bytes)
     }
 
-    fn enter(&self, budget: &MemoryBudget, bytes: usize) -> Option<(Place, Reserved)> {
+    fn enter(&self, budget: &MemoryBudget, bytes: usize) -> Option<(QueueSlot, Reserved)> {
         let place = Arc::clone(&self.queue).try_acquire_owned().ok()?;
         let bytes = budget.try_take(bytes.saturating_add(OVERHEAD))?;
-        Some((Place(place), bytes))
+        Some((QueueSlot(place), bytes))
     }
 
-    /// Room of an answer, of a mutation most of all: what took place is told, whatever there is.
+    /// Reserves memory for a response even beyond the budget, because an applied mutation must be reported.
     pub(super) fn answer(&self, bytes: usize) -> Reserved {
         self.mutations.take(bytes)
     }

@@ -27,18 +27,18 @@ impl Disk {
         self.since = self.newest.is_some_and(|newest| newest > ticket).then(Instant::now);
     }
 
-    /// A node whose disk hangs serves nobody, although it hears and speaks.
+    /// A node whose disk hangs cannot serve, although its network works.
     pub(super) fn hangs(&self) -> bool {
         self.since.is_some_and(|since| since.elapsed() > HUNG)
     }
 
-    /// Likewise, and says it in the log when it changes.
+    /// Like `hangs`, and logs each change.
     pub(super) fn look(&mut self) -> bool {
         let hangs = self.hangs();
         if hangs && !self.said {
-            tracing::warn!("the disk hangs: a write has not ended for {} s", HUNG.as_secs());
+            tracing::warn!("the disk hangs: a write has been pending for {} s", HUNG.as_secs());
         } else if self.said && !hangs {
-            tracing::warn!("the disk writes again");
+            tracing::warn!("the disk has recovered");
         }
         self.said = hangs;
         hangs

@@ -1,4 +1,4 @@
-//! How the async world asks the core.
+//! The interface through which tasks talk to consensus.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use raft::eraftpb::Message;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 
-use super::budget::{Budget, Place};
+use super::budget::{Budget, QueueSlot};
 use super::pump::Event;
 use crate::backup::Draft;
 use crate::memory::Reserved;
@@ -46,7 +46,7 @@ pub struct StatusPage {
     pub levels: BTreeMap<NodeId, Level>,
 }
 
-/// What another node said of this one, after which it must stop.
+/// A peer's verdict that this node must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// It was removed while it was down.
@@ -75,10 +75,10 @@ pub struct ReadAnswer {
 /// When a request that found no room may try again.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// A cheap, cloneable way to the core.
+/// A cloneable handle to the consensus task.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    /// Without a bound of its own: what goes in has its place in the budget, or is one of few.
+    /// Unbounded, because requests are limited by the budget and other events are few.
     events: UnboundedSender<Event>,
     budget: Budget,
     tokens: Arc<AtomicU64>,
@@ -86,7 +86,7 @@ pub struct Handle {
     verdict: Arc<watch::Sender<Option<Verdict>>>,
 }
 
-/// What the core tells everybody, as it changes.
+/// The values that consensus publishes.
 #[derive(Clone, Debug)]
 pub(super) struct Seen {
     pub(super) applied: watch::Receiver<u64>,
@@ -123,8 +123,8 @@ impl Handle {
 
     async fn ask<T>(
         &self,
-        room: Option<(Place, Reserved)>,
-        make: impl FnOnce(Token, Reply<T>, (Place, Reserved)) -> Event,
+        room: Option<(QueueSlot, Reserved)>,
+        make: impl FnOnce(Token, Reply<T>, (QueueSlot, Reserved)) -> Event,
     ) -> Result<T, Failure> {
         let Some(room) = room else {
             return Err(Failure::Refused(Refusal::Overloaded { retry_after: RETRY_AFTER }, None));
@@ -139,7 +139,7 @@ impl Handle {
         answer.unwrap_or(Err(Failure::Refused(Refusal::LeadershipLost, None)))
     }
 
-    /// A mutation; with `wait`, it stands in line while the answer is "not now".
+    /// Applies a mutation. A request for a leased shard queues for up to `wait`.
     ///
     /// # Errors
     /// [`Failure`].
@@ -181,7 +181,7 @@ impl Handle {
         answer.await.ok()
     }
 
-    /// Takes room for an answer that is told whatever room there is.
+    /// Reserves memory for a response, even beyond the budget.
     pub(crate) fn answer(&self, bytes: usize) -> Reserved {
         self.budget.answer(bytes)
     }
@@ -191,14 +191,14 @@ impl Handle {
         self.budget.used()
     }
 
-    /// How the node stands; `None` when its core is gone.
+    /// The node's status, or `None` if consensus has stopped.
     pub async fn status(&self) -> Option<StatusPage> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Status(reply));
         answer.await.ok()
     }
 
-    /// How long the cursor has stood that moved longest ago under a live lease, in milliseconds. Looks at each lease.
+    /// The longest time since a leased shard's cursor moved, in milliseconds. It visits every lease.
     pub async fn longest_standing(&self) -> Option<u64> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Standing(reply));
@@ -266,7 +266,7 @@ impl Handle {
         self.seen.level.clone()
     }
 
-    /// Another node said up to which level it goes along.
+    /// Reports the highest level that another node accepts.
     pub fn hear_level(&self, node: NodeId, level: Level) {
         self.send(Event::Level(node, level));
     }

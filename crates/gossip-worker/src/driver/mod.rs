@@ -1,4 +1,4 @@
-//! The tokio driver's heart: one task that owns the group, pumps it, and holds back what is not durable yet.
+//! Runs consensus in one tokio task, and holds back messages until their writes are durable.
 
 mod budget;
 mod disk;

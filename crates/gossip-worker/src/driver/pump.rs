@@ -15,7 +15,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::budget::{Budget, Bytes, Place};
+use super::budget::{Budget, Bytes, QueueSlot};
 use super::disk::Disk;
 use super::handle::{Failure, Handle, ReadAnswer, Reply, Seen, StatusPage};
 use super::notices::Notices;
@@ -36,28 +36,28 @@ pub(super) enum Event {
         command: Command,
         wait: Duration,
         reply: Reply<(Answer, Decided)>,
-        room: (Place, Reserved),
+        room: (QueueSlot, Reserved),
     },
     Query {
         token: Token,
         query: TenantQuery,
         consistency: Consistency,
         reply: Reply<ReadAnswer>,
-        room: (Place, Reserved),
+        room: (QueueSlot, Reserved),
     },
     Change {
         token: Token,
         change: Change,
         op_id: Option<OpId>,
         reply: Reply<NodeId>,
-        room: (Place, Reserved),
+        room: (QueueSlot, Reserved),
     },
     Cancel(Token),
     Status(oneshot::Sender<StatusPage>),
     Standing(oneshot::Sender<Option<u64>>),
     Backup(String, oneshot::Sender<Result<Draft, String>>),
     Snapshots(oneshot::Sender<Snapshots>),
-    Peer(Box<Message>, #[expect(dead_code, reason = "held for its end")] Bytes),
+    Peer(Box<Message>, #[expect(dead_code, reason = "released when dropped")] Bytes),
     Unreachable(NodeId),
     SnapshotSent(NodeId, bool),
     SnapshotProgressed(NodeId),
@@ -295,7 +295,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                     }
                 }
                 Output::BadMessage { from, problem } => {
-                    tracing::warn!(node = from, %problem, "a message of the group makes no sense");
+                    tracing::warn!(node = from, %problem, "ignoring an invalid Raft message");
                 }
                 Output::Fatal(line) if self.group.has_lost_entries() => return Some(Stopped::SetBack(line)),
                 Output::Fatal(line) => return Some(Stopped::Group(line)),
@@ -367,17 +367,17 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         };
         let term = status.term;
         match (self.logged_leader, status.leader) {
-            (_, Some(leader)) if leader == status.id => tracing::info!("leads in term {term}"),
-            (_, Some(leader)) => tracing::info!("follows {} in term {term}", named(leader)),
+            (_, Some(leader)) if leader == status.id => tracing::info!("became the leader in term {term}"),
+            (_, Some(leader)) => tracing::info!("following {} in term {term}", named(leader)),
             (Some(lost), None) if lost == status.id => {
                 let cause = if term > self.logged_term {
-                    "another node began an election"
+                    "another node started an election"
                 } else if self.group.is_removed() {
                     "this node was removed"
                 } else {
-                    "no majority of the nodes answered within the election time-out"
+                    "no majority responded within the election timeout"
                 };
-                tracing::warn!("leads no more: {cause}");
+                tracing::warn!("no longer the leader: {cause}");
             }
             (Some(lost), None) => tracing::warn!("lost the leader {}", named(lost)),
             (None, None) => {}
@@ -395,7 +395,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             self.members.send_replace(self.group.members().clone());
         }
         if self.level.send_if_modified(|seen| std::mem::replace(seen, status.level) != status.level) {
-            tracing::info!(level = status.level.0, "the cluster's level has risen");
+            tracing::info!(level = status.level.0, "the cluster's level was raised");
         }
         let leads = status.role == Role::Leader;
         if status.leader != self.logged_leader {

@@ -1,4 +1,4 @@
-//! A backup on its way out.
+//! Streams a backup to a client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use super::error::refused;
 use crate::auth::AuthContext;
 use crate::backup::Draft;
 
-/// How long a caller may take for one piece. Meanwhile this node holds the whole state for it.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a client may take to read one piece. The node holds a copy of its state meanwhile.
+const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// When to come back where another backup is under way.
+/// The retry delay while another backup is running.
 const BUSY: Duration = Duration::from_secs(1);
 
 pub(super) type Pieces = ReceiverStream<Result<v1::BackupResponse, Status>>;
@@ -39,15 +39,15 @@ impl Backups {
     }
 }
 
-/// Sends the backup piece by piece, until it is gone or its caller is.
+/// Sends the backup in pieces, until it is complete, or the client disconnects or loses access.
 pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit, auth: AuthContext) -> Result<Pieces, Status> {
     let encode = move || {
         let backup = draft.encode();
-        tracing::info!(entry = backup.head.index, "a backup is taken");
+        tracing::info!(entry = backup.head.index, "sending a backup");
         (backup.seal(), place)
     };
     let (sealed, place) = tokio::task::spawn_blocking(encode).await.map_err(|e| broken(e.to_string()))?;
-    // One piece at a time: the other place is for the word that it took too long.
+    // One slot is for a piece, and one is kept free for an error.
     let (out, stream) = mpsc::channel(2);
     tokio::spawn(async move {
         let _place = place;
@@ -57,7 +57,7 @@ pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit, auth: AuthCo
             let room = tokio::select! {
                 biased;
                 error = &mut revoked => Err(error),
-                room = tokio::time::timeout(PATIENCE, out.reserve_many(2)) => {
+                room = tokio::time::timeout(PIECE_TIMEOUT, out.reserve_many(2)) => {
                     room.map_err(|_| refused(&Refusal::Timeout { in_flight: false }, None))
                 }
             };

@@ -24,7 +24,7 @@ use crate::driver::StatusPage;
 use crate::levels;
 use crate::transport::Local;
 
-/// In whose name the node asks its own state: any will do for what is no tenant's.
+/// The tenant for internal reads that concern no tenant.
 const ANYBODY: &str = "default";
 
 /// The service of the cluster itself.
@@ -76,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// Returns once this node has applied all that was committed before: what it then says of members is not from the past.
+    /// Waits until this node has applied all committed entries, so that its member list is current.
     async fn catch_up(&self) -> Result<(), Status> {
         let tenant = TenantId::parse("tenant", ANYBODY).map_err(error::invalid)?;
         let query = TenantQuery { tenant, query: Query::Runs { after: None, limit: 1 } };
@@ -192,7 +192,7 @@ impl ClusterService for Cluster {
         check_node_name("node", &node).map_err(error::invalid)?;
         check_address("address", &address).map_err(error::invalid)?;
         let members = self.page().await?.members.nodes;
-        // As the member there spells it, so that the group sees that the address is taken.
+        // Use the existing member's spelling, so that consensus detects the duplicate.
         let taken = members.into_iter().map(|member| member.address).find(|other| same_address(other, &address));
         let change = Change::AddNode { name: node, address: taken.unwrap_or(address) };
         let node_id = self.change(&auth, &op_id, change).await?;
@@ -257,18 +257,17 @@ impl ClusterService for Cluster {
         let Some(joined) = joined else {
             let problem = match members.nodes.iter().find(|member| member.name == node) {
                 Some(Member { address: added, .. }) => format!(
-                    "{node} was added at {added}, and says that it is at {address}: start it with --advertise {added}, or remove it and \
+                    "{node} was added at {added}, but advertises {address}: start it with --advertise {added}, or remove it and \
                      add it at {address}"
                 ),
-                None => format!("{node} at {address} is not a member here (yet): add it first"),
+                None => format!("{node} at {address} is not a member yet: add it first"),
             };
             return Err(error::refused(&Refusal::BadChange { field: "node", problem }, None));
         };
-        // Who asks has nothing, and a voter has acknowledged something: it gave its vote when it held what the others held.
+        // The caller has no data, but a voter has acknowledged entries.
         if joined.voter {
             let problem = format!(
-                "{node} has joined before, and what it had acknowledged is lost with its folder. Remove it from the cluster, add it \
-                 again"
+                "{node} has joined before, and has lost its data. Remove it from the cluster and add it again (gossipctl replace)"
             );
             return Err(ErrorDetail::new("NODE_REPLACED", problem).into_status());
         }

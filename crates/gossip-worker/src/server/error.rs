@@ -1,4 +1,4 @@
-//! The core's refusals as rows of the error table.
+//! Converts consensus and state machine errors to gRPC statuses.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(super) fn invalid(invalid: Invalid) -> Status {
     rejected(Rejection::InvalidArgument(invalid))
 }
 
-/// Refused before it came to the log.
+/// An error from validation, before the request reached the log.
 pub(super) fn rejected(rejection: Rejection) -> Status {
     detail(&rejection).into_status()
 }
@@ -42,11 +42,11 @@ fn detail(rejection: &Rejection) -> ErrorDetail {
     }
 }
 
-/// That there is no leader is another matter than that somebody else leads.
+/// Distinguishes an unknown leader from another node being the leader.
 fn words(refusal: &Refusal, leader: Option<&Member>) -> String {
     match refusal {
         Refusal::NotLeader { .. } | Refusal::ReadUnconfirmed if leader.is_none() => {
-            "no leader is known here: an election is under way, or a majority of the nodes does not answer".into()
+            "no leader is known here: an election is in progress, or a majority of the nodes is not responding".into()
         }
         Refusal::NotLeader { .. } => leader.map_or_else(
             || refusal.to_string(),

@@ -1,7 +1,7 @@
-//! Requests for the leader from callers that cannot reach it: behind NAT, or where a container's published port is all that they have.
+//! Admits requests, and forwards them to the leader for clients that cannot reach it, for example behind NAT.
 //!
-//! A caller asks for it with the header `gossip-forward: 1`. What only the leader can do then goes on to it as it came, with the time
-//! that the caller gave, and the answer comes back as it is. The header stays here, so that nothing is passed on twice.
+//! A client opts in with the header `gossip-forward: 1`. The request and its response pass through unchanged. The
+//! header is removed, so that no request is forwarded twice.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -24,12 +24,11 @@ use tonic::{Code, ConnectError, Status};
 use tower::{Service, ServiceExt};
 
 use super::error::{refused, rejected};
-use crate::accept::Guest;
+use crate::accept::ConnectionInfo;
 use crate::auth::{AuthContext, authenticate, rule};
 use crate::driver::{Handle, RETRY_AFTER};
 use crate::transport::{Addresses, connect};
 
-/// The header by which a caller asks for it.
 const FORWARD: &str = "gossip-forward";
 
 /// The size limit for the headers of a request, not counting its token.
@@ -38,13 +37,13 @@ const MAX_HEADERS: usize = 8 << 10;
 /// The limit including a token, with room to explain that one is too large.
 pub const MAX_HEADERS_WITH_TOKEN: usize = gossip_tls::MAX_TOKEN_BYTES + 2 * MAX_HEADERS;
 
-/// Requests that may be on their way to the leader at once.
+/// The limit on forwarded requests in flight.
 const UNDER_WAY: u32 = 4_096;
 
-/// How long a leader is believed in before the core is asked again.
+/// How long the leader's identity is cached.
 const FRESH: Duration = Duration::from_millis(50);
 
-/// The way to the leader. Clones share it.
+/// Forwards requests to the leader. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Forwarder {
     core: Handle,
@@ -57,20 +56,20 @@ pub struct Forwarder {
 
 #[derive(Debug, Default)]
 struct State {
-    /// `None` where this node leads or knows of nobody who does.
+    /// `None` if this node is the leader, or knows of none.
     leader: Option<Member>,
     asked: Option<Instant>,
     channels: BTreeMap<Arc<str>, Channel>,
 }
 
 impl Forwarder {
-    /// The way to the leader that `core` knows. It closes when `draining` turns true.
+    /// It stops forwarding once `draining` is set.
     pub fn new(core: Handle, addresses: Addresses, dialer: Dialer, draining: watch::Receiver<bool>) -> Self {
         let under_way = Arc::new(Semaphore::new(UNDER_WAY as usize));
         Forwarder { core, addresses, dialer, draining, under_way, state: Arc::default() }
     }
 
-    /// Returns once no answer of the leader is waited for.
+    /// Waits until no forwarded request is in flight.
     pub async fn idle(&self) {
         drop(self.under_way.acquire_many(UNDER_WAY).await);
     }
@@ -100,7 +99,7 @@ impl Forwarder {
         }
         let channel = connect(address, &self.dialer).await.ok()?;
         let mut state = self.lock();
-        // There is one leader at a time: what led to others is of no more use.
+        // Connections to former leaders are no longer needed.
         state.channels.clear();
         state.channels.insert(Arc::clone(address), channel.clone());
         Some(channel)
@@ -114,7 +113,7 @@ impl Forwarder {
         let address = self.addresses.of(leader);
         let channel = self.channel(&address).await.ok_or_else(unreached)?;
         request.headers_mut().remove(FORWARD);
-        // The leader is called by this node, and decides what the caller may do.
+        // The leader sees this node's certificate, so tell it the caller's roles.
         let auth = AuthContext::of(request.extensions());
         auth.add_forwarding_headers(request.headers_mut());
         request.extensions_mut().clear();
@@ -127,11 +126,11 @@ impl Forwarder {
             Status::from_header_map(answer.headers()).is_some_and(|status| status.code() == Code::Unauthenticated)
         };
         if outcome.as_ref().map_or(true, unknown) {
-            // The next one shows this node's newest certificate.
+            // Reconnect, with this node's newest certificate.
             self.lock().channels.remove(&address);
         }
         outcome.map_err(|error| {
-            // What was not sent did not take place. Of the rest nobody knows.
+            // The outcome is unknown unless the request was never sent.
             if never_connected(&error) { unreached() } else { refused(&Refusal::LeadershipLost, Some(leader)) }
         })
     }
@@ -148,7 +147,7 @@ fn never_connected(error: &tonic::transport::Error) -> bool {
     false
 }
 
-/// The services behind the door: who has no right or may not stay is refused, and what is for the leader goes on to it if the caller asks for that.
+/// Middleware that authenticates each request, enforces the connection limit, and forwards to the leader on request.
 #[derive(Clone, Debug)]
 pub struct Front<S> {
     services: S,
@@ -161,19 +160,19 @@ impl<S> Front<S> {
         Front { services, forwarder }
     }
 
-    fn admit(&self, request: &mut Request<Body>) -> Result<Guest, Status> {
-        let guest = request.extensions().get::<Guest>().cloned();
-        let guest = guest.ok_or_else(|| broken("internal error: the request has no connection"))?;
+    fn admit(&self, request: &mut Request<Body>) -> Result<ConnectionInfo, Status> {
+        let info = request.extensions().get::<ConnectionInfo>().cloned();
+        let info = info.ok_or_else(|| broken("internal error: the request has no connection"))?;
         let is_member =
             |role: &Role| self.forwarder.core.members().borrow().nodes.iter().any(|node| role.covers(&node.name));
-        authenticate(&guest.caller, request, &is_member)?;
+        authenticate(&info.caller, request, &is_member)?;
         // The token is removed by now. The other headers stay in memory while the request waits.
         let size: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
         if size > MAX_HEADERS {
             let field = "metadata".into();
             return Err(rejected(Rejection::LimitExceeded { field, max: MAX_HEADERS as u64, actual: size as u64 }));
         }
-        Ok(guest)
+        Ok(info)
     }
 }
 
@@ -191,12 +190,12 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let guest = match self.admit(&mut request) {
-            Ok(guest) => guest,
+        let info = match self.admit(&mut request) {
+            Ok(info) => info,
             Err(refused) => return Box::pin(async move { Ok(refused.into_http()) }),
         };
         let path = request.uri().path();
-        if !guest.seat.admits(path) {
+        if !info.slot.admits(path) {
             let full = refused(&Refusal::Overloaded { retry_after: Duration::from_secs(1) }, None);
             return Box::pin(async move { Ok(full.into_http()) });
         }
@@ -205,7 +204,7 @@ where
         if !asks || *self.forwarder.draining.borrow() {
             return Box::pin(self.services.call(request));
         }
-        // The one that is ready takes the call, as tower has it.
+        // tower requires calling the instance that was polled for readiness.
         let fresh = self.services.clone();
         let (mut services, forwarder) = (std::mem::replace(&mut self.services, fresh), self.forwarder.clone());
         Box::pin(async move {

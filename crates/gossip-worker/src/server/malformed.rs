@@ -1,5 +1,5 @@
-//! What cannot be read as a request is refused below our services, in words alone. It gets its row of the error table here, so that
-//! a caller can tell that nothing happened and that the same again will not do. Of a method that is not there the words are enough.
+//! tonic rejects undecodable requests with a plain message. This module adds error details, so that clients know that
+//! the error is definite and permanent.
 
 use gossip_core::coordination::{Invalid, Rejection};
 use tonic::body::Body;
@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use super::error::rejected;
 
-/// The answer as it is, unless it is such a refusal. One that comes in the headers, with no message before it, is of the request.
+/// Rewrites such a rejection, and passes other responses through. A status in the headers concerns the request.
 pub(super) fn explain(response: Response<Body>) -> Response<Body> {
     match Status::from_header_map(response.headers()).as_ref().and_then(unread) {
         Some((operation, rejection)) => {
@@ -20,7 +20,7 @@ pub(super) fn explain(response: Response<Body>) -> Response<Body> {
     }
 }
 
-/// Statuses of our own carry details, those of what is broken too: a mutation may have taken place before that showed.
+/// All of our own statuses have details, including internal errors after which a mutation may have been applied.
 fn unread(status: &Status) -> Option<(&'static str, Rejection)> {
     if !status.details().is_empty() {
         return None;

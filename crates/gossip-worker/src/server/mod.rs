@@ -1,6 +1,6 @@
-//! The services as gRPC callers see them: shapes in, the core's answer out.
+//! The gRPC services. They validate requests, pass them to consensus and convert the results.
 
-/// How fresh the read of this request must be.
+/// The freshness that a read request asks for.
 macro_rules! fresh {
     ($request:ident) => {
         $crate::server::Freshness { consistency: $request.consistency, at_least: $request.at_least }
@@ -43,7 +43,7 @@ use crate::driver::{Failure, Handle, ReadAnswer};
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
 
-/// A wait in line longer than this is cut: callers renew it, and a node that stops is not held up.
+/// The limit on queueing for a lease. Clients queue again after it.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// What the services of runs and shards share.
@@ -54,7 +54,7 @@ pub struct Gate {
     draining: watch::Receiver<bool>,
 }
 
-/// Whom a request speaks of, as it came, and who asks.
+/// A mutation's caller and its unvalidated names.
 #[derive(Clone, Copy, Debug)]
 struct Target<'a> {
     auth: &'a AuthContext,
@@ -63,11 +63,11 @@ struct Target<'a> {
     op_id: &'a str,
 }
 
-/// What a mutation did, and where in the log.
+/// A mutation's result and its position in the log.
 type MutationResult = (Answer, Option<v1::WriteInfo>);
 
 impl Gate {
-    /// The way to `core`, closed to mutations when `draining` turns true. `known` helps callers to a leader.
+    /// Rejects mutations once `draining` is set. `known` supplies leader hints.
     pub fn new(core: Handle, known: GossipView, draining: watch::Receiver<bool>) -> Self {
         Gate { core, known, draining }
     }
@@ -115,7 +115,7 @@ impl Gate {
     async fn reach(&self, auth: &AuthContext, at_least: u64) -> Result<(), Status> {
         let (mut applied, mut draining) = (self.core.applied(), self.draining.clone());
         tokio::select! {
-            // Where the core has ended, the read says so itself.
+            // If consensus has stopped, the read itself reports that.
             biased;
             _ = applied.wait_for(|applied| *applied >= at_least) => Ok(()),
             error = auth.revoked() => Err(error),
@@ -165,29 +165,29 @@ impl Gate {
     }
 }
 
-/// A request, and the pass with which it came in.
+/// Splits a request into its caller and its message.
 fn split_request<M>(request: Request<M>) -> (AuthContext, M) {
     (AuthContext::of(request.extensions()), request.into_inner())
 }
 
-/// How fresh a read must be, as it came.
+/// A read's unvalidated consistency fields.
 #[derive(Clone, Copy, Debug)]
 struct Freshness {
     consistency: i32,
     at_least: u64,
 }
 
-/// The answer to a read that was admitted with this room.
+/// A read's response, charged to the memory that was reserved for it.
 fn read_response<M: prost::Message>(room: &Reserved, message: M) -> Response<M> {
     response_memory::leave(message, |bytes| room.resized(bytes))
 }
 
-/// What each answer goes through on its way out.
+/// Post-processes every response.
 pub fn finished(response: http::Response<Body>) -> http::Response<Body> {
     response_memory::counted(malformed::explain(response))
 }
 
-/// Where consensus here knows no leader, the gossip may have heard of one.
+/// Adds the gossip's leader hint to an error that has none.
 async fn hinted(core: &Handle, known: &GossipView, failure: Failure) -> Failure {
     let Failure::Refused(refusal @ (Refusal::NotLeader { .. } | Refusal::ReadUnconfirmed), None) = failure else {
         return failure;
@@ -209,7 +209,7 @@ fn read_name(query: &Query) -> &'static str {
     }
 }
 
-/// Counts a call that was answered: every refusal too, whoever refused it.
+/// Records the metrics of a completed request.
 fn count(operation: &'static str, started: Instant, refusal: Option<&Status>) {
     let reason = refusal.map_or(Cow::Borrowed("OK"), |status| ErrorDetail::from_status(status).reason.into());
     metrics::counter!("gossip_operations_total", "operation" => operation, "outcome" => reason).increment(1);
@@ -225,10 +225,10 @@ fn command(target: Target<'_>, op: Result<Op, Invalid>) -> Result<Command, Inval
     })
 }
 
-/// The state machine answered something else than what was asked: a bug of ours, and nothing is known of the outcome.
+/// Reports a response of the wrong type. That is a bug, and the outcome is unknown.
 fn surprise(what: &impl std::fmt::Debug) -> Status {
-    tracing::error!(?what, "an answer of the wrong kind");
-    broken("the state machine answered another question")
+    tracing::error!(?what, "internal error: unexpected response type");
+    broken("internal error: the state machine returned the wrong response type")
 }
 
 fn surprised_view(view: &View) -> Status {

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{Shards, error, split_request};
 use crate::auth::AuthContext;
 
-/// Calls of one stream that were read and whose answers have not left. Further ones wait in the connection.
+/// The limit on a stream's calls whose responses are not sent yet. Further calls wait in the connection.
 const UNANSWERED: usize = 1_024;
 
 #[tonic::async_trait]
@@ -34,7 +34,7 @@ impl PipelineService for Shards {
     ) -> Result<Response<Self::PipelineStream>, Status> {
         let ((auth, calls), shards) = (split_request(request), self.clone());
         let (out, answers) = unbounded_channel();
-        // A task of its own, so that answers count against the node's memory even if the caller does not read them.
+        // A separate task, so that responses count against the memory budget even if the client does not read them.
         tokio::spawn(async move {
             let (shards, auth, out, places) = (&shards, &auth, &out, Arc::new(Semaphore::new(UNANSWERED)));
             let calls = calls.then(|call| async { (call, Arc::clone(&places).acquire_owned().await) });

@@ -1,6 +1,5 @@
-//! Requests that are on their way in. What has come of a message waits in memory for its rest, before any service is asked, and
-//! whoever begins many and ends none would have all of it. So a message is counted as soon as it says how long it will be, which
-//! is in its first five bytes, and until it is whole; past the bound it is refused before it has come: definitely.
+//! Limits the memory of partly received requests. Memory is reserved as soon as a message's length prefix arrives. If
+//! the budget is exhausted, the request is rejected at once with a definite error.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -20,13 +19,13 @@ use super::error::refused;
 use crate::driver::RETRY_AFTER;
 use crate::memory::{MemoryBudget, Reserved, SMALL};
 
-/// The largest request of all services. One that announces more is refused by the service it is for.
+/// The largest request that any service accepts. The service itself rejects larger ones.
 pub const LARGEST_REQUEST: usize = 8 << 20;
 
-/// How long a message may take to come. The largest comes within it at 2.3 Mbit/s.
+/// The timeout for receiving a message. The largest one needs 2.3 Mbit/s.
 const WHOLE: Duration = Duration::from_secs(30);
 
-/// A peer introduces itself with no more than this; only then more is taken from it. Names and addresses of five founders fit.
+/// The size limit for a peer's hello. It fits the names and addresses of five founders.
 const HELLO: usize = 16 << 10;
 
 /// Bytes before each message: a flag and its length.
@@ -37,11 +36,11 @@ const PREFIX: usize = 5;
 enum Origin {
     /// One message and no more.
     Caller,
-    /// A stream, of which the first message is the peer's hello. The rest has bounds of its own: nothing that callers do takes from it.
+    /// A stream that starts with a hello. The later messages have a separate budget.
     Peer,
 }
 
-/// Where requests come in. Clones share the bytes that are counted.
+/// Middleware that applies the budget. Clones share it.
 #[derive(Clone, Debug)]
 pub struct RequestMemory(MemoryBudget);
 
@@ -64,7 +63,7 @@ impl RequestMemory {
     }
 }
 
-/// A body as it comes.
+/// A request body that is being received.
 struct Arriving {
     body: Body,
     from: Origin,
@@ -86,12 +85,12 @@ impl Arriving {
         Arriving { body, from, budget, prefix: [0; PREFIX], known: 0, left: 0, room: None, began, late: None }
     }
 
-    /// Whether nothing here is looked after any more.
+    /// Whether the rest of the body passes unchecked.
     fn passes(&self) -> bool {
         self.from == Origin::Peer && self.known == PREFIX && self.left == 0
     }
 
-    /// What of these bytes goes on. A caller's bytes after its message would be read and forgotten, so they go no further.
+    /// Returns the bytes to pass on. It drops whatever follows the message of a unary call.
     fn take(&mut self, mut bytes: Bytes) -> Result<Bytes, Status> {
         if self.passes() {
             return Ok(bytes);
@@ -130,7 +129,7 @@ impl Arriving {
         }
     }
 
-    /// Nothing has come: whether it is too late.
+    /// Fails the request if its timeout has passed.
     fn wait(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.passes() {
             return Poll::Pending;
@@ -141,7 +140,7 @@ impl Arriving {
             return Poll::Pending;
         }
         count("TIMEOUT");
-        let problem = format!("the request did not come whole within {WHOLE:?}");
+        let problem = format!("the request did not arrive in full within {WHOLE:?}");
         Poll::Ready(Some(Err(ErrorDetail::new("TIMEOUT", problem).definite(true).into_status())))
     }
 }

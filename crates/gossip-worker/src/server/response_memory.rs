@@ -1,5 +1,5 @@
-//! Answers that are on their way out. A caller that reads slowly, or not at all, leaves them in memory: what is not small is counted
-//! from the moment it is there until its last byte is written to the connection, or the caller has gone.
+//! Charges large responses to the memory budget until their last byte is written, because a slow client keeps them in
+//! memory.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,11 +13,11 @@ use tonic::{Response, Status};
 
 use crate::memory::{Reserved, SMALL};
 
-/// The room of an answer, on its way with it.
+/// Memory reserved until the response is sent.
 #[derive(Clone, Debug)]
-struct Room(#[expect(dead_code, reason = "held for its end")] Arc<Reserved>);
+struct Room(#[expect(dead_code, reason = "released when dropped")] Arc<Reserved>);
 
-/// The answer, counted if it is not small: `room` is asked for its size in bytes.
+/// Wraps a message. If it is large, `room` reserves memory for its encoded size.
 pub(super) fn leave<M: prost::Message>(message: M, room: impl FnOnce(usize) -> Reserved) -> Response<M> {
     let size = message.encoded_len();
     let mut response = Response::new(message);
@@ -27,7 +27,7 @@ pub(super) fn leave<M: prost::Message>(message: M, room: impl FnOnce(usize) -> R
     response
 }
 
-/// Ties the room of an answer to its bytes.
+/// Holds the reservation for as long as the response's bytes exist.
 pub(super) fn counted(mut response: http::Response<Body>) -> http::Response<Body> {
     match response.extensions_mut().remove::<Room>() {
         Some(room) => response.map(|body| Body::new(Leaving { body, room })),

@@ -20,10 +20,10 @@ use crate::memory::Reserved;
 
 type Reply<T> = Result<Response<T>, Status>;
 
-/// Changes within this time are told together.
+/// Changes within this time are sent as one.
 const GATHER: Duration = Duration::from_millis(20);
 
-/// A node that has known no leader for this long, several elections, sees nothing of what is decided.
+/// A watch fails after this long without a leader, because the node no longer sees changes.
 const BLIND: Duration = Duration::from_secs(2);
 
 /// The service of runs.
@@ -61,7 +61,7 @@ impl Runs {
         }
     }
 
-    /// Tells each change of the run until it has ended, the caller has gone or the node stops.
+    /// Sends each change until the run ends, the client disconnects or the node stops.
     async fn watch(
         self,
         (auth, request): (AuthContext, v1::WatchRunRequest),
@@ -76,7 +76,7 @@ impl Runs {
             applied.mark_unchanged();
             match self.look((&auth, &request.tenant), &request.run, Freshness { consistency, at_least: 0 }).await {
                 Ok((run, read, _)) => {
-                    // Later looks are at this node's own state: the stream follows what it applies.
+                    // Later reads use this node's local state.
                     consistency = v1::Consistency::Stale as i32;
                     let ended = run.status > v1::RunStatus::Active as i32;
                     if seen.replace(run.changed_at) != Some(run.changed_at) {
@@ -98,7 +98,7 @@ impl Runs {
                 () = blind(&mut ready) => true,
             };
             if blind {
-                // What goes on is elsewhere: the caller looks there.
+                // The client will retry at another node.
                 return drop(out.send(Err(error::refused(&Refusal::ReadUnconfirmed, None))).await);
             }
             tokio::time::sleep(GATHER).await;
@@ -115,7 +115,7 @@ async fn blind(ready: &mut watch::Receiver<bool>) {
             Err(_) => return,
         }
     }
-    // The core is gone, and so will the node be.
+    // The node is stopping.
     std::future::pending().await
 }
 
@@ -203,7 +203,7 @@ impl RunService for Runs {
     type WatchRunStream = Pin<Box<dyn Stream<Item = Result<v1::WatchRunResponse, Status>> + Send>>;
 
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Reply<Self::WatchRunStream> {
-        // Whoever reads slowly hears of the newest change, not of all that came before it.
+        // A slow reader gets the newest state instead of a backlog.
         let (out, stream) = mpsc::channel(1);
         let (auth, request) = split_request(request);
         let watch = self.clone().watch((auth.clone(), request), out.clone());

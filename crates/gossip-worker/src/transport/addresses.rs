@@ -1,4 +1,4 @@
-//! Where the others are when they are no longer where the group believes them to be.
+//! Addresses that override those in the replicated member list.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,19 +13,19 @@ use super::{Local, Refused, connect};
 /// How long a node may take to say who it is.
 const ANSWER: Duration = Duration::from_secs(2);
 
-/// What the flags and the nodes themselves say. It goes before what the group has decided. Clones share it.
+/// Overrides from flags and from the nodes themselves. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Addresses(Arc<Mutex<Declared>>);
 
 #[derive(Debug, Default)]
 struct Declared {
-    /// Detours of tests by name: before all else.
+    /// The proxies of a test, by peer name. They have the highest priority.
     detours: BTreeMap<String, Arc<str>>,
-    /// Where this node says that it is.
+    /// This node's advertised address.
     own: Option<Arc<str>>,
     /// What this node's flags say of the others.
     flags: BTreeMap<NodeId, Arc<str>>,
-    /// What they say themselves, once they were reached there.
+    /// Advertised addresses at which the peers were reached.
     nodes: BTreeMap<NodeId, Arc<str>>,
 }
 
@@ -44,12 +44,12 @@ impl Addresses {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Where this node says that it is, if that may be news to the others.
+    /// This node's advertised address, if the peers may not know it.
     pub fn own(&self) -> Option<Arc<str>> {
         self.lock().own.clone()
     }
 
-    /// From now on this node says that it is here.
+    /// Starts advertising this address.
     pub fn declare(&self, own: &str) {
         self.lock().own = Some(own.into());
     }
@@ -66,21 +66,21 @@ impl Addresses {
         self.dial(member.id, &member.name, &member.address.as_str().into())
     }
 
-    /// Where a node has said itself that it is, and was reached.
+    /// A node's advertised address, once it was reached there.
     pub fn said_by(&self, node: NodeId) -> Option<Arc<str>> {
         self.lock().nodes.get(&node).cloned()
     }
 
-    /// A node was reached where it says that it is.
+    /// Records that a node was reached at its advertised address.
     pub fn found(&self, node: NodeId, address: &str) {
         self.lock().nodes.insert(node, address.into());
     }
 }
 
-/// Asks who is at an address, and answers its number if it is of this node's cluster.
+/// Returns the Raft id of the node at an address.
 ///
 /// # Errors
-/// Why there is none.
+/// It is unreachable, or belongs to another cluster.
 pub async fn who_is_at(address: &str, local: &Local) -> Result<NodeId, String> {
     let ask = async {
         let channel = connect(address, &local.auth.dialer()).await.map_err(|refused: Refused| refused.to_string())?;
@@ -91,6 +91,6 @@ pub async fn who_is_at(address: &str, local: &Local) -> Result<NodeId, String> {
     if status.cluster_id == local.cluster {
         Ok(status.node_id)
     } else {
-        Err(format!("{} of cluster {} is there", status.node, status.cluster_id))
+        Err(format!("{} of cluster {} has this address", status.node, status.cluster_id))
     }
 }

@@ -1,38 +1,38 @@
-//! Whether the process that a newer start of a node would replace still runs.
+//! Tells a restarted node from a second process on a copy of its data folder.
 //!
-//! A copy of a running node's data folder counts its start one up, and looks like the restarted node. But the origin goes on speaking,
-//! where a process that ended has closed its stream.
+//! Both have a higher start count. But after a restart the old stream is closed, while the original of a copy keeps
+//! sending.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A node that said nothing for so long may have lost its power: then its stream stays open for a while.
+/// A stream that is silent for this long counts as closed. After a power failure, it stays open for a while.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// What was on its way when a process ended has come within this time.
+/// Frames of a process that has exited arrive within this time.
 const LATE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct Speaker {
     /// The newest stream, and when its last frame came.
     stream: Option<(u64, Instant)>,
-    /// The start that would replace it, by its mark, and when that was first refused.
+    /// The mark of the new start, and when it was first rejected.
     heir: Option<(u64, Instant)>,
 }
 
-/// The nodes that speak to this one.
+/// The open streams from peers.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Alive(Arc<Mutex<(u64, BTreeMap<u64, Speaker>)>>);
 
-/// What a node's new start has to do.
+/// The verdict on a node's new start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heir {
-    /// Nothing speaks for the node any more: it takes its place.
+pub(super) enum Restart {
+    /// The previous process is gone.
     Follows,
-    /// Its process may still be ending: try again.
+    /// The previous process may still be exiting, so the new one must retry.
     Waits,
-    /// The process that it would replace runs on: this one runs from a copy of its folder.
+    /// The previous process is still running, so the new one runs from a copy.
     Copy,
 }
 
@@ -41,7 +41,7 @@ impl Alive {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A stream of `node` begins. It has ended when the answer is dropped.
+    /// Registers a stream from `node` until the result is dropped.
     pub(super) fn open(&self, node: u64, now: Instant) -> Stream {
         let mut all = self.lock();
         all.0 += 1;
@@ -51,16 +51,18 @@ impl Alive {
     }
 
     /// Whether a start of `node` that was not met before, with this mark, follows the one that was.
-    pub(super) fn heir(&self, node: u64, mark: u64, now: Instant) -> Heir {
+    pub(super) fn heir(&self, node: u64, mark: u64, now: Instant) -> Restart {
         let mut all = self.lock();
-        let Some(speaker) = all.1.get_mut(&node) else { return Heir::Follows };
-        let Some((_, heard)) = speaker.stream.filter(|&(_, heard)| now - heard < SILENCE) else { return Heir::Follows };
+        let Some(speaker) = all.1.get_mut(&node) else { return Restart::Follows };
+        let Some((_, heard)) = speaker.stream.filter(|&(_, heard)| now - heard < SILENCE) else {
+            return Restart::Follows;
+        };
         match speaker.heir {
-            Some((known, since)) if known == mark && heard > since + LATE => Heir::Copy,
-            Some((known, _)) if known == mark => Heir::Waits,
+            Some((known, since)) if known == mark && heard > since + LATE => Restart::Copy,
+            Some((known, _)) if known == mark => Restart::Waits,
             _ => {
                 speaker.heir = Some((mark, now));
-                Heir::Waits
+                Restart::Waits
             }
         }
     }
@@ -105,30 +107,30 @@ mod tests {
     #[test]
     fn a_start_follows_at_once_when_the_stream_before_has_ended() {
         let (alive, now) = (Alive::default(), Instant::now());
-        assert_eq!(alive.heir(N3, 7, now), Heir::Follows);
+        assert_eq!(alive.heir(N3, 7, now), Restart::Follows);
         let stream = alive.open(N3, now);
-        assert_eq!(alive.heir(N3, 7, now), Heir::Waits);
+        assert_eq!(alive.heir(N3, 7, now), Restart::Waits);
         drop(stream);
-        assert_eq!(alive.heir(N3, 7, now), Heir::Follows);
+        assert_eq!(alive.heir(N3, 7, now), Restart::Follows);
     }
 
     #[test]
     fn a_silent_stream_holds_a_start_up_for_three_seconds() {
         let (alive, now) = (Alive::default(), Instant::now());
         let _stream = alive.open(N3, now);
-        assert_eq!(alive.heir(N3, 7, now + SILENCE / 2), Heir::Waits);
-        assert_eq!(alive.heir(N3, 7, now + SILENCE), Heir::Follows);
+        assert_eq!(alive.heir(N3, 7, now + SILENCE / 2), Restart::Waits);
+        assert_eq!(alive.heir(N3, 7, now + SILENCE), Restart::Follows);
     }
 
     #[test]
     fn a_copy_is_known_by_what_its_origin_still_says() {
         let (alive, now) = (Alive::default(), Instant::now());
         let stream = alive.open(N3, now);
-        assert_eq!(alive.heir(N3, 7, now), Heir::Waits);
+        assert_eq!(alive.heir(N3, 7, now), Restart::Waits);
         stream.heard(now + LATE / 2);
-        assert_eq!(alive.heir(N3, 7, now + LATE), Heir::Waits, "it may have been on its way");
+        assert_eq!(alive.heir(N3, 7, now + LATE), Restart::Waits, "it may have been on its way");
         stream.heard(now + 2 * LATE);
-        assert_eq!(alive.heir(N3, 7, now + 2 * LATE), Heir::Copy);
-        assert_eq!(alive.heir(N3, 8, now + 2 * LATE), Heir::Waits, "another start");
+        assert_eq!(alive.heir(N3, 7, now + 2 * LATE), Restart::Copy);
+        assert_eq!(alive.heir(N3, 8, now + 2 * LATE), Restart::Waits, "another start");
     }
 }

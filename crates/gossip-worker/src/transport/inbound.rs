@@ -1,4 +1,4 @@
-//! The way in: streams of other nodes.
+//! Receives the streams of other nodes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -14,11 +14,11 @@ use gossip_proto::v1::peer_service_server::PeerService;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::alive::{Alive, Heir};
+use super::alive::{Alive, Restart};
 use super::liveness::{self, Reports};
-use super::presence::{Entry, Places, Presence, write_token};
+use super::presence::{Entry, Presence, Processes, write_token};
 use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, who_is_at};
-use crate::accept::Guest;
+use crate::accept::ConnectionInfo;
 use crate::auth::AuthContext;
 use crate::driver::Handle;
 use crate::founding::is_restored;
@@ -28,10 +28,10 @@ use crate::store::{Card, Stranger};
 /// The queue of incoming gossip packets, each with its sender's id.
 pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
 
-/// Who may send messages to this node.
+/// Decides which nodes may send messages to this one.
 ///
-/// A number that the group has given and that no member has any more is that of a removed node. A number beyond those it has given
-/// is let in: a node that is far behind hears of new members, and of the leader among them, from nobody else.
+/// An id that was assigned but is no longer in the member list belongs to a removed node. A higher id is accepted,
+/// because a node that is far behind learns of new members only from their messages.
 #[derive(Clone, Debug)]
 pub struct Roster {
     local: Local,
@@ -46,13 +46,13 @@ impl Roster {
         Roster { local, core, card, alive: Alive::default() }
     }
 
-    /// Lets the node in that says `hello`, and remembers it unless it only wants to `look`.
+    /// Admits the sender of `hello`, and stores its data folder id unless `look` is set.
     async fn admit(&self, hello: &v1::PeerHello, look: bool) -> Result<(), Status> {
         self.check_cluster(hello)?;
         let (id, name, own) = (hello.from, &hello.from_name, &self.local.name);
         if removed(&self.core, id) {
             let problem = format!(
-                "{own} says: {name} (node {id}) was removed from the cluster. If it was replaced, start it with an empty folder and --join"
+                "{own} reports that {name} (node {id}) was removed from the cluster. If it was replaced, start it with an empty folder and --join"
             );
             return Err(self.refusal("NODE_REMOVED", problem).into_status());
         }
@@ -65,27 +65,26 @@ impl Roster {
         known.map_err(|stranger| match stranger {
             Stranger::OtherLife => {
                 let problem = format!(
-                    "{own} has known {name} (node {id}) with another data folder: what it had acknowledged is lost. {}",
-                    way_back(name)
+                    "{own} has known {name} (node {id}) with another data folder: the writes it acknowledged are lost. {}",
+                    recovery_hint(name)
                 );
                 self.refusal("NODE_REPLACED", problem).into_status()
             }
             Stranger::SetBack => {
                 let problem = format!(
-                    "{own} has met {name} (node {id}) later than this: its data folder was set back to an older copy, or another process \
-                     runs from a copy. What it acknowledged since is lost. {}",
-                    way_back(name)
+                    "{own} has seen a newer state of {name} (node {id}): its data folder was set back to an older copy, or another process runs from a copy. The writes it acknowledged since are lost. {}",
+                    recovery_hint(name)
                 );
                 self.refusal("NODE_REPLACED", problem).with(SET_BACK, true).into_status()
             }
             Stranger::TooMany => {
-                let problem = format!("{own} knows too many nodes to take {name} for one");
+                let problem = format!("{own} cannot accept {name}: it tracks too many nodes");
                 self.refusal("CLUSTER_MISMATCH", problem).into_status()
             }
         })
     }
 
-    /// A refusal that shows from which folder it comes.
+    /// An error that includes this node's data folder id.
     fn refusal(&self, reason: &str, problem: String) -> ErrorDetail {
         ErrorDetail::new(reason, problem).with(LIFE, self.local.life)
     }
@@ -96,7 +95,7 @@ impl Roster {
             return Ok(());
         }
         let mut problem = format!(
-            "{} (node {} of cluster {}) looks for node {}; this is {name}, node {id} of cluster {cluster}",
+            "{} (node {} of cluster {}) expected node {}, but this is {name}, node {id} of cluster {cluster}",
             hello.from_name, hello.from, hello.cluster_id, hello.to
         );
         if !hello.founding.is_empty() && !founding.is_empty() && hello.founding != *founding {
@@ -108,7 +107,7 @@ impl Roster {
                 problem = format!(
                     "{name} belongs to a cluster that was restored from a backup, and {} was founded without it. {}",
                     hello.from_name,
-                    way_back(&hello.from_name)
+                    recovery_hint(&hello.from_name)
                 );
             }
         }
@@ -126,7 +125,7 @@ impl Roster {
             self.replaces(hello, *mark)?;
         }
         let (card, core) = (Arc::clone(&self.card), self.core.clone());
-        // It is written and synced.
+        // This writes and syncs a file.
         let written = tokio::task::spawn_blocking(move || match card.remember(id, life, |id| removed(&core, id))? {
             Ok(()) => card.meet(id, &start),
             stranger => Ok(stranger),
@@ -138,28 +137,28 @@ impl Roster {
         }
     }
 
-    /// Lets a new start take the place of the one before only once that has ended.
+    /// Admits a restarted node only once its previous process is gone.
     fn replaces(&self, hello: &v1::PeerHello, mark: u64) -> Result<(), Status> {
         let (id, name, own) = (hello.from, &hello.from_name, &self.local.name);
         match self.alive.heir(id, mark, Instant::now()) {
-            Heir::Follows => Ok(()),
-            Heir::Waits => Err(Status::unavailable(format!("another process of {name} still speaks to {own}"))),
-            Heir::Copy => Err(self.refusal("NODE_REPLACED", twin(own, name, id)).into_status()),
+            Restart::Follows => Ok(()),
+            Restart::Waits => {
+                Err(Status::unavailable(format!("another process of {name} is still connected to {own}")))
+            }
+            Restart::Copy => Err(self.refusal("NODE_REPLACED", twin(own, name, id)).into_status()),
         }
     }
 }
 
-fn way_back(name: &str) -> String {
+fn recovery_hint(name: &str) -> String {
     format!(
-        "Run `gossipctl replace {name}`, empty its folder, and start it with --join. That takes a leader: a cluster that never had one \
-         begins anew with empty folders on all nodes, and one whose majority is lost from `gossip-worker export`"
+        "Run `gossipctl replace {name}`, empty its folder, and start it with --join. That requires a leader. If the cluster never had one, empty the folders of all nodes. If its majority is lost, use `gossip-worker export`"
     )
 }
 
 fn twin(own: &str, name: &str, id: u64) -> String {
     format!(
-        "{own} says: two processes run as {name} (node {id}) with copies of one data folder. The cluster goes on with the other \
-         one. Stop this one, empty its folder, and add it to the cluster under a name of its own"
+        "{own} reports that two processes run as {name} (node {id}) with copies of one data folder. The cluster continues with the other one. Stop this one, empty its folder, and add it to the cluster under a name of its own"
     )
 }
 
@@ -179,9 +178,9 @@ pub struct Inbound {
     gossip: Packets,
     met: watch::Receiver<bool>,
     draining: watch::Receiver<bool>,
-    /// Of each node the newest stream: it ends with a token when the next one comes.
+    /// Each node's newest stream. It is ended with a token when another replaces it.
     streams: Mutex<BTreeMap<u64, oneshot::Sender<u64>>>,
-    places: Mutex<Places>,
+    places: Mutex<Processes>,
     addresses: Addresses,
     warned: Mutex<BTreeMap<u64, String>>,
 }
@@ -199,12 +198,12 @@ impl Inbound {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
         match &outcome {
             Ok(()) => drop(warned.remove(&hello.from)),
-            // Numbers come from outside: there are not many, or somebody makes them up.
+            // Bound the map, because its keys come from the network.
             Err(_) if warned.len() > 64 => {}
             Err(status) => {
                 let problem = status.message().to_owned();
                 if warned.get(&hello.from) != Some(&problem) {
-                    tracing::warn!(peer = hello.from, name = hello.from_name, %problem, "a peer was refused");
+                    tracing::warn!(peer = hello.from, name = hello.from_name, %problem, "rejected a peer");
                     warned.insert(hello.from, problem);
                 }
             }
@@ -212,7 +211,7 @@ impl Inbound {
         outcome
     }
 
-    /// Whether the one that calls is the node that its hello names, and to which the group gave the hello's number.
+    /// Checks the caller's certificate against both the name and the id in its hello.
     fn check_name(&self, auth: &AuthContext, hello: &v1::PeerHello) -> Result<(), Status> {
         auth.authorize_node(&hello.from_name)?;
         let members = self.roster.core.members();
@@ -230,7 +229,7 @@ impl Inbound {
             Entry::Twin { first } => {
                 let problem = twin(own, name, id);
                 if first {
-                    tracing::warn!(peer = id, name, %problem, "a peer was refused");
+                    tracing::warn!(peer = id, name, %problem, "rejected a peer");
                 }
                 return Err(self.roster.refusal("NODE_REPLACED", problem).into_status());
             }
@@ -244,7 +243,7 @@ impl Inbound {
         Ok(ended)
     }
 
-    /// Takes a peer at its word on where it is, once it was reached there.
+    /// Adopts a peer's advertised address once the peer was reached there.
     fn look_for(&self, from: u64, presence: &Presence) {
         let Some(address) = presence.address.clone() else { return };
         if self.addresses.said_by(from).is_some_and(|known| *known == *address) {
@@ -254,14 +253,14 @@ impl Inbound {
         tokio::spawn(async move {
             let problem = match who_is_at(&address, &local).await {
                 Ok(node) if node == from => return addresses.found(from, &address),
-                Ok(node) => format!("node {node} is there"),
+                Ok(node) => format!("node {node} has this address"),
                 Err(problem) => problem,
             };
-            tracing::warn!(peer = from, %address, %problem, "a peer says that it is where it cannot be reached");
+            tracing::warn!(peer = from, %address, %problem, "a peer is unreachable at its advertised address");
         });
     }
 
-    /// Takes one frame; `false` when it breaks the rules.
+    /// Handles one frame. Returns `false` on a protocol violation.
     async fn take(&self, from: u64, frame: v1::PeerMessage, snapshot: &mut Snapshot) -> bool {
         match frame.message {
             Some(Frame::SnapshotBytes(bytes)) => return snapshot.announce(bytes),
@@ -269,7 +268,7 @@ impl Inbound {
             Some(Frame::Raft(message)) => {
                 let data = if message.snapshot.is_some() { snapshot.take() } else { Some(Vec::new()) };
                 let Some(data) = data else { return false };
-                // A peer speaks for itself only, and to us; and nobody to a node that takes no part yet.
+                // Accept only messages from this peer to this node, and only once this node participates.
                 match codec::decode(message, data) {
                     Some(message) if message.from == from && message.to == self.roster.local.id => {
                         if *self.met.borrow() {
@@ -280,7 +279,7 @@ impl Inbound {
                 }
             }
             Some(Frame::Gossip(packet)) => {
-                // What does not fit is lost, as gossip allows.
+                // Gossip tolerates lost packets.
                 if self.gossip.try_send((from, packet)).is_err() {
                     metrics::counter!("gossip_peer_late_packets_total").increment(1);
                 }
@@ -293,7 +292,7 @@ impl Inbound {
     }
 }
 
-/// A snapshot on its way in. It never grows beyond what was announced.
+/// A snapshot that is being received. It cannot exceed its announced size.
 #[derive(Debug, Default)]
 struct Snapshot {
     expected: u64,
@@ -305,7 +304,7 @@ impl Snapshot {
         *self = Snapshot { expected: bytes, data: Vec::new() };
         let fits = bytes <= MAX_SNAPSHOT && self.data.try_reserve_exact(bytes as usize).is_ok();
         if fits {
-            tracing::info!(bytes, "receiving a snapshot; this node does not answer while it loads it");
+            tracing::info!(bytes, "receiving a snapshot; this node does not respond while it loads it");
         } else {
             tracing::warn!(
                 bytes,
@@ -350,8 +349,7 @@ impl PeerService for Inbound {
             tokio::select! {
                 token = replaced => token.unwrap_or_default(),
                 _ = draining.wait_for(|draining| *draining) => 0,
-                // Whoever is removed may not get the entry that says so: the others have no link to it any more. It comes back, and
-                // is told why it is not let in.
+                // A removed node may never receive the entry that removes it. It reconnects, and is then told.
                 _ = members.wait_for(|members| lacks(members, hello.from)) => 0,
             }
         };
@@ -379,7 +377,7 @@ impl PeerService for Inbound {
     type ProgressStream = Reports;
 
     async fn progress(&self, request: Request<v1::ProgressRequest>) -> Result<Response<Reports>, Status> {
-        let connection = request.extensions().get::<Guest>();
+        let connection = request.extensions().get::<ConnectionInfo>();
         let connection = connection.ok_or_else(|| broken("internal error: the request has no connection"))?;
         Ok(Response::new(liveness::reports(connection.bytes_read.clone())))
     }

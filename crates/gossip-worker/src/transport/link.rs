@@ -1,4 +1,4 @@
-//! One peer's link: connects, says who it is, and empties both queues into the stream.
+//! The connection to one peer. It drains the Raft and gossip queues into a stream.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,18 +19,18 @@ use tokio::sync::mpsc;
 /// A link that failed is tried again after this, doubling up to [`SLOWEST_RETRY`].
 const FIRST_RETRY: Duration = Duration::from_millis(30);
 const SLOWEST_RETRY: Duration = Duration::from_millis(500);
-/// A peer that said no is asked again this often: somebody has to mend it first.
-const SLOWEST_PLEA: Duration = Duration::from_secs(5);
+/// The retry interval after a rejection, which needs an operator to fix.
+const REJECTED_RETRY: Duration = Duration::from_secs(5);
 
-/// A peer that cannot be reached for this long is worth a warning; earlier it may only be starting.
-const WORRY: Duration = Duration::from_secs(10);
-/// Between two warnings of the same trouble.
-const NAG: Duration = Duration::from_secs(60);
+/// An unreachable peer causes a warning after this long. Before that, it may just be starting.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+/// How often the same warning is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Frames of Raft on their way into the connection. Short: what waits here has left the queue that drops.
+/// Raft frames buffered for the connection. The buffer is small, because frames in it can no longer be dropped.
 const IN_FLIGHT: usize = 64;
 
-/// The same for the gossip, whose packets are better lost than late.
+/// The same for gossip, whose packets are better lost than late.
 const GOSSIP_IN_FLIGHT: usize = 4;
 
 const NO_RESPONSE: &str = "the peer stopped responding";
@@ -43,7 +43,7 @@ pub(super) struct Peer {
     pub(super) address: Arc<str>,
 }
 
-/// A stream that ends sooner was of no use.
+/// A stream that ends sooner does not reset the backoff.
 const BRIEF: Duration = Duration::from_secs(2);
 
 /// Runs until the queue's other end is dropped.
@@ -56,7 +56,7 @@ pub(super) async fn run(
     core: Handle,
 ) {
     let mut retry = FIRST_RETRY;
-    let mut trouble = Trouble::default();
+    let mut failures = FailureLog::default();
     let mut token = 0;
     loop {
         let mut slowest = SLOWEST_RETRY;
@@ -66,21 +66,20 @@ pub(super) async fn run(
             End::QueueClosed => return,
             End::Lost(problem) => {
                 if began.elapsed() >= BRIEF {
-                    (retry, trouble) = (FIRST_RETRY, Trouble::default());
+                    (retry, failures) = (FIRST_RETRY, FailureLog::default());
                 }
-                trouble.lost(&peer, &problem);
+                failures.lost(&peer, &problem);
             }
             End::Displaced(given) => {
                 token = given;
-                trouble
-                    .lost(&peer, "another process took this node's place there: does a copy of its data folder run?");
+                failures.lost(&peer, "another process connected as this node: is a copy of its data folder running?");
             }
             End::Refused(refused) => {
-                heed(&refused, peer.id, &card, &core);
+                stop_if_rejected(&refused, peer.id, &card, &core);
                 if matches!(refused, Refused::By(_) | Refused::Behind(..)) {
-                    slowest = SLOWEST_PLEA;
+                    slowest = REJECTED_RETRY;
                 }
-                trouble.tell(&peer, &refused);
+                failures.tell(&peer, &refused);
             }
         }
         core.unreachable(peer.id);
@@ -91,9 +90,9 @@ pub(super) async fn run(
     }
 }
 
-/// What a peer says that ends this node. Who speaks for the peer from another folder than the known one, such as that of an earlier
-/// founding, does not know who belongs here.
-fn heed(refused: &Refused, peer: u64, card: &Card, core: &Handle) {
+/// Stops this node if the peer's rejection requires it. It ignores a peer with an unknown data folder, which may belong
+/// to an earlier cluster.
+fn stop_if_rejected(refused: &Refused, peer: u64, card: &Card, core: &Handle) {
     let Refused::By(detail) = refused else { return };
     let life = detail.metadata.get(LIFE).and_then(|life| life.parse().ok());
     if life.is_some_and(|life| card.knows(peer, life).is_err()) {
@@ -107,19 +106,19 @@ fn heed(refused: &Refused, peer: u64, card: &Card, core: &Handle) {
     }
 }
 
-/// A link that does not come about, and what was said of it.
+/// Logs connection failures without repeating itself.
 #[derive(Debug, Default)]
-struct Trouble {
+struct FailureLog {
     since: Option<Instant>,
     warned: Option<(String, Instant)>,
 }
 
-impl Trouble {
-    /// A link that was there is gone.
+impl FailureLog {
+    /// Logs the loss of an established connection.
     fn lost(&mut self, peer: &Peer, problem: &str) {
         let now = Instant::now();
-        if self.warned.as_ref().is_none_or(|(said, when)| said != problem || now - *when >= NAG) {
-            tracing::info!(peer = peer.id, address = %peer.address, %problem, "link lost");
+        if self.warned.as_ref().is_none_or(|(said, when)| said != problem || now - *when >= LOG_INTERVAL) {
+            tracing::info!(peer = peer.id, address = %peer.address, %problem, "lost the connection to a peer");
             self.warned = Some((problem.to_owned(), now));
         }
     }
@@ -127,28 +126,28 @@ impl Trouble {
     fn tell(&mut self, peer: &Peer, refused: &Refused) {
         let now = Instant::now();
         let since = *self.since.get_or_insert(now);
-        let grave = !matches!(refused, Refused::Unreachable(_)) || now - since >= WORRY;
+        let grave = !matches!(refused, Refused::Unreachable(_)) || now - since >= WARN_AFTER;
         let problem = refused.to_string();
         let fresh = match &self.warned {
-            Some((said, when)) => *said != problem || now - *when >= NAG,
+            Some((said, when)) => *said != problem || now - *when >= LOG_INTERVAL,
             None => true,
         };
         if grave && fresh {
-            tracing::warn!(peer = peer.id, address = %peer.address, %problem, "no link to a peer");
+            tracing::warn!(peer = peer.id, address = %peer.address, %problem, "cannot connect to a peer");
             self.warned = Some((problem, now));
         } else {
-            tracing::debug!(peer = peer.id, address = %peer.address, %problem, "no link");
+            tracing::debug!(peer = peer.id, address = %peer.address, %problem, "cannot connect to a peer");
         }
     }
 }
 
 enum End {
     QueueClosed,
-    /// The peer had taken the link.
+    /// An established connection ended.
     Lost(String),
-    /// The peer took another process for this node and gave this token.
+    /// Another process connected as this node, and the peer returned this token.
     Displaced(u64),
-    /// There was none.
+    /// No connection was established.
     Refused(Refused),
 }
 
@@ -166,7 +165,7 @@ async fn session(local: &Local, peer: &Peer, presence: &Presence, queue: &mut Wa
     let Some(dead) = liveness::watch(channel.clone()).await else { return End::Lost(NO_RESPONSE.into()) };
     let (frames, stream) = mpsc::channel(IN_FLIGHT);
     if frames.try_send(frame(Frame::Hello(local.hello(peer.id)))).is_err() {
-        return End::Lost("the stream has no room for a hello".into());
+        return End::Lost("the stream's queue is full".into());
     }
     let (packets, gossip_frames) = mpsc::channel(GOSSIP_IN_FLIGHT);
     let mut client = PeerServiceClient::new(channel);
@@ -213,7 +212,7 @@ async fn forward_raft(
 
 /// Ends when the stream does.
 async fn forward_gossip(waiting: &mut mpsc::Receiver<Vec<u8>>, frames: &mpsc::Sender<v1::PeerMessage>) {
-    // Room first: what has left the queue is not lost for want of it.
+    // Reserve first, so that a dequeued packet is never dropped.
     while let Ok(room) = frames.reserve().await {
         match waiting.recv().await {
             Some(packet) => room.send(frame(Frame::Gossip(packet))),
@@ -230,8 +229,8 @@ async fn put(message: Box<Message>, frames: &mpsc::Sender<v1::PeerMessage>, core
     snapshot::send(*message, frames, core).await
 }
 
-/// Waits before the next try. What is asked to be sent meanwhile is dropped: Raft has something newer by then. `false` when the
-/// queue was closed.
+/// Waits before reconnecting, and drops queued messages, which will be outdated. Returns `false` if the queue was
+/// closed.
 async fn wait_and_drop(queue: &mut Waiting, core: &Handle, peer: u64, wait: Duration) -> bool {
     let until = tokio::time::sleep(wait);
     let mut until = std::pin::pin!(until);

@@ -1,7 +1,7 @@
-//! Messages between nodes: one gRPC stream a direction, carrying Raft and gossip.
+//! The transport between nodes: one gRPC stream in each direction, for Raft and gossip.
 //!
-//! Nothing here is trusted to arrive. A queue that is full drops what does not fit; of Raft's messages it says so to the group,
-//! which sends again. Raft and gossip have a queue each, and Raft goes first: gossip in any amount costs Raft one frame in 16.
+//! Delivery is not guaranteed. A full queue drops messages, and Raft is told so that it resends them. Raft and gossip
+//! have separate queues, and gossip gets at most one frame in 16 while Raft is busy.
 
 mod addresses;
 mod alive;
@@ -31,25 +31,25 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::auth::Auth;
 
-/// The largest message taken from another node: one entry beyond the group's own bound still passes.
+/// The size limit for a peer's message. It leaves room for one entry beyond Raft's own limit.
 pub const MAX_MESSAGE: usize = 16 << 20;
 
-/// Frames of calls that were given up which one connection takes in its life. Each may leave an answer of some bytes in memory.
+/// How many frames of cancelled calls a connection tolerates in total. Each may keep a few bytes in memory.
 pub const LATE_FRAMES: usize = 1 << 18;
 
 /// Bytes of one part of a snapshot on the wire.
 const PART: usize = 512 << 10;
 
-/// The largest snapshot taken from another node. A node that announces more is not one of ours.
+/// The size limit for a snapshot from a peer.
 const MAX_SNAPSHOT: u64 = 8 << 30;
 
-/// Stands in the details of a refusal that ends a data folder for good: it was set back to an older copy.
+/// Error metadata: the caller's data folder was rolled back, and must never be used again.
 const SET_BACK: &str = "set-back";
 
-/// Stands in the details of a refusal that can end a node: the life of the folder of whoever refuses.
+/// Error metadata: the data folder id of the node that rejects the caller.
 const LIFE: &str = "life";
 
-/// What this node says of itself at the start of each stream.
+/// How this node identifies itself on each stream.
 #[derive(Clone, Debug)]
 pub struct Local {
     /// The cluster's id.
@@ -58,15 +58,15 @@ pub struct Local {
     pub id: u64,
     /// The name given by `--id`.
     pub name: String,
-    /// Of its data folder.
+    /// The random id of its data folder.
     pub life: u64,
     /// What the cluster was founded with, in words; empty on a node that joined later.
     pub founding: String,
-    /// The highest level to which it goes along.
+    /// The highest level that it accepts.
     pub raise_to: Level,
     /// Which start of its folder this is.
     pub start: Start,
-    /// How it shows who it is.
+    /// Its credentials.
     pub auth: Auth,
 }
 
@@ -88,16 +88,16 @@ impl Local {
     }
 }
 
-/// Why another node does not take this one's messages.
+/// Why a connection to a peer failed.
 #[derive(Clone, Debug)]
 pub enum Refused {
     /// It could not be reached, or did not answer.
     Unreachable(String),
     /// Its name cannot be resolved: a mistake, or not yet.
     NoSuchHost(String),
-    /// It answered, and said no.
+    /// The peer rejected this node.
     By(ErrorDetail),
-    /// It would not understand this one: the cluster's level, and the highest that it knows.
+    /// The peer's build is too old. The fields are the cluster's level and the peer's highest one.
     Behind(Level, u32),
 }
 
@@ -107,7 +107,7 @@ impl std::fmt::Display for Refused {
             Refused::Unreachable(problem) | Refused::NoSuchHost(problem) => f.write_str(problem),
             Refused::By(detail) => f.write_str(&detail.message),
             Refused::Behind(level, knows) => {
-                write!(f, "the cluster is at level {level}, and the build that runs there knows levels up to {knows}")
+                write!(f, "the cluster is at level {level}, and the peer's build supports levels up to {knows}")
             }
         }
     }
@@ -147,16 +147,16 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
     })
 }
 
-/// Asks the node at the other end whether it takes messages of this one. Returns the highest level that it knows.
+/// Checks that the peer accepts this node. Returns the highest level that the peer supports.
 ///
 /// # Errors
-/// It does not.
+/// The peer is unreachable or rejects this node.
 pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result<u32, Refused> {
     let request = v1::GreetRequest { hello: Some(hello), look };
     let mut client = PeerServiceClient::new(channel);
     match tokio::time::timeout(GREETING, client.greet(request)).await {
         Ok(Ok(answer)) => Ok(answer.into_inner().level),
-        Err(_) => Err(Refused::Unreachable("it does not answer".into())),
+        Err(_) => Err(Refused::Unreachable("no response".into())),
         Ok(Err(status)) => {
             let detail = ErrorDetail::from_status(&status);
             let ours = gossip_proto::errors::reason(&detail.reason).is_some();

@@ -1,4 +1,4 @@
-//! The way out: one queue and one link for each peer, made when there is something to send.
+//! Sends messages to peers. Each peer's queue and link are created on first use.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -13,14 +13,14 @@ use super::{Addresses, Local};
 use crate::driver::Handle;
 use crate::store::Card;
 
-/// Everyone's links. Called by the core; never blocks.
+/// The links to all peers. Its methods never block.
 #[derive(Debug)]
 pub struct Outbound {
     local: Local,
     card: Arc<Card>,
     /// Where to reach the founding nodes, until the group itself knows.
     known: BTreeMap<NodeId, Arc<str>>,
-    /// What goes before that.
+    /// Overrides for `known`.
     addresses: Addresses,
     names: BTreeMap<NodeId, String>,
     links: BTreeMap<NodeId, Link>,
@@ -97,7 +97,7 @@ impl Outbound {
         {
             self.known.insert(to, address.into());
         }
-        // Gossip allows for loss, which is no matter of the group's.
+        // Gossip tolerates lost packets, so Raft is not told.
         if !self.link(to, &[]).is_some_and(|link| link.queue.gossip(packet)) {
             let name = self.names.get(&to).cloned().unwrap_or_default();
             metrics::counter!("gossip_peer_dropped_packets_total", "peer" => name).increment(1);
@@ -106,7 +106,7 @@ impl Outbound {
 
     /// The link to a node, made if there is none; `None` if nobody knows where it is.
     fn link(&mut self, to: NodeId, members: &[Member]) -> Option<&Link> {
-        // What the gossip said of an address gives way to what the group decided.
+        // The member list takes precedence over addresses from the gossip.
         let member = members.iter().find(|member| member.id == to);
         let misled = member.is_some_and(|member| !self.knows(member));
         if misled || !self.known.contains_key(&to) || self.links.len() > members.len() {

@@ -1,9 +1,8 @@
-//! What a process says of itself with each stream, beside its hello, as gRPC metadata; and how two processes with one identity show.
+//! The gRPC metadata that identifies a process, and the detection of two processes with one identity.
 //!
-//! A copy of a data folder that is started beside its origin has the same name, number and life. Each of the two takes the other's
-//! place at a peer, again and again. That alone proves nothing: what an ended process has sent may come late. So whoever loses its
-//! place is given a *token* and shows it when it comes back. A process that shows one was alive after the other had its place. When
-//! both have shown one in turn, both are alive.
+//! A node on a copied data folder has the same name and ids as the original, so the two keep displacing each other at a
+//! peer. That alone proves nothing, because the frames of an exited process may arrive late. So a displaced process
+//! gets a token, and presents it when it reconnects. If both present a token in turn, both are alive.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -14,7 +13,7 @@ use tonic::metadata::MetadataMap;
 
 const PROCESS: &str = "gossip-process";
 const ADDRESS: &str = "gossip-address";
-/// With an answer: another process took this one's place. With a call: the token of that answer.
+/// In a response, a token that says another process has displaced the caller. In a request, that token.
 const DISPLACED: &str = "gossip-displaced";
 
 /// This process's number. One that began later has a higher one, as far as clocks agree.
@@ -69,12 +68,12 @@ pub(super) fn read_token(metadata: &MetadataMap) -> u64 {
     Presence::read(metadata).token
 }
 
-/// Which process has the place of each node at this one.
+/// The current process of each peer.
 #[derive(Debug, Default)]
-pub(super) struct Places(BTreeMap<u64, Place>);
+pub(super) struct Processes(BTreeMap<u64, PeerProcess>);
 
 #[derive(Debug, Default)]
-struct Place {
+struct PeerProcess {
     holder: u64,
     /// How often in a row the holder and the one before it came back with a token.
     returns: u32,
@@ -89,7 +88,7 @@ struct Lost {
     token: u64,
 }
 
-/// What becomes of a process that asks for a place.
+/// The verdict on a connecting process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     /// It has it. If another one had it before, that one is given this token; 0: it was none that says its number.
@@ -98,7 +97,7 @@ pub(super) enum Entry {
     Twin { first: bool },
 }
 
-impl Places {
+impl Processes {
     /// Gives the place of `node` to the process that says this, if there is no doubt about it.
     pub(super) fn enter(&mut self, node: u64, presence: &Presence) -> Entry {
         let place = self.0.entry(node).or_default();
@@ -133,7 +132,7 @@ mod tests {
     use super::*;
 
     /// Asks for the place of node 7 and answers the token for the one before.
-    fn enter(places: &mut Places, process: u64, token: u64) -> Option<u64> {
+    fn enter(places: &mut Processes, process: u64, token: u64) -> Option<u64> {
         match places.enter(7, &Presence { process, address: None, token }) {
             Entry::Taken(token) => Some(token),
             Entry::Twin { .. } => None,
@@ -142,7 +141,7 @@ mod tests {
 
     #[test]
     fn of_two_that_are_alive_the_later_one_has_to_go() {
-        let mut places = Places::default();
+        let mut places = Processes::default();
         enter(&mut places, 10, 0).unwrap();
         let for_first = enter(&mut places, 20, 0).unwrap();
         let for_second = enter(&mut places, 10, for_first).unwrap();
@@ -155,7 +154,7 @@ mod tests {
 
     #[test]
     fn the_later_one_is_told_also_when_the_earlier_one_gives_the_proof() {
-        let mut places = Places::default();
+        let mut places = Processes::default();
         enter(&mut places, 20, 0).unwrap();
         let for_later = enter(&mut places, 10, 0).unwrap();
         let for_earlier = enter(&mut places, 20, for_later).unwrap();
@@ -165,7 +164,7 @@ mod tests {
 
     #[test]
     fn what_an_ended_process_sent_and_restarts_prove_nothing() {
-        let mut places = Places::default();
+        let mut places = Processes::default();
         for round in 0..100 {
             // What the old one sent comes late, behind what the new one sent.
             assert!(enter(&mut places, 10, 0).is_some());

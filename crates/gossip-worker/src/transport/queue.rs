@@ -1,4 +1,4 @@
-//! What waits for one peer: Raft's messages and the gossip's packets, apart, so that neither takes the other's room.
+//! The queues for one peer. Raft and gossip have one each, so that neither can crowd out the other.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -18,7 +18,7 @@ const GOSSIP: usize = 64;
 /// would be lost, and its receiver suspected.
 const AHEAD: u32 = 16;
 
-/// The end that takes. It never blocks.
+/// The sending end. It never blocks.
 #[derive(Debug)]
 pub(super) struct Queue {
     raft: mpsc::Sender<Box<Message>>,

@@ -10,7 +10,8 @@ use super::{PART, codec};
 use crate::driver::Handle;
 use crate::store::StoreError;
 
-/// `false`: the snapshot did not leave whole. The stream must end, so that the peer frees what it has got.
+/// Returns `false` if the snapshot was not sent in full. The stream must then end, so that the peer frees the partial
+/// data.
 pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &Handle) -> bool {
     let mut sending = Sending { core, peer: message.to, arrived: false };
     let Some(store) = core.snapshots().await else { return false };
@@ -50,7 +51,7 @@ fn send_data(
     Ok(sent == size)
 }
 
-/// Tells the group what became of a snapshot, also when the call that carried it ended first.
+/// Reports the outcome to Raft, even if the sending future is dropped.
 struct Sending<'a> {
     core: &'a Handle,
     peer: u64,

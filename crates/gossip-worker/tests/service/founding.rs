@@ -118,7 +118,7 @@ async fn a_founder_that_lost_its_data_takes_no_part() {
     cluster.nodes[0].start();
     let status = cluster.nodes[0].ended();
     assert_eq!(status.code(), Some(2), "{}", cluster.nodes[0].log());
-    assert!(cluster.nodes[0].log().contains("what it had acknowledged is lost"), "{}", cluster.nodes[0].log());
+    assert!(cluster.nodes[0].log().contains("the writes it acknowledged are lost"), "{}", cluster.nodes[0].log());
     cluster.nodes[1].start();
     cluster.ready().await;
     holds(&cluster, 1, "k2").await;

@@ -74,7 +74,11 @@ async fn a_build_that_does_not_know_the_level_is_told_so() {
     // A build that names no level stops at this reason, in these words.
     let refused = ErrorDetail::from_status(&greet(0).await.unwrap_err());
     assert_eq!(refused.reason, "NODE_REPLACED");
-    assert!(refused.message.contains("at level 1, and this build of n2 knows levels up to 0"), "{}", refused.message);
+    assert!(
+        refused.message.contains("at level 1, and this build of n2 supports levels up to 0"),
+        "{}",
+        refused.message
+    );
     assert_eq!(greet(1).await.unwrap().into_inner().level, 1);
 
     cluster.client.add_node("n2", "127.0.0.1:9").await.unwrap();

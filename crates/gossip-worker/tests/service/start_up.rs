@@ -33,10 +33,10 @@ fn flags_that_make_no_sense() {
     let peers = "n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3";
     refused(&["--id", "n9", "--listen", "127.0.0.1:1", "--data", data, "--peers", peers], 2, "n9 is not among --peers");
     let nowhere = ["--id", "n4", "--listen", "0.0.0.0:7001", "--data", data, "--join", "127.0.0.1:1"];
-    refused(&nowhere, 2, "--advertise: is missing: nobody can reach 0.0.0.0:7001");
-    refused(&["--listen", "::1:7001"], 2, "an IPv6 address stands in brackets: [::1]:7001");
+    refused(&nowhere, 2, "--advertise: is missing: other nodes cannot connect to 0.0.0.0:7001");
+    refused(&["--listen", "::1:7001"], 2, "an IPv6 address goes in brackets: [::1]:7001");
     let founder = ["--id", "n1", "--listen", "[::1]:7001", "--data", data, "--peers", "n1=::1:7001"];
-    refused(&founder, 2, "--peers: \"::1:7001\" must be HOST:PORT, and an IPv6 address stands in brackets: [::1]:7001");
+    refused(&founder, 2, "--peers: \"::1:7001\" must be HOST:PORT, and an IPv6 address goes in brackets: [::1]:7001");
     assert!(!fs::exists(data).unwrap(), "a refused start made the data folder");
 }
 
@@ -117,7 +117,7 @@ async fn the_folder_of_someone_else() {
     cluster.nodes[0].signal(Signal::SIGTERM);
     assert!(cluster.nodes[0].ended().success());
     let before = contents(&folder);
-    check(args("n2", &other), 2, "is that of node n1, not n2");
+    check(args("n2", &other), 2, "belongs to node n1, not n2");
     check(args("n1", &others), 2, "founded with other names");
     assert!(contents(&folder) == before, "a refused start changed the data folder");
     // None of it kept the owner from going on.
