@@ -152,7 +152,7 @@ impl AuthContext {
         Ok(())
     }
 
-    /// The same context with the caller's current roles, for the next call on a stream.
+    /// The same context with the caller's current roles.
     #[must_use]
     pub fn refreshed(&self) -> Self {
         AuthContext { principal: self.caller.credential.resolve(&self.caller.policy), ..self.clone() }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
+use gossip_common::roles::ANY;
 use gossip_core::consensus::{Change, Consistency, Member, NodeId, Refusal, Role};
 use gossip_core::coordination::answer::{Query, View};
 use gossip_core::coordination::{Invalid, OpId, TenantId, TenantQuery};
@@ -55,6 +56,7 @@ impl Cluster {
 
     /// An empty `op_id` is none.
     async fn change(&self, auth: &AuthContext, op_id: &str, change: Change) -> Result<u64, Status> {
+        auth.authorize(audit::Resource::tenant(ANY))?;
         let what = match &change {
             Change::AddNode { name, address } => format!("add-node {name} at {address}"),
             Change::RemoveNode { name } => format!("remove-node {name}"),
@@ -236,6 +238,7 @@ impl ClusterService for Cluster {
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Pieces>, Status> {
         let (auth, v1::BackupRequest { consistency, at_least }) = split_request(request);
         let consistency = convert::consistency(consistency).map_err(error::invalid)?;
+        auth.authorize(audit::Resource::tenant(ANY))?;
         let place = self.backups.begin()?;
         self.gate.reach(&auth, at_least).await?;
         if consistency == Consistency::Linearizable {

@@ -165,9 +165,10 @@ impl Gate {
     }
 }
 
-/// Splits a request into its caller and its message.
+/// Splits a request into its caller and its message. The roles are looked up again, because a message can arrive long after
+/// the headers of its request or stream.
 fn split_request<M>(request: Request<M>) -> (AuthContext, M) {
-    (AuthContext::of(request.extensions()), request.into_inner())
+    (AuthContext::of(request.extensions()).refreshed(), request.into_inner())
 }
 
 /// A read's unvalidated consistency fields.

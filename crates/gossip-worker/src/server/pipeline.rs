@@ -78,6 +78,6 @@ async fn serve(shards: &Shards, auth: &AuthContext, call: Option<Call>) -> Resul
 
 fn with<M>(auth: &AuthContext, call: M) -> Request<M> {
     let mut request = Request::new(call);
-    request.extensions_mut().insert(auth.refreshed());
+    request.extensions_mut().insert(auth.clone());
     request
 }

@@ -6,9 +6,13 @@ use std::time::Duration;
 use gossip_client::{Client, Consistency, Cursor, Finish, LeaseGuard, LeaseOptions, OpId, Options};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
+use gossip_proto::v1::pipeline_request::Call;
+use gossip_proto::v1::pipeline_response::Answer;
+use gossip_proto::v1::pipeline_service_client::PipelineServiceClient;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use rcgen::ExtendedKeyUsagePurpose::ServerAuth;
 use tokio::time::timeout;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
 
 use crate::certs::Certs;
@@ -109,6 +113,25 @@ async fn a_removed_grant_ends_streams_and_queued_requests_although_the_key_file_
     setup.until_reload_failed("grants", 0).await;
     setup.write("keys", &keys(&[&setup.issuer]));
     setup.until_reload_failed("token-keys", 0).await;
+}
+
+#[tokio::test]
+async fn each_call_of_an_open_pipeline_is_authorized_again() {
+    let setup = Setup::new().await;
+    setup.certs.custom("spiffe", SPIFFE_ID, -60..3600, Vec::new());
+    let channel = connect(&setup.certs, "spiffe", &setup.cluster.nodes[0].address).await;
+    let (calls, queue) = tokio::sync::mpsc::unbounded_channel();
+    let opened = PipelineServiceClient::new(channel).pipeline(UnboundedReceiverStream::new(queue)).await;
+    let mut responses = opened.unwrap().into_inner();
+    setup.write("grants", "# nobody");
+    until("the reload", async || setup.cluster.nodes[0].log().contains("reloaded the grants")).await;
+    let claim = v1::ClaimRequest { tenant: "default".into(), ..Default::default() };
+    // On a very busy machine, the stream may have reached the end of its lifetime.
+    let _ = calls.send(v1::PipelineRequest { id: 1, call: Some(Call::Claim(claim)) });
+    if let Some(response) = responses.message().await.unwrap() {
+        let Some(Answer::Error(error)) = response.answer else { panic!("the claim was served") };
+        assert_eq!(ErrorDetail::from_status(&error.into()).reason, "UNAUTHENTICATED");
+    }
 }
 
 #[tokio::test]
