@@ -69,7 +69,7 @@ pub enum Command {
 /// What a founder of a cluster needs that takes the place of a lost one.
 #[derive(Args, Clone, Debug)]
 pub struct Restore {
-    /// The backup, the same for each founder
+    /// The backup, the same for each founder; - for stdin
     pub file: PathBuf,
     /// The founder's data folder: missing or empty
     #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
@@ -80,9 +80,9 @@ pub struct Restore {
     /// All founders of the new cluster, as for its start
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: String,
-    /// How many times this backup has been restored, including this time
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=1_000))]
-    pub times: u64,
+    /// Only used if the clock is wrong: the number of restores so far, including this one
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000))]
+    pub times: Option<u64>,
 }
 
 /// How logs are written.

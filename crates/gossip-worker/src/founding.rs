@@ -8,9 +8,6 @@ use sha2::{Digest, Sha256};
 
 use crate::backup::Backup;
 
-/// By how much all numbers rise that a lost cluster gave out: at a million grants a second it would have needed an hour for one shard.
-const RISE: u64 = 1 << 32;
-
 /// What a cluster is founded with. It decides the first state of every founder, so it must be the same on each of them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Founding {
@@ -29,16 +26,20 @@ impl Founding {
         Founding::on(record, members, &quota_flags(quotas).join(" "))
     }
 
-    /// The founding of `members` in the place of the cluster that `backup` was taken from. `times` says how often that was done, this time
-    /// counted: each has numbers of its own.
+    /// A cluster of `members` that is restored from `backup`. The first founder passes the cluster's first log `index`. The others pass
+    /// `None`, and get their state from it.
     ///
     /// # Errors
-    /// The backup is of a build that this one does not know.
-    pub fn after(members: &Members, backup: Backup, times: u64) -> Result<Self, String> {
-        let from = format!("--times {times}, from entry {} of cluster {}", backup.head.index, backup.head.cluster);
+    /// The backup is from a newer build.
+    pub fn after(members: &Members, backup: Backup, index: Option<u64>) -> Result<Self, String> {
+        let from = format!("restored from entry {} of cluster {}", backup.head.index, backup.head.cluster);
         let empty = State::new(Quotas::default(), Planted::NONE);
-        let record = Group::successor_record(members, &backup.record(), empty, times.saturating_mul(RISE))?;
-        Ok(Founding::on(record, members, &from))
+        let image = backup.record();
+        let record = match index {
+            Some(index) => Group::successor_record(members, &image, empty, index)?,
+            None => Group::waiting_record(members, &image, empty)?,
+        };
+        Ok(Founding { record, ..Founding::on(image, members, &from) })
     }
 
     fn on(record: SnapshotRecord, members: &Members, rest: &str) -> Self {
@@ -66,7 +67,7 @@ impl Founding {
 
 /// Whether a founding told in `words` began with a backup.
 pub fn is_restored(words: &str) -> bool {
-    words.contains(" --times ")
+    words.contains(" from entry ")
 }
 
 fn quota_flags(quotas: &Quotas) -> [String; 2] {

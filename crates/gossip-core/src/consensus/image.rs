@@ -72,8 +72,8 @@ impl<M: StateMachine> Group<M> {
         Ok(group)
     }
 
-    /// The first record of the founders `members` of a cluster that goes on from the `image` of another one, `machine` being empty. All
-    /// numbers that callers may hold from the lost cluster end up below those that this one gives: index and fences rise by `rise`.
+    /// The first record of a cluster of `members` that is restored from `image`. `machine` must be empty. The log and all fences continue
+    /// from `index`, which must be above every index that the lost cluster can have reached.
     ///
     /// # Errors
     /// The image cannot be read, or is of a level that this build does not know.
@@ -81,18 +81,41 @@ impl<M: StateMachine> Group<M> {
         members: &Members,
         image: &SnapshotRecord,
         mut machine: M,
-        rise: u64,
+        index: u64,
     ) -> Result<SnapshotRecord, String> {
         let (level, data) = decode_snapshot(&image.data, Level::NEWEST)?;
         // A build of level 0 would found an empty cluster over it.
         let level = level.max(Level::FIRST_NAMED);
         machine.set_level(level);
         machine.restore(data.machine).map_err(|e| e.to_string())?;
-        machine.take_over(rise);
+        machine.take_over(index);
         let state =
             SnapshotData { members: members.clone(), machine: machine.freeze(), stamp: data.stamp, done: data.done };
-        let record = record(image.index.saturating_add(rise), image.term, founders(members));
+        let record = record(index, image.term, founders(members));
         Ok(Frozen { record, form: level, state, capacity: 2 * image.data.len() }.encode())
+    }
+
+    /// The first record of the other founders of a restored cluster, who do not know the `index` that the first founder has chosen. They
+    /// vote, but cannot campaign until the first founder has been elected and has sent them its snapshot, in which all are voters.
+    ///
+    /// # Errors
+    /// As for [`Group::successor_record`].
+    pub fn waiting_record(members: &Members, image: &SnapshotRecord, machine: M) -> Result<SnapshotRecord, String> {
+        let mut record = Group::successor_record(members, image, machine, image.index)?;
+        let voters = &mut record.conf_state.voters;
+        voters.sort_unstable();
+        record.conf_state.learners = voters.split_off(voters.len().min(1));
+        Ok(record)
+    }
+}
+
+impl SnapshotRecord {
+    /// Rebuilds the record of a snapshot from its data.
+    pub(crate) fn from_data(index: u64, term: u64, data: ::bytes::Bytes) -> Result<Self, String> {
+        let (_, SnapshotData { members, .. }) = decode_snapshot(&data, Level::NEWEST)?;
+        let learners = members.nodes.iter().filter(|member| !member.voter).map(|member| member.id).collect();
+        let conf_state = ConfState { learners, ..founders(&members) };
+        Ok(SnapshotRecord { index, term, conf_state, data, stored: None })
     }
 }
 

@@ -53,9 +53,9 @@ pub trait StateMachine: Debug {
     /// before the first call. A machine whose rules and form never changed has nothing to do.
     fn set_level(&mut self, _: Level) {}
 
-    /// From here on this is the first state of a cluster that takes the place of a lost one. Nothing that the lost one can have given out
-    /// since may count: numbers that callers hold against each other rise by `rise`. A machine that gives out nothing has nothing to do.
-    fn take_over(&mut self, _rise: u64) {}
+    /// Makes this the first state of a restored cluster. Revokes everything that the lost cluster may have granted, and raises all fences
+    /// to at least `floor`.
+    fn take_over(&mut self, _floor: u64) {}
 
     /// The whole state as bytes, the same on every node that applied the same entries.
     fn snapshot(&self) -> Vec<u8>;

@@ -49,8 +49,8 @@ impl StateMachine for State {
         self.level = level;
     }
 
-    fn take_over(&mut self, rise: u64) {
-        self.void_grants(rise);
+    fn take_over(&mut self, floor: u64) {
+        self.void_grants(floor);
     }
 
     fn snapshot(&self) -> Vec<u8> {

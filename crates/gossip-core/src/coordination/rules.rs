@@ -144,9 +144,9 @@ pub(super) fn first_cursor(parent: &Shard, planted: Planted) -> Option<Arc<Curso
     parent.cursor.clone()
 }
 
-/// No fence that a lost cluster can have given out comes again after a restore: all rise.
-pub(super) fn rise(by: u64, planted: Planted) -> u64 {
-    if planted.is(Mutant::RestoreKeepsFences) { 0 } else { by }
+/// A restored cluster never repeats a fence of the lost one.
+pub(super) fn restored_fence_floor(floor: u64, planted: Planted) -> u64 {
+    if planted.is(Mutant::RestoreKeepsFences) { 0 } else { floor }
 }
 
 /// A retry gets its first answer, even after the lease has ended.

@@ -1,7 +1,7 @@
-//! The state as the first one of a cluster that takes the place of a lost one.
+//! The first state of a restored cluster.
 //!
-//! What the lost cluster did after the backup is unknown here. So whatever it may have given out must count for nothing: every lease is
-//! dropped, and every fence rises beyond all that it can have reached.
+//! It is unknown what the lost cluster did after the backup. So every lease is dropped, and every fence is raised above all that it can
+//! have granted.
 
 use super::ids::Fence;
 use super::rules;
@@ -9,9 +9,9 @@ use super::shard::Slot;
 use super::state::State;
 
 impl State {
-    pub(super) fn void_grants(&mut self, rise: u64) {
-        let rise = rules::rise(rise, self.planted);
-        let raise = |fence: &mut Fence| fence.0 = fence.0.saturating_add(rise);
+    pub(super) fn void_grants(&mut self, floor: u64) {
+        let floor = rules::restored_fence_floor(floor, self.planted);
+        let raise = |fence: &mut Fence| fence.0 = fence.0.max(floor);
         raise(&mut self.data.floor);
         for tenant in self.data.tenants.values_mut() {
             raise(&mut tenant.floor);

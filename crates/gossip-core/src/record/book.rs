@@ -5,18 +5,24 @@ use std::ops::Range;
 
 use raft::eraftpb::Entry;
 
-use super::chunks::{Chunks, ENTRIES};
+use super::chunks::{Chunks, ENTRIES, position};
 use super::forms::{HardStateRecord, SnapshotHead};
 use super::{Change, Changes, Damaged, PIECE, Values, open, open_bytes, seal, seal_bytes};
 use crate::consensus::{Persist, Recovered, SnapshotRecord};
 use crate::mutants::{Mutant, Planted};
 
-const HARD_STATE: &[u8] = b"raft/hard";
-const SNAPSHOT: &[u8] = b"raft/snapshot";
-const PARTS: &[u8] = b"p";
+pub(super) const HARD_STATE: &[u8] = b"raft/hard";
+pub(super) const SNAPSHOT: &[u8] = b"raft/snapshot";
+/// The keys of the parts of snapshots begin with this.
+pub const PARTS: &[u8] = b"p";
 
 fn part_key(snapshot: u64, part: u32) -> Vec<u8> {
     [PARTS, &snapshot.to_be_bytes(), &part.to_be_bytes()].concat()
+}
+
+/// The snapshot's index and the part's number in a part's key.
+pub(super) fn part_position(key: &[u8]) -> Option<(u64, u32)> {
+    position(key.strip_prefix(PARTS)?)
 }
 
 /// The keys of all records but the parts of snapshots begin with one of these.

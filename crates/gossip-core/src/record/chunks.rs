@@ -15,6 +15,17 @@ fn piece_key(first: u64, piece: u32) -> Vec<u8> {
     [ENTRIES, &first.to_be_bytes(), &piece.to_be_bytes()].concat()
 }
 
+/// The chunk's first index and the piece's number in a piece's key.
+pub(super) fn chunk_position(key: &[u8]) -> Option<(u64, u32)> {
+    position(key.strip_prefix(ENTRIES)?)
+}
+
+/// The two numbers that follow the prefix of a key.
+pub(super) fn position(bytes: &[u8]) -> Option<(u64, u32)> {
+    let (index, number) = bytes.split_first_chunk()?;
+    Some((u64::from_be_bytes(*index), u32::from_be_bytes(*number.first_chunk()?)))
+}
+
 /// First index to last index and number of pieces of each chunk on disk. They follow each other without a hole.
 #[derive(Debug, Default)]
 pub(super) struct Chunks(BTreeMap<u64, (u64, u32)>);
@@ -127,7 +138,7 @@ fn seal_chunk(first: u64, entries: &[Entry]) -> Changes {
 
 /// Reads a chunk's pieces as they come, in order of their keys.
 #[derive(Debug, Default)]
-struct ChunkReader {
+pub(super) struct ChunkReader {
     first: u64,
     /// How many there are, and how many have come.
     pieces: u32,
@@ -137,11 +148,14 @@ struct ChunkReader {
 
 impl ChunkReader {
     /// Takes the next piece; answers with the chunk once it is whole: its entries and the number of its pieces.
-    fn take(&mut self, key: &[u8], value: &[u8], planted: Planted) -> Result<Option<(Vec<Entry>, u32)>, Damaged> {
+    pub(super) fn take(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        planted: Planted,
+    ) -> Result<Option<(Vec<Entry>, u32)>, Damaged> {
         let damaged = |why: &str| Damaged(format!("record {} {why}", key.escape_ascii()));
-        let tail = key.strip_prefix(ENTRIES).and_then(|tail| tail.split_first_chunk::<8>());
-        let place = tail.and_then(|(first, piece)| Some((u64::from_be_bytes(*first), piece.first_chunk::<4>()?)));
-        let (first, piece) = place.ok_or_else(|| damaged("has no place in the log"))?;
+        let (first, piece) = chunk_position(key).ok_or_else(|| damaged("has an invalid key"))?;
         let payload = open_bytes(key, value, planted)?;
         if self.seen == self.pieces {
             let (count, rest) = payload.split_first_chunk::<4>().ok_or_else(|| damaged("is cut short"))?;
@@ -149,7 +163,7 @@ impl ChunkReader {
         } else {
             self.bytes.extend_from_slice(payload);
         }
-        if first != self.first || u32::from_be_bytes(*piece) != self.seen || self.seen >= self.pieces {
+        if first != self.first || piece != self.seen || self.seen >= self.pieces {
             return Err(damaged("stands where another piece belongs"));
         }
         self.seen += 1;
@@ -166,7 +180,7 @@ impl ChunkReader {
     }
 
     /// Whether a chunk has begun that is not whole.
-    fn is_halfway(&self) -> bool {
+    pub(super) fn is_halfway(&self) -> bool {
         self.seen < self.pieces
     }
 }

@@ -9,13 +9,15 @@
 mod book;
 mod chunks;
 mod forms;
+mod salvage;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::mutants::{Mutant, Planted};
 
-pub use book::{Book, KEPT, is_part, part, part_keys, read_part};
+pub use book::{Book, KEPT, PARTS, is_part, part, part_keys, read_part};
+pub use salvage::{Loss, Salvage};
 
 /// Bytes of one value at most. sled, the service's database, keeps a page that is larger than a quarter of a segment in a file of its
 /// own, and such files stay long after what is in them has gone. A page holds up to 20 values.

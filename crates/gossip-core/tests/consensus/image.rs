@@ -23,8 +23,12 @@ fn a_group_goes_on_from_the_image_of_another_with_numbers_beyond_its_own() {
     let (image, stamp) = (net.group(leader).image().unwrap(), net.group(leader).status().stamp);
 
     let members = founders(&["x", "y", "z"]);
-    let record = Group::successor_record(&members, &image, List::default(), RISE).unwrap();
-    assert_eq!(record, Group::successor_record(&members, &image, List::default(), RISE).unwrap(), "founders differ");
+    let record = Group::successor_record(&members, &image, List::default(), image.index + RISE).unwrap();
+    assert_eq!(
+        record,
+        Group::successor_record(&members, &image, List::default(), image.index + RISE).unwrap(),
+        "founders differ"
+    );
     let mut next = Net::new(0, 4, Config::default());
     let disk = Recovered { snapshot: Some(record), ..Recovered::default() };
     (1..=3).for_each(|id| next.add_host(id, disk.clone()));
@@ -71,4 +75,32 @@ fn an_image_of_another_build_is_refused_in_words() {
     // The form that names a level, and a level that nobody here knows.
     assert!(refused(2, 9).contains("it is of level 9, this node knows levels up to 1"));
     assert!(refused(7, 9).contains("form 7"));
+}
+
+#[test]
+fn only_the_first_founder_can_start_a_restored_cluster_and_any_can_continue_it() {
+    const INDEX: u64 = 1 << 50;
+    let mut lost = Net::new(1, 3, Config::default());
+    lost.await_leader();
+    lost.submit(1, 7, NO_WAIT);
+    lost.run(SECOND);
+    let image = lost.group(1).image().unwrap();
+    let members = founders(&["x", "y", "z"]);
+    let disk = |record: Result<_, String>| Recovered { snapshot: Some(record.unwrap()), ..Recovered::default() };
+    let mut net = Net::new(0, 4, Config::default());
+    (2..=3).for_each(|id| net.add_host(id, disk(Group::waiting_record(&members, &image, List::default()))));
+    net.run(5 * SECOND);
+    assert!(net.leaders.is_empty(), "{:?}", net.leaders);
+
+    // The third founder misses the first one's time as leader.
+    net.cut.extend([(1, 3), (3, 1)]);
+    net.add_host(1, disk(Group::successor_record(&members, &image, List::default(), INDEX)));
+    assert_eq!(net.await_leader(), 1);
+    net.crash(1);
+    assert_eq!(net.await_leader(), 2);
+    net.submit(2, 8, NO_WAIT);
+    net.run(SECOND);
+    assert_eq!(items(&net, 3), [7, 8]);
+    assert!(net.group(3).status().applied > INDEX);
+    assert_eq!(net.group(3).status().role, gossip_core::consensus::Role::Follower);
 }

@@ -19,7 +19,7 @@ fn no_lease_and_no_fence_of_the_lost_cluster_matches_again() {
     world.state.take_over(RISE);
     world.state.check_invariants().unwrap();
     assert_eq!((world.state.totals().leases, world.shard("a").lease), (0, None));
-    let past = Rejection::FenceMismatch { current: Fence(RISE + 1) };
+    let past = Rejection::FenceMismatch { current: Fence(RISE) };
     assert_eq!(world.apply("r", 100, checkpoint("a", "w", 1, "d")), Err(past));
     assert_eq!(world.shard("a").cursor, Some(cursor("c")), "what was done stays done");
     assert_eq!(world.shard("b").status, ShardStatus::Done);

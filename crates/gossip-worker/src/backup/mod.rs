@@ -12,7 +12,7 @@ use gossip_core::consensus::{Frozen, Group, SnapshotRecord};
 use gossip_core::coordination::State;
 use sha2::{Digest, Sha256};
 
-/// Bytes of a piece on its way.
+/// Bytes of one piece of a backup that is sent.
 const PIECE: usize = 512 << 10;
 
 /// A backup in memory.
@@ -32,10 +32,10 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// All that this node of `cluster` has applied.
+    /// Everything that this node of `cluster` has applied.
     ///
     /// # Errors
-    /// The group cannot be put into words: a bug, or a log that was not what it should be.
+    /// The log lacks the last applied entry, which is a bug.
     pub fn take(cluster: &str, group: &Group<State>) -> Result<Self, String> {
         let state = group.freeze()?;
         let totals = group.machine().totals();
@@ -63,21 +63,27 @@ impl Draft {
 }
 
 impl Backup {
-    /// Reads a file and holds it against its checksum.
+    /// Reads a file, or stdin if `path` is `-`, and verifies its checksum.
     ///
     /// # Errors
     /// One line that says what is wrong with it.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let told = |problem: String| format!("{}: {problem}", path.display());
-        let unread = |error: io::Error| told(error.to_string());
-        let (mut file, mut bytes) = (File::open(path).map_err(unread)?, Vec::new());
-        // What is no backup may be of any size, or have no end.
-        file.by_ref().take(LONGEST_HEAD as u64).read_to_end(&mut bytes).map_err(unread)?;
-        let (_, whole) = head(&bytes).map_err(told)?;
-        file.take(whole.saturating_add(1)).read_to_end(&mut bytes).map_err(unread)?;
+        if path == Path::new("-") {
+            return Backup::read_from(io::stdin().lock()).map_err(|problem| format!("stdin: {problem}"));
+        }
+        let file = File::open(path).map_err(|error| error.to_string());
+        file.and_then(Backup::read_from).map_err(|problem| format!("{}: {problem}", path.display()))
+    }
+
+    fn read_from(mut input: impl Read) -> Result<Self, String> {
+        let mut bytes = Vec::new();
+        // Input that is not a backup may be endless.
+        input.by_ref().take(LONGEST_HEAD as u64).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        let (_, whole) = head(&bytes)?;
+        input.take(whole.saturating_add(1)).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
         let mut check = Check::default();
         bytes.chunks(PIECE).for_each(|piece| check.feed(piece));
-        let head = check.end().map_err(told)?;
+        let head = check.end()?;
         // What was checked has this length at least.
         bytes.truncate(bytes.len() - SUM);
         let state = bytes.split_off(bytes.len() - head.bytes as usize).into();
@@ -90,7 +96,7 @@ impl Backup {
         SnapshotRecord { index, term, data: self.state, ..SnapshotRecord::default() }
     }
 
-    /// Works out the checksum, which takes its time.
+    /// Computes the checksum. Takes time in proportion to the state.
     pub fn seal(self) -> Sealed {
         let head = serde_json::to_string(&self.head).expect("numbers and text are JSON");
         let head = format!("{MARK}{FORMAT}\n{head}\n").into_bytes();

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Between two looks.
+/// The interval between measurements.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Looks now and then, on a thread of its own: a disk that hangs must hold nobody up who only asks for its size.
+/// Measures periodically on a separate thread, so that a hanging disk does not block status requests.
 pub fn watch_size(folder: PathBuf) -> Arc<dyn Fn() -> u64 + Send + Sync> {
     let size = Arc::new(AtomicU64::new(bytes(&folder)));
     let seen = Arc::clone(&size);

@@ -1,16 +1,14 @@
-//! The one thread that owns the store. Writes that queue up while it syncs go down together.
+//! The one thread that owns the store. Writes that queue up while it syncs are written together.
 
-use std::collections::VecDeque;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use gossip_core::consensus::{Persist, Ticket};
 use gossip_core::mutants::{Mutant, Planted};
+use gossip_storage::{Disk, StoreError, WriteQueue};
 
-use super::{Disk, StoreError};
-
-/// How late the disk is with one planted bug.
+/// The delay of each write with the planted bug `ack-before-sync`.
 const LAZY: Duration = Duration::from_millis(300);
 
 /// What the storage thread reports.
@@ -22,62 +20,47 @@ pub enum Report {
     Failed(StoreError),
 }
 
-/// The way to the storage thread. It ends when this is dropped, after everything sent was written.
+/// A handle to the storage thread. Dropping it writes what is pending and ends the thread.
 #[derive(Debug)]
 pub struct Writer {
     writes: Option<Sender<Vec<Persist>>>,
     thread: Option<JoinHandle<()>>,
-    /// Writes that nothing depends on, such as a new commit index. They go with the next one that must be durable.
-    lazy: Vec<Persist>,
-    /// Of each group that the thread has: its last write, and the last lazy write after it.
-    sent: VecDeque<(Ticket, Ticket)>,
+    queue: WriteQueue,
 }
 
 impl Writer {
     /// Starts the thread. It calls `report` for each group of writes.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// The thread cannot be started.
     pub fn start(storage: Disk, planted: Planted, report: impl Fn(Report) + Send + 'static) -> std::io::Result<Self> {
         let (sender, receiver) = channel();
         let thread =
             std::thread::Builder::new().name("store".into()).spawn(move || run(storage, &receiver, planted, report))?;
-        Ok(Writer { writes: Some(sender), thread: Some(thread), lazy: Vec::new(), sent: VecDeque::new() })
+        Ok(Writer { writes: Some(sender), thread: Some(thread), queue: WriteQueue::default() })
     }
 
     /// Takes writes, in order. Returns the last one's ticket if there is nothing to wait for.
     pub fn send(&mut self, writes: Vec<Persist>) -> Option<Ticket> {
-        let newest = Ticket(writes.last()?.ticket);
-        // A snapshot takes the place of entries that were durable, so it must be too.
-        let must_sync = writes.iter().any(|write| write.must_sync || write.snapshot.is_some());
-        self.lazy.extend(writes);
-        if must_sync {
-            self.sent.push_back((newest, newest));
-            self.hand_over();
-        }
-        let Some((_, after)) = self.sent.back_mut() else { return Some(newest) };
-        *after = newest;
-        None
+        self.queue.push(writes, |batch| send(self.writes.as_ref(), batch))
     }
 
-    /// The thread has reported `durable`. Returns the last write that waited for nothing else.
+    /// Records that the thread has reported `durable`. Returns the last write that waited for nothing else.
     pub fn settled(&mut self, durable: Ticket) -> Ticket {
-        let done = self.sent.partition_point(|(last, _)| *last <= durable);
-        self.sent.drain(..done).next_back().map_or(durable, |(_, after)| after)
+        self.queue.settle(durable)
     }
+}
 
-    fn hand_over(&mut self) {
-        if let Some(sender) = &self.writes {
-            // The thread ends early only after it has reported a failure, which ends the process.
-            let _ = sender.send(std::mem::take(&mut self.lazy));
-        }
+fn send(sender: Option<&Sender<Vec<Persist>>>, batch: Vec<Persist>) {
+    if let Some(sender) = sender {
+        // The thread only ends early after it has reported a failure, which ends the process.
+        let _ = sender.send(batch);
     }
 }
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        self.hand_over();
-        self.writes = None;
+        send(self.writes.take().as_ref(), self.queue.take_deferred());
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -87,7 +70,7 @@ impl Drop for Writer {
 fn run(mut storage: Disk, receiver: &Receiver<Vec<Persist>>, planted: Planted, report: impl Fn(Report)) {
     while let Ok(mut group) = receiver.recv() {
         if planted.is(Mutant::AckBeforeSync) {
-            // Nobody waits for the disk with this bug, so it may take its time: else only a machine that crashes would tell.
+            // Without this delay, only a power loss would reveal the bug.
             std::thread::sleep(LAZY);
         }
         while let Ok(more) = receiver.try_recv() {
@@ -101,5 +84,37 @@ fn run(mut storage: Disk, receiver: &Receiver<Vec<Persist>>, planted: Planted, r
         metrics::histogram!("gossip_store_write_seconds").record(started.elapsed().as_secs_f64());
         metrics::histogram!("gossip_store_group_writes").record(group.len() as f64);
         report(Report::Durable(newest));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_core::level::Level;
+    use gossip_storage::{Identity, look};
+    use raft::eraftpb::HardState;
+
+    use super::*;
+
+    #[test]
+    fn a_deferred_write_never_counts_before_an_earlier_one_is_durable() {
+        let folder = tempfile::tempdir().unwrap();
+        let identity = Identity::new("c".into(), "n1".into(), 1, String::new());
+        let opened = Disk::open(folder.path(), identity, Planted::NONE).unwrap();
+        opened.card.set_level(Level::NEWEST).unwrap();
+        let mut writer = Writer::start(opened.disk, Planted::NONE, drop).unwrap();
+        let mut send = |ticket, must_sync| {
+            let hard_state = Some(HardState { term: 1, commit: ticket, ..HardState::default() });
+            writer.send(vec![Persist { ticket, hard_state, must_sync, ..Persist::default() }])
+        };
+        assert_eq!(send(1, false), Some(Ticket(1)));
+        assert_eq!([send(2, true), send(3, false), send(4, true), send(5, true), send(6, false)], [None; 5]);
+        assert_eq!([writer.settled(Ticket(2)), writer.settled(Ticket(5))], [Ticket(3), Ticket(6)]);
+        drop(writer);
+        // sled releases its file some time after it is dropped.
+        let reopen = |_| {
+            std::thread::sleep(Duration::from_millis(20));
+            Disk::open(folder.path(), look(folder.path()).unwrap().unwrap(), Planted::NONE).ok()
+        };
+        assert_eq!((0..1_500).find_map(reopen).unwrap().recovered.hard_state.commit, 6);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options, ShardSpec};
 
@@ -16,6 +16,10 @@ const LEASE: Duration = Duration::from_secs(600);
 
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
+}
+
+fn micros() -> u64 {
+    UNIX_EPOCH.elapsed().unwrap().as_micros().try_into().unwrap()
 }
 
 fn restore(file: &Path, data: &Path, id: &str, peers: &str, more: &[&str]) -> Output {
@@ -71,6 +75,7 @@ async fn a_lost_cluster_goes_on_from_a_backup_that_was_taken_under_load() {
     lost.nodes.iter_mut().for_each(Node::kill);
 
     let file = files.path().join("b2");
+    let started = micros();
     let cluster = restored(&file, tempfile::tempdir().unwrap(), 3, &[]).await;
     for node in 0..3 {
         let found = cursor(&cluster, node).await;
@@ -88,7 +93,7 @@ async fn a_lost_cluster_goes_on_from_a_backup_that_was_taken_under_load() {
         assert_eq!(late.reason, "FENCE_MISMATCH");
     }
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, Duration::ZERO).await.unwrap();
-    assert_eq!(grant.lease.fence, (1 << 32) + old.fence + 1);
+    assert!((started..micros()).contains(&grant.lease.fence), "{grant:?}");
 
     // That one is lost as well, and the same backup serves once more.
     drop(cluster);
@@ -158,6 +163,85 @@ async fn what_cannot_be_restored_is_refused_in_one_line_and_changes_nothing() {
     refused(&file, &data, &peers, "is that of node n1: a backup needs an empty one");
     assert_eq!(fs::read(data.join("identity")).unwrap(), identity);
     refused(&file, cluster.folder.path(), &peers, "it must be empty or a node's own");
+}
+
+/// Takes a backup through the first node.
+fn back_up(cluster: &Cluster, file: &Path) {
+    let taken = gossipctl(&[cluster.nodes[0].address.clone()], &["backup", text(file)]);
+    assert!(taken.status.success(), "{taken:?}");
+}
+
+#[tokio::test]
+async fn fences_rise_with_each_restore_whichever_backup_it_uses() {
+    let files = tempfile::tempdir().unwrap();
+    let [monday, tuesday, wednesday] = ["monday", "tuesday", "wednesday"].map(|name| files.path().join(name));
+    let lost = Cluster::start(1, &[]).await;
+    lost.prepare(1).await;
+    back_up(&lost, &monday);
+    lost.client.create_run(OpId::random(), "other", Vec::new()).await.unwrap();
+    back_up(&lost, &tuesday);
+    drop(lost);
+    let mut highest = 0;
+    let restores: [(_, _, &[&str]); 5] = [
+        (&tuesday, 3, &[]),
+        (&monday, 3, &[]),
+        (&wednesday, 1, &["--times", "9"]),
+        (&wednesday, 1, &[]),
+        (&monday, 1, &[]),
+    ];
+    for (file, nodes, flags) in restores {
+        let cluster = restored(file, tempfile::tempdir().unwrap(), nodes, flags).await;
+        let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();
+        assert!(grant.lease.fence > highest, "{file:?}: {} after {highest}", grant.lease.fence);
+        highest = grant.lease.fence;
+        if !wednesday.exists() {
+            back_up(&cluster, &wednesday);
+        }
+    }
+    assert!(highest < 1 << 53, "a JSON parser may round {highest}");
+}
+
+#[tokio::test]
+async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_served() {
+    let lost = Cluster::start(1, &[]).await;
+    lost.prepare(500).await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("backup");
+    back_up(&lost, &file);
+    let data = folder.path().join("n1");
+    let address = free_addresses(1).remove(0);
+    let peers = format!("n1={address}");
+    let start = || {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-worker"));
+        command.args(["restore", "-", "--data", text(&data), "--id", "n1", "--peers", &peers]);
+        command.stdin(fs::File::open(&file).unwrap()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
+    };
+    for created in ["LOCK", "identity.new", "identity", "starts", "db/conf", "db/db", "witness"] {
+        let _ = fs::remove_dir_all(&data);
+        let mut killed = start();
+        while !data.join(created).exists() && killed.try_wait().unwrap().is_none() {
+            std::thread::yield_now();
+        }
+        killed.kill().unwrap();
+        killed.wait().unwrap();
+        for _ in 0..2 {
+            let repeated = start().wait_with_output().unwrap();
+            assert!(repeated.status.success(), "after {created}: {repeated:?}");
+        }
+        let mut names: Vec<_> = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["LOCK", "db", "identity", "starts", "witness"]);
+    }
+    let nodes = vec![Node::new(folder.path(), "n1", &address, &["--peers", &peers])];
+    let client = Client::lazy(vec![address], Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+    let mut cluster = Cluster { nodes, client, folder };
+    cluster.client.acquire(OpId::random(), RUN, "s499", "w", LEASE, Duration::ZERO).await.unwrap();
+    cluster.nodes[0].kill();
+    let refused = start().wait_with_output().unwrap();
+    assert_eq!(refused.status.code(), Some(2), "{refused:?}");
+    cluster.nodes[0].start();
+    let shard = cluster.client.get_shard(RUN, "s499", Consistency::Linearizable).await.unwrap().value;
+    assert!(shard.lease.is_some(), "{shard:?}");
 }
 
 /// The figures in `docs/operating.md`. It asserts no time, and takes its own: so it is asked for by name.

@@ -282,8 +282,8 @@ impl StateMachine for Watched {
         self.state.set_level(level);
     }
 
-    fn take_over(&mut self, rise: u64) {
-        self.state.take_over(rise);
+    fn take_over(&mut self, floor: u64) {
+        self.state.take_over(floor);
     }
 
     fn snapshot(&self) -> Vec<u8> {

@@ -15,7 +15,7 @@ use super::{World, address};
 use crate::invariants::{Checked, Ledger, Rule, Violation, Watched, ensure};
 use crate::reach::Event as Rare;
 
-/// The same value as in the service.
+/// More entries than any run has.
 const RISE: u64 = 1 << 32;
 
 /// The state of the new cluster, for which each command is the next entry of its log.
@@ -40,7 +40,7 @@ impl World {
         let founder = Member { id: 1, name: "n1".into(), address: address("n1"), voter: true };
         let members = Members { nodes: vec![founder], next_id: 2 };
         let empty = || empty_state(self.planted, &unseen);
-        let record = Group::successor_record(&members, &backup, empty(), RISE).map_err(broken)?;
+        let record = Group::successor_record(&members, &backup, empty(), backup.index + RISE).map_err(broken)?;
         let disk = Recovered { snapshot: Some(record), ..Recovered::default() };
         let group: Group<Watched> = Group::read_through(disk, empty()).map_err(|e| broken(e.to_string()))?;
         let mut successor = Successor { state: group.machine().state().clone(), index: group.status().applied };

@@ -1,77 +1,77 @@
-//! What a data folder knows of starts: see [`gossip_core::starts`].
+//! The file of process starts. See [`gossip_core::starts`].
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use gossip_core::mutants::Planted;
 use gossip_core::starts::{Start, Starts as Book};
 
-use super::StoreError;
-use super::identity::rand_life;
-use super::plain::{read, write};
+use crate::checked_json::{read, write};
+use crate::dir::DataDir;
+use crate::error::StoreError;
 
 const FILE: &str = "starts";
 
-/// The starts that a data folder knows. Each change is durable when the call returns.
+/// The recorded starts of this node and its peers. Each change is durable when the call returns.
 #[derive(Debug)]
-pub(super) struct Starts {
-    folder: PathBuf,
+pub(crate) struct Starts {
+    dir: DataDir,
     book: Mutex<Book>,
 }
 
 impl Starts {
-    /// Begins the next start.
+    /// Records a new start of this node.
     ///
     /// # Errors
-    /// The folder was found to be set back, is damaged, or refuses.
-    pub(super) fn begin(folder: &Path) -> Result<Self, StoreError> {
-        let mut book: Book = read(folder, FILE)?.unwrap_or_default();
+    /// The folder was rolled back, is damaged, or cannot be written.
+    pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
+        let mut book: Book = read(dir, FILE)?.unwrap_or_default();
         if let Some(why) = book.set_back {
             return Err(StoreError::Foreign(why));
         }
-        book.begin(rand_life());
-        write(folder, FILE, &book)?;
-        Ok(Starts { folder: folder.into(), book: Mutex::new(book) })
+        book.begin(dir.backend.random() | 1);
+        write(dir, FILE, &book)?;
+        Ok(Starts { dir: dir.clone(), book: Mutex::new(book) })
     }
 
     fn lock(&self) -> MutexGuard<'_, Book> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn own(&self) -> Start {
+    pub(crate) fn own(&self) -> Start {
         self.lock().own().clone()
     }
 
     /// Whether this start of `node` is the one that is known.
-    pub(super) fn knows(&self, node: u64, start: &Start) -> bool {
+    pub(crate) fn knows(&self, node: u64, start: &Start) -> bool {
         self.lock().knows(node, start)
     }
 
-    /// Remembers a start of `node`, and forgets nodes that are not in `known`. Says whether it can be: one that was set back is not
-    /// remembered.
-    pub(super) fn meet(&self, node: u64, start: &Start, known: &BTreeMap<u64, u64>) -> Result<bool, StoreError> {
+    /// Records a start of `node`, and forgets nodes that are not in `known`. Returns `false` if that node's folder was rolled back.
+    pub(crate) fn meet(&self, node: u64, start: &Start, known: &BTreeMap<u64, u64>) -> Result<bool, StoreError> {
         let mut book = self.lock();
         if !book.meet(node, start, Planted::NONE) {
             return Ok(false);
         }
         if start.count > 0 {
             book.keep(|node| known.contains_key(&node));
-            write(&self.folder, FILE, &*book)?;
+            write(&self.dir, FILE, &*book)?;
         }
         Ok(true)
     }
 
-    /// Another node knows that this folder was set back: it is of no use any more.
-    pub(super) fn give_up(&self, why: &str) -> Result<(), StoreError> {
+    /// Marks this folder as rolled back, so that it is never used again.
+    pub(crate) fn give_up(&self, why: &str) -> Result<(), StoreError> {
         let mut book = self.lock();
         book.set_back = Some(why.to_owned());
-        write(&self.folder, FILE, &*book)
+        write(&self.dir, FILE, &*book)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use gossip_core::starts::MARKS;
 
     use super::*;
@@ -89,8 +89,8 @@ mod tests {
     #[test]
     fn a_folder_that_was_set_back_is_recognised_however_often_it_starts() {
         let (n2, n3, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let witness = Starts::begin(n2.path()).unwrap();
-        let start = || Starts::begin(n3.path()).unwrap().own();
+        let witness = Starts::begin(&n2.path().into()).unwrap();
+        let start = || Starts::begin(&n3.path().into()).unwrap().own();
         assert!(witness.meet(N3, &start(), &lives()).unwrap());
         copy(n3.path(), old.path());
         // Starts that nobody met, and one that n2 meets.
@@ -99,20 +99,20 @@ mod tests {
             !witness.knows(N3, &newest) && witness.meet(N3, &newest, &lives()).unwrap() && witness.knows(N3, &newest)
         );
         copy(old.path(), n3.path());
-        let witness = Starts::begin(n2.path()).unwrap();
+        let witness = Starts::begin(&n2.path().into()).unwrap();
         for _ in 0..MARKS {
             assert!(!witness.meet(N3, &start(), &lives()).unwrap());
         }
-        // A node that says nothing of its starts is of the release before: nobody can tell.
+        // The first release does not report its starts, so it cannot be checked.
         assert!(witness.knows(N3, &Start::default()));
     }
 
     #[test]
-    fn a_folder_that_was_given_up_says_why_at_each_start() {
+    fn a_rolled_back_folder_is_refused_at_each_start() {
         let folder = tempfile::tempdir().unwrap();
-        Starts::begin(folder.path()).unwrap().give_up("n2 has met it later").unwrap();
+        Starts::begin(&folder.path().into()).unwrap().give_up("n2 has met it later").unwrap();
         for _ in 0..2 {
-            let refused = Starts::begin(folder.path()).unwrap_err();
+            let refused = Starts::begin(&folder.path().into()).unwrap_err();
             assert!(matches!(refused, StoreError::Foreign(why) if why == "n2 has met it later"));
         }
     }

@@ -1,10 +1,8 @@
-//! Who a data folder belongs to: a small plain file, read before anything is touched, so that a start that must be refused changes
-//! nothing.
+//! The identity file: which node of which cluster a data folder belongs to. It is read before anything is written, so a start that is
+//! refused changes nothing.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use gossip_core::level::Level;
@@ -12,43 +10,45 @@ use gossip_core::starts::Start;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::record::VERSION;
-use super::starts::Starts;
-use super::{StoreError, failed, plain};
+use crate::backend::Backend;
+use crate::checked_json;
+use crate::database::VERSION;
+use crate::dir::DataDir;
+use crate::error::StoreError;
+use crate::os::Os;
+use crate::starts::Starts;
 
-const FILE: &str = "identity";
-const FRESH: &str = "identity.new";
+pub(crate) const FILE: &str = "identity";
 
-/// What may lie in a folder that counts as empty: what a start leaves that ended before the identity was written, and what the
-/// system puts at the root of a file system.
-const NOTHING: [&str; 3] = ["LOCK", FRESH, "lost+found"];
+/// A folder with only these entries counts as empty. An interrupted first start leaves the first two, and `mkfs` creates the third.
+const IGNORED: [&str; 3] = ["LOCK", "identity.new", "lost+found"];
 
-/// Lives of other nodes that are remembered. Many more than there are members: what comes beyond is refused.
+/// The limit on remembered peers, far above any real cluster.
 const MAX_LIVES: usize = 256;
 
-/// Who a data folder belongs to.
+/// The node and cluster that a data folder belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
     /// The layout of everything in the folder: `VERSION` and the cluster's level.
     pub format: u32,
-    /// Of the whole cluster, drawn from its founding record.
+    /// The cluster's id, a hash of its initial state.
     pub cluster: String,
     /// The name given by `--id`.
     pub node: String,
-    /// Raft's number.
+    /// The Raft id.
     pub id: u64,
-    /// Drawn when the folder was made. The others remember it: a node that comes back without its data has another one.
+    /// A random id of this folder. Peers remember it, and so detect a node that returns without its data.
     pub life: u64,
-    /// What the cluster was founded with, in words; empty on a node that joined later.
+    /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
-    /// Whether every other founder has written this life down. Until then the node takes no part, so that none ever takes part
-    /// whose loss would go unnoticed.
+    /// Whether all other founders have stored `life`. Until then the node sends no Raft messages, because the loss of its folder
+    /// could not be detected.
     pub met: bool,
-    /// Whether the database was made: from then on a missing one is a loss.
+    /// Whether the database was created. From then on a missing database means lost data.
     pub stored: bool,
-    /// The lives of other nodes, by their numbers.
+    /// The `life` of each peer, by Raft id.
     pub lives: BTreeMap<u64, u64>,
-    /// Whether its first state came from a backup: then nothing else may be founded in the folder.
+    /// Whether the initial state came from a backup. An empty cluster is then never created in this folder.
     #[serde(default)]
     pub restored: bool,
 }
@@ -56,171 +56,170 @@ pub struct Identity {
 impl Identity {
     /// The identity of a new folder.
     pub fn new(cluster: String, node: String, id: u64, founding: String) -> Self {
-        let life = rand_life();
-        let (met, stored, lives) = (founding.is_empty(), false, BTreeMap::new());
-        Identity { format: VERSION, cluster, node, id, life, founding, met, stored, lives, restored: false }
+        // Never zero, which means "none" on the wire.
+        let life = Os.random() | 1;
+        let met = founding.is_empty();
+        Identity {
+            format: VERSION,
+            cluster,
+            node,
+            id,
+            life,
+            founding,
+            met,
+            stored: false,
+            lives: BTreeMap::new(),
+            restored: false,
+        }
     }
 
-    /// That of a founder whose first state comes from a backup. Who is `alone` has nobody to meet.
+    /// The identity of a founder that is restored from a backup. `alone`: it is the only founder.
     pub fn restored(cluster: String, node: String, id: u64, founding: String, alone: bool) -> Self {
-        // A build of the release before would found an empty cluster in such a folder.
+        // The first release would create an empty cluster in such a folder.
         const FORMAT: u32 = VERSION + 1;
         Identity { format: FORMAT, met: alone, restored: true, ..Identity::new(cluster, node, id, founding) }
     }
 }
 
-/// Not zero, which stands for "none" on the wire.
-pub(super) fn rand_life() -> u64 {
-    (gossip_client::OpId::random().get() >> 64) as u64 | 1
-}
-
-fn unusable(what: &str, path: &Path) -> impl FnOnce(std::io::Error) -> StoreError {
-    let text = format!("{what} {}", path.display());
-    move |error| StoreError::Foreign(format!("{text}: {error}"))
-}
-
-/// The identity in `folder`; `None` if there is no folder or nothing in it. Changes nothing.
+/// Reads the identity in a folder, and changes nothing. Returns `None` if the folder is missing or empty.
 ///
 /// # Errors
-/// The folder cannot be read, holds something else, or its identity is damaged.
-pub fn look(folder: &Path) -> Result<Option<Identity>, StoreError> {
-    failed::check(folder)?;
-    look_past_failure(folder)
+/// The folder cannot be read, holds other files, has had a failed sync, or its identity is damaged.
+pub fn look(dir: impl Into<DataDir>) -> Result<Option<Identity>, StoreError> {
+    let dir = dir.into();
+    dir.check_syncs()?;
+    read(&dir)
 }
 
-/// The same for whoever trusts what the folder holds all the same.
-pub(super) fn look_past_failure(folder: &Path) -> Result<Option<Identity>, StoreError> {
-    match fs::metadata(folder) {
+/// Like [`look`], but ignores a failed sync.
+pub(crate) fn read(dir: &DataDir) -> Result<Option<Identity>, StoreError> {
+    let names = match dir.backend.list(&dir.path) {
+        Ok(names) => names,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(unusable("cannot use data folder", folder)(error)),
-        Ok(found) if !found.is_dir() => {
-            return Err(StoreError::Foreign(format!("data folder {} is not a folder", folder.display())));
+        Err(error) if error.kind() == ErrorKind::NotADirectory && dir.backend.exists(&dir.path) => {
+            return Err(StoreError::Foreign(format!("data folder {dir} is not a folder")));
         }
-        Ok(_) => {}
+        Err(error) => return Err(StoreError::Foreign(format!("cannot use data folder {dir}: {error}"))),
+    };
+    if let Some(identity) = checked_json::read(dir, FILE)? {
+        return check_format(identity, dir).map(Some);
     }
-    match plain::read(folder, FILE)? {
-        Some(identity) => readable(identity, folder).map(Some),
-        None => {
-            let entries = fs::read_dir(folder).map_err(unusable("cannot read data folder", folder))?;
-            for entry in entries {
-                let name = entry.map_err(unusable("cannot read data folder", folder))?.file_name();
-                if !NOTHING.iter().any(|known| name == **known) {
-                    return Err(StoreError::Foreign(format!(
-                        "data folder {} holds {name:?} and no identity of a node: it must be empty or a node's own",
-                        folder.display()
-                    )));
-                }
-            }
-            Ok(None)
-        }
+    match names.iter().find(|name| !IGNORED.iter().any(|ignored| name == ignored)) {
+        Some(name) => Err(StoreError::Foreign(format!(
+            "data folder {dir} holds {name:?} and no identity of a node: it must be empty or a node's own"
+        ))),
+        None => Ok(None),
     }
 }
 
-/// The identity that was found, if this build knows its format.
-fn readable(identity: Identity, folder: &Path) -> Result<Identity, StoreError> {
+fn check_format(identity: Identity, dir: &DataDir) -> Result<Identity, StoreError> {
     const NEWEST: u32 = VERSION + Level::NEWEST.0;
     if (VERSION..=NEWEST).contains(&identity.format) {
         return Ok(identity);
     }
     Err(StoreError::Foreign(format!(
-        "data folder {} has format {}, this build reads {VERSION} to {NEWEST}: start another build",
-        folder.display(),
+        "data folder {dir} has format {}, this build reads {VERSION} to {NEWEST}: start another build",
         identity.format
     )))
 }
 
-fn write(folder: &Path, identity: &Identity) -> Result<(), StoreError> {
-    plain::write(folder, FILE, identity)
+fn write(dir: &DataDir, identity: &Identity) -> Result<(), StoreError> {
+    checked_json::write(dir, FILE, identity)
 }
 
-/// The identity of a folder that this process has locked, and the way to add to it. Each change is durable when the call returns.
+/// The identity file of a folder that this process has locked. Each change is durable when the call returns.
 #[derive(Debug)]
-pub struct Card {
-    folder: PathBuf,
+pub struct IdentityFile {
+    dir: DataDir,
     identity: Mutex<Identity>,
     starts: Starts,
     met: watch::Sender<bool>,
 }
 
-/// Another life of a node than the one that is remembered.
+/// Why a peer is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stranger {
-    /// It has lost its data, or is somebody else.
+    /// It has lost its data, or is another node.
     OtherLife,
-    /// There is no room to remember it.
+    /// Too many peers are remembered.
     TooMany,
-    /// Its data folder was set back to an older copy of itself.
+    /// Its data folder was rolled back to an older copy.
     SetBack,
 }
 
-impl Card {
-    /// Takes over `identity`, and writes it if `folder` has none.
+impl IdentityFile {
+    /// Stores `identity` unless it is stored already, and records a new start.
     ///
     /// # Errors
-    /// The folder is another's by now, or refuses.
-    pub(super) fn take(folder: &Path, identity: Identity) -> Result<Self, StoreError> {
-        match look(folder)? {
+    /// Another process has taken the folder, or it cannot be written.
+    pub(crate) fn open(dir: &DataDir, identity: Identity) -> Result<Self, StoreError> {
+        match look(dir.clone())? {
             Some(found) if found.life == identity.life && found.node == identity.node => {
                 if found != identity {
-                    write(folder, &identity)?;
+                    write(dir, &identity)?;
                 }
             }
-            Some(_) => return Err(StoreError::InUse(folder.into())),
-            None => write(folder, &identity)?,
+            Some(_) => return Err(StoreError::InUse(dir.path.clone())),
+            None => write(dir, &identity)?,
         }
         let met = watch::channel(identity.met).0;
-        let starts = Starts::begin(folder)?;
-        Ok(Card { folder: folder.into(), identity: Mutex::new(identity), starts, met })
+        let starts = Starts::begin(dir)?;
+        Ok(IdentityFile { dir: dir.clone(), identity: Mutex::new(identity), starts, met })
+    }
+
+    /// Records that the database is about to be removed.
+    pub(crate) fn forget_database(dir: &DataDir) -> Result<(), StoreError> {
+        read(dir)?.map_or(Ok(()), |identity| write(dir, &Identity { stored: false, ..identity }))
     }
 
     fn lock(&self) -> MutexGuard<'_, Identity> {
         self.identity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As it stands.
+    /// The current identity.
     pub fn identity(&self) -> Identity {
         self.lock().clone()
     }
 
-    /// Whether the node may take part, as it changes.
+    /// Watches [`Identity::met`].
     pub fn met(&self) -> watch::Receiver<bool> {
         self.met.subscribe()
     }
 
-    /// Every other founder has written this life down.
+    /// Sets [`Identity::met`].
     ///
     /// # Errors
-    /// The folder refuses.
+    /// The folder cannot be written.
     pub fn set_met(&self) -> Result<(), StoreError> {
         let mut identity = self.lock();
         identity.met = true;
-        write(&self.folder, &identity)?;
+        write(&self.dir, &identity)?;
         self.met.send_replace(true);
         Ok(())
     }
 
     /// The highest level that the cluster is known to have reached.
     pub fn level(&self) -> Level {
-        Level(self.identity().format.saturating_sub(VERSION))
+        Level(self.lock().format.saturating_sub(VERSION))
     }
 
-    /// The cluster has reached this level.
+    /// Records that the cluster has reached this level.
     ///
     /// # Errors
-    /// The folder refuses.
+    /// The folder cannot be written.
     pub fn set_level(&self, level: Level) -> Result<(), StoreError> {
         let mut identity = self.lock();
         if identity.format >= VERSION + level.0 {
             return Ok(());
         }
         identity.format = VERSION + level.0;
-        write(&self.folder, &identity)
+        write(&self.dir, &identity)
     }
 
-    pub(super) fn set_stored(&self) -> Result<(), StoreError> {
+    pub(crate) fn set_stored(&self) -> Result<(), StoreError> {
         let mut identity = self.lock();
         identity.stored = true;
-        write(&self.folder, &identity)
+        write(&self.dir, &identity)
     }
 
     /// This process's start.
@@ -228,10 +227,10 @@ impl Card {
         self.starts.own()
     }
 
-    /// Another node knows that this folder was set back to an older copy: no start uses it again.
+    /// Marks this folder as rolled back, so that it is never used again.
     ///
     /// # Errors
-    /// The folder refuses.
+    /// The folder cannot be written.
     pub fn give_up(&self, why: &str) -> Result<(), StoreError> {
         self.starts.give_up(why)
     }
@@ -241,10 +240,10 @@ impl Card {
         self.starts.knows(node, start)
     }
 
-    /// Remembers this start of `node`, of which a life is known.
+    /// Records this start of a known peer.
     ///
     /// # Errors
-    /// The node was set back, or the folder refuses.
+    /// The peer was rolled back, or the folder cannot be written.
     pub fn meet(&self, node: u64, start: &Start) -> Result<Result<(), Stranger>, StoreError> {
         let known = self.lock().lives.clone();
         Ok(if self.starts.meet(node, start, &known)? { Ok(()) } else { Err(Stranger::SetBack) })
@@ -262,10 +261,10 @@ impl Card {
         }
     }
 
-    /// Remembers this life of `node`, and forgets the nodes of which `gone` says that they never come back.
+    /// Remembers this life of `node`, and forgets the peers for which `gone` is true.
     ///
     /// # Errors
-    /// Another life is known, or the folder refuses.
+    /// Another life is known, or the folder cannot be written.
     pub fn remember(
         &self,
         node: u64,
@@ -283,7 +282,7 @@ impl Card {
             return Ok(Err(Stranger::TooMany));
         }
         identity.lives.insert(node, life);
-        let written = write(&self.folder, &identity);
+        let written = write(&self.dir, &identity);
         if written.is_err() {
             identity.lives.remove(&node);
         }
@@ -293,6 +292,8 @@ impl Card {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn identity() -> Identity {
@@ -300,16 +301,16 @@ mod tests {
     }
 
     #[test]
-    fn what_it_was_told_is_there_after_a_restart() {
+    fn changes_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(look(folder.path()).unwrap(), None);
-        let card = Card::take(folder.path(), identity()).unwrap();
+        let card = IdentityFile::open(&folder.path().into(), identity()).unwrap();
         assert_eq!(card.remember(2, 7, |_| false).unwrap(), Ok(()));
         assert_eq!(card.remember(3, 9, |_| false).unwrap(), Ok(()));
         card.set_met().unwrap();
         let found = look(folder.path()).unwrap().unwrap();
         assert_eq!((found.met, found.lives.clone()), (true, [(2, 7), (3, 9)].into()));
-        let card = Card::take(folder.path(), found).unwrap();
+        let card = IdentityFile::open(&folder.path().into(), found).unwrap();
         assert_eq!(card.knows(2, 7), Ok(Some(())));
         assert_eq!(card.knows(2, 8), Err(Stranger::OtherLife));
         assert_eq!(card.remember(2, 8, |_| false).unwrap(), Err(Stranger::OtherLife));
@@ -325,7 +326,7 @@ mod tests {
         assert!(matches!(look(&folder.path().join("photo.jpg")), Err(StoreError::Foreign(_))));
         fs::remove_file(folder.path().join("photo.jpg")).unwrap();
         fs::create_dir(folder.path().join("lost+found")).unwrap();
-        Card::take(folder.path(), identity()).unwrap();
+        IdentityFile::open(&folder.path().into(), identity()).unwrap();
         let path = folder.path().join(FILE);
         let text = fs::read_to_string(&path).unwrap().replace("\"id\": 1", "\"id\": 2");
         fs::write(&path, text).unwrap();

@@ -1,34 +1,26 @@
-//! The data of snapshots. It goes into the database part by part, and counts only once a later write of the log names it.
+//! The data of snapshots. It is written to the database in parts, and only takes effect when a later write of the log refers to it.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use gossip_core::consensus::{Frozen, SnapshotRecord, Stored};
 use gossip_core::mutants::Planted;
 use gossip_core::record::{part_keys, read_part};
-use sled::Db;
 
-use super::error::StoreError;
-use super::folder::check_room;
-use super::parts::{PART, PartWriter};
-use super::record::Records;
+use crate::database::{Db, Records};
+use crate::error::StoreError;
+use crate::parts::PartWriter;
 
-/// The thread that encodes gives way to those that serve callers.
-const NICE: i32 = 10;
-
-/// Writes and reads the data of snapshots. Clones share what is known of them.
+/// Writes and reads the data of snapshots. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Snapshots {
-    db: Db,
-    folder: PathBuf,
+    db: Arc<Db>,
     indexes: Arc<Mutex<Indexes>>,
 }
 
 #[derive(Debug)]
 struct Indexes {
-    /// A start would read this snapshot or a newer one.
+    /// A restart would read this snapshot or a newer one.
     current: u64,
     /// The snapshots from that one on whose data is only in the database.
     encoded: BTreeMap<u64, Stored>,
@@ -36,43 +28,46 @@ struct Indexes {
 
 impl Snapshots {
     /// Removes what earlier processes wrote of snapshots after the `current` one.
-    pub(super) fn new(db: Db, folder: &Path, current: u64) -> Result<Self, StoreError> {
-        for key in db.range(part_keys(current.saturating_add(1)..u64::MAX)).keys() {
+    pub(crate) fn new(db: &Db, current: u64) -> Result<Self, StoreError> {
+        for key in db.keys(part_keys(current.saturating_add(1)..u64::MAX)) {
             db.remove(key?)?;
         }
         let indexes = Arc::new(Mutex::new(Indexes { current, encoded: BTreeMap::new() }));
-        Ok(Snapshots { db, folder: folder.into(), indexes })
+        Ok(Snapshots { db: Arc::new(db.new_handle()?), indexes })
     }
 
     fn indexes(&self) -> MutexGuard<'_, Indexes> {
         self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a thread that encodes each state that it is sent, writes its data, and calls `done`. It ends with the sender.
+    /// Starts a thread that encodes each state that it receives, writes its data, and calls `done`. It ends when the sender is dropped.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// The thread cannot be started.
     pub fn start(
         self,
         done: impl Fn(Result<SnapshotRecord, StoreError>) + Send + 'static,
-    ) -> std::io::Result<Sender<Frozen>> {
-        let (sender, states) = channel::<Frozen>();
+    ) -> std::io::Result<std::sync::mpsc::Sender<Frozen>> {
+        /// Threads that serve requests take priority.
+        const NICE: i32 = 10;
+        let (sender, states) = std::sync::mpsc::channel::<Frozen>();
         std::thread::Builder::new().name("snapshot".into()).spawn(move || {
-            // On Linux this concerns the calling thread alone. The work is the same at any priority.
+            // On Linux this affects only the calling thread. A failure only affects latency.
             let _ = rustix::process::nice(NICE);
             states.iter().for_each(|state| done(self.encode(state)));
         })?;
         Ok(sender)
     }
 
-    fn writer(&self, index: u64) -> Result<PartWriter<'_>, StoreError> {
+    fn writer(&self, index: u64) -> Result<PartWriter, StoreError> {
         let current = self.indexes().current;
-        PartWriter::new(&self.db, &self.folder, index, current)
+        PartWriter::new(&self.db, index, current)
     }
 
-    /// Encodes a state straight into the database, durably. The record holds no data.
-    pub(super) fn encode(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
-        let (mut writer, mut written) = (self.writer(state.index())?, Ok(()));
+    /// Encodes a state directly into the database, durably. The returned record holds no data.
+    pub(crate) fn encode(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
+        let mut writer = self.writer(state.index())?;
+        let mut written = Ok(());
         let (record, head) = state.stream(&mut |bytes| {
             if written.is_ok() {
                 written = writer.write(bytes);
@@ -84,23 +79,25 @@ impl Snapshots {
         Ok(SnapshotRecord { stored: Some(stored), ..record })
     }
 
-    /// Makes a snapshot's data durable, unless it is already.
-    pub(super) fn stage(&self, record: &SnapshotRecord) -> Result<(), StoreError> {
+    /// Makes a snapshot's data durable, unless it already is.
+    pub(crate) fn stage(&self, record: &SnapshotRecord) -> Result<(), StoreError> {
         if record.stored.is_some() {
             return Ok(());
         }
-        check_room(&self.folder, record.data.len() as u64)?;
+        self.db.dir.check_room(record.data.len() as u64)?;
         let mut writer = self.writer(record.index)?;
         writer.write(&record.data)?;
         writer.finish(&[]).map(drop)
     }
 
     /// The size and the data of the snapshot that this process encoded at `index`, in pieces of about `piece` bytes. If a newer snapshot
-    /// replaces it, the answer is `None` or the pieces end early.
+    /// replaces it, the result is `None` or the pieces end early.
     pub fn read(&self, index: u64, piece: usize) -> Option<(u64, impl Iterator<Item = Result<Vec<u8>, StoreError>>)> {
-        let (Stored { bytes, parts }, step) = (*self.indexes().encoded.get(&index)?, piece.div_ceil(PART));
+        let Stored { bytes, parts } = *self.indexes().encoded.get(&index)?;
+        let step = piece.div_ceil(self.db.dir.sizes.part);
         let pieces = (0..parts).step_by(step).map_while(move |first| {
-            let (records, mut data) = (Records(&self.db, None), Vec::with_capacity(piece));
+            let records = Records(&self.db, None);
+            let mut data = Vec::with_capacity(piece);
             let read = (first..parts)
                 .take(step)
                 .try_for_each(|number| read_part(&records, index, number, Planted::NONE, &mut data));
@@ -109,8 +106,8 @@ impl Snapshots {
         Some((bytes, pieces))
     }
 
-    /// The log names this snapshot, durably.
-    pub(super) fn set_current(&self, index: u64) {
+    /// Records that the log durably refers to this snapshot.
+    pub(crate) fn set_current(&self, index: u64) {
         let mut indexes = self.indexes();
         indexes.current = index;
         indexes.encoded.retain(|encoded, _| *encoded >= index);

@@ -1,17 +1,16 @@
-//! The store over many writes: what is deleted must go from the disk too.
+//! The store on the real file system. The simulator tests crashes and I/O errors.
 
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use gossip_core::consensus::{Group, Members, Persist, Recovered, SnapshotRecord, StateMachine, Ticket};
+use gossip_core::consensus::{Group, Members, Persist, Recovered, SnapshotRecord, StateMachine};
 use gossip_core::coordination::{Command, Op, OpId, RunId, Stamp, State, TenantId};
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use raft::eraftpb::{Entry, HardState};
 
 use super::journal::Journal;
-use super::thread::Writer;
 use super::{Disk, Identity, Opened, StoreError, look};
 
 fn new_disk(folder: &Path, level: Level) -> Disk {
@@ -23,7 +22,7 @@ fn new_disk(folder: &Path, level: Level) -> Disk {
 /// Without a journal, and with one.
 const LEVELS: [Level; 2] = [Level(0), Level::NEWEST];
 
-/// The store as it is after a stop. sled gives its file back some time after it is dropped, which in production is the process's end.
+/// Reopens the store. sled releases its file some time after it is dropped.
 fn reopen(folder: &Path) -> Result<Opened, StoreError> {
     let start = Instant::now();
     loop {
@@ -58,7 +57,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn entry(index: u64, bytes: usize) -> Entry {
-    // What does not compress, and differs from entry to entry.
+    // Incompressible, and different for each entry.
     let data: Vec<u8> = (0..bytes as u64).map(|n| (n.wrapping_mul(index + 7) >> 3) as u8).collect();
     Entry { index, term: 1, data: data.into(), ..Entry::default() }
 }
@@ -161,9 +160,14 @@ fn a_folder_in_which_a_sync_failed_is_refused_until_it_is_emptied() {
         let mut disk = new_disk(&folder, level);
         let write = Persist { ticket: 1, entries: vec![entry(1, 100)], must_sync: true, ..Persist::default() };
         disk.write(std::slice::from_ref(&write)).unwrap();
-        // What cannot be synced.
-        let file = disk.journal.as_mut().and_then(|journal| journal.file.as_mut()).unwrap_or(&mut disk.database.file);
-        *file = fs::File::options().write(true).open("/dev/null").unwrap();
+        // `/dev/null` cannot be synced.
+        if let Some(journal) = &mut disk.journal {
+            journal.file = Some(Box::new(fs::File::options().write(true).open("/dev/null").unwrap()));
+        } else {
+            fs::rename(folder.join("db/db"), folder.join("db/moved")).unwrap();
+            std::os::unix::fs::symlink("/dev/null", folder.join("db/db")).unwrap();
+            disk.db = disk.db.new_handle().unwrap();
+        }
         let failed = disk.write(&[write]).unwrap_err().to_string();
         assert!(failed.starts_with("cannot sync "), "{failed}");
         drop(disk);
@@ -190,7 +194,7 @@ fn the_log_moves_into_a_journal_when_the_level_rises_also_after_a_crash_in_the_m
     drop(disk);
     assert!(!folder.path().join("journal").exists(), "the release before could not read this folder");
     let life = look(folder.path()).unwrap().unwrap().life;
-    Journal::create(folder.path(), life).unwrap().append(99, &[]).unwrap();
+    Journal::create(&folder.path().into(), life).unwrap().append(99, &[]).unwrap();
     let Opened { mut disk, card, recovered: mut expected } = opened_again(folder.path());
     assert_eq!(expected.entries, [entry(9, 40)]);
     card.set_level(Level::NEWEST).unwrap();
@@ -214,9 +218,9 @@ fn a_snapshot_that_the_log_never_named_does_not_count_and_is_removed() {
         drop(disk);
         let Opened { mut disk, recovered, .. } = opened_again(folder.path());
         assert!(recovered.snapshot.unwrap().data == entry(8, 4 << 20).data);
-        assert_eq!(disk.database.db.range(gossip_core::record::part_keys(9..11)).count(), 0);
+        assert_eq!(disk.db.keys(gossip_core::record::part_keys(9..11)).count(), 0);
         (1..=2).for_each(|number| round(&mut disk, number));
-        assert_eq!(disk.database.db.range(gossip_core::record::part_keys(0..16)).count(), 0);
+        assert_eq!(disk.db.keys(gossip_core::record::part_keys(0..16)).count(), 0);
     }
 }
 
@@ -260,7 +264,7 @@ fn a_missing_part_is_damage_unless_a_newer_snapshot_has_replaced_it() {
     store_snapshot(&mut disk, &group(3));
     let snapshots = disk.snapshots();
     let (_, mut pieces) = snapshots.read(1, 1).unwrap();
-    disk.database.db.remove(gossip_core::record::part(1, 0, &[]).0).unwrap();
+    disk.db.remove(gossip_core::record::part(1, 0, &[]).0).unwrap();
     assert!(matches!(pieces.next(), Some(Err(StoreError::Damaged(_)))));
     (0..2).for_each(|number| round(&mut disk, number));
     assert!(pieces.next().is_none() && snapshots.read(1, 1).is_none());
@@ -279,13 +283,15 @@ fn a_long_log_is_removed_over_several_writes() {
 }
 
 #[test]
-fn a_lazy_write_never_counts_before_an_earlier_one_is_durable() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut writer = Writer::start(new_disk(folder.path(), Level::NEWEST), Planted::NONE, drop).unwrap();
-    let mut send = |ticket, must_sync| writer.send(vec![Persist { must_sync, ..append(ticket) }]);
-    assert_eq!(send(1, false), Some(Ticket(1)));
-    assert_eq!([send(2, true), send(3, false), send(4, true), send(5, true), send(6, false)], [None; 5]);
-    assert_eq!([writer.settled(Ticket(2)), writer.settled(Ticket(5))], [Ticket(3), Ticket(6)]);
-    drop(writer);
-    assert_eq!(opened_again(folder.path()).recovered.hard_state.commit, 6);
+fn a_new_folder_is_private_to_its_owner() {
+    use std::os::unix::fs::PermissionsExt;
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("new/n1");
+    new_disk(&folder, Level::NEWEST).write(&[append(1)]).unwrap();
+    let inside = fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
+    let paths: Vec<_> = inside.chain([folder.clone()]).collect();
+    assert!(paths.len() >= 7, "{paths:?}");
+    for path in paths {
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o077, 0, "{path:?}");
+    }
 }

@@ -13,17 +13,19 @@ use std::ops::Range;
 use gossip_core::record::Change;
 
 const SUM: usize = 4;
-const HEAD: usize = SUM + 3 * 8;
+pub(crate) const HEAD: usize = SUM + 3 * 8;
+/// The two lengths before each change.
+pub(crate) const LENGTHS: usize = 8;
 const REMOVED: u32 = u32::MAX;
 
 /// A frame whose checksum matches.
-pub(super) struct Frame<'a> {
-    pub(super) number: u64,
-    pub(super) oldest: u64,
-    pub(super) bytes: &'a [u8],
+pub(crate) struct Frame<'a> {
+    pub(crate) number: u64,
+    pub(crate) oldest: u64,
+    pub(crate) bytes: &'a [u8],
 }
 
-/// With the life in it, the frames of another folder do not match.
+/// Includes the folder's random `life`, so that neither another folder's frames nor a user's data can pass as a frame.
 fn checksum(life: u64, frame: &[u8]) -> [u8; SUM] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&life.to_le_bytes());
@@ -32,7 +34,7 @@ fn checksum(life: u64, frame: &[u8]) -> [u8; SUM] {
 }
 
 /// A frame with an empty head, for [`seal`] to fill in.
-pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
+pub(crate) fn encode(changes: &[Change]) -> Vec<u8> {
     let length = |bytes: &Vec<u8>| u32::try_from(bytes.len()).expect("records come in small pieces");
     let mut frame = vec![0; HEAD];
     for Change { key, value } in changes {
@@ -44,7 +46,7 @@ pub(super) fn encode(changes: &[Change]) -> Vec<u8> {
     frame
 }
 
-pub(super) fn seal(frame: &mut [u8], life: u64, number: u64, oldest: u64) {
+pub(crate) fn seal(frame: &mut [u8], life: u64, number: u64, oldest: u64) {
     let head = [number, oldest, (frame.len() - HEAD) as u64].map(u64::to_le_bytes);
     frame[SUM..HEAD].copy_from_slice(head.as_flattened());
     let sum = checksum(life, frame);
@@ -52,19 +54,33 @@ pub(super) fn seal(frame: &mut [u8], life: u64, number: u64, oldest: u64) {
 }
 
 /// The frame that `bytes` begin with. `None`: it is torn or damaged, or only zeros follow.
-pub(super) fn decode(bytes: &[u8], life: u64) -> Option<Frame<'_>> {
+pub(crate) fn decode(bytes: &[u8], life: u64) -> Option<Frame<'_>> {
     let field = |n: usize| Some(u64::from_le_bytes(*bytes.get(SUM + 8 * n..)?.first_chunk()?));
-    let (number, oldest) = (field(0)?, field(1)?);
+    let number = field(0)?;
+    let oldest = field(1)?;
     let bytes = bytes.get(..usize::try_from(field(2)?).ok()?.checked_add(HEAD)?)?;
     (number > 0 && bytes[..SUM] == checksum(life, bytes)).then_some(Frame { number, oldest, bytes })
 }
 
+/// The first valid frame in `bytes` whose number is at least `from`, and its offset.
+pub(crate) fn find(bytes: &[u8], life: u64, from: u64) -> Option<(usize, Frame<'_>)> {
+    // Far fewer writes than this fit into a segment. The bound saves computing checksums over random bytes.
+    const WINDOW: u64 = 1 << 32;
+    let plausible = |at: &usize| {
+        let number = bytes[at + SUM..].first_chunk().map(|number| u64::from_le_bytes(*number));
+        number.and_then(|number| number.checked_sub(from)).is_some_and(|ahead| ahead < WINDOW)
+    };
+    let offsets = 0..(bytes.len() + 1).saturating_sub(HEAD);
+    offsets.filter(plausible).find_map(|at| Some((at, decode(&bytes[at..], life)?)))
+}
+
 /// Each key of a frame, and where in the frame its value is.
-pub(super) fn changes(frame: &[u8]) -> impl Iterator<Item = (&[u8], Option<Range<usize>>)> {
+pub(crate) fn changes(frame: &[u8]) -> impl Iterator<Item = (&[u8], Option<Range<usize>>)> {
     let length = |at: usize| Some(u32::from_le_bytes(*frame.get(at..)?.first_chunk()?));
     let mut at = HEAD;
     std::iter::from_fn(move || {
-        let (key, value) = (at + 8..at + 8 + length(at)? as usize, length(at + 4)?);
+        let key = at + LENGTHS..at + LENGTHS + length(at)? as usize;
+        let value = length(at + 4)?;
         let value = (value != REMOVED).then(|| key.end..key.end + value as usize);
         at = value.as_ref().map_or(key.end, |value| value.end);
         Some((frame.get(key)?, value))

@@ -1,0 +1,239 @@
+//! A key-value store in append-only files, for records that are removed in about the order of their creation: the Raft log.
+//!
+//! Each atomic write is one [`frame`] and one `fdatasync`. The frame overwrites zeros that were written ahead, so that the file system
+//! has no metadata to sync. A segment is a file, named by the number of its first write. The oldest one is deleted when it holds no live
+//! value.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+
+use gossip_core::record::Change;
+
+use crate::backend::{File, Items, OpenMode};
+use crate::dir::DataDir;
+use crate::error::{StoreError, cannot};
+use crate::frame;
+
+pub(crate) const FOLDER: &str = "journal";
+
+#[derive(Debug)]
+pub(crate) struct Journal {
+    dir: DataDir,
+    folder: PathBuf,
+    life: u64,
+    /// The number of the last write.
+    newest: u64,
+    /// The segment and the byte range of each live value.
+    locations: BTreeMap<Vec<u8>, (u64, Range<usize>)>,
+    /// The number of live values in each segment.
+    segments: BTreeMap<u64, usize>,
+    /// A valid write that was found behind an invalid frame.
+    after_damage: Option<u64>,
+    /// The last segment, once it is open for writing.
+    pub(crate) file: Option<Box<dyn File>>,
+    /// The end of its frames.
+    end: usize,
+    /// The end of its zeros.
+    zeroed: usize,
+}
+
+/// The segments in a data folder, in order.
+pub(crate) fn list_segments(dir: &DataDir) -> Result<Vec<u64>, StoreError> {
+    let folder = dir.join(FOLDER);
+    let names = match dir.backend.list(&folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        names => names.map_err(cannot("read", &folder))?,
+    };
+    let mut segments: Vec<u64> = names.iter().filter_map(|name| name.to_str()?.parse().ok()).collect();
+    segments.sort_unstable();
+    Ok(segments)
+}
+
+pub(crate) fn segment_path(dir: &DataDir, segment: u64) -> PathBuf {
+    dir.join(FOLDER).join(format!("{segment:020}"))
+}
+
+impl Journal {
+    fn new(dir: &DataDir, life: u64) -> Self {
+        Journal {
+            dir: dir.clone(),
+            folder: dir.join(FOLDER),
+            life,
+            newest: 0,
+            locations: BTreeMap::new(),
+            segments: BTreeMap::new(),
+            after_damage: None,
+            file: None,
+            end: 0,
+            zeroed: 0,
+        }
+    }
+
+    /// Creates an empty journal. It replaces whatever a crash left of an earlier attempt.
+    pub(crate) fn create(dir: &DataDir, life: u64) -> Result<Self, StoreError> {
+        let journal = Journal::new(dir, life);
+        dir.remove(FOLDER)?;
+        dir.backend.create_dir(&journal.folder).map_err(cannot("create", &journal.folder))?;
+        dir.sync_dir(&dir.path)?;
+        Ok(journal)
+    }
+
+    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the witness tell whether that one
+    /// may be dropped.
+    pub(crate) fn read(dir: &DataDir, life: u64) -> Result<Self, StoreError> {
+        let mut journal = Journal::new(dir, life);
+        let segments = list_segments(dir)?;
+        let Some(&first) = segments.first() else {
+            return Err(StoreError::Damaged(format!("{} is gone or empty", journal.folder.display())));
+        };
+        let mut next = first;
+        let mut oldest = None;
+        let mut bytes = Vec::new();
+        for segment in segments {
+            if segment != next {
+                return Err(journal.missing(next));
+            }
+            bytes = dir.backend.read(&journal.path(segment)).map_err(cannot("read", &journal.folder))?;
+            journal.begin(segment);
+            while let Some(frame) = frame::decode(&bytes[journal.end..], life).filter(|frame| frame.number == next) {
+                journal.index(frame.bytes);
+                journal.newest = next;
+                oldest = Some(frame.oldest);
+                next += 1;
+            }
+        }
+        journal.after_damage = frame::find(&bytes[journal.end..], life, next).map(|(_, frame)| frame.number);
+        match oldest {
+            Some(oldest) if oldest >= first => Ok(journal),
+            _ => Err(journal.missing(oldest.unwrap_or(first))),
+        }
+    }
+
+    /// A write starts only when the previous one is durable. So a valid frame behind an invalid one proves corruption, not a torn write.
+    pub(crate) fn check_tail(&self) -> Result<(), StoreError> {
+        let Some(later) = self.after_damage else { return Ok(()) };
+        let path = self.path(self.last());
+        Err(StoreError::Damaged(format!(
+            "write {} is corrupt at byte {} of {}, and write {later} follows it",
+            self.newest + 1,
+            self.end,
+            path.display()
+        )))
+    }
+
+    fn missing(&self, number: u64) -> StoreError {
+        StoreError::Damaged(format!("write {number} is missing in {}", self.folder.display()))
+    }
+
+    /// Truncates a torn write, and makes durable what was read.
+    pub(crate) fn resume(mut self) -> Result<Self, StoreError> {
+        let path = self.path(self.last());
+        let file = self.dir.backend.open(&path, OpenMode::Existing).map_err(cannot("open", &path))?;
+        file.set_len(self.end as u64).map_err(cannot("truncate", &path))?;
+        self.sync(file.as_ref())?;
+        self.dir.sync_dir(&self.folder)?;
+        self.file = Some(file);
+        self.zeroed = self.end;
+        Ok(self)
+    }
+
+    pub(crate) fn newest(&self) -> u64 {
+        self.newest
+    }
+
+    /// Makes `changes` durable as write `number`. After an error the journal must not be used.
+    pub(crate) fn append(&mut self, number: u64, changes: &[Change]) -> Result<(), StoreError> {
+        let sizes = self.dir.sizes;
+        let file = match self.file.take().filter(|_| self.end < sizes.segment) {
+            Some(file) => file,
+            None => self.create_segment(number)?,
+        };
+        let at = self.end;
+        let mut bytes = frame::encode(changes);
+        self.index(&bytes);
+        let oldest = self.segments.iter().find(|(_, live)| **live > 0).map_or(self.last(), |(segment, _)| *segment);
+        frame::seal(&mut bytes, self.life, number, oldest);
+        if self.end > self.zeroed && self.end < sizes.segment {
+            self.zeroed = self.end.next_multiple_of(sizes.preallocation);
+            bytes.resize(self.zeroed - at, 0);
+        }
+        file.write_at(&bytes, at as u64).map_err(cannot("write", &self.folder))?;
+        self.sync(file.as_ref())?;
+        self.file = Some(file);
+        self.newest = number;
+        self.remove_segment_before(oldest)
+    }
+
+    fn create_segment(&mut self, number: u64) -> Result<Box<dyn File>, StoreError> {
+        let path = self.path(number);
+        let file = self.dir.backend.open(&path, OpenMode::New).map_err(cannot("create", &path))?;
+        self.dir.sync_dir(&self.folder)?;
+        self.begin(number);
+        Ok(file)
+    }
+
+    /// Removes one segment at most, and durably, so that a crash leaves no gap between segments.
+    fn remove_segment_before(&mut self, oldest: u64) -> Result<(), StoreError> {
+        let Some(dead) = self.segments.first_entry().filter(|first| *first.key() < oldest) else { return Ok(()) };
+        let (segment, _) = dead.remove_entry();
+        let path = self.path(segment);
+        self.dir.backend.remove(&path).map_err(cannot("remove", &path))?;
+        self.dir.sync_dir(&self.folder)
+    }
+
+    fn sync(&self, file: &dyn File) -> Result<(), StoreError> {
+        self.dir.synced(file.sync().map_err(cannot("sync", &self.folder)))
+    }
+
+    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.locations.get(key).map(|location| self.value(location)).transpose()
+    }
+
+    /// All keys that begin with `prefix`, in order, with their values.
+    pub(crate) fn scan(&self, prefix: Vec<u8>) -> Items<'_> {
+        let locations = self.locations.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix));
+        Box::new(locations.map(|(key, location)| Ok((key.clone(), self.value(location)?))))
+    }
+
+    fn value(&self, (segment, bytes): &(u64, Range<usize>)) -> Result<Vec<u8>, StoreError> {
+        self.dir.backend.read_range(&self.path(*segment), bytes.clone()).map_err(cannot("read", &self.folder))
+    }
+
+    fn begin(&mut self, segment: u64) {
+        self.segments.insert(segment, 0);
+        self.end = 0;
+        self.zeroed = 0;
+    }
+
+    /// Indexes the changes of the next frame of the last segment.
+    fn index(&mut self, frame: &[u8]) {
+        let last = self.last();
+        for (key, value) in frame::changes(frame) {
+            let replaced = match value {
+                Some(value) => {
+                    self.segments.entry(last).and_modify(|live| *live += 1);
+                    self.locations.insert(key.to_vec(), (last, self.end + value.start..self.end + value.end))
+                }
+                None => self.locations.remove(key),
+            };
+            if let Some((segment, _)) = replaced {
+                self.segments.entry(segment).and_modify(|live| *live -= 1);
+            }
+        }
+        self.end += frame.len();
+    }
+
+    fn last(&self) -> u64 {
+        *self.segments.last_key_value().expect("a segment is created before it is used").0
+    }
+
+    fn path(&self, segment: u64) -> PathBuf {
+        segment_path(&self.dir, segment)
+    }
+}
+
+#[cfg(test)]
+#[path = "journal_tests.rs"]
+mod tests;

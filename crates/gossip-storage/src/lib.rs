@@ -1,0 +1,46 @@
+//! A node's data folder: its identity, its Raft log and its newest snapshot.
+//!
+//! ```text
+//! LOCK       held by the process that uses the folder
+//! identity   the node and its cluster
+//! starts     the process starts of this node and its peers
+//! db/        snapshots, and at level 0 also the log
+//! journal/   the log, from level 1 on
+//! witness    the number of the last durable write
+//! failed     exists after a failed sync
+//! ```
+//!
+//! Every value has a checksum, and data that fails it is never served. All I/O goes through a [`Backend`], so the simulator runs the same
+//! code as the server.
+
+pub mod backend;
+mod checked_json;
+mod database;
+mod dir;
+mod disk;
+mod error;
+mod frame;
+mod identity;
+mod journal;
+mod os;
+mod parts;
+mod queue;
+mod salvage;
+mod snapshots;
+mod starts;
+mod witness;
+
+#[cfg(test)]
+mod salvage_tests;
+#[cfg(test)]
+mod tests;
+
+pub use backend::Backend;
+pub use dir::{DataDir, Sizes, check_room};
+pub use disk::{Disk, Opened, clear};
+pub use error::StoreError;
+pub use identity::{Identity, IdentityFile, Stranger, look};
+pub use os::is_opening;
+pub use queue::WriteQueue;
+pub use salvage::{Salvaged, salvage};
+pub use snapshots::Snapshots;
