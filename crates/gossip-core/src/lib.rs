@@ -7,6 +7,7 @@ mod bytes;
 pub mod consensus;
 pub mod coordination;
 pub mod gossip;
+pub mod ids;
 pub mod level;
 pub mod mutants;
 pub mod record;

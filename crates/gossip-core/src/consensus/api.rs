@@ -14,7 +14,7 @@ use super::done::Done;
 use super::frozen::Frozen;
 use super::incoming::BadMessage;
 use super::machine::StateMachine;
-use crate::coordination::ids::OpId;
+use crate::ids::OpId;
 use crate::level::Level;
 use crate::time::Time;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::time::Time;
 
 /// A leader's hold on the lease clock: from the last stamp that was applied when it became ready, on with its monotonic time.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::api::{Members, SnapshotData};
 use super::done::Done;
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::level::Level;
 
 /// A command, a change of members, or a snapshot at level 0.

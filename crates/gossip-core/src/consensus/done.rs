@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::api::{Change, NodeId, Refusal};
-use crate::coordination::ids::OpId;
+use crate::ids::OpId;
 
 /// So many are remembered.
 const KEPT: usize = 64;

@@ -14,7 +14,7 @@ use super::machine::StateMachine;
 use super::requests::Pending;
 use super::rules;
 use super::waiters::Waiter;
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 
 impl<M: StateMachine> Group<M> {
     /// Runs raft until it has nothing more to say.

@@ -21,7 +21,7 @@ use super::rules;
 use super::snapshots::own_share;
 use super::stall::Stall;
 use super::waiters::Waiters;
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::mutants::Planted;
 use crate::time::Time;
 

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::level::Level;
 
 /// A deterministic state machine. Its commands are kept in the log with `postcard`.

@@ -13,7 +13,7 @@ use super::done::Asked;
 use super::group::Group;
 use super::machine::StateMachine;
 use super::rules;
-use crate::coordination::ids::OpId;
+use crate::ids::OpId;
 use crate::time::Time;
 
 /// Entries that a learner may be behind when it is made a voter.

@@ -8,9 +8,9 @@ use super::group::Group;
 use super::machine::StateMachine;
 use super::rules;
 use super::waiters::Waiter;
-use crate::coordination::ids::OpId;
+use crate::ids::OpId;
 #[cfg(feature = "mutants")]
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::time::Time;
 
 /// The head of a line of waiters, with the place and answer of its last refusal.

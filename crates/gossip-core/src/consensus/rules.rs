@@ -1,6 +1,6 @@
 //! Rules of the group that a planted bug can break, one sentence each.
 
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 use crate::time::Time;

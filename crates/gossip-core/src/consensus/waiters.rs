@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::api::{Decided, Token};
 use super::machine::StateMachine;
-use crate::coordination::ids::Stamp;
+use crate::ids::Stamp;
 use crate::time::Time;
 
 /// A command in line.

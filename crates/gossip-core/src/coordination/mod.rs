@@ -10,7 +10,7 @@ mod check;
 mod claims;
 pub mod command;
 pub mod error;
-pub mod ids;
+pub use crate::ids;
 mod invariants;
 mod leases;
 pub mod limits;

@@ -133,11 +133,7 @@ fn circles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>
 /// A module that others stand on does not lean on them. The circles that there are may only be taken apart.
 #[test]
 fn no_new_circle_ties_modules_together() {
-    let known: &[(&str, &[&[&str]])] = &[
-        ("gossip-core", &[&["consensus", "coordination"]]),
-        ("gossip-worker", &[]),
-        ("testing/gossip-harness", &[&["cli", "runner"]]),
-    ];
+    let known: &[(&str, &[&[&str]])] = &[("gossip-worker", &[]), ("testing/gossip-harness", &[&["cli", "runner"]])];
     let crates = ["", "testing"].map(|folder| root().join("crates").join(folder));
     let folders = crates.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder of crates"));
     for folder in folders.map(|e| e.expect("an entry").path()).filter(|folder| folder.join("src").is_dir()) {

@@ -1,4 +1,4 @@
-//! The names by which callers speak of things, checked once at the edge.
+//! Identifiers and numbers that requests carry. They are validated once, when a request arrives.
 
 use std::fmt;
 use std::sync::Arc;
