@@ -1,15 +1,15 @@
-//! Levels: what every member of a cluster can read and do.
+//! Cluster levels: the formats and rules that all members support.
 //!
-//! While a cluster is upgraded, nodes of two builds apply one log. So nothing that changes what an entry does, or what is stored, may
-//! count before every node knows it. The cluster's level is one replicated number. The leader raises it when every member knows a
+//! While a cluster is upgraded, nodes of two builds apply one log. So no change to an entry's effect or to a stored format may
+//! be used before every node supports it. The cluster's level is one replicated number. The leader raises it when every member knows a
 //! higher one, and it never falls.
 //!
 //! | level | what counts from it on |
 //! |---|---|
 //! | 0 | all that version 0.1.0 does |
-//! | 1 | snapshots name their level; a shard keeps when it was granted and when its cursor moved; claims take what was tried longest ago; a deletion keeps its log index; changes of members that carry an op id are remembered; a node keeps its log in a journal beside the database |
+//! | 1 | snapshots name their level; a shard keeps when it was granted and when its cursor moved; claims take what was tried longest ago; a deletion keeps its log index; membership changes that carry an op id are remembered; a node keeps its log in a journal beside the database |
 //!
-//! What the newest level holds may grow until it is released. From then on it stands, and a change needs the next one.
+//! What the newest level holds may grow until it is released. After that it is frozen, and a change needs a new level.
 
 use std::fmt;
 
@@ -23,10 +23,10 @@ impl Level {
     /// The highest level that this build knows.
     pub const NEWEST: Level = Level(1);
 
-    /// The first one that stands in snapshots.
+    /// The first level that snapshots record.
     pub(crate) const FIRST_NAMED: Level = Level(1);
 
-    /// Whether shards keep how work on them goes, and claims go by it.
+    /// Whether shards record grant and checkpoint times, and claims use them.
     pub(crate) fn keeps_pace(self) -> bool {
         self >= Level(1)
     }
@@ -41,7 +41,7 @@ impl Level {
         self >= Level::FIRST_NAMED
     }
 
-    /// Whether changes of members that carry an op id are remembered.
+    /// Whether membership changes that carry an op id are remembered.
     pub(crate) fn remembers_changes(self) -> bool {
         self >= Level(1)
     }

@@ -1,10 +1,10 @@
-//! The starts of nodes: by them a disk is recognised that was set back to an older copy of itself.
+//! Detects a disk that was rolled back to an older copy, by tracking process starts.
 //!
-//! Such a node has forgotten what it acknowledged since the copy was made, and would help a majority to undo it. So each start counts up
-//! and draws a mark, on the disk, before the node speaks to anybody, and every node writes down the newest start that it met of each other
+//! Such a node has forgotten what it acknowledged since the copy was made, and would help a majority to undo it. So each start increments a counter
+//! and stores a random mark before the node sends anything, and every node records the newest start that it has seen of each other
 //! one. A node that comes with an older start, or with another mark for the one that is known, was set back.
 //!
-//! Nobody can notice a copy that is as new as the last word that any node left heard of it.
+//! A copy that was taken after the newest start that any peer has seen cannot be detected.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,15 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutants::{Mutant, Planted};
 
-/// Marks that are kept. Who met a node last before so many of its starts takes its word.
+/// The number of marks kept. A peer that has missed this many starts cannot check them, and accepts the node.
 pub const MARKS: usize = 64;
 
-/// A node's start as it tells it to others.
+/// A start, as announced to peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// Which one it is, from 1; 0: it does not say.
+    /// Its number, from 1. 0: not reported.
     pub count: u64,
-    /// What the newest ones drew, this one's mark last.
+    /// The marks of the newest starts, ending with this one's.
     pub marks: VecDeque<u64>,
 }
 
@@ -43,7 +43,7 @@ pub struct Starts {
     own: Start,
     /// Of each other node the newest start that was met, and its mark.
     met: BTreeMap<u64, (u64, u64)>,
-    /// Why nobody takes this disk any more.
+    /// Why this disk must not be used again.
     pub set_back: Option<String>,
 }
 
@@ -68,7 +68,7 @@ impl Starts {
         start.count == 0 || met.is_some_and(|&met| (start.count, start.mark(start.count)) == (met.0, Some(met.1)))
     }
 
-    /// Meets a start of `node`. `false`: the node was set back, and nothing that it says may count.
+    /// Records a start of `node`. Returns `false` if it was rolled back, and its messages must be ignored.
     #[must_use]
     pub fn meet(&mut self, node: u64, start: &Start, planted: Planted) -> bool {
         let follows = self.met.get(&node).is_none_or(|&met| start.follows(met));

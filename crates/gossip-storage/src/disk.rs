@@ -70,7 +70,7 @@ impl Disk {
             journal.iter().try_for_each(Journal::check_tail)?;
             witness.check(writes)?;
         }
-        let (recovered, book) = Book::recover(&Records(&db, journal.as_ref()), planted)?;
+        let (recovered, book) = Book::recover(&Records(&db, journal.as_ref()), dir.sizes.part, planted)?;
         let journal = journal.map(Journal::resume).transpose()?;
         witness.record(writes)?;
         let disk = Disk {
@@ -78,7 +78,7 @@ impl Disk {
             snapshots: Snapshots::new(&db, recovered.snapshot.as_ref().map_or(0, |record| record.index))?,
             db,
             journal,
-            book: book.without_parts(dir.sizes.part),
+            book,
             dir,
             writes,
             witness,

@@ -155,7 +155,10 @@ impl IdentityFile {
     pub(crate) fn open(dir: &DataDir, identity: Identity) -> Result<Self, StoreError> {
         match look(dir.clone())? {
             Some(found) if found.life == identity.life && found.node == identity.node => {
-                if found != identity {
+                if found == identity {
+                    // A killed process may have renamed the file without a sync. No other file may become durable before it.
+                    dir.sync_dir(&dir.path)?;
+                } else {
                     write(dir, &identity)?;
                 }
             }

@@ -1,6 +1,6 @@
-//! The words between a Raft group and its driver.
+//! The interface between a Raft group and its driver.
 //!
-//! The contract: hand in one [`Input`] with the time, then take every [`Output`] until there is none, in order. An output that
+//! The contract: pass one [`Input`] with the current time, then take every [`Output`] until there is none, in order. An output that
 //! carries `after: Some(ticket)` may leave the process only when the [`Persist`] of that ticket, and every earlier one, is
 //! durable; the driver says so with [`Input::Persisted`]. Outputs without a ticket may leave at once.
 
@@ -18,10 +18,10 @@ use crate::ids::OpId;
 use crate::level::Level;
 use crate::time::Time;
 
-/// Raft's own number of a node. Never used again once the node was removed.
+/// A node's Raft id. It is never reused after the node is removed.
 pub type NodeId = u64;
 
-/// Names one request between driver and group. The driver never uses one twice.
+/// Identifies a request between driver and group. The driver never reuses one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
@@ -32,7 +32,7 @@ pub struct Ticket(pub u64);
 /// What the driver tells the group.
 #[derive(Debug)]
 pub enum Input<M: StateMachine> {
-    /// Nothing but that time has passed: due when [`super::Group::deadline`] is reached.
+    /// Only time has passed. Due when [`super::Group::deadline`] is reached.
     Wake,
     /// A message of another node of the group, as it was sent.
     Message(Box<eraftpb::Message>),
@@ -40,16 +40,16 @@ pub enum Input<M: StateMachine> {
     Persisted(Ticket),
     /// A mutation. Answered once by [`Output::Applied`] or [`Output::Refused`].
     Submit {
-        /// Comes back with the answer.
+        /// Returned with the response.
         token: Token,
         /// What to apply.
         command: M::Command,
-        /// How long to wait in line while the answer is "not now": zero for an answer at once.
+        /// How long to wait while the command is blocked. Zero: respond immediately.
         wait: Duration,
     },
     /// A read. Answered once by [`Output::Read`] or [`Output::Refused`].
     Query {
-        /// Comes back with the answer.
+        /// Returned with the response.
         token: Token,
         /// What to read.
         query: M::Query,
@@ -58,19 +58,19 @@ pub enum Input<M: StateMachine> {
     },
     /// A change of the group. Answered once by [`Output::Changed`] or [`Output::Refused`].
     Change {
-        /// Comes back with the answer.
+        /// Returned with the response.
         token: Token,
         /// What to change.
         change: Change,
-        /// Under the same one a second try of an addition or a removal gets the first one's answer.
+        /// A retried addition or removal with the same op id gets the original response.
         op_id: Option<OpId>,
     },
-    /// The caller of this request has gone or its time is up: it is dropped if it still waits in line, and answered
+    /// The caller has disconnected or timed out. The request is dropped if it is still queued, and gets
     /// [`Refusal::Timeout`] in any case. A command that is in the log may still be applied.
     Cancel(Token),
     /// Another node cannot be reached at the moment: stop pipelining to it.
     Unreachable(NodeId),
-    /// Another node has said up to which level it goes along.
+    /// Another node has announced the highest level that it supports.
     Level(NodeId, Level),
     /// A snapshot sent to this node arrived (`true`) or was lost (`false`).
     SnapshotSent(NodeId, bool),
@@ -104,7 +104,7 @@ pub enum Change {
         /// Its name.
         name: String,
     },
-    /// Writes down that a node is at another address than before.
+    /// Records a node's new address.
     MoveNode {
         /// Which one.
         node: NodeId,
@@ -121,11 +121,11 @@ pub enum Change {
 /// What the group tells the driver.
 #[derive(Debug)]
 pub enum Output<M: StateMachine> {
-    /// Write this, in one atomic step, then say [`Input::Persisted`].
+    /// Write this, in one atomic step, then send [`Input::Persisted`].
     Persist(Box<Persist>),
-    /// Encode this snapshot at leisure, then say [`Input::Encoded`]. Only with [`Config::driver_encodes`], and one at a time.
+    /// Encode this snapshot in the background, then send [`Input::Encoded`]. Only with [`Config::driver_encodes`], and one at a time.
     Encode(Frozen),
-    /// Send this to `message.to`. Loss, delay, duplication and reordering are allowed for.
+    /// Send this to `message.to`. Loss, delay, duplication and reordering are tolerated.
     Send {
         /// The message.
         message: Box<eraftpb::Message>,
@@ -150,28 +150,28 @@ pub enum Output<M: StateMachine> {
         /// The state machine's answer.
         view: M::View,
     },
-    /// The change of members or leader took effect.
+    /// The membership change or leader took effect.
     Changed {
         /// The request.
         token: Token,
         /// The node that was added, removed or made leader.
         node: NodeId,
     },
-    /// The request was not carried out, or nobody can tell: see [`Refusal::is_definite`].
+    /// The request failed, or its outcome is unknown: see [`Refusal::is_definite`].
     Refused {
         /// The request.
         token: Token,
         /// Why.
         refusal: Refusal,
     },
-    /// A message that no node of the group would have sent. It was dropped; whoever runs the group may want to know.
+    /// A message that no node of the group would have sent. It was dropped, and should be logged.
     BadMessage {
         /// Who claims to have sent it.
         from: NodeId,
         /// What is wrong with it.
         problem: BadMessage,
     },
-    /// The group cannot go on with what the disk or a peer gave it. The process must stop with this line.
+    /// Data from the disk or a peer is inconsistent. The process must exit with this message.
     Fatal(String),
 }
 
@@ -180,7 +180,7 @@ pub enum Output<M: StateMachine> {
 pub struct Decided {
     /// The entry that decided this answer.
     pub index: u64,
-    /// The entry in which the mutation took place: an earlier one when a repetition got the first answer again. 0 of a refusal, and when
+    /// The entry in which the mutation took place: an earlier one when a repetition got the original response again. 0 of a refusal, and when
     /// it is not known any more.
     pub effect: u64,
     /// The lease clock of entry `index`, in milliseconds.
@@ -190,19 +190,19 @@ pub struct Decided {
 /// One atomic write. Parts that are `None` or empty stay as they are on disk.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Persist {
-    /// Its number. Named `0` never occurs.
+    /// Its number, never 0.
     pub ticket: u64,
     /// Replaces the snapshot, and the log according to `keeps_log`.
     pub snapshot: Option<SnapshotRecord>,
-    /// The snapshot is this node's own: the log stays. Otherwise it is a leader's, and every entry goes.
+    /// The snapshot is this node's own: the log stays. Otherwise it is a leader's, and all entries are removed.
     pub keeps_log: bool,
     /// Replaces the hard state.
     pub hard_state: Option<eraftpb::HardState>,
-    /// Appended; whatever stood at and after the first one's index goes.
+    /// Appended. They replace all entries from the first one's index on.
     pub entries: Vec<eraftpb::Entry>,
-    /// Entries up to this index go: they are in `snapshot` or in an earlier one.
+    /// Entries up to this index are removed: they are in `snapshot` or in an earlier one.
     pub compact_to: Option<u64>,
-    /// Whether it must be durable before anything depends on it. `false`: the driver may gather it with the next one.
+    /// Whether it must be durable before anything depends on it. `false`: the driver may batch it with the next one.
     pub must_sync: bool,
 }
 
@@ -239,7 +239,7 @@ pub struct SnapshotData<B = Vec<u8>> {
     pub stamp: u64,
     /// [`StateMachine::snapshot`].
     pub machine: B,
-    /// What became of changes of members. It stands behind all else, and not before its level.
+    /// The results of membership changes. Encoded last, and only from level 1 on.
     #[serde(skip)]
     pub(super) done: Done,
 }
@@ -255,7 +255,7 @@ pub struct Recovered {
     pub entries: Vec<eraftpb::Entry>,
 }
 
-/// Everyone in the group, and the next number to give.
+/// All members of the group, and the next unused id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
     /// In order of their numbers.
@@ -267,7 +267,7 @@ pub struct Members {
 /// One node of the group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Raft's number.
+    /// The Raft id.
     pub id: NodeId,
     /// The name it was given at start, for example `n1`.
     pub name: String,
@@ -286,7 +286,7 @@ pub enum Refusal {
         /// The leader as far as this node knows.
         leader: Option<NodeId>,
     },
-    /// This many requests are under way already.
+    /// Too many requests are in flight.
     #[error("too many requests are under way")]
     Overloaded {
         /// Try again after this.
@@ -295,7 +295,7 @@ pub enum Refusal {
     /// Leadership was lost while the command was in the log: it may or may not be applied.
     #[error("leadership was lost before the outcome was known")]
     LeadershipLost,
-    /// The caller's time was up. `in_flight`: the command is in the log and may still be applied.
+    /// The request timed out. `in_flight`: the command is in the log and may still be applied.
     #[error("no answer in time")]
     Timeout {
         /// Whether it may still take place.
@@ -304,10 +304,10 @@ pub enum Refusal {
     /// No leader could confirm the read in time.
     #[error("no leader confirmed the read in time")]
     ReadUnconfirmed,
-    /// A change of members is under way; one at a time.
+    /// A membership change is in flight; one at a time.
     #[error("a change of members is under way")]
     ChangeInProgress,
-    /// The change makes no sense: unknown name, taken name, last voter, not a voter.
+    /// The change is invalid: unknown name, taken name, last voter, not a voter.
     #[error("{field}: {problem}")]
     BadChange {
         /// Which field of the request.
@@ -315,7 +315,7 @@ pub enum Refusal {
         /// What is wrong.
         problem: String,
     },
-    /// Another change was asked for under this op id.
+    /// This op id was used for another change.
     #[error("this op id was used for another change")]
     OpIdConflict,
     /// The node is stopping.
@@ -358,16 +358,16 @@ pub struct Config {
     pub heartbeat_ticks: usize,
     /// A follower that hears nothing for this many to twice this many ticks campaigns.
     pub election_ticks: usize,
-    /// Requests under way (in the log or waiting for it) before a new one is refused.
+    /// Requests in flight (in the log or waiting for it) before a new one is refused.
     pub max_in_flight: usize,
-    /// Waiters in line, over all keys, before a new one is refused.
+    /// Queued waiters, over all keys, before a new one is refused.
     pub max_waiters: usize,
     /// Entries applied after the newest snapshot before a new one is made, if they have a quarter of its bytes.
     pub snapshot_entries: u64,
     /// Bytes of entries applied after the newest snapshot before a new one is made, however few entries they are; at least the
     /// bytes of that snapshot, so that writing snapshots never costs much more than writing the log.
     pub snapshot_bytes: u64,
-    /// The driver encodes snapshots while the group goes on. Otherwise the group stands still for that time.
+    /// The driver encodes snapshots while the group goes on. Otherwise the group blocks while it encodes.
     pub driver_encodes: bool,
     /// Entries kept behind the snapshot for followers that are a little behind.
     pub keep_entries: u64,
@@ -379,7 +379,7 @@ pub struct Config {
     pub max_uncommitted_bytes: u64,
     /// Bytes of entries in one message.
     pub max_message_bytes: u64,
-    /// Append messages to one follower under way at once.
+    /// Append messages to one follower in flight at once.
     pub max_inflight_messages: usize,
     /// A snapshot that neither arrived nor was reported lost is sent again after this.
     pub snapshot_timeout: Duration,
@@ -389,7 +389,7 @@ pub struct Config {
     pub seed: u64,
     /// The highest level that this node can read.
     pub knows: Level,
-    /// The highest one to which it goes along: lower where an operator holds the cluster back.
+    /// The highest level that it agrees to. An operator can set it lower than `knows`.
     pub raise_to: Level,
 }
 
@@ -419,12 +419,12 @@ impl Default for Config {
     }
 }
 
-/// How a node stands, for status pages and tests.
+/// A node's state, for status pages and tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// This node.
     pub id: NodeId,
-    /// Its part.
+    /// Its role.
     pub role: Role,
     /// Raft's term.
     pub term: u64,
@@ -449,15 +449,15 @@ pub struct Status {
     /// Whether it can serve: it leads and may stamp, or knows a leader and has applied what it has heard to be committed, but for
     /// what is on its way.
     pub ready: bool,
-    /// Requests under way here.
+    /// Requests in flight here.
     pub in_flight: usize,
-    /// Waiters in line here.
+    /// Queued waiters on this node.
     pub waiters: usize,
     /// The cluster's level, as applied here.
     pub level: Level,
 }
 
-/// A node's part in the group.
+/// A node's role in the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Follows, or knows no leader.

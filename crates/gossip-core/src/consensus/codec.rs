@@ -1,4 +1,4 @@
-//! What the group writes into the log, snapshots and messages, as bytes: the form's number, then `postcard`.
+//! The encoding of log entries and snapshots: a format byte, then `postcard`.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,19 +7,19 @@ use super::done::Done;
 use crate::ids::Stamp;
 use crate::level::Level;
 
-/// A command, a change of members, or a snapshot at level 0.
+/// A command, a membership change, or a snapshot at level 0.
 const PLAIN: u8 = 1;
-/// What names a level before all else, so that a build that does not know it can say so: the entry that raises the level, and a snapshot.
+/// Starts with a level, so that an older build can report it: the entry that raises the level, and a snapshot.
 const LEVELLED: u8 = 2;
 
-/// A command as it stands in the log, after the form's number.
+/// A command in the log, after the format byte.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct LogCommand<C> {
     pub(super) stamp: Stamp,
     pub(super) command: C,
 }
 
-/// What an entry of the log holds that is not empty and no change of members.
+/// The contents of a normal, non-empty log entry.
 #[derive(Debug)]
 pub(super) enum Logged<C> {
     Command(LogCommand<C>),
@@ -74,7 +74,7 @@ fn known(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
     Ok((level, rest))
 }
 
-/// What stands at the head of `bytes`, and what follows it.
+/// Decodes the start of `bytes`, and returns the rest.
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), String> {
     match parts(bytes)? {
         (PLAIN, rest) => postcard::take_from_bytes(rest).map_err(|e| e.to_string()),

@@ -1,4 +1,4 @@
-//! Changes of members that carried an op id. A second try of one, by its caller or by a proxy on the way, gets its first answer, whoever
+//! Membership changes that carried an op id. A retry, by the caller or by a proxy, gets the original response, whoever
 //! leads by then.
 
 use std::collections::VecDeque;
@@ -11,7 +11,7 @@ use crate::ids::OpId;
 /// So many are remembered.
 const KEPT: usize = 64;
 
-/// A change of members as it was asked for.
+/// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Asked {
     pub(super) op_id: OpId,
@@ -21,7 +21,7 @@ pub(super) struct Asked {
 }
 
 impl Asked {
-    /// `None` for a change that is harmless to ask for twice.
+    /// `None` for an idempotent change.
     pub(super) fn new(op_id: OpId, change: &Change) -> Option<Self> {
         let (name, address) = match change {
             Change::AddNode { name, address } => (name.clone(), Some(address.clone())),
@@ -31,7 +31,7 @@ impl Asked {
         Some(Asked { op_id, name, address })
     }
 
-    /// Whether this is the same request once more.
+    /// Whether this is a retry of the same request.
     pub(super) fn repeats(&self, earlier: &Asked) -> Result<bool, Refusal> {
         if self.op_id != earlier.op_id {
             return Ok(false);
@@ -45,7 +45,7 @@ impl Asked {
 pub(super) struct Done(VecDeque<(Asked, NodeId)>);
 
 impl Done {
-    /// What became of this request, if it took effect.
+    /// The result of this request, if it took effect.
     pub(super) fn find(&self, asked: &Asked) -> Result<Option<NodeId>, Refusal> {
         for (earlier, node) in &self.0 {
             if asked.repeats(earlier)? {

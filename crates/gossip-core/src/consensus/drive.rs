@@ -17,7 +17,7 @@ use super::waiters::Waiter;
 use crate::ids::Stamp;
 
 impl<M: StateMachine> Group<M> {
-    /// Runs raft until it has nothing more to say.
+    /// Runs raft until it has no more output.
     pub(super) fn drive(&mut self) {
         self.notice_role();
         self.tend();
@@ -35,7 +35,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Notices that leadership came or went, also from one term to the next within one input.
+    /// Detects gained or lost leadership, even if both happened within one input.
     fn notice_role(&mut self) {
         let raft = &self.raft.raft;
         let leads = (raft.state == StateRole::Leader).then_some(raft.term);
@@ -58,14 +58,14 @@ impl<M: StateMachine> Group<M> {
             }
         }
         let ticket = self.write(&mut ready);
-        // A leader's messages need not wait for its own log, but for its term. Who won with the votes of others had it on disk before
+        // A leader's messages need not wait for its own log, but for its term. A leader that others elected had it on disk before
         // they voted; a lone voter with a learner would send before, and after a crash lead in the same term once more, with other
         // entries.
         for message in leading {
             self.send(message, self.term_ticket);
         }
         for message in ready.take_persisted_messages() {
-            // A sign of life speaks of nothing in the log: a slow disk must not make a healthy follower look dead to a leader that
+            // A heartbeat response does not depend on the log: a slow disk must not make a healthy follower look dead to a leader that
             // checks its quorum. Only the term it names must be on disk.
             let alive = message.get_msg_type() == MessageType::MsgHeartbeatResponse;
             self.send(message, if alive { self.term_ticket } else { ticket });
@@ -104,7 +104,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Puts out what must be written. Returns the ticket on which this `Ready` waits: none when all is durable already.
+    /// Emits what must be written. Returns the ticket on which this `Ready` waits: none when all is durable already.
     fn write(&mut self, ready: &mut Ready) -> Option<Ticket> {
         let snapshot = (ready.snapshot().get_metadata().index > 0).then(|| log::from_raft(ready.snapshot()));
         let (must_sync, number) = (ready.must_sync(), ready.number());
@@ -127,7 +127,7 @@ impl<M: StateMachine> Group<M> {
             state.vote = 0;
         }
         if snapshot.is_none() && hard_state.is_none() && entries.is_empty() {
-            // Nothing of its own, but its messages may speak of what earlier writes hold.
+            // It writes nothing, but its messages may depend on earlier writes.
             let last = self.unsynced.back_mut()?;
             last.1 = number;
             return Some(last.0);
@@ -195,7 +195,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// The first entry of a leader's term, or a change of members that raft turned into nothing.
+    /// The first entry of a leader's term, or a membership change that raft replaced by an empty entry.
     fn apply_empty(&mut self, entry: &Entry) {
         if self.leads() && entry.term == self.raft.raft.term && self.clock.is_none() {
             let base = rules::clock_base(self.stamp, self.now, self.planted);

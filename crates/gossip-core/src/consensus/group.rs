@@ -25,7 +25,7 @@ use crate::ids::Stamp;
 use crate::mutants::Planted;
 use crate::time::Time;
 
-/// One node's part in a Raft group. See [`super::api`] for the contract with its driver.
+/// One member of a Raft group. See [`super::api`] for the contract with its driver.
 pub struct Group<M: StateMachine> {
     pub(super) id: NodeId,
     pub(super) config: Config,
@@ -42,7 +42,7 @@ pub struct Group<M: StateMachine> {
     pub(super) grown: u64,
     /// The driver is encoding a snapshot.
     pub(super) encoding: bool,
-    /// The newest commit index that a leader told, also of entries that are not here yet.
+    /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
     heard: u64,
     /// The newest stamp that was applied.
     pub(super) stamp: Stamp,
@@ -58,7 +58,7 @@ pub struct Group<M: StateMachine> {
     pub(super) done: Done,
     pub(super) stall: Stall,
     pub(super) levels: Levels,
-    /// Writes on their way to the disk: our ticket, and raft's number of the newest `Ready` that is durable with it.
+    /// Writes that are not durable yet: our ticket, and raft's number of the newest `Ready` that is durable with it.
     pub(super) unsynced: VecDeque<(Ticket, u64)>,
     pub(super) tickets: u64,
     /// The write that made the present term and vote durable; `None`: they were found on the disk.
@@ -82,7 +82,7 @@ impl<M: StateMachine> Group<M> {
     /// Starts a node from what its disk holds, `machine` being empty.
     ///
     /// # Errors
-    /// The disk's content cannot be a log's: the node must not start.
+    /// The stored log is inconsistent. The node must not start.
     pub fn new(
         id: NodeId,
         config: Config,
@@ -209,12 +209,12 @@ impl<M: StateMachine> Group<M> {
         &self.members
     }
 
-    /// Whether this node's own removal was applied here: it takes no part any more and should stop.
+    /// Whether this node's own removal was applied here: it no longer participates and should stop.
     pub fn is_removed(&self) -> bool {
         self.removed
     }
 
-    /// Messages that made no sense and were dropped.
+    /// The number of invalid messages that were dropped.
     pub fn dropped_messages(&self) -> u64 {
         self.dropped_messages
     }
@@ -228,7 +228,7 @@ impl<M: StateMachine> Group<M> {
         self.raft.raft.state == StateRole::Leader
     }
 
-    /// How this node stands.
+    /// This node's state.
     pub fn status(&self) -> Status {
         let raft = &self.raft.raft;
         let (log_entries, log_bytes) = self.raft.store().size();
@@ -260,13 +260,13 @@ impl<M: StateMachine> Group<M> {
     }
 
     fn is_ready(&self) -> bool {
-        /// Entries that are on their way to a follower under load.
+        /// The usual lag of a follower under load, in entries.
         const ON_THE_WAY: u64 = 1_000;
         let follows = || self.leader().is_some() && self.applied > 0 && self.applied + ON_THE_WAY >= self.heard;
         !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
     }
 
-    /// Remembers how far a leader says that the group is. A heartbeat says no more than what this node has acknowledged.
+    /// Records the leader's commit index. Heartbeats do not count, because theirs is capped at what this node has acknowledged.
     fn overhear(&mut self, message: &raft::eraftpb::Message) {
         if message.term >= self.raft.raft.term {
             match message.get_msg_type() {
@@ -279,7 +279,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Raft's one source of randomness, replaced by a draw that a seed decides. After every call into raft.
+    /// Replaces raft's random election timeout by a seeded one. Must follow every call into raft.
     pub(super) fn jitter(&mut self) {
         let raft = &mut self.raft.raft;
         let (min, max) = (self.config.election_ticks as u64, 2 * self.config.election_ticks as u64);
@@ -306,8 +306,8 @@ impl<M: StateMachine> Group<M> {
         installing || wins_too_early
     }
 
-    /// Turns elapsed time into raft's ticks. After a long silence of the driver (the process was stopped, the machine slept) only
-    /// a few are caught up on: the messages that waited meanwhile must be heard before this node judges its leader dead.
+    /// Turns elapsed time into raft's ticks. After a long pause (a stopped process, a suspended machine) only
+    /// a few are made up, so that the queued messages are handled before this node suspects its leader.
     fn tick(&mut self) {
         const CATCH_UP: u32 = 2;
         let mut ticks = 0;
@@ -357,7 +357,7 @@ impl<M: StateMachine> Group<M> {
 
     fn receive(&mut self, mut message: raft::eraftpb::Message) {
         let (from, kind) = (message.from, message.get_msg_type());
-        // To a node that was removed, or to the number that this one had before: late, but not wrong.
+        // Late messages to a removed node, or to this machine's previous id, are not errors.
         if message.to != self.id || from == self.id || from == raft::INVALID_ID || self.removed {
             self.dropped_messages += 1;
             return;
@@ -415,7 +415,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// A planted bug is left to the judges.
+    /// Skipped with a planted bug, which the checkers must find on their own.
     fn overruled(&self, message: &raft::eraftpb::Message) -> Option<u64> {
         let log = &self.raft.raft.raft_log;
         let counts = message.get_msg_type() == MessageType::MsgAppend && message.term >= self.raft.raft.term;

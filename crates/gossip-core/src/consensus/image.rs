@@ -15,7 +15,7 @@ use crate::level::Level;
 use crate::mutants::Planted;
 use crate::time::Time;
 
-/// Whoever reads a log and takes no part: no node ever gets this number.
+/// The id of a group that only reads a log. No node ever gets it.
 const READER: NodeId = NodeId::MAX;
 
 impl<M: StateMachine> Group<M> {
@@ -52,10 +52,10 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// A group that only reads what a stopped node has left, `machine` being empty. It applies every entry, also those that are not known to
-    /// be committed: whoever asked for them was never told that they did not take place.
+    /// be committed: their callers were never told that they failed.
     ///
     /// # Errors
-    /// The disk's content cannot be a log's, or holds nothing yet.
+    /// The stored log is inconsistent or empty.
     pub fn read_through(mut recovered: Recovered, machine: M) -> Result<Self, StartError> {
         if recovered.snapshot.is_none() {
             return Err(StartError("it holds no state yet".into()));

@@ -1,5 +1,5 @@
-//! What a peer's message must be before raft sees it. Raft trusts its peers: it panics on what no raft node sends, and takes
-//! numbers near the end of 64 bits for numbers that it can add one to.
+//! Validates peer messages before raft sees them. Raft trusts its peers: it panics on what no raft node sends, and takes
+//! for granted that terms and indexes do not overflow.
 
 use std::collections::BTreeSet;
 
@@ -8,22 +8,22 @@ use raft::eraftpb::{ConfState, EntryType, Message, MessageType};
 /// No term and no index gets here: with one more every nanosecond it would take 292 years.
 const END: u64 = u64::MAX / 2;
 
-/// Bytes of a change of members: numbers, a name and an address. The library that decodes it follows nested groups without a
+/// Bytes of a membership change: numbers, a name and an address. The library that decodes it follows nested groups without a
 /// bound (RUSTSEC-2024-0437); in so few bytes they cannot go deep.
 const MAX_CHANGE: usize = 1024;
 
-/// Why a peer's message is not heard.
+/// Why a peer's message is dropped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadMessage {
-    /// Nodes send this kind to themselves alone.
+    /// This message type is local to a node.
     #[error("no node sends another {0:?}")]
     Kind(MessageType),
-    /// A number that no node writes there.
+    /// A field has an impossible value.
     #[error("{field} cannot be {value}")]
     Field {
         /// Raft's name of it.
         field: &'static str,
-        /// What stands there.
+        /// Its value.
         value: u64,
     },
     /// The entries do not follow the entry they claim to follow, or each other.
@@ -46,7 +46,7 @@ pub enum BadMessage {
         /// The message's term.
         of: u64,
     },
-    /// A change of members is longer than its names and numbers can be.
+    /// A membership change is longer than its names and numbers can be.
     #[error("entry {index} changes members in {bytes} bytes; {MAX_CHANGE} are enough")]
     Change {
         /// The entry's index.
@@ -62,15 +62,15 @@ pub enum BadMessage {
         /// The leader's last entry.
         last: u64,
     },
-    /// A read's question or answer names one context.
+    /// A ReadIndex request or response must have exactly one context.
     #[error("it names {0} reads instead of one")]
     Reads(usize),
-    /// The snapshot's configuration is none that this build makes.
+    /// The snapshot's configuration is invalid.
     #[error("its snapshot's configuration is wrong: {0}")]
     Configuration(&'static str),
 }
 
-/// What a leader knows that a follower's answer must agree with.
+/// The leader's state that a follower's response must be consistent with.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Led {
     pub(super) term: u64,
@@ -111,7 +111,7 @@ fn is_local(kind: MessageType) -> bool {
 }
 
 fn numbers(message: &Message, kind: MessageType) -> Result<(), BadMessage> {
-    // Only questions have no term: a follower passes them on as they are.
+    // Only ReadIndex requests have no term, because followers forward them unchanged.
     if (message.term == 0) != (kind == MessageType::MsgReadIndex) {
         return Err(BadMessage::Field { field: "term", value: message.term });
     }

@@ -1,4 +1,4 @@
-//! The cluster's level: who knows which one, and when it is raised. See [`crate::level`].
+//! Tracks the levels that members support, and raises the cluster's level. See [`crate::level`].
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::level::Level;
 pub(super) struct Levels {
     /// Of the cluster, as far as this node has applied.
     pub(super) current: Level,
-    /// Up to which level each other node goes along, as it last said.
+    /// The highest level that each other node has announced.
     told: BTreeMap<NodeId, Level>,
     /// The entry by which this leader raises the level; 0: none since it leads.
     raising: u64,
@@ -26,7 +26,7 @@ impl<M: StateMachine> Group<M> {
         self.levels.current
     }
 
-    /// Up to which level each member goes along, as far as this node was told.
+    /// The highest level that each member has announced to this node.
     pub fn levels(&self) -> BTreeMap<NodeId, Level> {
         let members = self.members.nodes.iter().map(|member| member.id);
         members.filter_map(|id| Some((id, self.told_by(id)?))).collect()
@@ -36,7 +36,7 @@ impl<M: StateMachine> Group<M> {
         if id == self.id { Some(self.config.raise_to) } else { self.levels.told.get(&id).copied() }
     }
 
-    /// Another node has said up to which level it goes along.
+    /// Another node has announced the highest level that it supports.
     pub(super) fn hear_level(&mut self, node: NodeId, level: Level) {
         self.levels.told.insert(node, level);
     }
@@ -49,7 +49,7 @@ impl<M: StateMachine> Group<M> {
         self.levels.raising = 0;
     }
 
-    /// The leader's part: raises the level once every member, learners too, is there and goes along with a higher one.
+    /// On the leader, raises the level once all members, including learners, are reachable and support a higher one.
     pub(super) fn tend_level(&mut self) {
         let done = self.levels.current >= self.config.raise_to;
         if done || self.clock.is_none() || self.levels.raising > self.applied {
@@ -61,7 +61,7 @@ impl<M: StateMachine> Group<M> {
         if next <= self.levels.current {
             return;
         }
-        // Refused when leadership is going, or when too much waits for a majority: it is tried again.
+        // This fails during a transfer, or with too many uncommitted entries. It is retried.
         if self.raft.propose(Vec::new(), encode_raise(next)).is_ok() {
             self.levels.raising = self.raft.raft.raft_log.last_index();
         }

@@ -1,4 +1,4 @@
-//! The log in memory: what is on disk, or is on its way there.
+//! The log in memory, including entries that are not durable yet.
 
 use std::cell::Cell;
 
@@ -26,7 +26,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Takes over what was found on disk, if it can be the state of a log.
+    /// Validates and loads what was found on disk.
     pub(super) fn recover(recovered: Recovered) -> Result<Self, StartError> {
         let before = recovered.snapshot.as_ref().map_or((0, 0), |s| (s.index, s.term));
         let mut log = Log { hard_state: recovered.hard_state, before, snapshot: recovered.snapshot, ..Log::default() };
@@ -92,7 +92,7 @@ impl Log {
         self.hard_state = hard_state;
     }
 
-    /// Appends, dropping what stood at and after the first one's index.
+    /// Appends entries, replacing all from the first one's index on.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         assert!(
@@ -208,7 +208,7 @@ impl Storage for Log {
     }
 }
 
-/// As raft carries it.
+/// Converts to raft's type.
 pub(super) fn to_raft(record: &SnapshotRecord) -> Snapshot {
     let mut snapshot = Snapshot { data: record.data.clone(), ..Snapshot::default() };
     let metadata = snapshot.mut_metadata();
@@ -218,7 +218,7 @@ pub(super) fn to_raft(record: &SnapshotRecord) -> Snapshot {
     snapshot
 }
 
-/// As it is kept.
+/// Converts from raft's type.
 pub(super) fn from_raft(snapshot: &Snapshot) -> SnapshotRecord {
     let metadata = snapshot.get_metadata();
     SnapshotRecord {

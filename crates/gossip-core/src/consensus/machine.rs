@@ -1,4 +1,4 @@
-//! What the Raft group asks of the state machine that it replicates.
+//! The interface of a replicated state machine.
 
 use std::fmt::Debug;
 
@@ -10,13 +10,13 @@ use crate::level::Level;
 
 /// A deterministic state machine. Its commands are kept in the log with `postcard`.
 pub trait StateMachine: Debug {
-    /// A mutation as it stands in the log.
+    /// A mutation, as stored in the log.
     type Command: Clone + Debug + Serialize + DeserializeOwned;
-    /// What a mutation that was applied answers, refusals included.
+    /// The result of a mutation, including errors.
     type Answer: Clone + Debug;
     /// A read.
     type Query: Clone + Debug;
-    /// What a read answers, refusals included.
+    /// The result of a read, including errors.
     type View: Clone + Debug;
     /// What a waiter waits on: see [`StateMachine::blocked_on`].
     type WaitKey: Clone + Debug + Ord;
@@ -32,14 +32,14 @@ pub trait StateMachine: Debug {
         index
     }
 
-    /// Reads the state as it stands.
+    /// Reads the current state.
     fn read(&self, query: &Self::Query) -> Self::View;
 
-    /// If this answer only says "not now", what the command must wait for and the stamp at which it is worth asking again at
+    /// If the command is only blocked for now, returns what it must wait for, and the stamp at which to retry it at
     /// the latest. `None`: the answer is final.
     fn blocked_on(&self, command: &Self::Command, answer: &Self::Answer) -> Option<(Self::WaitKey, Stamp)>;
 
-    /// The keys whose waiters are worth asking again after this answer. Keys that are not among `_waiting` may be left out.
+    /// The keys whose waiters should be retried after this result. Keys that are not among `_waiting` may be left out.
     fn released_by(
         &self,
         _: &Self::Command,

@@ -1,4 +1,4 @@
-//! Changes of the group: who is in it, who leads it.
+//! Membership changes and leadership transfers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,23 +19,23 @@ use crate::time::Time;
 /// Entries that a learner may be behind when it is made a voter.
 const CAUGHT_UP: u64 = 64;
 
-/// What a change of members carries beside raft's own numbers. The caller's op id may follow.
+/// What a membership change carries beside raft's own numbers. The caller's op id may follow.
 #[derive(Debug, Serialize, Deserialize)]
 struct ChangeContext {
     name: String,
     address: String,
 }
 
-/// The changes under way at this node.
+/// The changes in flight at this node.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     logged: Option<Logged>,
     transfer: Option<Transfer>,
-    /// Snapshots under way to these nodes, and when they count as lost.
+    /// Snapshots in flight to these nodes, and when they count as lost.
     sending: BTreeMap<NodeId, Time>,
     /// Followers that were sent the current snapshot, and have not caught up since.
     pub(super) catching_up: BTreeSet<NodeId>,
-    /// When each node was heard last. Raft's own note of it starts anew with each election time-out, and would refuse at random.
+    /// The time of each node's last message. Raft's own flag is reset at each election timeout, so checks on it would fail at random.
     heard: BTreeMap<NodeId, Time>,
     /// Since when this node leads, or led last.
     leads_since: Time,
@@ -45,12 +45,12 @@ pub(super) struct Changes {
 #[derive(Debug)]
 struct Logged {
     index: u64,
-    /// Who waits for it.
+    /// The waiting requests.
     callers: Vec<Token>,
     asked: Option<Asked>,
 }
 
-/// Who asks for a change, and under which op id.
+/// A request for a change, with its op id.
 pub(super) type Caller = (Token, Option<Asked>);
 
 #[derive(Debug)]
@@ -134,32 +134,32 @@ impl<M: StateMachine> Group<M> {
         self.changes.leads_since = self.now;
     }
 
-    /// Notes a sign of life.
+    /// Records that a message from this node has arrived.
     pub(super) fn hear(&mut self, from: NodeId) {
         if self.members.nodes.iter().any(|member| member.id == from) {
             self.changes.heard.insert(from, self.now);
         }
     }
 
-    /// Who was heard for the last time before that long does not answer.
+    /// A node that was silent for this long counts as unreachable.
     fn recently(&self) -> Duration {
         self.config.tick * (2 * self.config.election_ticks as u32)
     }
 
-    /// Whether a node gave a sign of life recently.
+    /// Whether a node has sent a message recently.
     pub(super) fn answers(&self, id: NodeId) -> bool {
         id == self.id || self.changes.heard.get(&id).is_some_and(|at| *at + self.recently() > self.now)
     }
 
-    /// Whether the voters that are left would have a majority that answers: without one the group stands still, and could not
-    /// even take the voter back.
+    /// Checks that a majority of the remaining voters is reachable. Otherwise the group would be unavailable, and could not
+    /// even add the voter again.
     fn check_majority_without(&self, id: NodeId, name: &str) -> Result<(), Refusal> {
         let left: Vec<NodeId> = self.conf_state.voters.iter().copied().filter(|voter| *voter != id).collect();
         let answering = left.iter().filter(|voter| self.answers(**voter)).count();
         if answering > left.len() / 2 {
             return Ok(());
         }
-        // A follower hears nobody but its leader: one that has just become the leader knows nothing of the others yet.
+        // A follower only receives messages from its leader, so a new leader does not know yet which nodes are reachable.
         if self.now < self.changes.leads_since + self.recently() {
             return Err(Refusal::ChangeInProgress);
         }
@@ -262,7 +262,7 @@ impl<M: StateMachine> Group<M> {
         self.changes.sending.remove(&node);
     }
 
-    /// The leader's own part: makes a learner that has caught up a voter.
+    /// On the leader, promotes a learner that has caught up.
     pub(super) fn tend_changes(&mut self) {
         if self.clock.is_none() || self.changes.logged.is_some() || self.raft.raft.has_pending_conf() {
             return;
@@ -278,7 +278,7 @@ impl<M: StateMachine> Group<M> {
         };
         let Some(id) = self.conf_state.learners.iter().copied().filter(ready).min() else { return };
         let Some(member) = self.members.nodes.iter().find(|m| m.id == id).cloned() else { return };
-        // A refusal only means that leadership is going: the next leader tends it.
+        // This only fails when leadership is being lost. The next leader retries.
         let _ = self.propose_change(None, ConfChangeType::AddNode, id, member.name, member.address);
     }
 
@@ -287,7 +287,7 @@ impl<M: StateMachine> Group<M> {
             Ok(context) => context,
             Err(e) => return self.fail(format!("entry {index} names no member: {e}")),
         };
-        // Nothing follows where there was none.
+        // The op id is optional.
         let op_id: Option<OpId> = postcard::from_bytes(rest).ok();
         match self.raft.apply_conf_change(change) {
             Ok(conf_state) => self.conf_state = conf_state,
@@ -316,13 +316,13 @@ impl<M: StateMachine> Group<M> {
         self.notice_removal();
     }
 
-    /// Who waited for the change at `index`, if there was one.
+    /// The requests that wait for the change at `index`.
     fn settle_change(&mut self, index: u64) -> Vec<Token> {
         let settled = self.changes.logged.take_if(|logged| logged.index == index);
         settled.map(|logged| logged.callers).unwrap_or_default()
     }
 
-    /// An entry turned out to be empty: if a change was expected there, raft made nothing of it.
+    /// An entry turned out to be empty: if a change was expected there, raft has dropped it.
     pub(super) fn void_change(&mut self, index: u64) {
         for token in self.settle_change(index) {
             self.refuse(token, Refusal::ChangeInProgress);

@@ -1,4 +1,4 @@
-//! A member that is at another address than before.
+//! Address membership changes.
 
 use raft::eraftpb::ConfChangeType;
 
@@ -7,7 +7,7 @@ use super::group::Group;
 use super::machine::StateMachine;
 
 impl<M: StateMachine> Group<M> {
-    /// Puts the member into the log once more, with its new address. Raft sees a change that changes nothing, and every build reads it.
+    /// Puts the member into the log once more, with its new address. For raft this is a no-op, and every build can read it.
     pub(super) fn move_node(&mut self, token: Token, node: NodeId, address: String) -> Result<(), Refusal> {
         let Some(member) = self.members.nodes.iter().find(|member| member.id == node).cloned() else {
             return Err(Refusal::BadChange { field: "node", problem: format!("node {node} is not a member") });

@@ -6,22 +6,22 @@ use super::api::Token;
 use super::machine::StateMachine;
 use crate::time::Time;
 
-/// A read that its caller waits for.
+/// A pending read.
 type Asked<M> = (Token, <M as StateMachine>::Query);
 
 #[derive(Debug)]
 struct Batch<M: StateMachine> {
     reads: Vec<Asked<M>>,
-    /// Refused when this comes.
+    /// The deadline.
     until: Time,
-    /// Asked again when this comes: the question or the answer may be lost.
+    /// The time of the next retry. The request or its response may be lost.
     retry: Time,
 }
 
 /// The reads of one node.
 #[derive(Debug)]
 pub(super) struct Reads<M: StateMachine> {
-    /// Came in since the last question.
+    /// Reads that arrived since the last ReadIndex request.
     fresh: Vec<Asked<M>>,
     asked: BTreeMap<u64, Batch<M>>,
     /// Confirmed for this index; it must be applied first.
@@ -36,7 +36,7 @@ impl<M: StateMachine> Default for Reads<M> {
     }
 }
 
-/// Questions under way at once. More reads than these gather in the next batch.
+/// The limit on ReadIndex requests in flight. Further reads wait for the next batch.
 const MAX_ASKED: usize = 4;
 
 impl<M: StateMachine> Reads<M> {
@@ -49,7 +49,7 @@ impl<M: StateMachine> Reads<M> {
         self.count += 1;
     }
 
-    /// Makes a batch of what is fresh, and returns the number to ask with.
+    /// Batches the new reads, and returns the batch's number.
     pub(super) fn ask(&mut self, until: Time, retry: Time) -> Option<u64> {
         if self.fresh.is_empty() || self.asked.len() >= MAX_ASKED {
             return None;
@@ -60,7 +60,7 @@ impl<M: StateMachine> Reads<M> {
         Some(self.next)
     }
 
-    /// The numbers that must be asked again by now.
+    /// The batches that are due for a retry.
     pub(super) fn retries(&mut self, now: Time, next: Time) -> Vec<u64> {
         let due = self.asked.iter_mut().filter(|(_, batch)| batch.retry <= now);
         due.map(|(number, batch)| {
@@ -70,7 +70,7 @@ impl<M: StateMachine> Reads<M> {
         .collect()
     }
 
-    /// The answer to a question: everything up to `index` was committed when it was asked.
+    /// Handles a ReadIndex response: `index` was the commit index when the leader received the request.
     pub(super) fn confirm(&mut self, number: u64, index: u64) {
         if let Some(batch) = self.asked.remove(&number) {
             self.confirmed.push_back((index, batch.reads));
@@ -90,7 +90,7 @@ impl<M: StateMachine> Reads<M> {
         ready
     }
 
-    /// The reads that nobody confirmed in time.
+    /// Removes the reads that have timed out.
     pub(super) fn expired(&mut self, now: Time) -> Vec<Token> {
         let late: Vec<u64> = self.asked.iter().filter(|(_, b)| b.until <= now).map(|(n, _)| *n).collect();
         let batches = late.iter().filter_map(|n| self.asked.remove(n));

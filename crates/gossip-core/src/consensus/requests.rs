@@ -1,4 +1,4 @@
-//! What the node's caller asks for: commands, reads and changes, from their coming to their answer or refusal.
+//! Requests: commands, reads and membership changes, from their arrival to their response.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::ids::OpId;
 use crate::ids::Stamp;
 use crate::time::Time;
 
-/// The head of a line of waiters, with the place and answer of its last refusal.
+/// The queue that a waiter came from, with the log position and response of its last rejection.
 type Seat<M> = (<M as StateMachine>::WaitKey, (Decided, <M as StateMachine>::Answer));
 
 /// A command of this node's caller that is in the log.
@@ -124,7 +124,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// What this node may do of itself after every input: ask for reads, ask waiters again, give up on what took too long.
+    /// Runs after every input: confirms reads, retries waiters, and expires requests that have timed out.
     pub(super) fn tend(&mut self) {
         let now = self.now;
         for token in self.reads.expired(now) {
@@ -145,7 +145,7 @@ impl<M: StateMachine> Group<M> {
             let Some((key, waiter)) = self.waiters.next_due(clock.read(now)) else { break };
             let Waiter { token, command, until, refusal } = waiter;
             if !rules::logs_waiters(self.planted) {
-                // The planted bug: the head's command is taken for decided at its place in line.
+                // The planted bug: the first waiter's command is applied without going through the log.
                 let answer = self.machine.apply(self.applied, self.stamp, &command);
                 let place = Decided { index: self.applied, effect: self.applied, stamp: self.stamp.0 };
                 self.outputs.push_back(Output::Applied { token, place, answer });
@@ -167,7 +167,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Leadership is gone: what is in the log may or may not come to be, the rest will not.
+    /// Leadership is lost. Commands in the log may still be committed; the others fail.
     pub(super) fn step_down(&mut self) {
         self.clock = None;
         self.led = None;

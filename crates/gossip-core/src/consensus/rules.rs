@@ -5,7 +5,7 @@ use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 use crate::time::Time;
 
-/// The level to which a leader raises the cluster: what all members agree to. `own` is what the leader itself goes along with.
+/// The level to which a leader raises the cluster: what all members agree to. `own` is the leader's own limit.
 pub(super) fn next_level(agreed: Level, own: Level, planted: Planted) -> Level {
     if planted.is(Mutant::LevelRaisedUnasked) { own } else { agreed }
 }
@@ -15,7 +15,7 @@ pub(super) fn form(level: Level, planted: Planted) -> Level {
     if planted.is(Mutant::FormatBeforeLevel) { Level::NEWEST } else { level }
 }
 
-/// A node answers for an entry, to its peers and to itself, only once the disk holds it.
+/// A node acknowledges an entry, to its peers and to itself, only when it is durable.
 pub(super) fn awaits_sync(planted: Planted) -> bool {
     !planted.is(Mutant::AckBeforeSync)
 }

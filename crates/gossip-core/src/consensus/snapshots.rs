@@ -63,7 +63,7 @@ impl<M: StateMachine> Group<M> {
     }
 }
 
-/// A part of `whole` by which a node's beat differs from the others': multiples of the golden ratio lie apart, however many there are.
+/// A node-specific fraction of `whole`, to stagger snapshots. Multiples of the golden ratio are evenly spread for any number of nodes.
 pub(super) fn own_share(id: NodeId, whole: u64) -> u64 {
     let part = id.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
     ((u128::from(whole) * u128::from(part)) >> 32) as u64

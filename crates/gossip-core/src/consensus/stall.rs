@@ -1,11 +1,11 @@
-//! A leader whose disk hangs. It goes on hearing and speaking, and applies nothing: what its own disk does not hold it may not answer.
-//! So it hands over to a node whose disk works.
+//! A leader whose disk hangs still sends heartbeats, but cannot apply entries or respond to requests.
+//! It therefore transfers leadership to another node.
 
 use super::group::Group;
 use super::machine::StateMachine;
 use crate::time::Time;
 
-/// Election time-outs for which the others may be ahead with their disks.
+/// How long the followers' disks may be ahead of the leader's, in election timeouts.
 const PATIENCE: u32 = 5;
 
 /// This disk hangs if it takes so many times as long as the others have taken. Where all are slow an election would take long too.
@@ -29,7 +29,7 @@ struct Write {
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Gives up the lead when the disk has hung for long. One that is only slow moves between two looks.
+    /// Transfers leadership if the disk has hung for long. A disk that is only slow makes progress between two checks.
     pub(super) fn tend_disk(&mut self) {
         let now = self.now;
         let log = &self.raft.raft.raft_log;

@@ -1,4 +1,4 @@
-//! Lines of commands that were answered "not now": first come, first asked again.
+//! FIFO queues of blocked commands.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,18 +12,18 @@ use crate::time::Time;
 pub(super) struct Waiter<M: StateMachine> {
     pub(super) token: Token,
     pub(super) command: M::Command,
-    /// When its caller's patience ends.
+    /// The caller's deadline.
     pub(super) until: Time,
-    /// The last "not now", and where in the log it was given.
+    /// The last rejection, and its log position.
     pub(super) refusal: (Decided, M::Answer),
 }
 
 #[derive(Debug)]
 struct Line<M: StateMachine> {
     waiting: VecDeque<Waiter<M>>,
-    /// The head is in the log: nobody else of this line is asked meanwhile.
+    /// The first waiter's command is in the log. The others wait for its result.
     asking: bool,
-    /// Worth asking again at this stamp at the latest; zero: now.
+    /// Retry at this stamp at the latest. Zero: now.
     wake: Stamp,
 }
 
@@ -49,7 +49,7 @@ impl<M: StateMachine> Waiters<M> {
         self.lines.keys()
     }
 
-    /// Puts a newcomer at the end of its line.
+    /// Appends a waiter to its queue.
     pub(super) fn join(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
         let line = self.lines.entry(key).or_insert_with(|| Line { waiting: VecDeque::new(), asking: false, wake });
         line.waiting.push_back(waiter);
@@ -57,7 +57,7 @@ impl<M: StateMachine> Waiters<M> {
         self.count += 1;
     }
 
-    /// Puts the head back to its place after another "not now".
+    /// Returns a waiter to the front of its queue after another rejection.
     pub(super) fn back(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
         let line = self.lines.entry(key).or_insert_with(|| Line { waiting: VecDeque::new(), asking: false, wake });
         line.waiting.push_front(waiter);
@@ -66,7 +66,7 @@ impl<M: StateMachine> Waiters<M> {
         self.count += 1;
     }
 
-    /// The head got its final answer: the next one may be asked at once.
+    /// The first waiter has its final response, so the next one can be retried.
     pub(super) fn done(&mut self, key: &M::WaitKey) {
         if let Some(line) = self.lines.get_mut(key) {
             line.asking = false;
@@ -82,7 +82,7 @@ impl<M: StateMachine> Waiters<M> {
         }
     }
 
-    /// The next head that is worth asking now; it leaves its line until [`Self::back`] or [`Self::done`].
+    /// The next waiter to retry. It leaves its queue until [`Self::back`] or [`Self::done`].
     pub(super) fn next_due(&mut self, clock: Stamp) -> Option<(M::WaitKey, Waiter<M>)> {
         let due = |line: &Line<M>| !line.asking && line.wake <= clock && !line.waiting.is_empty();
         let (key, line) = self.lines.iter_mut().find(|(_, line)| due(line))?;
@@ -92,27 +92,27 @@ impl<M: StateMachine> Waiters<M> {
         Some((key.clone(), waiter))
     }
 
-    /// The stamp at which a line is due next.
+    /// The stamp of the next retry.
     pub(super) fn next_wake(&self) -> Option<Stamp> {
         self.lines.values().filter(|l| !l.asking && !l.waiting.is_empty()).map(|l| l.wake).min()
     }
 
-    /// When the next caller's patience ends.
+    /// The earliest deadline of any waiter.
     pub(super) fn next_timeout(&self) -> Option<Time> {
         self.lines.values().flat_map(|l| &l.waiting).map(|w| w.until).min()
     }
 
-    /// Takes out everyone whose patience has ended.
+    /// Removes the waiters that have timed out.
     pub(super) fn expired(&mut self, now: Time) -> Vec<Waiter<M>> {
         self.take(|w| w.until <= now)
     }
 
-    /// Takes out the one with this token.
+    /// Removes the waiter with this token.
     pub(super) fn cancel(&mut self, token: Token) -> Option<Waiter<M>> {
         self.take(|w| w.token == token).pop()
     }
 
-    /// Takes out everyone: leadership is lost.
+    /// Removes all waiters, when leadership is lost.
     pub(super) fn clear(&mut self) -> Vec<Waiter<M>> {
         let all = std::mem::take(self);
         all.lines.into_values().flat_map(|l| l.waiting).collect()

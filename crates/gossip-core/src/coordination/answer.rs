@@ -1,4 +1,4 @@
-//! What the state machine answers: outcomes of mutations and views of the state.
+//! The state machine's responses: results of mutations and of reads.
 
 use serde::{Deserialize, Serialize};
 
@@ -228,7 +228,7 @@ pub struct LeaseView {
     pub deadline: Stamp,
 }
 
-/// A read in a tenant's name: it sees nothing of other tenants.
+/// A read, limited to one tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantQuery {
     /// The tenant that asks.
@@ -240,7 +240,7 @@ pub struct TenantQuery {
 /// What can be read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// The tenants that have runs, in order of their names, whoever asks: for operators.
+    /// The tenants that have runs, by name, regardless of the caller's tenant. For operators.
     Tenants {
         /// Only those after this one.
         after: Option<TenantId>,
@@ -280,7 +280,7 @@ pub enum Query {
 }
 
 impl Query {
-    /// Bytes that the answer may have, as far as they are worth counting: a listing's page. A single row is less than 100 KiB.
+    /// An upper bound on the size of a listing's response, in bytes. A single row is less than 100 KiB.
     pub fn page_bytes(&self) -> usize {
         match self {
             Query::Runs { limit, .. } | Query::Shards { limit, .. } => {

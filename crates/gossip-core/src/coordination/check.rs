@@ -1,4 +1,4 @@
-//! The shape of a command: what can be said of it without looking at the state.
+//! Validation of commands that does not depend on the state.
 
 use super::command::{Command, Cursor, LeaseRef, Op, ShardSpec};
 use super::error::Rejection;
@@ -12,7 +12,7 @@ use crate::mutants::{Mutant, Planted};
 type Checked = Result<(), Rejection>;
 
 impl Command {
-    /// Checks names, sizes and numbers. The edge calls it before a command enters the log, and `apply` once more, since the log
+    /// Checks names, sizes and numbers. The server calls it before a command enters the log, and `apply` once more, since the log
     /// may hold what an older build let through.
     ///
     /// # Errors
@@ -123,7 +123,7 @@ fn check_spec(spec: &ShardSpec) -> Checked {
     at_most(|| "metadata".into(), MAX_METADATA, spec.metadata.len())
 }
 
-/// Puts the path of the message that holds it before a refused field.
+/// Prefixes an invalid field with the path of its parent message.
 fn within(path: &str, rejection: Rejection) -> Rejection {
     match rejection {
         Rejection::InvalidArgument(Invalid { field, problem }) => {

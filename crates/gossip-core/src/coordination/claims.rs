@@ -20,7 +20,7 @@ pub(super) struct Claims {
 }
 
 impl Claims {
-    /// Takes up a shard as it stands now; one that is not Active is passed over.
+    /// Indexes a shard, if it is Active.
     pub(super) fn insert(&mut self, slot: Slot, shard: &Shard) {
         if shard.status != ShardStatus::Active {
             return;
@@ -31,7 +31,7 @@ impl Claims {
         };
     }
 
-    /// Forgets a shard, whose record still is as it was when it was inserted.
+    /// Removes a shard from the index. Its record must be unchanged since it was inserted.
     pub(super) fn remove(&mut self, slot: Slot, shard: &Shard) {
         if shard.status != ShardStatus::Active {
             return;
@@ -66,7 +66,7 @@ impl Claims {
         self.leased.range((now.after(1), 0)..).map(|&(_, slot)| slot)
     }
 
-    /// How many leases are live at `now`. Those that have ended are counted, which are few: claims file them as free.
+    /// How many leases are live at `now`. It iterates over expired leases, which are few, because claims move them to the free set.
     pub(super) fn live(&self, now: Stamp) -> u64 {
         let ended = self.leased.iter().take_while(|&&(deadline, _)| deadline <= now).count();
         (self.leased.len() - ended) as u64
@@ -85,7 +85,7 @@ impl Claims {
         [before, after].map(|found| found.map(|&(.., slot)| slot))
     }
 
-    /// Every slot with `true` if it is filed as free: for the check of invariants.
+    /// Every slot with `true` if it is in the free set: for the check of invariants.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, bool)> + '_ {
         self.free.iter().map(|&(.., slot)| (slot, true)).chain(self.leased.iter().map(|&(_, slot)| (slot, false)))
     }

@@ -1,6 +1,6 @@
 //! What callers may ask of the state machine.
 //!
-//! Shapes are checked by [`Command::check`] before a command enters the log; what depends on the state is checked by `apply`.
+//! Arguments are validated by [`Command::check`] before a command enters the log; what depends on the state is checked by `apply`.
 
 use serde::{Deserialize, Serialize};
 
@@ -10,17 +10,17 @@ use super::range::{Key, Range};
 /// One mutation with its idempotency key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// The tenant that asks. It sees nothing of other tenants.
+    /// The caller's tenant. Other tenants are invisible to it.
     pub tenant: TenantId,
     /// The run that is spoken of.
     pub run: RunId,
-    /// The caller's key: the same key and payload get the first answer again.
+    /// The idempotency key: a retry with the same key and payload gets the original response.
     pub op_id: OpId,
     /// What to do.
     pub op: Op,
 }
 
-/// The mutations. They stand in logs and are hashed for the op log as `postcard` writes them: new ones go to the end, and no field
+/// The mutations. Their `postcard` encoding is stored in logs and hashed for the op log. So new variants go last, and no field
 /// is changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
@@ -51,7 +51,7 @@ pub enum Op {
         /// For people.
         reason: String,
     },
-    /// Removes an ended run and all that is known of it.
+    /// Deletes an ended run and all its data.
     DeleteRun,
     /// Takes one shard's lease if none is live.
     Acquire {
@@ -194,7 +194,7 @@ impl Op {
         }
     }
 
-    /// The worker that asks, if the operation has one.
+    /// The requesting worker, if the operation has one.
     pub fn worker(&self) -> Option<&WorkerId> {
         match self {
             Op::Acquire { worker, .. } | Op::Claim { worker, .. } => Some(worker),

@@ -107,7 +107,7 @@ pub enum Rejection {
         /// The current fence.
         current: Fence,
     },
-    /// The fence is right, but the lease is past its deadline or was given back.
+    /// The fence is right, but the lease is past its deadline or was released.
     #[error("the lease has ended")]
     LeaseExpired,
     /// The fence is right, but another worker holds the lease.

@@ -28,10 +28,10 @@ pub struct Violation {
     pub what: String,
 }
 
-/// The kinds of rules that one state can be asked about, without its past.
+/// The kinds of invariants that can be checked on a single state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// S1: a lease stands on an Active shard only, and counts from its grant.
+    /// S1: only an Active shard has a lease, and counts from its grant.
     Lease,
     /// S2: a lease has a fence that a grant has raised.
     Fence,
@@ -97,7 +97,7 @@ impl State {
         Ok(())
     }
 
-    /// Each tenant without runs stands in the line of those that may be forgotten, once, and nobody else.
+    /// The queue of idle tenants holds exactly the tenants without runs, each once.
     fn check_idle(&self) -> Result<(), Violation> {
         let line: BTreeSet<&TenantId> = self.data.idle.iter().collect();
         let idle = self.data.tenants.iter().filter(|(_, tenant)| tenant.runs.is_empty()).map(|(name, _)| name);
@@ -192,7 +192,7 @@ fn check_claims(run: &Run) -> Checked {
     for (slot, free) in run.claims.iter() {
         let shard = &*run.shard(slot);
         filed += 1;
-        // One that is filed as free may have a lease that a claim found expired; one with a deadline has a lease.
+        // One that is in the free set may have a lease that a claim found expired; one with a deadline has a lease.
         let right = shard.status == ShardStatus::Active && (free || shard.lease.is_some());
         ensure(right, Rule::Bookkeeping, Some(shard), || "the index of claims does not match it".into())?;
     }

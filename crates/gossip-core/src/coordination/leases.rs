@@ -21,7 +21,7 @@ impl Run {
         }
     }
 
-    /// A live lease stands in the way of everyone, its own holder included: a second grant to it would fence its first.
+    /// A live lease blocks every acquire, even by its holder: a second grant to it would fence its first.
     pub(super) fn admit_acquire(&self, cx: &Context, slot: Slot) -> Result<(), Rejection> {
         self.admit_grants()?;
         let shard = self.shard(slot);
@@ -38,12 +38,12 @@ impl Run {
         }
     }
 
-    /// Whether `lease` entitles its bearer to write. The record decides, not the bearer's copy.
+    /// Checks that `lease` authorizes a write, according to the stored record.
     pub(super) fn admit_write(&self, cx: &Context, slot: Slot, lease: &LeaseRef) -> Result<(), Rejection> {
         let shard = self.shard(slot);
         match shard.status {
             ShardStatus::Active => {}
-            // Says more than that the lease is gone, which it is too.
+            // The lease has ended too, but this error is more specific.
             ShardStatus::Parked => return Err(Rejection::ShardParked),
             status => return Err(Rejection::ShardTerminal { status }),
         }
@@ -99,7 +99,7 @@ impl Run {
         Outcome::Granted { slot, fence, granted, deadline, range, cursor }
     }
 
-    /// Moves the deadline, never back: a renewal that was asked for shorter takes nothing from the holder.
+    /// Extends the deadline. A shorter renewal never moves it back.
     pub(super) fn renew(&mut self, cx: &Context, slot: Slot, lease_ms: u64) -> Outcome {
         let mut deadline = cx.now.after(lease_ms);
         self.change(slot, |shard| {

@@ -1,4 +1,4 @@
-//! The sizes past which a request is refused, each with its own error.
+//! Size limits of requests. Each has its own error.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +18,7 @@ pub const MAX_CHILDREN: usize = 256;
 pub const MAX_PAGE: usize = 1_000;
 /// Bytes of one page of a listing: it ends before the row that would take it past this, though not before its first.
 pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
-/// The shortest lease, in milliseconds: below it a hiccup of the network would lose every lease.
+/// The shortest lease, in milliseconds: with less, a brief network delay would expire every lease.
 pub const MIN_LEASE_MS: u64 = 100;
 /// The longest lease, in milliseconds: one day.
 pub const MAX_LEASE_MS: u64 = 24 * 60 * 60 * 1000;
@@ -32,7 +32,7 @@ pub const DELETIONS_PER_TENANT: usize = 1_024;
 /// Tenants remembered whose runs are all deleted: the newest this many.
 pub const IDLE_TENANTS: usize = 1_024;
 
-/// What an operator may set. It is part of the replicated state, so that every node decides alike.
+/// What an operator may set. It is part of the replicated state, so that all nodes make the same decisions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quotas {
     /// Live (not deleted) shards of one tenant, terminal ones counted.

@@ -2,7 +2,7 @@
 //!
 //! It is deterministic: `apply` is a function of the state and the command with its stamp. See `docs/architecture.md`.
 //!
-//! The way of a command: [`State`] checks its shape (`check`), finds tenant and run (`state`); the run finds the shard, asks the op
+//! The path of a command: [`State`] checks its shape (`check`), finds tenant and run (`state`); the run finds the shard, asks the op
 //! log (`oplog`), then whether the record admits it (`leases`, `runs`), and carries it out (`leases`, `runs`, `splits`).
 
 pub mod answer;

@@ -1,14 +1,14 @@
 //! The op log: what became of an op id.
 //!
 //! Each run has one. An op id is looked up after the record was found and before anything else is asked. With the same payload the
-//! first answer is given again, with another one the request is refused. The payload names tenant, run and worker, so its hash
+//! original response is given again, with another one the request is refused. The payload names tenant, run and worker, so its hash
 //! holds them: nobody learns another's answer.
 //!
 //! Entries of operations that end something (complete, split-replace), of split-residual and of operations on the run stay as
 //! long as the run. Of the others the newest [`OP_LOG_PER_SHARD`] of each shard stay, as far as they fit in
-//! [`OP_LOG_BYTES_PER_SHARD`]. With a run its op log goes.
+//! [`OP_LOG_BYTES_PER_SHARD`]. The op log is deleted with its run.
 //!
-//! An entry keeps no more than what the command, which a replay brings along again, and the records do not say.
+//! An entry only stores what cannot be derived from the retried command and the current records.
 
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl CommandHash {
     }
 }
 
-/// What an operation did, as far as its command and the records do not say.
+/// The part of an operation's result that cannot be derived from its command and the records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Outcome {
     Run(Box<RunMark>),
@@ -74,7 +74,7 @@ pub(super) enum Outcome {
     Unparked {
         fence: Fence,
     },
-    /// The children stand in the slots from `first` on.
+    /// The children occupy the slots from `first` on.
     Replaced {
         first: Slot,
         ranges: Box<[Arc<Range>]>,
@@ -126,7 +126,7 @@ impl Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Entry {
     payload: CommandHash,
-    /// The log index that it comes from: what is older than what.
+    /// Its log index, which orders entries by age.
     pub(super) at: u64,
     /// The shard that it counts for; `None`: it stays as long as the run.
     owner: Option<Slot>,
@@ -178,7 +178,7 @@ impl OpLog {
         self.entries.insert(op_id, entry);
     }
 
-    /// Makes the shards' lists of their evictable entries anew.
+    /// Rebuilds each shard's list of evictable entries.
     pub(super) fn reindex(&self, shards: &mut PagedVec<Shard>) {
         let mut owned: Vec<_> = self.entries.iter().filter(|(_, entry)| entry.owner.is_some()).collect();
         owned.sort_unstable_by_key(|(_, entry)| entry.at);
@@ -204,7 +204,7 @@ impl OpLog {
         self.entries.values().flat_map(|entry| entry.outcome.slots().chain(entry.owner.map(u64::from)))
     }
 
-    /// Entries that can be evicted, and what they weigh.
+    /// The evictable entries and their size.
     pub(super) fn evictable(&self) -> (usize, usize) {
         let owned = self.entries.values().filter(|entry| entry.owner.is_some());
         owned.fold((0, 0), |(count, bytes), entry| (count + 1, bytes + entry.outcome.bytes()))

@@ -49,7 +49,7 @@ impl State {
         View::Tenants { tenants, more }
     }
 
-    /// A tenant that was never heard of has no runs, which is no error.
+    /// An unknown tenant has no runs. That is not an error.
     fn list_runs(&self, tenant: &TenantId, after: Option<&RunId>, limit: usize) -> Result<View, Rejection> {
         let runs = self.data.tenants.get(tenant).map(|tenant| &tenant.runs);
         let rest = runs.into_iter().flat_map(|runs| runs.range((past(after), Bound::Unbounded)));

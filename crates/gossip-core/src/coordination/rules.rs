@@ -19,7 +19,7 @@ pub(super) fn may_be_acquired(status: ShardStatus, planted: Planted) -> bool {
     status == ShardStatus::Active || (status == ShardStatus::Done && planted.is(Mutant::DoneIsAcquirable))
 }
 
-/// A live lease stands in the way of everyone else.
+/// A live lease blocks other workers.
 pub(super) fn bars_others(cx: &Context, lease: &Lease) -> bool {
     is_live(lease.deadline, cx.now, cx.planted) && !cx.planted.is(Mutant::AcquireIgnoresLiveLease)
 }
@@ -39,7 +39,7 @@ pub(super) fn grant_raises_fence(shard: &Shard, planted: Planted) -> bool {
     shard.lease.is_none() || !planted.is(Mutant::FenceNotRaisedOnTakeover)
 }
 
-/// A Done shard stays Done; only a planted bug gives one out, and has to open it for that.
+/// A Done shard stays Done; only a planted bug grants one, and reopens it to do so.
 pub(super) fn reopen(shard: &mut Shard, planted: Planted) {
     if planted.is(Mutant::DoneIsAcquirable) {
         shard.status = ShardStatus::Active;
@@ -58,7 +58,7 @@ pub(super) fn keep_cursor(shard: &mut Shard, planted: Planted) {
     }
 }
 
-/// A grant notes when it was made and puts the shard at the end of the line of those that claims take. Level 0 keeps no note.
+/// A grant records its time, and moves the shard to the end of the claim order. Level 0 does not record this.
 pub(super) fn note_grant(cx: &Context, pace: &mut Pace) {
     if cx.level.keeps_pace() {
         let turn = if cx.planted.is(Mutant::ClaimsIgnoreTurns) { 0 } else { cx.index };
@@ -66,7 +66,7 @@ pub(super) fn note_grant(cx: &Context, pace: &mut Pace) {
     }
 }
 
-/// When the cursor moved: now, unless it stays at its key with another token. Level 0 keeps no note.
+/// When the cursor moved: now, unless it stays at its key with another token. Level 0 does not record this.
 pub(super) fn moved(cx: &Context, shard: &Shard, cursor: &Cursor) -> Option<Stamp> {
     let stays = shard.cursor.as_ref().is_some_and(|old| old.key == cursor.key);
     if stays || !cx.level.keeps_pace() { shard.pace.moved } else { Some(cx.now) }
@@ -120,7 +120,7 @@ pub(super) fn op_log_forgets(planted: Planted) -> bool {
     planted.is(Mutant::OpLogForgotten)
 }
 
-/// Two calls with one op id are one request only if they ask for the same.
+/// Two calls with the same op id are one request only if their payloads match.
 pub(super) fn is_same_request(known: CommandHash, payload: CommandHash, planted: Planted) -> bool {
     known == payload || planted.is(Mutant::OpIdConflictUnchecked)
 }
@@ -135,7 +135,7 @@ pub(super) fn child_start(cut: &Key, planted: Planted) -> Key {
     if planted.is(Mutant::SplitDropsBoundary) { [&cut[..], &[0]].concat().into() } else { cut.clone() }
 }
 
-/// The first child of a split goes on where its parent was.
+/// The first child of a split inherits its parent's cursor.
 pub(super) fn first_cursor(parent: &Shard, planted: Planted) -> Option<Arc<Cursor>> {
     if planted.is(Mutant::SplitMovesCursor) {
         let from = parent.cursor.as_ref().map_or(&parent.range.start, |cursor| &cursor.key);
@@ -149,7 +149,7 @@ pub(super) fn restored_fence_floor(floor: u64, planted: Planted) -> u64 {
     if planted.is(Mutant::RestoreKeepsFences) { 0 } else { floor }
 }
 
-/// A retry gets its first answer, even after the lease has ended.
+/// A retry gets its original response, even after the lease has ended.
 pub(super) fn asks_op_log_first(planted: Planted) -> bool {
     !planted.is(Mutant::OpLogAfterLease)
 }

@@ -20,7 +20,7 @@ use crate::consensus::Garbage;
 use crate::level::Level;
 use crate::mutants::Planted;
 
-/// What one entry of the log brings along beside its command.
+/// The context in which a command is applied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Context {
     pub(super) index: u64,
@@ -122,7 +122,7 @@ impl Run {
         Ok((answer, cx.index))
     }
 
-    /// What the state of the run, the shard and its lease says to an operation.
+    /// Checks that the run, the shard and its lease allow an operation.
     fn admit(&self, cx: &Context, slot: Option<Slot>, op: &Op) -> Result<(), Rejection> {
         match (op, slot) {
             (Op::Acquire { .. }, Some(slot)) => self.admit_acquire(cx, slot),
@@ -219,7 +219,7 @@ impl Run {
     }
 
     fn summary(&self, name: &RunId, mark: &RunMark) -> RunSummary {
-        // An ending gives the reason once and for all; answers from before it had none.
+        // The reason is set when the run ends, so earlier responses had none.
         let ended = matches!(mark.status, RunStatus::Failed | RunStatus::Cancelled);
         RunSummary {
             run: name.clone(),
@@ -247,7 +247,7 @@ impl Run {
         self.shards.get(slot)
     }
 
-    /// Changes a shard's status, fence, lease or range and keeps the indexes true. Other fields may be changed in place.
+    /// Changes a shard's status, fence, lease or range and updates the indexes. Other fields may be changed in place.
     pub(super) fn change(&mut self, slot: Slot, change: impl FnOnce(&mut Shard)) {
         self.claims.remove(slot, &self.shards.get(slot));
         self.shards.change(slot, change);
@@ -269,7 +269,7 @@ impl Run {
         self.add(child)
     }
 
-    /// Makes anew all that is derived. The shards come out of a snapshot, without any of it.
+    /// Rebuilds the derived data, which a snapshot does not contain.
     pub(super) fn reindex(&mut self) {
         // A snapshot holds each root's range twice.
         for (root, shard) in self.roots.iter().zip(self.shards.records.iter_mut()) {

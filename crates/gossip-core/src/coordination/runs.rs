@@ -1,4 +1,4 @@
-//! Operations on runs: register, start, complete, fail, cancel. (Create and delete stand with the tenant.)
+//! Operations on runs: register, start, complete, fail, cancel. Create and delete are in `state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::shard::{Root, Shard};
 use crate::mutants::Planted;
 
 impl Run {
-    /// What the run's status says to an operation on the run.
+    /// Checks that the run's status allows an operation on the run.
     pub(super) fn admit_run_op(&self, cx: &Context, op: &Op) -> Result<(), Rejection> {
         let status = self.status;
         match op {
@@ -73,7 +73,7 @@ impl Run {
         }
     }
 
-    /// Checks that no two roots own the same key. Roots never overlap, so that only a new one's neighbours can be in its way.
+    /// Checks that no two roots own the same key. Roots never overlap, so that only a new one's neighbours can conflict with it.
     fn check_overlaps(&self, specs: &[ShardSpec]) -> Result<Vec<Arc<Range>>, Rejection> {
         let mut new: BTreeMap<Arc<Range>, &ShardSpec> = BTreeMap::new();
         let mut ranges = Vec::with_capacity(specs.len());

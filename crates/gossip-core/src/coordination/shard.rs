@@ -11,7 +11,7 @@ use super::ids::{Fence, OpId, ShardId, Stamp, WorkerId};
 use super::range::Range;
 use crate::mutants::{Mutant, Planted};
 
-/// A shard's place in [`super::run::Run::shards`]. Shards leave a run only together with it, so a slot stays true.
+/// A shard's index in [`super::run::Run::shards`]. Shards leave a run only together with it, so a slot stays valid.
 pub(super) type Slot = u32;
 
 /// What all shards that came from one root by splits have in common.
@@ -50,7 +50,7 @@ pub(super) struct Shard {
     pub(super) pace: Pace,
 }
 
-/// How work on a shard goes, as it is kept from level 1 on.
+/// A shard's grant and checkpoint times, recorded from level 1 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pace {
     /// The log index of its last grant: claims take the lowest one first. 0: nobody has tried it.

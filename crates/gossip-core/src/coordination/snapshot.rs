@@ -1,6 +1,6 @@
 //! The state as bytes: a format version, then the replicated data with `postcard`.
 //!
-//! What level 1 added to the records stands behind all of them, in their order: so the records are the same at each level.
+//! The fields that level 1 added follow all records, in the same order, so the records are encoded alike at each level.
 //!
 //! All of it lies in vectors and ordered maps, so that nodes which applied the same entries write the same bytes. Indexes and
 //! counts are left out and made anew.

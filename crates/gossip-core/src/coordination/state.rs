@@ -50,7 +50,7 @@ pub(super) struct Tenant {
     pub(super) runs: BTreeMap<RunId, Run>,
     /// Shards of all its runs.
     pub(super) shards: u64,
-    /// The highest fence of the runs that were deleted: where new shards start, so that a fence never comes twice for the same
+    /// The highest fence of the runs that were deleted: where new shards start, so that a fence is never repeated for the same
     /// names, also when a run's name is used again.
     pub(super) floor: Fence,
     /// The newest deletions, oldest first.
@@ -131,8 +131,8 @@ impl State {
         totals
     }
 
-    /// How long the cursor has stood that moved longest ago, in milliseconds: of the shards under a live lease, counted from their grant
-    /// at the earliest. O(live leases). `None` without one, and at level 0, which keeps no note of it.
+    /// The longest time without cursor progress, in milliseconds, among the shards under a live lease, counted from their grant
+    /// at the earliest. O(live leases). `None` without one, and at level 0, which does not record it.
     pub fn longest_standing(&self) -> Option<u64> {
         let now = self.data.clock;
         let runs = self.data.tenants.values().flat_map(|tenant| tenant.runs.values());
@@ -194,7 +194,7 @@ impl State {
         Ok(answer)
     }
 
-    /// A tenant that gets a run. A new one starts where no fence of a forgotten one comes again.
+    /// Finds or creates a tenant. A new one starts above the fences of all forgotten tenants.
     fn tenant_at_work(&mut self, name: &TenantId) -> &mut Tenant {
         let Data { tenants, idle, floor, .. } = &mut self.data;
         let tenant = tenants.entry(name.clone()).or_insert_with(|| Tenant { floor: *floor, ..Tenant::default() });
@@ -204,7 +204,7 @@ impl State {
         tenant
     }
 
-    /// A tenant has no runs any more. The one that has had none for longest is forgotten, except that nobody gets a fence again.
+    /// Marks a tenant as idle. The tenant that has been idle longest is forgotten, except for its fence floor.
     fn rest(&mut self, name: &TenantId) {
         let Data { tenants, idle, floor, .. } = &mut self.data;
         idle.push_back(name.clone());

@@ -57,7 +57,7 @@ pub struct Peer {
 /// What the driver tells the node.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Nothing but that time has passed: due when [`super::Node::deadline`] is reached.
+    /// Only time has passed. Due when [`super::Node::deadline`] is reached.
     Tick,
     /// A message, from whom the transport says it came.
     Packet {
@@ -66,7 +66,7 @@ pub enum Input {
         /// What it said.
         message: Message,
     },
-    /// A value to tell all nodes, in the place of the key's last one.
+    /// Publish a value, replacing the key's previous one.
     Publish {
         /// 1 to 64 bytes. Those of the product are in [`super::facts`].
         key: String,
@@ -79,7 +79,7 @@ pub enum Input {
         /// All of them; this one among them does no harm.
         peers: Vec<Peer>,
     },
-    /// Say farewell to the others. [`Event::Departed`] follows.
+    /// Announce this node's departure. [`Event::Departed`] follows.
     Leave,
 }
 

@@ -10,7 +10,7 @@ use crate::gossip::membership::NodeId;
 pub const ROLE: &str = "role";
 /// The name by which operators call it.
 pub const NAME: &str = "name";
-/// Whom it takes for the leader, and in which term: a [`LeaderHint`]; empty while it knows none.
+/// The leader and term that it knows: a [`LeaderHint`]; empty while it knows none.
 pub const LEADER: &str = "leader";
 /// The last log index that it applied, a decimal number.
 pub const APPLIED: &str = "applied";
@@ -21,7 +21,7 @@ pub const ACTIVE_SHARDS: &str = "active-shards";
 /// How many of them have a live lease, on the lease clock as of its last applied entry, a decimal number.
 pub const LIVE_LEASES: &str = "live-leases";
 
-/// Whom a node takes for the leader. One value, so that term and leader never come from two updates.
+/// The leader that a node knows. One value, so that term and leader never come from two updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaderHint {
     /// The term of consensus; the hint with the greatest is the best.

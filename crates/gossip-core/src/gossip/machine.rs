@@ -15,7 +15,7 @@ use crate::time::Time;
 
 /// One node's part in the gossip of its cluster.
 ///
-/// The contract: hand in one [`Input`] with the time, then take every [`Output`] until there is none; call again no later than
+/// The contract: pass one [`Input`] with the current time, then take every [`Output`] until there is none; call again no later than
 /// [`Node::deadline`]. A call that comes more than a probe timeout late counts as a stall of this process.
 #[derive(Debug)]
 pub struct Node {
@@ -61,7 +61,7 @@ impl Node {
         })
     }
 
-    /// Takes one input. An error names what was out of bounds; then nothing of the input was taken.
+    /// Handles one input. If it exceeds a limit, it is ignored and the error says which.
     pub fn handle(&mut self, now: Time, input: Input) -> Result<(), Invalid> {
         let now = now.max(self.now);
         self.notice_stall(now);
@@ -119,7 +119,7 @@ impl Node {
         &self.facts
     }
 
-    /// A process that was stopped, or starved of CPU, must not take its own silence for that of others.
+    /// A process that was stopped, or starved of CPU, must not suspect its peers because of its own pause.
     fn notice_stall(&mut self, now: Time) {
         let late = now - self.deadline();
         if late > self.config.membership.probe_timeout {
@@ -185,7 +185,7 @@ impl Node {
         self.outputs.push_back(Output::Event(event));
     }
 
-    /// Turns what the failure detector wants into outputs.
+    /// Turns the failure detector's effects into outputs.
     fn collect(&mut self) {
         while let Some(effect) = self.membership.poll() {
             let event = match effect {

@@ -1,4 +1,4 @@
-//! What nodes send each other, and its form on the wire.
+//! Gossip messages and their encoding.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, NodeId, ProbeMe
 /// The longest message, in bytes.
 pub const MAX_MESSAGE: usize = 4 * 1024 * 1024;
 
-/// The highest incarnation, and the highest number of a fact, that is believed of anybody. A node begins at its wall clock's
+/// The highest incarnation, and the highest number of a fact, that is accepted. A node begins at its wall clock's
 /// milliseconds times 2^12 and rises by less than 2^13 at once, so that none comes near; what claims more is corrupt. Believed,
 /// 2^64 - 1 could never be refuted; and 2^63 - 1, which a bug makes as easily, is far enough below this for a refutation to be believed.
 pub const MAX_INCARNATION: u64 = u64::MAX / 4 * 3;
@@ -29,7 +29,7 @@ pub enum Body {
     Probe(ProbeMessage),
     /// Opens a comparison: all that the sender knows of.
     Digest(Vec<Entry>),
-    /// Answers a [`Body::Digest`]: what its sender lacked, and what the answering node lacks. The claims ride along.
+    /// Answers a [`Body::Digest`]: what its sender lacked, and what the answering node lacks. Claims are piggybacked.
     Answer {
         /// Facts that the other lacked.
         deltas: Vec<Delta>,
@@ -74,7 +74,7 @@ impl Message {
         postcard::to_stdvec(self).expect("a message has no part that postcard cannot write")
     }
 
-    /// Reads the bytes of another node's message and holds it to its bounds.
+    /// Decodes and validates a peer's message.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         if bytes.len() > MAX_MESSAGE {
             return Err(DecodeError::TooLong(bytes.len()));

@@ -29,7 +29,7 @@ impl Node {
         if let Some(peer) = self.membership.pick() {
             self.open_sync(peer);
         }
-        // Two sides that hold each other dead would never speak again. So now and then one tries (as Serf's reconnect does),
+        // Two sides that consider each other dead would never reconnect. So one occasionally tries (as Serf's reconnect does),
         // the more often the more are lost.
         let lost = self.lost();
         if !lost.is_empty() && self.random.random_range(0..self.membership.live()) < lost.len() {
@@ -55,7 +55,7 @@ impl Node {
     pub(super) fn open_sync(&mut self, peer: NodeId) {
         let mut digest = vec![self.entry(self.config.id)];
         digest.extend(self.membership.members().keys().map(|id| self.entry(*id)));
-        // Who does not know this node must learn where to send the answer.
+        // A peer that does not know this node needs its address for the response.
         let introduction = if self.membership.members().contains_key(&peer) { None } else { self.own_claim() };
         self.send(peer, Body::Digest(digest), introduction.into_iter().collect());
     }
@@ -126,10 +126,10 @@ impl Node {
         }
     }
 
-    /// The deltas for what is lacked, as far as one message takes them.
+    /// The missing deltas, as many as fit into one message.
     fn deltas(&mut self, mut lacked: Vec<(NodeId, Version)>) -> Vec<Delta> {
         if lacked.len() > 1 {
-            // From another place each time, so that a bound never starves the same owners.
+            // Start at another owner each time, so that the size limit never starves the same ones.
             let start = self.random.random_range(0..lacked.len());
             lacked.rotate_left(start);
         }

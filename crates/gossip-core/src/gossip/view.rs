@@ -24,7 +24,7 @@ pub struct MemberView {
 }
 
 impl View {
-    /// The leader of the greatest term, `least_term` or later, that any node names which is not dead or gone. Who is suspected
+    /// The leader of the greatest term, `least_term` or later, that any node names which is not dead or gone. A suspected node
     /// is not taken for a leader: a dead one is suspected long before it is known for dead. A hint: only the leader knows.
     pub fn leader(&self, least_term: u64) -> Option<LeaderHint> {
         let live = self.members.values().filter(|member| member.standing.status.is_live());

@@ -1,4 +1,4 @@
-//! The books: what is on the disk, which records a write changes, and what a start finds.
+//! Translates writes into changes of records, and records into the state at startup.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -7,7 +7,7 @@ use raft::eraftpb::Entry;
 
 use super::chunks::{Chunks, ENTRIES, position};
 use super::forms::{HardStateRecord, SnapshotHead};
-use super::{Change, Changes, Damaged, PIECE, Values, open, open_bytes, seal, seal_bytes};
+use super::{Change, Changes, Damaged, Values, open, open_bytes, seal, seal_bytes};
 use crate::consensus::{Persist, Recovered, SnapshotRecord};
 use crate::mutants::{Mutant, Planted};
 
@@ -63,16 +63,15 @@ pub fn read_part<V: Values>(
     Ok(())
 }
 
-/// What is on one node's disk, without the contents.
-#[derive(Debug, Default)]
+/// An index of the records on one node's disk. The store itself writes each [`part`] of a snapshot. The parts must be durable before the
+/// snapshot is put, and must stay until the next one is.
+#[derive(Debug)]
 pub struct Book {
     chunks: Chunks,
-    /// Index and parts.
-    snapshot: Option<(u64, u32)>,
-    /// Entries up to here may go.
+    /// Entries up to this index may be removed.
     compact_to: u64,
-    /// The size of the parts, if the store writes them itself.
-    without_parts: Option<usize>,
+    /// The size of a part of a snapshot that is not `stored` yet.
+    part_size: usize,
 }
 
 impl Book {
@@ -80,16 +79,14 @@ impl Book {
     ///
     /// # Errors
     /// A record is damaged or missing, or the database failed. The node must not start.
-    pub fn recover<V: Values>(values: &V, planted: Planted) -> Result<(Recovered, Book), V::Error> {
+    pub fn recover<V: Values>(values: &V, part_size: usize, planted: Planted) -> Result<(Recovered, Book), V::Error> {
         let mut recovered = Recovered::default();
-        let mut snapshot = None;
         if let Some(value) = values.get(HARD_STATE)? {
             recovered.hard_state = open::<HardStateRecord>(HARD_STATE, value.as_ref(), planted)?.into();
         }
         if let Some(value) = values.get(SNAPSHOT)? {
             let head: SnapshotHead = open(SNAPSHOT, value.as_ref(), planted)?;
             recovered.snapshot = Some(read_snapshot(values, &head, planted)?);
-            snapshot = Some((head.index, head.parts));
         }
         let (chunks, entries) = Chunks::read(values, planted)?;
         let start = recovered.snapshot.as_ref().map_or(1, |s| s.index + 1);
@@ -98,13 +95,7 @@ impl Book {
             return Err(Damaged(format!("entry {start} is missing")).into());
         }
         recovered.entries = entries;
-        Ok((recovered, Book { chunks, snapshot, ..Book::default() }))
-    }
-
-    /// For a store that writes each [`part`] of a snapshot itself. They must be durable before the snapshot is put, and stay until the next one is.
-    #[must_use]
-    pub fn without_parts(self, size: usize) -> Self {
-        Book { without_parts: Some(size), ..self }
+        Ok((recovered, Book { chunks, compact_to: 0, part_size }))
     }
 
     /// Puts the founding snapshot into an empty database.
@@ -150,19 +141,12 @@ impl Book {
         Ok(changes)
     }
 
-    fn put_snapshot(&mut self, changes: &mut Changes, record: &SnapshotRecord) {
-        if self.without_parts.is_none() {
-            let (index, old) = self.snapshot.unwrap_or_default();
-            changes.extend((0..old).map(|part| Change { key: part_key(index, part), value: None }));
-            let parts = (0..).zip(record.data.chunks(PIECE)).map(|(number, bytes)| part(record.index, number, bytes));
-            changes.extend(parts.map(|(key, value)| Change { key, value: Some(value) }));
-        }
-        let parts = record.data.len().div_ceil(self.without_parts.unwrap_or(PIECE));
+    fn put_snapshot(&self, changes: &mut Changes, record: &SnapshotRecord) {
+        let parts = record.data.len().div_ceil(self.part_size);
         let parts = u32::try_from(parts).expect("a snapshot of less than 16 TiB");
         let parts = record.stored.map_or(parts, |stored| stored.parts);
         let head = SnapshotHead::new(record.index, record.term, parts, &record.conf_state);
         changes.push(Change { key: SNAPSHOT.to_vec(), value: Some(seal(SNAPSHOT, &head)) });
-        self.snapshot = Some((record.index, parts));
     }
 }
 
@@ -191,6 +175,7 @@ mod tests {
     use raft::eraftpb::HardState;
 
     use super::*;
+    use crate::record::PIECE;
 
     /// A database in memory.
     #[derive(Default)]
@@ -227,19 +212,32 @@ mod tests {
         SnapshotRecord { index, term: 1, conf_state: Default::default(), data: vec![7; PIECE + 3].into(), stored: None }
     }
 
+    fn founded() -> (Memory, Book) {
+        let mut memory = Memory::default();
+        let (_, mut book) = Book::recover(&memory, PIECE, Planted::NONE).unwrap();
+        write_parts(&mut memory, &snapshot(1));
+        memory.apply(book.found(&snapshot(1)));
+        (memory, book)
+    }
+
+    fn write_parts(memory: &mut Memory, record: &SnapshotRecord) {
+        memory.0.retain(|key, _| !is_part(key));
+        memory.0.extend((0..).zip(record.data.chunks(PIECE)).map(|(number, bytes)| part(record.index, number, bytes)));
+    }
+
     fn write(memory: &mut Memory, book: &mut Book, writes: &[Persist]) {
+        writes.iter().flat_map(|write| &write.snapshot).for_each(|record| write_parts(memory, record));
         let changes = book.put(memory, writes).unwrap();
         memory.apply(changes);
     }
 
     fn read(memory: &Memory) -> Recovered {
-        Book::recover(memory, Planted::NONE).unwrap().0
+        Book::recover(memory, PIECE, Planted::NONE).unwrap().0
     }
 
     #[test]
     fn what_is_replaced_cut_off_and_compacted_comes_back_as_it_was_meant() {
-        let (mut memory, mut book) = (Memory::default(), Book::default());
-        memory.apply(book.found(&snapshot(1)));
+        let (mut memory, mut book) = founded();
         write(&mut memory, &mut book, &[Persist { entries: entries(2..=5, 1), ..Persist::default() }]);
         let state = HardState { term: 3, vote: 2, commit: 4, ..HardState::default() };
         let replaced = Persist { entries: entries(4..=8, 3), hard_state: Some(state.clone()), ..Persist::default() };
@@ -262,8 +260,7 @@ mod tests {
 
     #[test]
     fn a_missing_record_is_damage() {
-        let (mut memory, mut book) = (Memory::default(), Book::default());
-        memory.apply(book.found(&snapshot(1)));
+        let (mut memory, mut book) = founded();
         for index in 2..=4 {
             write(&mut memory, &mut book, &[Persist { entries: entries(index..=index, 1), ..Persist::default() }]);
         }
@@ -271,7 +268,7 @@ mod tests {
         let gone = |key: &Vec<u8>| {
             let mut memory = Memory(memory.0.clone());
             memory.0.remove(key);
-            Book::recover(&memory, Planted::NONE).is_err()
+            Book::recover(&memory, PIECE, Planted::NONE).is_err()
         };
         let noticed: Vec<bool> = keys.iter().map(gone).collect();
         // Three entries, two parts, the head. The newest entry is missed by who knows that it was there: the store's witness.

@@ -54,7 +54,7 @@ impl Chunks {
         Ok((chunks, entries))
     }
 
-    /// Appends `entries`; whatever stood at and after the first one's index goes.
+    /// Appends `entries`, replacing all from the first one's index on.
     pub(super) fn append<V: Values>(
         &mut self,
         changes: &mut Changes,
@@ -147,7 +147,7 @@ pub(super) struct ChunkReader {
 }
 
 impl ChunkReader {
-    /// Takes the next piece; answers with the chunk once it is whole: its entries and the number of its pieces.
+    /// Takes the next piece. Returns the chunk once it is complete: its entries and the number of its pieces.
     pub(super) fn take(
         &mut self,
         key: &[u8],

@@ -1,7 +1,6 @@
 //! What a node keeps on its disk, as keys and values: the records, their checksums, and what is made of them at a start.
 //!
-//! Sans-IO, so that the service's store and the simulator's disk run the same code: a store puts the [`Changes`] of a [`Book`] into
-//! its database as one atomic batch, and at a start lets [`Book::recover`] read all of it.
+//! A store writes the [`Changes`] of a [`Book`] as one atomic batch, and at startup lets [`Book::recover`] read everything.
 //!
 //! A value is a CRC-32 over key and payload, little endian, then the payload in `postcard`. What does not match ends the process;
 //! it is never served.
@@ -28,7 +27,7 @@ pub const PIECE: usize = 16 * 1024;
 #[error("{0}")]
 pub struct Damaged(pub String);
 
-/// One key's new value; `None`: it goes.
+/// A key's new value. `None` removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The key.

@@ -5,6 +5,7 @@
 
 pub mod convert;
 pub mod faults;
+pub mod fs;
 pub mod history;
 pub mod invariants;
 pub mod reach;

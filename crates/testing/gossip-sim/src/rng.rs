@@ -37,6 +37,8 @@ pub enum Subject {
     Delays,
     /// Which of the delay faults exist in a swarm run.
     SwarmDelays,
+    /// The sizes that a node's storage uses.
+    Sizes(u32),
 }
 
 impl Subject {
@@ -59,6 +61,7 @@ impl Subject {
             Subject::Triggered => (15, 0, 0),
             Subject::Delays => (16, 0, 0),
             Subject::SwarmDelays => (17, 0, 0),
+            Subject::Sizes(n) => (18, n, 0),
         };
         mix(mix((u64::from(a) << 32) | u64::from(b)).wrapping_add(kind))
     }

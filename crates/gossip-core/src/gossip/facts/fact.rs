@@ -11,10 +11,10 @@ pub const MAX_VALUE: usize = 1024;
 /// The most keys of one node.
 pub const MAX_KEYS: usize = 64;
 
-/// Orders all that one owner ever published, and how much of it a node has.
+/// Orders an owner's facts, and says how many of them a node has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// The owner's incarnation when this life of it began. Facts of an earlier life end with it.
+    /// The owner's incarnation when its process started. It invalidates the facts of earlier processes.
     pub incarnation: u64,
     /// Counts what the owner published in this life, from 1.
     pub counter: u64,
@@ -44,7 +44,7 @@ pub struct Delta {
     pub facts: Vec<Fact>,
 }
 
-/// Something that breaks a bound. Nothing of it was taken.
+/// An input exceeds a limit, and was ignored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct Invalid {
@@ -72,7 +72,7 @@ pub(super) fn check(key: &str, value: &str) -> Result<(), Invalid> {
 }
 
 impl Delta {
-    /// Holds a delta of another node to the bounds and the order of its facts.
+    /// Validates the size and order of a peer's delta.
     pub fn check(&self) -> Result<(), Invalid> {
         if self.facts.len() > MAX_KEYS {
             return Err(Invalid::new("facts", "must be at most 64"));

@@ -34,7 +34,7 @@ impl Facts {
         Facts { me, owners: BTreeMap::from([(me, own)]), planted }
     }
 
-    /// Publishes a value in the place of the key's last one. False if it is the same: nothing changes then.
+    /// Sets a key's value. Returns `false` if it is unchanged.
     pub fn publish(&mut self, key: &str, value: &str) -> Result<bool, Invalid> {
         check(key, value)?;
         let own = self.owners.entry(self.me).or_default();
@@ -66,7 +66,7 @@ impl Facts {
     /// Whether a node that has `theirs` of an owner's facts lacks some.
     pub fn has_more(&self, owner: NodeId, theirs: Version) -> bool {
         let ours = self.version(owner);
-        // The planted bug compares nothing, so that whoever speaks last is right.
+        // The planted bug skips the comparison, so the last message wins.
         ours > theirs || (!rules::newer_fact_wins(self.planted) && ours != theirs)
     }
 
@@ -125,7 +125,7 @@ impl Facts {
         changed
     }
 
-    /// Drops the facts of a node that is remembered no longer.
+    /// Drops the facts of a forgotten node.
     pub fn forget(&mut self, owner: NodeId) {
         if owner != self.me {
             self.owners.remove(&owner);

@@ -1,4 +1,4 @@
-//! Claims: which are believed, what follows, and how a node speaks for itself.
+//! Handles claims about nodes, and refutes claims about this node.
 
 use super::machine::{Effect, Membership};
 use super::member::{Claim, MAX_MEMBERS, Member, NodeId, Standing, Status};
@@ -12,7 +12,7 @@ impl Membership {
         if claim.node == self.id {
             return self.hear_of_self(from, claim);
         }
-        // Who is held dead may speak for himself alone. One that is cut off in one direction accuses everybody.
+        // A dead node's claims only count if they are about itself. A node that cannot receive suspects everyone.
         if claim.node != from && (self.is_not_heard(from) || (self.is_not_heard(claim.by) && claim.by != claim.node)) {
             return;
         }
@@ -30,7 +30,7 @@ impl Membership {
         }
     }
 
-    /// The word of the node itself, or of others when the node would not contradict: taken as it is.
+    /// Accepts a claim from the node itself, or one that it would not refute.
     fn take(&mut self, now: Time, claim: &Claim) {
         self.set(now, claim.node, claim.standing);
         if let Some(member) = self.members.get_mut(&claim.node).filter(|_| !claim.address.is_empty()) {
@@ -40,7 +40,7 @@ impl Membership {
     }
 
     fn hear_of_unknown(&mut self, now: Time, claim: &Claim) {
-        // The death of a stranger is no news. Taking it up would keep every dead node in memory for ever, as each node
+        // Ignore the death of an unknown node. Recording it would keep every dead node in memory for ever, as each node
         // that forgot would learn it again from one that has not yet.
         if !claim.standing.status.is_live() || claim.address.is_empty() || self.members.len() >= MAX_MEMBERS {
             return;
@@ -74,8 +74,8 @@ impl Membership {
         }
     }
 
-    /// A death is believed by none that has not suspected for the shortest time itself: it counts as every confirmation.
-    /// So a node that woke up, or was cut off, cannot bury the others with what it concluded in its darkness.
+    /// A reported death counts as a fully confirmed suspicion, so the minimum timeout still applies.
+    /// So a node that was paused or partitioned cannot declare healthy peers dead.
     fn hear_death(&mut self, now: Time, claim: &Claim, held: Standing) {
         if !rules::doubts_reported_death(self.planted) && claim.standing > held {
             return self.take(now, claim);
@@ -141,7 +141,7 @@ impl Membership {
             && self.members.get(&node).is_some_and(|member| !member.standing.status.is_live())
     }
 
-    /// Speaks up when others hold more of this node than it said: refutes, or raises itself above an earlier life.
+    /// Refutes a claim about this node, or raises its incarnation above that of an earlier process.
     fn hear_of_self(&mut self, from: NodeId, claim: &Claim) {
         let held =
             Standing { incarnation: self.incarnation, status: if self.leaving { Status::Left } else { Status::Alive } };
@@ -153,7 +153,7 @@ impl Membership {
             self.effects.push_back(Effect::Changed { node: self.id, status: Status::Left });
             return self.announce();
         }
-        // Accused although it lives: it may be slow (Lifeguard, section IV.A). The word of the dead proves nothing.
+        // A false suspicion suggests that this node is slow (Lifeguard, section IV.A), unless it comes from a dead node.
         if matches!(claim.standing.status, Status::Suspect | Status::Dead)
             && !self.is_not_heard(from)
             && !self.is_not_heard(claim.by)

@@ -19,7 +19,7 @@ pub struct Config {
     pub suspicion_confirmations: usize,
     /// The worst local health: intervals and timeouts grow at most to `max_health + 1` times their length.
     pub max_health: u32,
-    /// How often news is sent on for its own sake, beside riding on probes.
+    /// The interval of dedicated gossip messages, in addition to piggybacking on probes.
     pub news_interval: Duration,
     /// To how many nodes each time.
     pub news_fanout: usize,
@@ -27,12 +27,12 @@ pub struct Config {
     pub retransmit: u32,
     /// The most claims that ride on one message.
     pub piggyback: usize,
-    /// How long a dead or departed node is remembered, so that old news does not raise it.
+    /// How long a dead or departed node is remembered, so that old claims do not bring it back.
     pub memory: Duration,
 }
 
 impl Config {
-    /// How long an asker at its worst local health waits for its helpers. A helper does not know the asker's health.
+    /// How long a prober with the worst local health waits for its helpers, which do not know its health.
     pub(super) fn longest_wait_for_helpers(&self) -> Duration {
         self.probe_interval.saturating_sub(self.probe_timeout).saturating_mul(self.max_health + 1)
     }

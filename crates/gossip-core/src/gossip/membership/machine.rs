@@ -1,4 +1,4 @@
-//! The failure detector: its state, its timers and what it wants done.
+//! The failure detector's state, timers and effects.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::gossip::rules;
 use crate::mutants::Planted;
 use crate::time::Time;
 
-/// What the failure detectors of two nodes say to each other. Claims ride along, see [`Effect::Send`].
+/// A message between failure detectors. Claims are piggybacked, see [`Effect::Send`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeMessage {
     /// Asks for an [`ProbeMessage::Ack`] with the same number.
@@ -27,7 +27,7 @@ pub enum ProbeMessage {
         /// Numbers the probes of the sender.
         seq: u32,
     },
-    /// I am here. Also the answer to [`ProbeMessage::PingReq`] when its target answered.
+    /// The response to a ping. Also the response to [`ProbeMessage::PingReq`] when its target answered.
     Ack {
         /// Of the ping or request that is answered.
         seq: u32,
@@ -39,7 +39,7 @@ pub enum ProbeMessage {
         /// Whom to ping.
         target: NodeId,
     },
-    /// I am here and heard the request, but its target has not answered me yet.
+    /// The helper has received the request, but the target has not responded yet.
     Nack {
         /// Of the request that is answered.
         seq: u32,
@@ -69,7 +69,7 @@ pub enum Effect {
     },
     /// A dead or departed node is remembered no longer.
     Forgotten(NodeId),
-    /// This node's farewell has been sent as often as news is.
+    /// This node's departure has been fully disseminated.
     Departed,
 }
 
@@ -206,7 +206,7 @@ impl Membership {
         self.effects.pop_front()
     }
 
-    /// This process did nothing for `by`: what it waited for may lie unread in front of it. Accuses nobody of the silence.
+    /// Extends all timeouts after a pause of `by`, because the responses may be waiting unread.
     pub fn stalled(&mut self, now: Time, by: Duration) {
         if !rules::detects_stalls(self.planted) {
             return;
@@ -221,7 +221,7 @@ impl Membership {
         }
     }
 
-    /// Says farewell to all. [`Effect::Departed`] tells when it has been said often enough to be known.
+    /// Announces this node's departure. [`Effect::Departed`] follows when that has been disseminated.
     pub fn leave(&mut self, now: Time) {
         if self.leaving {
             return;
@@ -251,7 +251,7 @@ impl Membership {
         self.incarnation
     }
 
-    /// How a node stands, this one included; `None` for one that is not known.
+    /// The state of any node, including this one. `None` if it is unknown.
     pub fn standing(&self, node: NodeId) -> Option<Standing> {
         if node == self.id {
             let status = if self.leaving { Status::Left } else { Status::Alive };
@@ -284,12 +284,12 @@ impl Membership {
         self.ring.len() + 1
     }
 
-    /// How much this node distrusts itself: 0 is healthy, [`Config::max_health`] the worst.
+    /// The local health score: 0 is healthy, [`Config::max_health`] the worst.
     pub fn health(&self) -> u32 {
         self.health.score()
     }
 
-    /// Claims that ride on the next message to a node: what it must know about itself, then news.
+    /// The claims to piggyback on the next message to a node: first those about itself, then recent updates.
     pub fn ride(&mut self, to: NodeId) -> Vec<Claim> {
         let mut claims = Vec::new();
         // The "buddy system" of Lifeguard (section IV.C): a suspect learns of it from the very next message.

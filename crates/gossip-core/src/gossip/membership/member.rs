@@ -10,7 +10,7 @@ pub const MAX_ADDRESS: usize = 255;
 /// The most other nodes one node keeps; claims about more are not taken.
 pub const MAX_MEMBERS: usize = 4096;
 
-/// How a node stands. At one incarnation the later word of this list wins.
+/// A node's status. At the same incarnation, a later variant overrides an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
     /// It answers, or nobody has said otherwise.
@@ -30,7 +30,7 @@ impl Status {
     }
 }
 
-/// How a node stands at which of its incarnations: what is compared. Standings form a total order and every node keeps the
+/// A node's status and incarnation. Standings form a total order and every node keeps the
 /// greatest it heard of, so that all end with the same one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Standing {
@@ -40,14 +40,14 @@ pub struct Standing {
     pub status: Status,
 }
 
-/// One node's word about a node: the unit of dissemination.
+/// One node's claim about a node: the unit of dissemination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// Whom it is about.
     pub node: NodeId,
     /// What it says.
     pub standing: Standing,
-    /// Who said it first. Different accusers confirm a suspicion; the same one again does not.
+    /// The node that made the claim. Only distinct accusers confirm a suspicion.
     pub by: NodeId,
     /// Where the node is reached; empty when the claim does not say.
     pub address: String,
@@ -60,6 +60,6 @@ pub struct Member {
     pub address: String,
     /// How it stands.
     pub standing: Standing,
-    /// Since when its status is what it is, on the clock of the node that holds this.
+    /// The local time of the last status change.
     pub since: Time,
 }

@@ -1,4 +1,4 @@
-//! Claims on their way: each rides on a bounded number of messages.
+//! The dissemination queue. Each claim is piggybacked on a bounded number of messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) struct News {
 }
 
 impl News {
-    /// Whether there is something to tell a node: nobody is told about himself.
+    /// Whether there is a claim to send to a node, other than about itself.
     pub(super) fn is_for(&self, node: NodeId) -> bool {
         self.claims.len() > usize::from(self.holds(node))
     }
@@ -27,7 +27,7 @@ impl News {
         self.claims.contains_key(&node)
     }
 
-    /// Takes up a claim in the place of what was said of that node before.
+    /// Queues a claim, replacing any earlier one about the same node.
     pub(super) fn push(&mut self, claim: Claim) {
         self.drop(claim.node);
         self.order.insert((0, claim.node));

@@ -14,7 +14,7 @@ pub(super) struct Probe {
     ask_at: Option<Time>,
     /// When the target is suspected.
     ends: Time,
-    /// Who was asked. The ack of each counts until the end, also after its nack.
+    /// The helpers. An ack from any of them counts, even after its nack.
     asked: Vec<NodeId>,
     /// Who of them has sent neither ack nor nack.
     silent: Vec<NodeId>,

@@ -13,7 +13,7 @@ struct Relay {
     seq: u32,
     asker: NodeId,
     asker_seq: u32,
-    /// When the asker is told that nothing came yet; `None` once it was.
+    /// When to send the nack. `None` once it was sent.
     nack_at: Option<Time>,
     ends: Time,
 }
@@ -39,7 +39,7 @@ impl Membership {
             seq,
             asker,
             asker_seq,
-            // Before the asker's own time is up (Lifeguard, section IV.A: at 80 % of the timeout).
+            // Before the prober times out (Lifeguard, section IV.A: at 80 % of the timeout).
             nack_at: Some(now + self.config.probe_timeout.mul_f64(0.8)),
             ends: now + self.config.longest_wait_for_helpers(),
         });

@@ -29,7 +29,7 @@ pub(super) struct Suspicion {
     nodes: usize,
     first: NodeId,
     confirmed_by: BTreeSet<NodeId>,
-    /// Somebody holds the node dead: as good as every confirmation.
+    /// A peer has reported the node as dead, which counts as all confirmations.
     condemned: bool,
     deadline: Time,
 }
@@ -73,13 +73,13 @@ impl Suspicion {
         counts
     }
 
-    /// Takes another's finding that the node is dead: what is left is the shortest time.
+    /// Handles a report that the node is dead: the minimum timeout applies.
     pub(super) fn condemn(&mut self, config: &Config) {
         self.condemned = true;
         self.deadline = self.started + suspicion_timeout(config, self.nodes, usize::MAX);
     }
 
-    /// Gives back time in which this node itself could not hear.
+    /// Extends the timeout by the time for which this node was paused.
     pub(super) fn delay(&mut self, by: Duration) {
         self.started = self.started + by;
         self.deadline = self.deadline + by;

@@ -55,7 +55,7 @@ faults! {
     TornTail = "torn-tail",
     /// A crash keeps an unsynced write and loses an earlier one.
     ReorderedTail = "reordered-tail",
-    /// A bit of a synced record flips: the node must never serve again.
+    /// A file is corrupted: if that affects live data, the node must never serve again.
     FlippedBit = "flipped-bit",
     /// All processes are killed at once, and a node's disk is set back to an older copy: the others must not take it.
     SetBackDisk = "set-back-disk",
@@ -94,6 +94,9 @@ faults! {
 impl Fault {
     /// These kinds have their own random streams. Omitting them leaves all other draws of a seed unchanged.
     pub const DELAYS: [Fault; 3] = [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog];
+
+    /// What a power loss may do to unsynced data.
+    pub const POWER_LOSS: [Fault; 3] = [Fault::LostTail, Fault::TornTail, Fault::ReorderedTail];
 }
 
 /// A set of kinds.

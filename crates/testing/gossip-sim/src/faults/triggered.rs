@@ -34,16 +34,17 @@ pub enum Trigger {
 }
 
 impl Trigger {
-    const ALL: [Trigger; 9] = [
-        Trigger::ReadRequest,
-        Trigger::ReadResponse,
-        Trigger::VoteRequest,
-        Trigger::VoteGranted,
-        Trigger::Append,
-        Trigger::AppendRejected,
-        Trigger::MembershipChange,
-        Trigger::Snapshot,
-        Trigger::LeaderTransfer,
+    /// Each trigger and its weight. Reads get the most, because the log does not protect them.
+    const WEIGHTS: [(Trigger, u32); 9] = [
+        (Trigger::ReadRequest, 35),
+        (Trigger::ReadResponse, 5),
+        (Trigger::VoteRequest, 10),
+        (Trigger::VoteGranted, 15),
+        (Trigger::Append, 10),
+        (Trigger::AppendRejected, 5),
+        (Trigger::MembershipChange, 8),
+        (Trigger::Snapshot, 7),
+        (Trigger::LeaderTransfer, 5),
     ];
 
     /// The trigger that this message is, if any.
@@ -130,9 +131,8 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
         return schedule;
     }
     // A seed concentrates on a few triggers.
-    let mut triggers = Trigger::ALL;
-    rng.shuffle(&mut triggers);
-    let triggers = &triggers[..=rng.index(3)];
+    let weights = Trigger::WEIGHTS.map(|(_, weight)| weight);
+    let triggers: Vec<Trigger> = (0..=rng.index(3)).map(|_| Trigger::WEIGHTS[rng.weighted(&weights)].0).collect();
     let mut at = rng.within(0, 1_000 * MILLI);
     while at < options.storm {
         let trigger = triggers[rng.index(triggers.len())];
@@ -141,7 +141,12 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
                 // A hold should catch the response to the trigger. A process should also have time to handle the trigger first.
                 let at_once = if fault == Fault::HoldLink { 800_000 } else { 250_000 };
                 let delay = if rng.chance(at_once) { 0 } else { duration(&mut rng, MILLI, 8) };
-                let lasts = duration(&mut rng, 50 * MILLI, 5);
+                // Most pauses should outlast an election and a client's timeout.
+                let lasts = if effect == Effect::Pause {
+                    duration(&mut rng, 300 * MILLI, 3)
+                } else {
+                    duration(&mut rng, 50 * MILLI, 5)
+                };
                 if rng.chance(ppm) && options.faults.has(fault) {
                     let action = Action::Triggered(Triggered { trigger, delay, end, effect });
                     schedule.push(Planned { at, lasts, fault, action });

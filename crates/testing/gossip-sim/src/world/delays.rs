@@ -17,6 +17,9 @@ use crate::rng::{Rng, Subject};
 /// For this long before a paused node resumes, workers prefer it for their reads.
 const BEFORE_RESUME: Nanos = 150 * MILLI;
 
+/// The number of recent messages whose duplicates may arrive when a node resumes.
+const LATE_DUPLICATES: usize = 128;
+
 /// Sender and receiver.
 type Link = (usize, usize);
 
@@ -136,15 +139,38 @@ impl World {
         }
     }
 
+    /// Remembers a message that a running node is about to handle.
+    pub(super) fn keep_copy(&mut self, place: usize, message: &Message) {
+        let duplicates = self.options.faults.has(Fault::Duplicate) && self.options.faults.has(Fault::ResumeBacklog);
+        if let Some(process) =
+            self.machines[place].process.as_mut().filter(|process| duplicates && process.stopped.is_none())
+        {
+            if process.received.len() == LATE_DUPLICATES {
+                process.received.pop_front();
+            }
+            process.received.push_back(message.clone());
+        }
+    }
+
     /// Splits the backlog of a paused process into the batches in which it is handled. A real process reads its connections in any order.
-    pub(super) fn backlog_batches(&mut self, backlog: Vec<Input<Watched>>) -> Vec<Vec<Input<Watched>>> {
+    /// One more batch may hold late duplicates of the messages from before the pause.
+    pub(super) fn backlog_batches(&mut self, place: usize, backlog: Vec<Input<Watched>>) -> Vec<Vec<Input<Watched>>> {
         if !self.options.faults.has(Fault::ResumeBacklog) || self.delays.rng.chance(250_000) {
             return vec![backlog];
         }
         let mut by_source: BTreeMap<Source, Vec<_>> = BTreeMap::new();
         backlog.into_iter().for_each(|input| by_source.entry(Source::of(&input)).or_default().push(input));
+        let requests = by_source.remove(&Source::Clients);
         let mut batches: Vec<_> = by_source.into_values().collect();
+        if let Some(process) = &mut self.machines[place].process
+            && self.delays.rng.chance(700_000)
+        {
+            batches.push(process.received.drain(..).map(|message| Input::Message(Box::new(message))).collect());
+        }
         self.delays.rng.shuffle(&mut batches);
+        // Requests are most at risk before the node has learned what it missed.
+        let position = if self.delays.rng.chance(700_000) { 0 } else { self.delays.rng.index(batches.len() + 1) };
+        batches.splice(position..position, requests);
         if batches.len() > 1 {
             self.reach.fault(Fault::ResumeBacklog);
         }

@@ -1,62 +1,42 @@
-//! A node's disk: the service's own records ([`gossip_core::record`]) in a database that a crash may cut short.
+//! A node's disk: the service's own storage code on a simulated file system.
 //!
-//! It writes as the service's storage thread does: what was handed over while a sync was under way is one atomic batch, a write
-//! that nothing depends on waits for the next one, and a full disk refuses before anything is written. What was handed over and
-//! not written yet dies with the process.
+//! It is driven like the service's storage thread. Writes that arrive during a sync form the next batch. A batch is written when its sync
+//! ends, or partly when the process dies before that.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use gossip_core::consensus::{Persist, Recovered, SnapshotRecord};
+use gossip_core::consensus::{Persist, Recovered, SnapshotRecord, Ticket};
+use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
-use gossip_core::record::{Book, Damaged};
+use gossip_storage::{Backend, DataDir, Identity, IdentityFile, Opened, Sizes, StoreError, WriteQueue};
 
-use super::database::Database;
 use super::queue::Nanos;
 use crate::faults::options::{DiskOptions, Options};
 use crate::faults::{Fault, FaultSet};
+use crate::fs::{Failure, SimFs};
 use crate::reach::Reach;
 use crate::rng::{Rng, Subject};
 
-/// The disk cannot do what it must: the process has to end.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DiskError {
-    /// No space is left; nothing was written.
-    Full,
-    /// The sync failed. Any of the unsynced writes may be lost.
-    SyncFailed,
-    /// A record is not what was written.
-    Damaged(String),
-}
-
-impl From<Damaged> for DiskError {
-    fn from(Damaged(what): Damaged) -> Self {
-        DiskError::Damaged(what)
-    }
-}
-
-/// What becomes of the writes that were handed over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Begun {
-    /// There are none, or a sync is under way.
-    Nothing,
-    /// Nothing depends on them: up to this ticket they count as durable.
-    Free(u64),
-    /// A sync of them began and takes so long.
-    Sync(Nanos),
+/// The storage of a running process.
+#[derive(Debug)]
+struct Store {
+    disk: gossip_storage::Disk,
+    identity: Arc<IdentityFile>,
+    queue: WriteQueue,
+    /// The writes for the next batch.
+    waiting: Vec<Persist>,
+    /// The batch whose sync is in progress.
+    syncing: Vec<Persist>,
 }
 
 /// The disk of one machine.
 #[derive(Debug)]
 pub struct Disk {
-    database: Database,
-    book: Book,
-    /// Handed over and not written yet, in order.
-    queue: Vec<Persist>,
-    /// The newest ticket that the sync under way covers.
-    syncing: Option<u64>,
-    /// The newest ticket that was reported as needing no sync.
-    free: u64,
-    /// Index and term of each entry, as they will be once all is written.
+    fs: SimFs,
+    sizes: Sizes,
+    store: Option<Store>,
+    /// The index and term of each entry, as they will be when everything is written.
     terms: VecDeque<(u64, u64)>,
     damaged: bool,
     full: bool,
@@ -71,12 +51,13 @@ pub struct Disk {
 impl Disk {
     /// An empty disk of the machine in this place.
     pub fn new(options: &Options, place: usize, planted: Planted) -> Self {
+        let mut rng = Rng::stream(options.seed, Subject::Sizes(place as u32));
+        let sizes =
+            Sizes { segment: 256 << rng.below(8), preallocation: 32 << rng.below(6), part: 512 << rng.below(4) };
         Disk {
-            database: Database::default(),
-            book: Book::default(),
-            queue: Vec::new(),
-            syncing: None,
-            free: 0,
+            fs: SimFs::default(),
+            sizes,
+            store: None,
             terms: VecDeque::new(),
             damaged: false,
             full: false,
@@ -89,8 +70,32 @@ impl Disk {
         }
     }
 
-    /// Takes a write over.
-    pub fn write(&mut self, write: Persist) {
+    fn open(&self, fs: &SimFs) -> Result<Opened, StoreError> {
+        let dir = DataDir { backend: Arc::new(fs.clone()), path: "/data".into(), sizes: self.sizes };
+        let new = || Identity { life: 1, ..Identity::new("simulated".into(), "node".into(), 1, String::new()) };
+        let identity = gossip_storage::look(dir.clone())?.unwrap_or_else(new);
+        gossip_storage::Disk::open(dir, identity, self.planted)
+    }
+
+    /// Opens the store for a new process, and returns its contents.
+    ///
+    /// # Errors
+    /// The node refuses to start.
+    pub fn recover(&mut self) -> Result<Recovered, StoreError> {
+        let Opened { disk, card: identity, recovered } = self.open(&self.fs)?;
+        self.store =
+            Some(Store { disk, identity, queue: WriteQueue::default(), waiting: Vec::new(), syncing: Vec::new() });
+        self.terms = recovered.entries.iter().map(|entry| (entry.index, entry.term)).collect();
+        Ok(recovered)
+    }
+
+    /// Writes the first snapshot of a founder.
+    pub fn format(&mut self, snapshot: &SnapshotRecord) {
+        self.open(&self.fs).and_then(|mut opened| opened.disk.found(snapshot)).expect("a new disk has no faults");
+    }
+
+    /// Queues a write. Returns its ticket if it need not wait for the disk.
+    pub fn write(&mut self, write: Persist) -> Option<Ticket> {
         if write.snapshot.is_some() && !write.keeps_log {
             self.terms.clear();
         }
@@ -105,118 +110,102 @@ impl Disk {
                 self.terms.pop_front();
             }
         }
-        self.queue.push(write);
+        let store = self.store.as_mut().expect("only a running process writes");
+        store.queue.push(vec![write], |batch| store.waiting.extend(batch))
     }
 
-    /// The term of the last entry before `index` as the disk would read once all is written.
+    /// The term of the entry before `index`, as it will be when everything is written.
     pub fn term_before(&self, index: u64) -> Option<u64> {
         let previous = index.checked_sub(1)?;
         self.terms.iter().rev().find(|entry| entry.0 == previous).map(|entry| entry.1)
     }
 
-    /// Writes what was handed over, unless a sync is under way.
-    ///
-    /// # Errors
-    /// The disk is full; it is as it was.
-    pub fn begin(&mut self, reach: &mut Reach) -> Result<Begun, DiskError> {
-        let Some(newest) = self.queue.last().map(|write| write.ticket).filter(|_| self.syncing.is_none()) else {
-            return Ok(Begun::Nothing);
-        };
-        let sync = self.queue.iter().any(|write| write.must_sync);
-        let heavy = self.queue.iter().any(|write| write.snapshot.is_some());
-        if sync || heavy {
-            if self.full {
-                reach.fault(Fault::DiskFull);
-                return Err(DiskError::Full);
-            }
-            let changes = self.book.put(&self.database, &self.queue)?;
-            self.database.apply(changes);
-            self.queue.clear();
-        }
-        if !sync {
-            let already_reported = std::mem::replace(&mut self.free, newest) == newest;
-            return Ok(if already_reported { Begun::Nothing } else { Begun::Free(newest) });
-        }
-        self.syncing = Some(newest);
+    /// Starts the next batch, unless one is in progress. Returns how long it will take.
+    pub fn begin_sync(&mut self, reach: &mut Reach) -> Option<Nanos> {
+        let store = self.store.as_mut().filter(|store| store.syncing.is_empty() && !store.waiting.is_empty())?;
+        store.syncing = std::mem::take(&mut store.waiting);
         if self.slowness > 1 {
             reach.fault(Fault::SlowSync);
         }
-        Ok(Begun::Sync(self.rng.within(self.options.sync.0, self.options.sync.1) * self.slowness))
+        Some(self.rng.within(self.options.sync.0, self.options.sync.1) * self.slowness)
     }
 
-    /// The sync under way ends. Says the last ticket that is durable now.
+    /// Writes the batch in progress, for a cluster at `level`. Returns the last ticket that is done.
     ///
     /// # Errors
-    /// It failed.
-    pub fn end_sync(&mut self, reach: &mut Reach) -> Result<u64, DiskError> {
+    /// The process must end.
+    pub fn end_sync(&mut self, level: Level, reach: &mut Reach) -> Result<Ticket, StoreError> {
         if std::mem::take(&mut self.fail_next) {
             reach.fault(Fault::FailedSync);
-            return Err(DiskError::SyncFailed);
+            self.fs.fail_next_sync();
+        } else if self.full {
+            reach.fault(Fault::DiskFull);
+            // Another program may take the space between the node's check and its write.
+            match self.rng.below(4) {
+                0 => self.fs.set_full(true),
+                operations => self.fs.fail_after(operations - 1, Failure::NoSpace),
+            }
         }
-        self.database.sync();
-        Ok(self.syncing.take().unwrap_or(0))
+        // After an error the store must not be used again.
+        let mut store = self.store.take().expect("only a running process syncs");
+        let batch = std::mem::take(&mut store.syncing);
+        store.identity.set_level(level)?;
+        store.disk.write(&batch)?;
+        let done = store.queue.settle(Ticket(batch.last().map_or(0, |write| write.ticket)));
+        self.store = Some(store);
+        Ok(done)
     }
 
-    /// The process dies. Pending writes are lost, and unsynced ones may be.
+    /// The machine loses power, possibly in the middle of a batch.
     pub fn crash(&mut self, reach: &mut Reach) {
-        // The storage thread of the service may be faster than what its core does next.
-        if self.syncing.take().is_none()
-            && !self.full
-            && self.rng.chance(500_000)
-            && let Ok(changes) = self.book.put(&self.database, &self.queue)
-        {
-            self.database.apply(changes);
+        if let Some(mut store) = self.store.take() {
+            // The storage thread may be ahead of the core's thread.
+            let batch = if store.syncing.is_empty() { store.waiting } else { store.syncing };
+            if !batch.is_empty() {
+                let operations = if self.rng.chance(700_000) { self.rng.below(3) } else { self.rng.below(16) };
+                self.fs.fail_after(operations, Failure::Crash);
+                // It fails unless it needs fewer operations.
+                let _ = store.disk.write(&batch);
+            }
         }
-        self.free = 0;
-        self.queue.clear();
-        self.database.crash(&mut self.rng, self.faults, reach);
+        self.fs.lose_power(&mut self.rng, self.faults, reach);
+        // Without the cache, the folder is consistent again after a failed sync, so the operator may remove the marker.
+        if self.fs.remove("/data/failed".as_ref()).is_ok() {
+            self.fs.sync_dir("/data".as_ref()).expect("no failure is planned");
+        }
     }
 
-    /// What a starting process finds.
-    ///
-    /// # Errors
-    /// A record is not what was written.
-    pub fn recover(&mut self) -> Result<Recovered, DiskError> {
-        let (recovered, book) = Book::recover(&self.database, self.planted)?;
-        self.book = book;
-        self.terms = recovered.entries.iter().map(|entry| (entry.index, entry.term)).collect();
-        Ok(recovered)
-    }
-
-    /// The first write of a node that founds the cluster: durable at once.
-    pub fn format(&mut self, snapshot: &SnapshotRecord) {
-        let changes = self.book.found(snapshot);
-        self.database.apply(changes);
-        self.database.sync();
-    }
-
-    /// A copy of the disk as a starting process would find it.
-    pub(super) fn copy(&self) -> Database {
-        self.database.clone()
+    /// A copy of the whole disk.
+    pub(super) fn copy(&self) -> SimFs {
+        self.fs.copy()
     }
 
     /// Restores an older copy. Only other nodes can detect that.
-    pub(super) fn set_back(&mut self, copy: Database) {
-        self.database = copy;
+    pub(super) fn set_back(&mut self, copy: SimFs) {
+        self.fs = copy;
     }
 
-    /// A new disk takes its place.
+    /// Replaces the disk by an empty one.
     pub fn wipe(&mut self) {
-        (self.database, self.book) = (Database::default(), Book::default());
-        self.queue.clear();
+        self.fs = SimFs::default();
+        self.store = None;
         self.terms.clear();
-        (self.syncing, self.free) = (None, 0);
-        (self.damaged, self.full, self.fail_next) = (false, false, false);
+        self.damaged = false;
+        self.full = false;
+        self.fail_next = false;
     }
 
-    /// Spoils a synced record. Says whether there was one.
+    /// Corrupts a file of a stopped node. Returns whether that changes what the node would recover.
     pub fn spoil(&mut self) -> bool {
-        let spoiled = self.database.spoil(&mut self.rng);
+        // A corrupt last write looks like a torn one until a start has updated the witness, which a power loss may have set back.
+        let Ok(before) = self.open(&self.fs) else { return false };
+        self.fs.corrupt(&mut self.rng);
+        let spoiled = !self.open(&self.fs.copy()).is_ok_and(|after| after.recovered == before.recovered);
         self.damaged |= spoiled;
         spoiled
     }
 
-    /// Whether a record is not what was written.
+    /// Whether live data is corrupt.
     pub fn is_damaged(&self) -> bool {
         self.damaged
     }
@@ -229,20 +218,26 @@ impl Disk {
     /// Fills the disk or frees space.
     pub fn set_full(&mut self, full: bool) {
         self.full = full;
+        if !full {
+            self.fs.set_full(false);
+            self.fs.clear_failures();
+        }
     }
 
-    /// The next sync fails.
+    /// Fails the next sync.
     pub fn fail_next_sync(&mut self) {
         self.fail_next = true;
     }
 
-    /// Syncs take so many times as long.
+    /// Multiplies the duration of syncs.
     pub fn set_slowness(&mut self, slowness: u64) {
         self.slowness = slowness;
     }
 
-    /// Ends all disk faults. Damaged records stay damaged.
+    /// Ends all disk faults. Corrupt data stays corrupt.
     pub fn heal(&mut self) {
-        (self.full, self.fail_next, self.slowness) = (false, false, 1);
+        self.set_full(false);
+        self.fail_next = false;
+        self.slowness = 1;
     }
 }

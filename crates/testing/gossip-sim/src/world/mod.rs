@@ -4,7 +4,6 @@
 //! which workers work and the schedule of faults strikes, a heal after which every shard must come to its end, and final reads.
 
 pub mod clock;
-mod database;
 mod delays;
 pub mod disk;
 mod finish;

@@ -52,6 +52,8 @@ pub(super) struct Process {
     pub(super) calls: BTreeMap<Token, Caller>,
     /// What arrived while the process was stopped. `None`: it runs.
     pub(super) stopped: Option<Vec<Input<Watched>>>,
+    /// The last messages that it has handled. The network may deliver them again.
+    pub(super) received: VecDeque<Message>,
     /// Outputs that it still gives before it is killed.
     pub(super) fuse: Option<u32>,
     /// The earliest wake-up that is planned.

@@ -4,8 +4,8 @@ use gossip_check::history::Value;
 use gossip_core::consensus::{Group, Input};
 use gossip_core::mutants::Mutant;
 use gossip_core::time::Time;
+use gossip_storage::StoreError;
 
-use super::disk::DiskError;
 use super::node::{Process, empty_state};
 use super::queue::{MILLI, Nanos};
 use super::request::Reply;
@@ -28,12 +28,12 @@ impl World {
         let recovered = match machine.disk.recover() {
             Ok(recovered) => recovered,
             Err(why) if !machine.disk.is_damaged() => {
-                let problem = format!("n{} does not start from a healthy disk: {why:?}", place + 1);
+                let problem = format!("n{} does not start from a healthy disk: {why}", place + 1);
                 return self.fail(Violation::new(Rule::Stopped, problem));
             }
             Err(why) => {
                 self.reach.fault(Fault::FlippedBit);
-                self.trace.line(now, || format!("n{} does not start: {why:?}", place + 1));
+                self.trace.line(now, || format!("n{} does not start: {why}", place + 1));
                 return self.replace(place);
             }
         };
@@ -54,6 +54,7 @@ impl World {
             held: Default::default(),
             calls: Default::default(),
             stopped: None,
+            received: Default::default(),
             fuse: None,
             wake: Nanos::MAX,
             planned: Time::ZERO,
@@ -88,12 +89,12 @@ impl World {
     }
 
     /// The process ends because its disk fails it, and is started again while there is hope.
-    pub(super) fn give_up(&mut self, place: usize, why: &DiskError) {
-        if matches!(why, DiskError::Damaged(_)) && !self.machines[place].disk.is_damaged() {
-            let problem = format!("n{} finds damage on a healthy disk: {why:?}", place + 1);
+    pub(super) fn give_up(&mut self, place: usize, why: &StoreError) {
+        if matches!(why, StoreError::Damaged(_)) && !self.machines[place].disk.is_damaged() {
+            let problem = format!("n{} finds damage on a healthy disk: {why}", place + 1);
             return self.fail(Violation::new(Rule::Stopped, problem));
         }
-        self.trace.line(self.queue.now(), || format!("n{} stops: {why:?}", place + 1));
+        self.trace.line(self.queue.now(), || format!("n{} stops: {why}", place + 1));
         self.kill(place);
         self.queue.after(SUPERVISOR, Event::Start { place });
     }
@@ -137,7 +138,7 @@ impl World {
         #[cfg(feature = "mutants")]
         process.group.set_wall_clock(machine.clock.wall(now) / MILLI);
         let time = machine.clock.read(now);
-        for batch in self.backlog_batches(inputs) {
+        for batch in self.backlog_batches(place, inputs) {
             let Some(process) = &mut self.machines[place].process else { return };
             process.group.handle_all(time, batch);
             self.release_held(place);

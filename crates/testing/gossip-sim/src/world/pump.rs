@@ -4,7 +4,6 @@ use gossip_core::consensus::{Frozen, Input, NodeId, Output, Persist, Role, Ticke
 use gossip_core::coordination::{Command, Rejection};
 use raft::eraftpb::{Message, MessageType};
 
-use super::disk::Begun;
 use super::node::Caller;
 use super::queue::{MILLI, Nanos};
 use super::request::{Ask, Reply};
@@ -39,6 +38,8 @@ impl World {
 
     /// Takes every output. A process may die between any two.
     pub(super) fn drain(&mut self, place: usize) {
+        // The last write that need not wait for the disk.
+        let mut done = None;
         loop {
             let Some(process) = &mut self.machines[place].process else { return };
             let Some(output) = process.group.poll() else { break };
@@ -51,7 +52,7 @@ impl World {
                 None => {}
             }
             match output {
-                Output::Persist(write) => self.write(place, *write),
+                Output::Persist(write) => done = self.write(place, *write).or(done),
                 Output::Encode(frozen) => {
                     // 1 to 512 ms: long enough for a leader's snapshot to overtake it.
                     let (takes, life) = (MILLI << (self.queue.planned() % 10), self.machines[place].life);
@@ -73,6 +74,9 @@ impl World {
             }
         }
         self.after_input(place);
+        if let Some(Ticket(ticket)) = done {
+            self.persisted(place, ticket);
+        }
     }
 
     fn after_input(&mut self, place: usize) {
@@ -96,7 +100,7 @@ impl World {
         self.plan_wake(place);
     }
 
-    fn write(&mut self, place: usize, write: Persist) {
+    fn write(&mut self, place: usize, write: Persist) -> Option<Ticket> {
         let machine = &mut self.machines[place];
         if let Some(first) = write.entries.first().filter(|_| !self.blind) {
             let previous = machine.disk.term_before(first.index);
@@ -110,27 +114,22 @@ impl World {
             None => {}
         }
         self.trace.mark(self.queue.now(), 0x300 | place as u64 | write.ticket << 16);
-        machine.disk.write(write);
+        machine.disk.write(write)
     }
 
     /// Writes what waits for it, unless a sync is under way.
     fn sync(&mut self, place: usize) {
         let machine = &mut self.machines[place];
-        match machine.disk.begin(&mut self.reach) {
-            Ok(Begun::Nothing) => {}
-            Ok(Begun::Free(ticket)) => self.persisted(place, ticket),
-            Ok(Begun::Sync(takes)) => self.queue.after(takes, Event::Synced { place, life: machine.life }),
-            Err(why) => self.give_up(place, &why),
+        if let Some(takes) = machine.disk.begin_sync(&mut self.reach) {
+            self.queue.after(takes, Event::Synced { place, life: machine.life });
         }
     }
 
     pub(super) fn synced(&mut self, place: usize, life: u32) {
         let machine = &mut self.machines[place];
-        if machine.process.is_none() || machine.life != life {
-            return;
-        }
-        match machine.disk.end_sync(&mut self.reach) {
-            Ok(durable) => self.persisted(place, durable),
+        let Some(process) = machine.process.as_ref().filter(|_| machine.life == life) else { return };
+        match machine.disk.end_sync(process.group.level(), &mut self.reach) {
+            Ok(Ticket(durable)) => self.persisted(place, durable),
             Err(why) => return self.give_up(place, &why),
         }
         self.sync(place);
@@ -199,6 +198,7 @@ impl World {
             return;
         }
         self.introduce(from, to);
+        self.keep_copy(to, &message);
         self.input(to, Input::Message(message));
     }
 

@@ -4,10 +4,10 @@
 use gossip_core::consensus::NodeId;
 use gossip_core::starts::Starts;
 
-use super::database::Database;
 use super::queue::{MILLI, Nanos};
 use super::{Event, World};
 use crate::faults::Fault;
+use crate::fs::SimFs;
 use crate::invariants::{Rule, Violation};
 use crate::rng::{Rng, Subject};
 
@@ -17,8 +17,8 @@ const LOOK: Nanos = 7 * MILLI;
 /// Copies of a disk as the newest start found it, and the one before.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    newest: Option<(Database, Starts)>,
-    older: Option<(Database, Starts)>,
+    newest: Option<(SimFs, Starts)>,
+    older: Option<(SimFs, Starts)>,
 }
 
 impl World {

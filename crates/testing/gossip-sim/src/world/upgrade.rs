@@ -52,6 +52,11 @@ impl World {
         if self.finish.is_some() || self.replacement.is_some_and(|replacement| replacement.is_of(place)) {
             return;
         }
+        // Replacing the nodes with the old build lets the level rise, and then there is no way back.
+        let replaced = self.replacement.is_some() || self.places.len() > self.options.nodes + 1;
+        if replaced && build < self.machines[place].build {
+            return;
+        }
         self.change_build(place, build);
     }
 

@@ -19,7 +19,7 @@ type Row = (M, Level, &'static [u64], &'static str);
 const KEPT: [Row; 4] = [
     (M::EntriesJoinedUnfollowed, Stormy, &[2700], "stopped: "),
     (M::EntriesJoinedUnfollowed, Radioactive, &[138, 1165], "stopped: "),
-    (M::CampaignsWhileInstalling, Stormy, &[257, 1372], "panic: unexpected error getting unapplied entries"),
+    (M::CampaignsWhileInstalling, Stormy, &[257, 1791], "panic: unexpected error getting unapplied entries"),
     (M::LivesShareIncarnations, Stormy, &[90172168], "G1: nodes n2 and n3 end with different views"),
 ];
 
@@ -54,9 +54,25 @@ fn a_retry_in_the_first_millisecond_is_recorded_as_a_retry() {
     assert_eq!(run(&Plan::new(300_074_920, Stormy, Length::Short)).violation, None);
 }
 
+#[test]
+fn a_node_is_not_downgraded_after_a_replacement_has_let_the_level_rise() {
+    assert_eq!(run(&Plan::new(92_000_318, Level::Swarm, Length::Normal)).violation, None);
+}
+
 #[cfg(feature = "mutants")]
 mod mutants {
     use super::*;
+
+    /// About one normal seed in a hundred at level 2 finds it.
+    #[test]
+    fn a_reused_read_context_causes_a_stale_read() {
+        for seed in [91_000_095, 91_000_176, 91_000_280] {
+            let plan = Plan::new(seed, Stormy, Length::Normal);
+            assert_eq!(run(&plan).violation, None, "{plan}");
+            let violation = run(&Plan { planted: M::ReadContextReused.into(), ..plan }).violation;
+            assert_eq!(violation.map(|violation| violation.rule.name()), Some("S8"), "seed {seed}");
+        }
+    }
 
     #[test]
     fn with_the_bug_put_back_every_seed_fails() {

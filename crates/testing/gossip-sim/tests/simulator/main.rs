@@ -1,5 +1,6 @@
 //! The simulated world: what it finds, that it repeats itself, and that each planted bug is caught.
 
+mod crash_points;
 mod details;
 mod determinism;
 mod history;

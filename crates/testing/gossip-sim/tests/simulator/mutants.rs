@@ -42,7 +42,8 @@ const ALL: &[Row] = &[
     (M::FailedRunReadsCancelled, Sunny, &["S3"]),
     (M::EndedRunForgotten, Sunny, &["S8"]),
     (M::HolderCountsFromAnswer, Stormy, &["S1"]),
-    (M::StaleRead, Stormy, &["L", "S3", "S7", "S8"]),
+    // A stale listing can also hide a shard from the operator who finishes the run.
+    (M::StaleRead, Stormy, &["L", "S3", "S6", "S7", "S8"]),
     (M::SnapshotWithoutOpLog, Stormy, &["applied-prefix"]),
     (M::LeaseClockRestarts, Stormy, &["S1", "lease-clock"]),
     (M::WallClockLease, Stormy, &["S1", "S6"]),
@@ -99,7 +100,7 @@ const BLIND: &[Row] = &[
     (M::EndedRunForgotten, Sunny, &["S8"]),
     (M::SplitMovesCursor, Sunny, &["S7"]),
     (M::HolderCountsFromAnswer, Stormy, &["S1"]),
-    (M::StaleRead, Stormy, &["L", "S2", "S3", "S7", "S8"]),
+    (M::StaleRead, Stormy, &["L", "S2", "S3", "S6", "S7", "S8"]),
     (M::SnapshotWithoutOpLog, Stormy, &["S1", "S2", "S3", "S5"]),
     (M::LeaseClockRestarts, Stormy, &["S1"]),
     (M::WallClockLease, Stormy, &["S1"]),
