@@ -3,6 +3,8 @@
 use crate::sandbox::{Sandbox, token};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
 
 fn escape(text: &str, escape: impl Fn(u8) -> String) -> String {
     text.bytes().map(escape).collect()
@@ -70,4 +72,32 @@ fn wrapped_base64_is_decoded_wherever_the_lines_break() {
     // Lines of equal width can also be separate values.
     let line = BASE64_STANDARD.encode(format!("key {}", token(1)));
     assert_eq!(scan(&[format!("{line}\n{line}\n{line}\n")]), [(0, 1), (0, 2), (0, 3)]);
+}
+
+#[test]
+fn random_mixes_of_encodings_are_scanned_without_failure() {
+    let noise = ["%", "%2", "%25", "\\", "\\u{", "\\u00", "\\n", "\n", "\r\n", "=", "é", "密", " ", "\0", "a\0b\0"];
+    let mut random = ChaCha8Rng::seed_from_u64(7);
+    let sandbox = Sandbox::new();
+    for index in 0..400 {
+        let mut text = token(1);
+        for _ in 0..random.random_range(1..8) {
+            let characters: Vec<char> = text.chars().collect();
+            let (head, tail) = characters.split_at(random.random_range(0..=characters.len()));
+            let head = String::from_iter(head);
+            let tail = String::from_iter(tail);
+            text = match random.random_range(0..7) {
+                0 => BASE64_STANDARD.encode(&text),
+                1 => escape(&head, |byte| format!("%{byte:02X}")) + &tail,
+                2 => escape(&text, |byte| format!("{byte:02x}")),
+                3 => characters.chunks(40).map(|line| String::from_iter(line) + "\n").collect(),
+                4 => format!("{text} {text}"),
+                _ => head + noise[random.random_range(0..noise.len())] + &tail,
+            };
+        }
+        sandbox.write(&format!("src/{index}"), format!("{text}\n\n {}", token(2)));
+    }
+    let outcome = sandbox.scan("src", "--format html --show-secrets");
+    assert_eq!(outcome.code, 1, "{}", outcome.stderr);
+    assert_eq!(outcome.stdout.matches(&token(2)).count(), 400);
 }
