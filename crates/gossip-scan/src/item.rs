@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::fmt::Write;
 use std::fs::Metadata;
@@ -206,14 +207,13 @@ impl Item {
     pub fn forget(&mut self, old: &Item) {
         let old: HashMap<&Key, &Item> = old.files().map(|file| (&file.key, file)).collect();
         for file in self.files_mut() {
-            let mut known = HashMap::<SecretId, HashMap<&str, usize>>::new();
+            let mut copies = HashMap::<(SecretId, &str), Cell<usize>>::new();
             for found in old.get(&file.key).into_iter().flat_map(|old| &old.found) {
-                *known.entry(found.secret).or_default().entry(&found.rule).or_default() += 1;
+                *copies.entry((found.secret, &found.rule)).or_default().get_mut() += 1;
             }
             file.found.retain(|found| {
-                let rules = known.get_mut(&found.secret).into_iter().flatten();
-                let left = rules.filter(|(rule, left)| **rule == found.rule && **left > 0).map(|(_, left)| left).next();
-                left.map(|left| *left -= 1).is_none()
+                let left = copies.get(&(found.secret, found.rule.as_str()));
+                left.is_none_or(|left| left.replace(left.get().saturating_sub(1)) == 0)
             });
         }
     }
