@@ -7,10 +7,10 @@ use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A line with this text is left alone.
+/// Findings on a line with this text are not reported.
 const ALLOW_MARK: &str = "gitleaks:allow";
 
-/// Rules and what all threads share of them.
+/// Compiled rules, shared by all threads.
 #[derive(Debug)]
 pub struct Engine {
     rules: Rules,
@@ -24,7 +24,7 @@ pub struct Engine {
     id: u64,
 }
 
-/// A secret at a place. Lines and columns count from 1, columns in characters; the end belongs to it.
+/// A match. Lines and columns start at 1, columns count characters, and the end is inclusive.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Hit {
     /// The rule, as a number in the order of [`Rules::iter`].
@@ -44,7 +44,7 @@ pub struct Hit {
 }
 
 impl Engine {
-    /// `obey_marks`: leave lines alone that say `gitleaks:allow`.
+    /// With `obey_marks`, lines that contain `gitleaks:allow` are skipped.
     pub fn new(rules: Rules, obey_marks: bool) -> Result<Self, aho_corasick::BuildError> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         let mut words: Vec<(&str, Vec<usize>)> = Vec::new();
@@ -304,7 +304,7 @@ impl Scanner<'_> {
         })
     }
 
-    /// Of a rule that requires others: keeps the hits that have all of them near by.
+    /// Keeps only the hits that have a match of every required rule nearby.
     fn keep_accompanied(
         &mut self,
         number: usize,
@@ -335,7 +335,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// A rule for secrets in general steps back where one for a certain kind found the same.
+    /// Drops a generic rule's hit if a specific rule found the same secret on that line.
     fn drop_generic(&self, hits: &mut Vec<Hit>) {
         let generic: Vec<bool> = {
             let rules = self.engine.rules.as_slice();
@@ -361,7 +361,7 @@ impl Scanner<'_> {
     }
 }
 
-/// Stands between two secrets, and in none.
+/// A separator that no secret contains.
 const BETWEEN: char = '\u{10ffff}';
 
 /// The secret within a match: the group that the rule names, else the first that is not empty, else all.
@@ -385,7 +385,7 @@ fn secret_in(rule: &Rule, pattern: &Pattern, matched: &str, cache: &mut Cache, c
         .unwrap_or(all)
 }
 
-/// Shannon's, in bits: of characters, but for each byte.
+/// Shannon entropy in bits. As in gitleaks, characters are counted but the length is in bytes.
 fn entropy(text: &str) -> f64 {
     let mut ascii = [0u32; 128];
     let mut others = std::collections::BTreeMap::<char, u32>::new();
@@ -403,7 +403,7 @@ fn entropy(text: &str) -> f64 {
     ascii.iter().chain(others.values()).filter(|count| **count > 0).map(bits).sum()
 }
 
-/// Where lines end, counted when the first match asks.
+/// The positions of line ends, computed on first use.
 #[derive(Default)]
 pub(crate) struct Lines {
     ends: Option<Vec<usize>>,

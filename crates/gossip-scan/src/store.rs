@@ -1,4 +1,4 @@
-//! Where results are kept: a folder or a path in a bucket. What was written is there whole and durable, or it is not there.
+//! Stores results in a folder or bucket. Every write is atomic and durable.
 
 use crate::bucket::{Access, Address, Bucket, BucketError, MAX_PAGE, Precondition};
 use crate::item::Item;
@@ -14,11 +14,11 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A larger page is none of ours.
+/// The limit on a page's size.
 const LARGEST: u64 = 1 << 30;
-/// More than the packed first line of a page takes.
+/// Enough compressed bytes to hold a page's header.
 const HEAD: u64 = 16 << 10;
-/// Pages that are asked for at once: a bucket takes its time for each.
+/// How many pages are requested from a bucket concurrently.
 const AT_ONCE: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -37,11 +37,11 @@ impl fmt::Display for Place {
     }
 }
 
-/// What a file was when it was read. None: it was not there.
+/// An object's ETag when it was read, or `None` if it did not exist.
 pub(crate) type Seen = Option<String>;
 
 impl Place {
-    /// Makes nothing yet.
+    /// Creates nothing.
     pub fn open(path: &Path, access: &Access) -> io::Result<Self> {
         match Address::parse(path) {
             Some(address) => Ok(Self::Bucket(Bucket::open(&address.bucket, access)?, address.path)),
@@ -49,7 +49,7 @@ impl Place {
         }
     }
 
-    /// A folder is made if it is not there. `mode` is for its users.
+    /// Creates a missing folder with the permissions `mode`.
     pub fn make(&self, mode: u32) -> io::Result<()> {
         match self {
             Self::Folder(folder) => DirBuilder::new().recursive(true).mode(mode).create(folder),
@@ -91,7 +91,7 @@ impl Place {
         }
     }
 
-    /// A file, and what to hand in to replace it. None: it is not there.
+    /// A file's content, and the ETag for replacing it. Returns `None` if it does not exist.
     pub(crate) fn see(&self, name: &str) -> io::Result<Option<(Vec<u8>, Seen)>> {
         let seen = match self {
             Self::Folder(folder) => fs::read(folder.join(name)).map(|content| (content, None)),
@@ -147,15 +147,15 @@ pub struct PageStore {
     headers: Arc<Mutex<Headers>>,
 }
 
-/// Of a bucket, what all pages say of themselves: to ask for one after the other would take too long.
+/// A cache of the page headers in a bucket. Following a chain one request at a time would be too slow.
 #[derive(Debug, Default)]
 struct Headers {
     known: HashMap<PageName, Header>,
-    /// Whether all that were there have been read.
+    /// Whether all stored headers have been loaded.
     listed: bool,
 }
 
-/// Why a page did not come back.
+/// Why a page could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("cannot read page {0}: {1}")]
@@ -167,7 +167,7 @@ pub enum StoreError {
 const ENDING: &str = ".jsonl.gz";
 
 impl PageStore {
-    /// A folder is made if it is not there.
+    /// Creates a missing folder.
     pub fn new(place: Place) -> io::Result<Self> {
         place.make(0o777)?;
         Ok(Self { place, headers: Arc::default() })
@@ -214,7 +214,7 @@ impl PageStore {
         Ok(names)
     }
 
-    /// What a page says of itself, without reading the rest.
+    /// Reads only a page's header.
     pub fn header(&self, name: &PageName) -> Result<Header, StoreError> {
         if let Place::Folder(_) = &self.place {
             return self.read_header(name);
@@ -237,7 +237,7 @@ impl PageStore {
         read().map_err(|error| StoreError::Read(name.as_str().to_owned(), error))
     }
 
-    /// What cannot be read is left out: it may be a page that does not count.
+    /// Skips unreadable pages, which may be uncommitted.
     fn all_headers(&self) -> io::Result<HashMap<PageName, Header>> {
         let names = self.all()?;
         let read = |name: &PageName| Some((name.clone(), self.read_header(name).ok()?));
@@ -257,7 +257,7 @@ impl PageStore {
         })
     }
 
-    /// Every page that is there, whether it counts or not.
+    /// Every stored page, committed or not.
     pub(crate) fn all(&self) -> io::Result<Vec<PageName>> {
         let page = |name: &str| name.strip_suffix(ENDING).and_then(PageName::parse);
         let Place::Bucket(bucket, path) = &self.place else {
@@ -268,7 +268,7 @@ impl PageStore {
         Ok(names.filter_map(Result::transpose).collect::<Result<_, _>>()?)
     }
 
-    /// Removes all pages but these, and what was half written.
+    /// Removes all other pages, and leftover temporary files.
     pub fn sweep(&self, keep: &BTreeSet<PageName>) -> io::Result<()> {
         let old = self.all()?.into_iter().filter(|page| !keep.contains(page)).map(|page| file(&page));
         match &self.place {
@@ -278,7 +278,7 @@ impl PageStore {
             }
             Place::Bucket(bucket, path) => {
                 for name in old {
-                    // Some may write there and delete nothing. Pages that do not count do no harm.
+                    // Some credentials cannot delete. Unreferenced pages are harmless.
                     if bucket.delete(&key(path, &name)).is_err() {
                         break;
                     }
@@ -293,7 +293,7 @@ fn file(name: &PageName) -> String {
     format!("{}{ENDING}", name.as_str())
 }
 
-/// Does one thing for each name, all at the same time, and returns what came of it in their order.
+/// Calls `read` for all names concurrently, and returns the results in order.
 fn at_once<T: Send>(names: &[PageName], read: impl Fn(&PageName) -> T + Sync) -> Vec<T> {
     if let [name] = names {
         return vec![read(name)];
@@ -307,7 +307,7 @@ fn at_once<T: Send>(names: &[PageName], read: impl Fn(&PageName) -> T + Sync) ->
     })
 }
 
-/// How the names of files begin that are being written.
+/// The name prefix of temporary files.
 pub(crate) const HALF: &str = ".half-";
 
 /// Writes a file so that after a crash it has the old content or the new one.

@@ -6,13 +6,13 @@ use super::{Response, header};
 use std::io::{self, Read};
 use std::time::{Duration, SystemTime};
 
-/// By what a caller can do.
+/// Errors are grouped by how a caller can react.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BucketError {
-    /// The object is not there, or not any more.
+    /// The object does not exist.
     #[error("vanished before it was read")]
     Missing,
-    /// The object is not the one that was meant.
+    /// The object has a different ETag.
     #[error("changed while it was read")]
     Changed,
     /// This object cannot be read. Others may.
@@ -30,7 +30,7 @@ impl From<BucketError> for io::Error {
     }
 }
 
-/// No answer, or not all of one.
+/// Classifies a missing or incomplete response.
 pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Failure {
     let message = match error {
         ureq::Error::Timeout(_) => format!("{server} does not answer in time: check --endpoint and the network"),
@@ -45,12 +45,12 @@ pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Failure {
             return Failure::Permanent(BucketError::Store(message));
         }
         ureq::Error::Io(error) => format!("cannot reach {server}: {error}. Check --endpoint and the network"),
-        error => format!("cannot ask {server}: {error}. Check --endpoint"),
+        error => format!("the request to {server} failed: {error}. Check --endpoint"),
     };
     Failure::Transient(message)
 }
 
-/// More than this between two clocks, and a store takes no signature.
+/// Stores reject signatures beyond this clock skew.
 const LARGEST_SKEW: Duration = Duration::from_secs(300);
 
 pub(super) struct ErrorResponse {
