@@ -9,6 +9,7 @@ pub mod logs;
 pub mod machine;
 pub mod mutants;
 pub mod nemesis;
+pub mod power_loss;
 pub mod proxy;
 pub mod rate_limiter;
 pub mod recorder;

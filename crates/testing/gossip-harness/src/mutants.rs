@@ -17,7 +17,7 @@ use crate::workload::Kind;
 /// One row: a bug, where it is looked for, and what must say so.
 #[derive(Clone, Copy, Debug)]
 pub struct Planted {
-    /// As in `gossip_core::mutants` or `gossip_scan::mutants`.
+    /// As in `gossip_core::mutants`, `gossip_scan::mutants` or [`crate::power_loss`].
     pub name: &'static str,
     /// The workload that catches it.
     pub workload: Kind,
@@ -80,6 +80,11 @@ pub const ALL: &[Planted] = &[
     row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"]),
     // Old news must come late, over a slow link, after the new has come another way.
     row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"]),
+    // A node that finds durable writes missing refuses to start.
+    always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),
+    row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
+    row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
+    row("scan-page-no-sync", Kind::ScanExactlyOnce, Nemesis::PowerLoss, &["S9"]),
     of_scanner("scan-checkpoint-before-store"),
     always(of_scanner("scan-report-reads-orphans")),
     of_scanner("scan-resumes-one-key-late"),

@@ -11,7 +11,7 @@ use crate::cluster::Cluster;
 use crate::gate::Gate;
 use crate::proxy::{Rule, Way};
 use crate::recorder::Recorder;
-use crate::schedule::{Action, ClientFault, Cut, How, Schedule, Skew, Step, Who, node_name};
+use crate::schedule::{Action, ClientFault, Cut, How, Schedule, Skew, SlowNodes, Step, Who, node_name};
 use crate::verdict::Steps;
 use crate::workload::Duplicates;
 
@@ -49,6 +49,8 @@ pub struct Nemesis {
     client_fault: Option<OnLinks>,
     /// The workers to pause, as recorded in the history.
     stalled: Option<Value>,
+    /// The node that led at the last power loss.
+    last_leader: Option<usize>,
     steps: Steps,
     /// Whether the current step has recorded its beginning.
     has_begun: bool,
@@ -82,6 +84,7 @@ impl Nemesis {
             partition: None,
             client_fault: None,
             stalled: None,
+            last_leader: None,
             steps,
             has_begun: false,
         }
@@ -198,7 +201,32 @@ impl Nemesis {
                 }
                 Ok(names(&nodes))
             }
-            Action::Start => Ok(names(&cluster.start_all()?)),
+            Action::Start => Ok(names(&cluster.start_all(None)?)),
+            Action::StartFollowers => Ok(names(&cluster.start_all(self.last_leader)?)),
+            Action::PowerLoss(who) => {
+                self.last_leader = cluster.leader().await;
+                let nodes = self.resolve_running(who, cluster).await?;
+                self.begin(action, &nodes);
+                cluster.lose_power(&nodes).await?;
+                Ok(names(&nodes))
+            }
+            Action::SlowSync(slow, millis) => {
+                let all = 0..cluster.nodes.len();
+                let nodes: Vec<usize> = match slow {
+                    SlowNodes::All => all.collect(),
+                    SlowNodes::Followers => {
+                        let leader = cluster.leader().await;
+                        all.filter(|node| Some(*node) != leader).collect()
+                    }
+                    SlowNodes::One(who) => vec![self.resolve(*who, cluster).await],
+                };
+                cluster.delay_syncs(nodes.iter().copied(), *millis)?;
+                Ok(Value::map([("nodes", names(&nodes))]).with("ms", i64::try_from(*millis).unwrap_or(i64::MAX)))
+            }
+            Action::ResetSync => {
+                cluster.delay_syncs(0..cluster.nodes.len(), 0)?;
+                Ok(Value::Nil)
+            }
             Action::Pause(who) => {
                 let nodes = self.resolve_running(who, cluster).await?;
                 for &node in &nodes {
@@ -405,7 +433,8 @@ impl Nemesis {
         cluster.wiring.mend_clients();
         reset_clocks(cluster)?;
         cluster.resume_all()?;
-        cluster.start_all().context("starting nodes after the load")?;
+        cluster.delay_syncs(0..cluster.nodes.len(), 0)?;
+        cluster.start_all(None).context("starting nodes after the load")?;
         Ok(())
     }
 

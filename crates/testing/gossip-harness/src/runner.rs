@@ -109,7 +109,15 @@ impl Run {
         let logs = folder.path().to_owned();
         let mutant = spec.mutant.clone().filter(|mutant| !scan::is_of_scanner(mutant));
         let older = spec.old_bin.clone();
-        let plan = Plan { nodes: spec.nodes, binary, older, mutant, tls: spec.tls, logs };
+        let plan = Plan {
+            nodes: spec.nodes,
+            binary,
+            older,
+            mutant,
+            tls: spec.tls,
+            records_syncs: self.schedule.records_syncs(),
+            logs,
+        };
         let mut early = stop.clone();
         let started = tokio::select! {
             started = Cluster::start(plan) => started.context("starting the cluster"),

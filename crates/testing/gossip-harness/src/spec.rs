@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::scan;
 use crate::schedule::{Action, Nemesis, Planner, Schedule, Shape};
 use crate::workload::Kind;
+use crate::{power_loss, scan};
 
 /// A stored schedule that a run repeats.
 #[derive(Clone, Debug, PartialEq)]
@@ -93,12 +93,17 @@ impl Spec {
         self.probe_mutant()
     }
 
+    /// The planted bug, unless the harness plants it by itself.
+    pub fn compiled_mutant(&self) -> Option<&String> {
+        self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_none())
+    }
+
     /// Whether the binary holds the bug that is to be planted, if there is one.
     ///
     /// # Errors
     /// One line that says how to get a binary that does.
     pub fn probe_mutant(&self) -> Result<(), String> {
-        let Some(mutant) = &self.mutant else { return Ok(()) };
+        let Some(mutant) = self.compiled_mutant() else { return Ok(()) };
         let binary = self.binary()?;
         let (binary, command) =
             if scan::is_of_scanner(mutant) { (scan::binary(&binary), &["work"][..]) } else { (binary, &[][..]) };
@@ -171,6 +176,11 @@ impl Spec {
             return Err("--overlap: needs --planner 2 if the list includes combined".into());
         }
         self.check_time_limit()?;
+        if let Some(mutant) = self.mutant.as_ref().filter(|_| self.compiled_mutant().is_none())
+            && !self.schedule().records_syncs()
+        {
+            return Err(format!("--mutant {mutant}: needs --nemesis power-loss"));
+        }
         if let Some(most) = self.faults.iter().flatten().max() {
             let planned = self.schedule().faults();
             if *most >= planned {

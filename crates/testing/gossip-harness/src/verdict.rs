@@ -177,6 +177,7 @@ fn of_faults(nemesis: Nemesis) -> Vec<MustHappen> {
         N::FlakyLinks => vec![any(&["start-client-fault", "start-partition"])],
         N::Combined => vec![any(&["kill", "pause", "start-partition", "shrink", "skew", "start-client-fault"])],
         N::DamageDisk => vec![any(&["damage-disk"]), any(&["grow"])],
+        N::PowerLoss => vec![any(&["power-loss"])],
         N::Upgrade => vec![any(&["upgrade"]), any(&["downgrade"])],
         N::Turns(_) => Vec::new(),
     }
@@ -207,8 +208,17 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
 }
 
 /// The nemesis operations that begin a fault.
-const BEGINNINGS: [&str; 8] =
-    ["upgrade", "kill", "pause", "start-partition", "shrink", "skew", "start-client-fault", "damage-disk"];
+const BEGINNINGS: [&str; 9] = [
+    "upgrade",
+    "kill",
+    "pause",
+    "start-partition",
+    "shrink",
+    "skew",
+    "start-client-fault",
+    "damage-disk",
+    "power-loss",
+];
 
 #[cfg(test)]
 mod tests {

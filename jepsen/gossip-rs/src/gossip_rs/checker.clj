@@ -32,7 +32,7 @@
 (def ^:private shades
   (for [[start stop colour] [[:start-partition :stop-partition "#E9A0A0"] [:kill :start "#E9C3A0"] [:pause :resume "#A0C8E9"]
                              [:skew :reset-clock "#C5A0E9"] [:shrink :grow "#A0E9DB"] [:start-client-fault :stop-client-fault "#E9E1A0"]
-                             [:upgrade :downgrade "#B8E9A0"]]]
+                             [:upgrade :downgrade "#B8E9A0"] [:power-loss :start "#C9C9C9"]]]
     {:name (name start), :start #{start}, :stop #{stop}, :color colour}))
 
 (defn- optional

@@ -7,6 +7,7 @@
             [gossip-rs.client :as client]
             [gossip-rs.containers :as containers]
             [gossip-rs.db :as db]
+            [gossip-rs.disk :as disk]
             [gossip-rs.generator :as generator]
             [gossip-rs.grpc :as grpc]
             [gossip-rs.nemesis :as nemesis]
@@ -32,6 +33,7 @@
    :client-faults {}
    :spoiled       0
    :partitioned?  false
+   :last-leader   nil
    :scan          {:number 0, :step 0, :read []}})
 
 (defn gossip-test
@@ -45,7 +47,7 @@
            (dissoc options :plans :nemesis)
            (update-vals shared atom)
            (select-keys plan [:workload :digest :schedule :lease-ms :planner :rules :must-overlap?
-                              :drift-margin-ppm :ask-elsewhere])
+                              :records-syncs? :missing-sync? :drift-margin-ppm :ask-elsewhere])
            {:name         (str workload "-" (:nemesis plan))
             :nemesis-name (:nemesis plan)
             :test-seed    (:seed plan)
@@ -60,7 +62,7 @@
             :remote       (remote/ssh addresses)
             :db           (db/->DB)
             :client       (scan/->Client (client/->Client nil nil))
-            :dir          db/dir
+            :dir          disk/dir
             :scans?       (:scans? load)
             :nemesis      (nemesis/->Nemesis)
             :generator    (generator/generator load)

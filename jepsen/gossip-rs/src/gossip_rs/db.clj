@@ -1,13 +1,14 @@
 (ns gossip-rs.db
   "Nodes: the uploaded program under start-stop-daemon, and what a nemesis can do to it.
 
-  The test's `:cluster` says how each node stands: {node {:up? :paused? :out? :removed? :joined? :damaged? :old?}}. One that ought to be up and is not has ended by
+  The test's `:cluster` says how each node stands: {node {:up? :paused? :out? :removed? :joined? :damaged? :old? :environment}}. One that ought to be up and is not has ended by
   itself, which fails the run whatever its history says."
   (:require [clojure.java.io :as io]
             [clojure.string :as str]
             [clojure.tools.logging :refer [info]]
             [gossip-rs.certs :as certs]
             [gossip-rs.client :as client]
+            [gossip-rs.disk :as disk :refer [data dir]]
             [gossip-rs.grpc :as grpc]
             [gossip-rs.scan :as scan]
             [jepsen.control :as c]
@@ -16,8 +17,6 @@
             [jepsen.store :as store]
             [jepsen.util :as util]))
 
-(def dir "Where all is that a run brings to a node." "/opt/gossip")
-(def ^:private data (str dir "/data"))
 (def ^:private clock (str dir "/clock"))
 (def ^:private logfile (str dir "/gossip-worker.log"))
 
@@ -36,7 +35,8 @@
             ["--join" (str/join "," (map #(client/endpoint test %) (remove #{node} (:nodes test))))]
             ["--peers" (str/join "," (for [node (:nodes test)] (str node "=" (client/endpoint test node))))])
           (certs/flags test dir)
-          (when-let [mutant (:mutant test)] ["--mutant" mutant])))
+          (when (and (:mutant test) (not (:missing-sync? test)))
+            ["--mutant" (:mutant test)])))
 
 (defn set-clock!
   "Written aside first, so that the node never reads half a file."
@@ -115,28 +115,26 @@
 
 ;; Faults
 
-(defn wipe! [] (c/exec :rm :-rf data))
+(defn wipe! [test node] (mark! test node :environment (disk/wipe! test)))
 (defn flush-filters! [] (c/exec :iptables :-F :-w))
 (defn clock-readings "How often the log says that the node read its clock control." []
   (parse-long (bash "cat " logfile " 2>/dev/null | grep -c '\"clock control\"' || true")))
 
-(defn damage!
-  "Flips a bit of this node's largest file, or cuts its end off, at so many thousandths of what was written. Says what was done."
-  [[kind at]]
-  (bash "set -e; f=$(find " data " -type f -printf '%s %p\\n' | sort -n | tail -n 1 | cut -d ' ' -f 2-); "
-        ; Databases reserve room behind what they wrote.
-        "end=$(cmp -l $f /dev/zero 2>/dev/null | tail -n 1 | awk '{ print $1 }'); at=$((end * " at " / 1000)); "
-        (case kind
-          :cut  "truncate -s $at $f; echo $f was cut to $at of $end bytes"
-          :flip (str "byte=$(od -An -tu1 -j $at -N 1 $f); printf \"\\\\x$(printf %02x $((byte ^ 1)))\" | "
-                     "dd of=$f bs=1 seek=$at conv=notrunc status=none; echo a bit was flipped in byte $at of $f"))))
-
-(defn refusal
-  "Starts this node on the disk that it has. Its exit code, or nil where it goes on to run, which is ended then."
+(defn restart-damaged!
+  "Starts this node on its damaged disk, and kills it again unless it exits.
+  Returns its exit code, :serves, or nil if it did neither within 10 s."
   [test node]
-  (let [command (str/join " " (map c/escape (cons (binary test node) (arguments test node))))
-        code    (parse-long (bash "timeout -s KILL 5 " command " >/dev/null 2>&1; echo $?"))]
-    (when-not (= 137 code) code)))
+  (let [code-file (str dir "/exit-code")
+        command   (str/join " " (map c/escape (cons (binary test node) (arguments test node))))
+        deadline  (+ (System/currentTimeMillis) 10000)]
+    (c/exec :rm :-f code-file)
+    (bash "setsid bash -c " (c/escape (str command "; echo $? >" code-file)) " >/dev/null 2>&1 </dev/null &")
+    (try (loop []
+           (or (parse-long (bash "cat " code-file " 2>/dev/null || true"))
+               (cond (:ready (with-channels test #(status test % node))) :serves
+                     (< (System/currentTimeMillis) deadline)             (do (Thread/sleep 100) (recur)))))
+         (finally
+           (end! test node "KILL")))))
 
 (defrecord DB []
   db/DB
@@ -149,6 +147,8 @@
             (c/exec :chmod "+x" (str there "/gossip-worker")))
           (doseq [[file name] (certs/files test node)] (c/upload file (str dir "/" name)))
           (scan/install! test node dir)
+          (disk/install! test)
+          (wipe! test node)
           (set-clock! {:wall-ms 0, :rate-ppm 1000000}))
     (db/start! this test node)
     (await-serving! test [node] 30))
@@ -163,7 +163,8 @@
   (start! [_ test node]
     (c/su (when-not (running?)
             (look-for-death! test node)
-            (apply cu/start-daemon! {:logfile logfile, :pidfile (str dir "/pid"), :chdir dir} (binary test node) (arguments test node))
+            (apply cu/start-daemon! {:logfile logfile, :pidfile (str dir "/pid"), :chdir dir, :env (is? test node :environment)}
+                   (binary test node) (arguments test node))
             (mark! test node :up? true))))
   (kill! [_ test node] (end! test node "KILL"))
 

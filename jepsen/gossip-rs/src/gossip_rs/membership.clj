@@ -56,7 +56,7 @@
   (change! test node false seconds)
   (c/on-nodes test [node] (fn [test node]
                             (db/kill! (:db test) test node)
-                            (c/su (gdb/wipe!))))
+                            (c/su (gdb/wipe! test node))))
   (gdb/mark! test node :removed? true, :damaged? false))
 
 (defn grow!

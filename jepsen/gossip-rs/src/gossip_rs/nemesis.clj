@@ -5,6 +5,7 @@
             [clojure.tools.logging :refer [warn]]
             [gossip-rs.client :as client]
             [gossip-rs.db :as gdb]
+            [gossip-rs.disk :as disk]
             [gossip-rs.grpc :as grpc]
             [gossip-rs.membership :as membership]
             [gossip-rs.remote :as remote]
@@ -126,9 +127,9 @@
 ;; Processes, disks, clocks
 
 (defn- start-all!
-  "Starts what is down and belongs to the group."
-  [test]
-  (let [down (on test (remove #(gdb/is? test % :out?) (:nodes test)) (fn [_ _] (c/su (not (gdb/running?)))))]
+  "Starts the members that are down, other than `except`."
+  [test except]
+  (let [down (on test (remove #(or (= except %) (gdb/is? test % :out?)) (:nodes test)) (fn [_ _] (c/su (not (gdb/running?)))))]
     (vec (keys (on test (filter down (:nodes test)) #(db/start! (:db test) %1 %2))))))
 
 (defn- pause!
@@ -163,17 +164,45 @@
 (def ^:private damaged-code "With this a node ends that cannot trust its disk." 3)
 
 (defn- damage!
-  "Kills a node, damages its disk and starts it. It must refuse its disk; in any case it leaves the group."
+  "Kills a node, damages its disk and starts it. It must not serve if live data
+  was damaged. In any case it leaves the group."
   [test {:keys [node how]}]
-  (let [[what code] (get (on test [node] (fn [test node]
-                                           (db/kill! (:db test) test node)
-                                           (c/su (let [what (gdb/damage! how)]
-                                                   (gdb/mark! test node :damaged? true, :out? true)
-                                                   [what (gdb/refusal test node)]))))
-                         node)]
-    (cond (nil? code)              (miss! :no-effect (str what ", and " node " ran on"))
-          (not= damaged-code code) (gdb/note-death! test {:node node, :last-line (str what "; it ended with " code " instead of " damaged-code)}))
+  (let [{:keys [what live? outcome]}
+        (c/with-node test node
+          (db/kill! (:db test) test node)
+          (gdb/mark! test node :damaged? true, :out? true)
+          (c/su (assoc (disk/damage! how) :outcome (gdb/restart-damaged! test node))))
+        failure (cond (= :serves outcome)
+                      (when live? (str "it serves although " what))
+
+                      (and outcome (not= damaged-code outcome))
+                      (str what "; it ended with " outcome " instead of " damaged-code))]
+    (cond failure                (gdb/note-death! test {:node node, :last-line failure})
+          (not (int? outcome))   (miss! :no-effect (str what ", and " node " ran on")))
     {:node node, :what what}))
+
+(defn- lose-power!
+  "Kills those of these nodes that run, and discards what they have not synced."
+  [test nodes]
+  (let [running (filterv #(gdb/is? test % :up?) nodes)]
+    (when (empty? running)
+      (miss! :no-effect "its targets were down"))
+    (reset! (:last-leader test) (gdb/leader test))
+    ; One command stops them all at nearly the same moment; a kill takes several.
+    (on test running (partial db/pause! (:db test)))
+    (on test running (fn [test node]
+                       (db/kill! (:db test) test node)
+                       (c/su (disk/lose-power!))))
+    running))
+
+(defn- delay-syncs!
+  [test {:keys [nodes ms]}]
+  (let [nodes (case nodes
+                :all       (:nodes test)
+                :followers (filterv (partial not= (gdb/leader test)) (:nodes test))
+                [nodes])]
+    (on test nodes (fn [_ _] (c/su (disk/delay-syncs! ms))))
+    {:nodes nodes, :ms ms}))
 
 (def ^:private true-time {:wall-ms 0, :rate-ppm 1000000})
 
@@ -197,7 +226,8 @@
   (reset! (:partitioned? test) false)
   (let [nodes    (:nodes test)
         attempt  (fn [what f] (try (f) nil (catch Exception e (warn e "healing:" what) [what (remote/in-words e)])))
-        mended   (on test nodes (fn [test node] (attempt node #(do (c/su (gdb/flush-filters!) (gdb/set-clock! true-time))
+        mended   (on test nodes (fn [test node] (attempt node #(do (c/su (gdb/flush-filters!) (gdb/set-clock! true-time)
+                                                                         (when (:records-syncs? test) (disk/delay-syncs! 0)))
                                                                    (db/resume! (:db test) test node)
                                                                    (when-not (gdb/is? test node :out?) (db/start! (:db test) test node))))))
         unmended (filterv mended nodes)
@@ -226,7 +256,10 @@
                             (when (empty? alive) (miss! :no-effect "nothing was there to be killed"))
                             (on test alive #(db/kill! (:db test) %1 %2))
                             {:value alive})
-      :start              {:value (start-all! test)}
+      :start              {:value (start-all! test (when (= :followers value) @(:last-leader test)))}
+      :power-loss         {:value (lose-power! test value)}
+      :slow-sync          {:value (delay-syncs! test value)}
+      :reset-sync         (do (delay-syncs! test {:nodes :all, :ms 0}) nil)
       :pause              (if (map? value)
                             (do (client/stop-workers! test (:workers value) longest-ms) nil)
                             {:value (pause! test value)})
@@ -268,7 +301,7 @@
            (await-all-members! test))
          (let [leader (memoize #(gdb/leader test))
                op     (update op :value concrete leader)
-               op     (cond-> op (#{:kill :pause} (:f op)) (update :value #(if (vector? %) (vec (distinct %)) %)))]
+               op     (cond-> op (#{:kill :pause :power-loss} (:f op)) (update :value #(if (vector? %) (vec (distinct %)) %)))]
            (merge op (act! test op)))
          (catch Exception e
            (let [error (or (:error (ex-data e))

@@ -48,7 +48,7 @@
    [nil "--bin FILE" "The program of the nodes; also by the environment's BIN" :default (or (System/getenv "BIN") verify/worker)
     :default-desc "target/release/gossip-worker"]
    [nil "--old-bin FILE" "The older build with which the nemesis upgrade begins" :validate [program? "is no executable file"]]
-   [nil "--mutant NAME" "A bug of gossip-core/src/mutants.rs to plant; the program needs the feature `mutants`"]
+   [nil "--mutant NAME" "A bug to plant; except for a missing sync, --bin must be built with the feature `mutants`"]
    [nil "--shared FOLDER" "Where all nodes have one folder in common, for scan-exactly-once" :default "/shared"]
    [nil "--tls" "Nodes and clients speak TLS, with certificates made for this run"]
    [nil "--leave-db-running" "Leave the nodes running at the end" :default false]
@@ -95,6 +95,7 @@
    ["membership" "nodes leave and come back empty; short: member"]
    ["flaky-links" "answers are lost after the commit, requests arrive twice, links are slow"]
    ["damage-disk" "a bit of a dead node's disk is flipped, or its end cut off: the node must refuse it, and is replaced; short: disk"]
+   ["power-loss" "one node, a majority or all nodes lose everything that they have not synced, often while syncs are slow"]
    ["combined" "kills, pauses, partitions, membership changes, clock skew and client faults, overlapping"]
    ["upgrade" "nodes go from one build to another and back; needs --old-bin"]])
 

@@ -48,6 +48,8 @@
     :schedule         the faults
     :beginnings       for each step that ends a fault, the index of the one that began it
     :max-extension-s  how much longer the load may run if the nemesis is late
+    :records-syncs?   whether the nodes must run on disks that can lose power
+    :missing-sync?    whether the mutant is planted in the disk instead of the program
     :planner :rules :must-overlap?
     :drift-margin-ppm :lease-lost :ask-elsewhere  the service's margin and error reasons"
   [{:keys [nodes mutant] :as options}]

@@ -27,8 +27,8 @@
 
 (deftest all-means-every-workload-under-every-nemesis-that-needs-one-build
   (let [pairs (map (juxt :workload :nemesis) (:plans (understood "test-all --nodes 3")))]
-    (is (= 144 (count pairs) (count (distinct pairs)))))
-  (is (= 12 (count (:plans (understood "test-all --workload full-lifecycle"))))))
+    (is (= 156 (count pairs) (count (distinct pairs)))))
+  (is (= 13 (count (:plans (understood "test-all --workload full-lifecycle"))))))
 
 (deftest what-makes-no-sense-is-refused-by-name
   (doseq [[line why] {"test --workload nonsense"      #"--workload nonsense: no such name"

@@ -170,7 +170,7 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
 
 /// A failed fault may have been applied in part. A failed heal lists what it did not mend.
 fn may_have_taken_hold(op: &Op) -> bool {
-    matches!(&*op.f, "start-partition" | "kill" | "pause" | "shrink" | "heal" | "upgrade" | "downgrade")
+    matches!(&*op.f, "start-partition" | "kill" | "power-loss" | "pause" | "shrink" | "heal" | "upgrade" | "downgrade")
         || !op.has_failed()
 }
 
@@ -182,5 +182,8 @@ fn is_failed_repair(op: &Op) -> bool {
 
 /// Whether the step may have restarted a node, even if it failed.
 fn may_restart(op: &Op) -> bool {
-    matches!(&*op.f, "kill" | "start" | "shrink" | "grow" | "heal" | "damage-disk" | "upgrade" | "downgrade")
+    matches!(
+        &*op.f,
+        "kill" | "power-loss" | "start" | "shrink" | "grow" | "heal" | "damage-disk" | "upgrade" | "downgrade"
+    )
 }

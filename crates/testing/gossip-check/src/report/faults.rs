@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use crate::history::{Name, Op, Process, name};
 
 /// What begins a fault and what ends it. To heal ends all.
-const PAIRS: [(&str, &str); 11] = [
+const PAIRS: [(&str, &str); 13] = [
+    ("power-loss", "start"),
+    ("slow-sync", "reset-sync"),
     ("upgrade", "downgrade"),
     ("start-partition", "stop-partition"),
     ("kill", "start"),
@@ -57,7 +59,7 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
             faults.push(Fault { op, end: None, nodes: nodes(op) });
         }
         // A resume does not name a node that was killed meanwhile, and a start does not name a removed one.
-        if matches!(&*op.f, "kill" | "shrink") {
+        if matches!(&*op.f, "kill" | "power-loss" | "shrink") {
             let gone = nodes(op);
             for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.op.f != op.f) {
                 fault.nodes.retain(|node| !gone.contains(node));
@@ -79,7 +81,8 @@ pub struct Overlap {
 /// Counts the overlapping node faults of a history.
 pub fn overlap(ops: &[Op]) -> Overlap {
     let is_node_fault = |fault: &Fault<'_>| {
-        matches!(&*fault.op.f, "kill" | "pause" | "start-partition" | "shrink") && !is_of_workers(fault.op)
+        matches!(&*fault.op.f, "kill" | "power-loss" | "pause" | "start-partition" | "shrink")
+            && !is_of_workers(fault.op)
     };
     let faults: Vec<Fault<'_>> = faults(ops).into_iter().filter(is_node_fault).collect();
     let mut overlapping = vec![false; faults.len()];

@@ -1,5 +1,6 @@
 //! The command line of `gossip-verify`.
 
+mod disk;
 mod jepsen;
 mod many;
 pub mod options;
@@ -15,6 +16,7 @@ use gossip_check::judge::{Options, Validity, check_file};
 use gossip_check::report::{RunInfo, stderr, stdout, text};
 use tokio::sync::watch;
 
+use self::disk::DiskCommand;
 use self::many::{AllArgs, MutantArgs};
 use self::options::{RunArgs, Spec, quoted};
 use self::progress::Progress;
@@ -88,6 +90,9 @@ pub enum Command {
         /// The run's folder
         folder: PathBuf,
     },
+    /// Inject disk faults on a node of the Jepsen tier
+    #[command(hide = true, subcommand)]
+    Disk(DiskCommand),
     /// Make files to scan on a node of the Jepsen tier, and print the truth about them
     #[command(hide = true)]
     Plant {
@@ -135,6 +140,7 @@ async fn run(cli: Cli) -> u8 {
         Command::Plan(args) => Ok(jepsen::plan(&args)),
         Command::Judge { folder } => jepsen::judge(&folder),
         Command::Monitor { folder } => jepsen::monitor(&folder),
+        Command::Disk(command) => disk::run(command).map(print),
         Command::Plant { folder, scan, seed } => scan::plant(&folder, &scan, seed).map(print),
         Command::Scanned { results, scan, cluster } => scan::outcome(&cluster, &scan, &results).await.map(print),
         Command::List => Ok(list()),

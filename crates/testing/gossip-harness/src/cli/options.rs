@@ -233,6 +233,7 @@ mod tests {
             ("--nemesis-interval 60", "--time-limit 45"),
             ("--nemesis combined,kill --planner 1 --overlap", "--overlap"),
             ("--schedule /nonexistent", "--schedule /nonexistent"),
+            ("--mutant journal-no-sync --nemesis kill", "needs --nemesis power-loss"),
             ("--faults 0,99", "--faults 99"),
             ("--nemesis none --faults 0", "has 0 faults"),
         ] {

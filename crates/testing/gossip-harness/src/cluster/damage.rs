@@ -1,5 +1,6 @@
-//! A disk that does not give back what was written.
+//! Damages one file of a node's data folder.
 
+use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -7,62 +8,111 @@ use std::path::{Path, PathBuf};
 
 use crate::schedule::Damage;
 
-/// Damages the largest file of a folder, which is the database. Answers which, and how it was done.
+/// What was damaged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damaged {
+    /// For the history and the report.
+    pub what: String,
+    /// The node needs every damaged byte, so it must refuse to start. The database also holds dead pages, and the witness is only a hint.
+    pub is_live: bool,
+}
+
+/// Damages one file. `damage` also selects it: first one of the folder's top-level entries, so that small files are hit as often as
+/// large ones, and then the largest file in that entry.
 ///
 /// # Errors
 /// There is no file, or it cannot be written.
-pub(super) fn damage(folder: &Path, damage: Damage) -> io::Result<String> {
-    let (length, path) = files(folder)?.into_iter().max().ok_or_else(|| io::Error::other("it holds no file"))?;
-    let file = OpenOptions::new().read(true).write(true).open(&path)?;
-    // Databases reserve room behind what they wrote.
-    let written = fs::read(&path)?.iter().rposition(|byte| *byte != 0).map_or(length, |last| last as u64 + 1);
-    let name = path.strip_prefix(folder).unwrap_or(&path).display();
-    match damage {
-        Damage::Flip { at } => {
-            let (place, mut byte) = (written * at / 1000, [0]);
-            file.read_exact_at(&mut byte, place)?;
-            file.write_all_at(&[byte[0] ^ 1], place)?;
-            Ok(format!("a bit flipped in byte {place} of {name}"))
+pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
+    let (Damage::Flip { at } | Damage::Cut { at }) = damage;
+    let candidates = candidates(folder)?;
+    let chosen = candidates.iter().cycle().nth(at as usize);
+    let (kind, (written, path)) = chosen.ok_or_else(|| io::Error::other("it holds no file"))?;
+    let file = OpenOptions::new().read(true).write(true).open(path)?;
+    let name = path.strip_prefix(folder).unwrap_or(path).display();
+    let offset = written * at / 1000;
+    let what = match damage {
+        Damage::Flip { .. } => {
+            let mut byte = [0];
+            file.read_exact_at(&mut byte, offset)?;
+            file.write_all_at(&[byte[0] ^ 1], offset)?;
+            format!("a bit flipped in byte {offset} of {name}")
         }
-        Damage::Cut { at } => {
-            file.set_len(written * at / 1000)?;
-            Ok(format!("{name} was cut from {length} to {} bytes", written * at / 1000))
+        Damage::Cut { .. } => {
+            file.set_len(offset)?;
+            format!("{name} was cut from {written} to {offset} bytes")
         }
-    }
+    };
+    // Without the witness, damage at the journal's end looks like a write that was never acknowledged.
+    let is_live = kind == "identity" || (kind == "journal" && candidates.contains_key("witness"));
+    Ok(Damaged { what, is_live })
 }
 
-fn files(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-    let mut found = Vec::new();
+/// For each top-level entry, its file with the most written bytes, and their number.
+fn candidates(folder: &Path) -> io::Result<BTreeMap<String, (u64, PathBuf)>> {
+    let mut candidates = BTreeMap::new();
     for entry in fs::read_dir(folder)? {
-        let (path, about) = entry.and_then(|entry| Ok((entry.path(), entry.metadata()?)))?;
-        if about.is_dir() {
-            found.extend(files(&path)?);
-        } else {
-            found.push((about.len(), path));
+        let entry = entry?;
+        if let Some(largest) = largest(entry.path())?.filter(|(written, _)| *written > 0) {
+            candidates.insert(entry.file_name().to_string_lossy().into_owned(), largest);
         }
     }
-    Ok(found)
+    Ok(candidates)
+}
+
+fn largest(path: PathBuf) -> io::Result<Option<(u64, PathBuf)>> {
+    if !path.is_dir() {
+        // Files reserve room behind what they wrote.
+        let written = fs::read(&path)?.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
+        return Ok(Some((written, path)));
+    }
+    fs::read_dir(path)?.try_fold(None, |found, entry| Ok(found.max(largest(entry?.path())?)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn one_bit_or_the_end_of_the_database_is_gone_and_nothing_else() {
+    const FILES: [&str; 4] = ["db/db", "identity", "journal/1", "witness"];
+
+    /// The contents of [`FILES`] after the damage.
+    fn damaged(how: Damage) -> (Damaged, Vec<Vec<u8>>) {
         let folder = tempfile::tempdir().unwrap();
-        let (small, large) = (folder.path().join("identity"), folder.path().join("db/db"));
-        fs::create_dir(large.parent().unwrap()).unwrap();
-        let whole = [vec![7; 1000], vec![0; 500]].concat();
-        fs::write(&small, "n1").unwrap();
-        fs::write(&large, &whole).unwrap();
-        damage(folder.path(), Damage::Flip { at: 250 }).unwrap();
-        let flipped = fs::read(&large).unwrap();
-        let differing: Vec<usize> = (0..whole.len()).filter(|&i| whole[i] != flipped[i]).collect();
-        assert_eq!((differing, flipped[250]), (vec![250], 6));
-        damage(folder.path(), Damage::Cut { at: 900 }).unwrap();
-        assert_eq!(fs::read(&large).unwrap(), flipped[..900]);
-        assert_eq!(fs::read(&small).unwrap(), b"n1");
+        for name in FILES {
+            let path = folder.path().join(name);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, whole()).unwrap();
+        }
+        fs::write(folder.path().join("LOCK"), "").unwrap();
+        fs::write(folder.path().join("db/conf"), "small").unwrap();
+        let damaged = damage(folder.path(), how).unwrap();
+        (damaged, FILES.iter().map(|name| fs::read(folder.path().join(name)).unwrap()).collect())
+    }
+
+    fn whole() -> Vec<u8> {
+        [vec![7; 1000], vec![0; 500]].concat()
+    }
+
+    #[test]
+    fn every_kind_of_file_gets_flips_and_cuts_and_nothing_else_changes() {
+        for (index, name) in FILES.into_iter().enumerate() {
+            let at = 240 + index;
+            let mut flipped = whole();
+            flipped[at] = 6;
+            let cut = whole()[..at].to_vec();
+            for (how, expected) in [(Damage::Flip { at: at as u64 }, flipped), (Damage::Cut { at: at as u64 }, cut)] {
+                let (Damaged { what, is_live }, mut contents) = damaged(how);
+                assert!(what.contains(name), "{what}");
+                assert_eq!(is_live, matches!(name, "identity" | "journal/1"), "{what}");
+                assert_eq!(contents.remove(index), expected);
+                assert!(contents.iter().all(|content| *content == whole()));
+            }
+        }
+    }
+
+    #[test]
+    fn a_folder_without_files_is_an_error() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(damage(folder.path(), Damage::Cut { at: 1 }).is_err());
         assert!(damage(&folder.path().join("nothing"), Damage::Cut { at: 1 }).is_err());
     }
 }

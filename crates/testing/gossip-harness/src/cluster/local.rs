@@ -17,6 +17,7 @@ use super::certs::Certs;
 use super::{Environment, Port, Process, Watchdog, Wiring};
 use crate::logs;
 use crate::machine::{Machine, is_lack};
+use crate::power_loss::{self, Disk};
 use crate::schedule::{Skew, node_name};
 
 /// A node that does not serve within this time after it was started never will.
@@ -47,6 +48,8 @@ pub struct Plan {
     pub mutant: Option<String>,
     /// Whether nodes and load speak TLS.
     pub tls: bool,
+    /// Whether the nodes run on disks that can lose power.
+    pub records_syncs: bool,
     /// Where logs go.
     pub logs: PathBuf,
 }
@@ -61,6 +64,8 @@ pub struct Node {
     process: Process,
     port: Port,
     data: PathBuf,
+    /// Holds `data`, if the node can lose power.
+    disk: Option<Disk>,
     clock: PathBuf,
     membership: Membership,
 }
@@ -118,9 +123,15 @@ impl Cluster {
             let address = wiring.client_via(number).context("every node has a client link")?;
             let log = plan.logs.join(format!("{name}.log"));
             let binary = plan.older.as_ref().unwrap_or(&plan.binary).clone();
-            let process = Process::new(name.clone(), binary, Vec::new(), log, Arc::clone(&dog));
-            let (data, clock) = (folder.path().join(&name), folder.path().join(format!("{name}.clock")));
-            Ok(Node { name, address, process, port, data, clock, membership: Membership::Member })
+            let mut process = Process::new(name.clone(), binary, Vec::new(), log, Arc::clone(&dog));
+            let own = folder.path().join(&name);
+            let disk = plan.records_syncs.then(|| Disk::create(&own)).transpose()?;
+            let data = disk.as_ref().map_or(own, |disk| disk.root().join("data"));
+            if let Some(disk) = &disk {
+                process.set_environment(disk.environment(plan.mutant.as_deref()));
+            }
+            let clock = folder.path().join(format!("{name}.clock"));
+            Ok(Node { name, address, process, port, data, disk, clock, membership: Membership::Member })
         };
         let nodes = ports.into_iter().enumerate().map(node).collect::<Result<Vec<_>>>()?;
         let addresses = real.iter().map(SocketAddr::to_string).collect();
@@ -187,7 +198,7 @@ impl Cluster {
         if let Some(certs) = &self.certs {
             arguments.extend(certs.flags(&node.name));
         }
-        if let Some(mutant) = &self.plan.mutant {
+        if let Some(mutant) = self.plan.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_none()) {
             arguments.extend(["--mutant".to_owned(), mutant.clone()]);
         }
         arguments.extend(membership.iter().map(|&word| word.to_owned()));
@@ -237,11 +248,16 @@ impl Cluster {
         }
     }
 
+    /// Whether a node is ready. `None` if it does not respond.
+    async fn ready(&self, number: usize) -> Option<bool> {
+        let status = tokio::time::timeout(Duration::from_secs(1), self.direct(number).status()).await;
+        status.ok().and_then(Result::ok).map(|status| status.ready)
+    }
+
     /// Which nodes are not ready, and whether they answer at all.
     async fn not_ready(&self) -> Vec<(&str, bool)> {
         let asked = (0..self.nodes.len()).map(|number| async move {
-            let status = tokio::time::timeout(Duration::from_secs(1), self.direct(number).status()).await;
-            let ready = status.ok().and_then(Result::ok).map(|status| status.ready);
+            let ready = self.ready(number).await;
             (ready != Some(true)).then_some((&self.nodes[number].name[..], ready.is_some()))
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
@@ -280,15 +296,15 @@ impl Cluster {
         self.nodes[number].process.kill().await.map(drop)
     }
 
-    /// Starts every node of the group that is down. Answers which.
+    /// Starts every node of the group that is down, other than `except`. Returns those that it started.
     ///
     /// # Errors
     /// One cannot be started.
-    pub fn start_all(&mut self) -> Result<Vec<usize>> {
+    pub fn start_all(&mut self, except: Option<usize>) -> Result<Vec<usize>> {
         self.note_deaths();
         let mut started = Vec::new();
         for (number, node) in self.nodes.iter_mut().enumerate() {
-            if !node.is_out() && !node.process.is_up() {
+            if !node.is_out() && !node.process.is_up() && except != Some(number) {
                 node.process.start()?;
                 started.push(number);
             }

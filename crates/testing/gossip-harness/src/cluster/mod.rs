@@ -1,7 +1,7 @@
 //! A cluster of real nodes on this machine.
 
 mod certs;
-mod damage;
+pub mod damage;
 mod local;
 mod ports;
 mod process;

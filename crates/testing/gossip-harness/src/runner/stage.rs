@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::{CLOSERS, Knobs, Run, finish};
 use crate::cli::progress::Progress;
-use crate::cluster::{Cluster, Node};
+use crate::cluster::{Cluster, Node, NodeEnded};
 use crate::gate::Gate;
 use crate::nemesis::Nemesis;
 use crate::rate_limiter::RateLimiter;
@@ -24,6 +24,8 @@ use crate::workload::{Duplicates, Kind, Place, Rotation, Watcher, register};
 
 /// After the faults are over, everything must be well again within this time.
 const LIVENESS: Duration = Duration::from_secs(60);
+/// How long each of the last phases waits after a node has crashed.
+const AFTER_A_CRASH: Duration = Duration::from_secs(5);
 /// After the last change, all views of the gossip must be the same within this time.
 const GOSSIP_PATIENCE: Duration = Duration::from_secs(15);
 
@@ -86,13 +88,19 @@ impl<'a> Stage<'a> {
         let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
         // If every node has died, none will respond.
         let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
-        let patience = if are_gone { Duration::ZERO } else { LIVENESS };
+        let mut patience = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &unended {
             self.troubles.harness.push(format!("faults could not be ended: {why}"));
         } else if let Err(error) = nemesis.recovery(&mut self.cluster, patience).await {
             let problem = format!("after the faults healed: {error:#}");
             progress.print(&problem);
-            self.missed_deadlines.push((self.recorder.now(), problem));
+            if error.is::<NodeEnded>() {
+                // The run has failed, and the node will not return.
+                patience = patience.min(AFTER_A_CRASH);
+                self.troubles.system.push(problem);
+            } else {
+                self.missed_deadlines.push((self.recorder.now(), problem));
+            }
             // A node that the machine has no room for owes nothing.
             unended = self.cluster.lack();
         }
@@ -139,6 +147,7 @@ impl<'a> Stage<'a> {
             recorder: self.recorder.clone(),
             process: i64::try_from(spec.concurrency + CLOSERS)?,
             seed: spec.seed,
+            loses_power: self.run.schedule.records_syncs(),
             folder: self.folder.clone(),
         };
         Scanning::new(setting).map(Some)

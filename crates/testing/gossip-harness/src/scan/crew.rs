@@ -8,6 +8,7 @@ use anyhow::Result;
 use gossip_check::history::Value;
 
 use crate::cluster::{Environment, Process, Watchdog};
+use crate::power_loss::Disk;
 use crate::proxy::{Link, Rule, Way};
 use crate::recorder::Recorder;
 use crate::rng::Stream;
@@ -35,6 +36,8 @@ pub(super) struct Crew {
     members: Vec<Member>,
     /// The way of all clients to the nodes; empty where the nemesis has it.
     links: Vec<Arc<Link>>,
+    /// Holds their results, if these can lose power.
+    pub(super) disk: Option<Disk>,
     /// The scanners are cut off from the nodes until this time.
     cut: Option<Instant>,
     next: Instant,
@@ -65,7 +68,18 @@ impl Crew {
         };
         let (members, dice) = ((0..MEMBERS).map(member).collect(), Stream::new(seed, "strikes"));
         let (next, is_fresh) = (Instant::now(), true);
-        Self { members, links, cut: None, next, is_fresh, dice, recorder, last_error: None, panics: Vec::new() }
+        Self {
+            members,
+            links,
+            disk: None,
+            cut: None,
+            next,
+            is_fresh,
+            dice,
+            recorder,
+            last_error: None,
+            panics: Vec::new(),
+        }
     }
 
     /// Puts all to another scan.
@@ -130,6 +144,9 @@ impl Crew {
         if now < self.next || self.cut.is_some() || self.members.iter().any(|member| member.back.is_some()) {
             return Ok(());
         }
+        if !self.is_fresh && self.disk.is_some() && self.dice.chance(50) {
+            return self.lose_power().await;
+        }
         let victim = self.dice.below(MEMBERS as u64) as usize;
         // Each scan's first fault pauses a holder past its lease. That leaves a page behind that must not count.
         let is_first = std::mem::take(&mut self.is_fresh);
@@ -158,6 +175,20 @@ impl Crew {
             }
         }
         self.next = now + lasts + self.pause();
+        Ok(())
+    }
+
+    /// Kills all scanners, and discards the results that they have not synced.
+    async fn lose_power(&mut self) -> Result<()> {
+        self.end().await;
+        self.members.iter_mut().for_each(|member| member.back = Some(Instant::now()));
+        let names: Vec<String> = self.members.iter().map(|member| member.name.clone()).collect();
+        self.recorder.nemesis("kill-scanner", names.into(), None);
+        if let Some(disk) = self.disk.clone() {
+            tokio::task::spawn_blocking(move || disk.lose_power()).await??;
+            self.recorder.nemesis("power-loss-scanners", Value::Nil, None);
+        }
+        self.next = Instant::now() + LEASE + self.pause();
         Ok(())
     }
 

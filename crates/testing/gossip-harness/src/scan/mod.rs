@@ -22,6 +22,7 @@ use self::corpus::{Corpus, RULES};
 use self::crew::{Crew, LEASE};
 use self::outcome::{output, report, stranded};
 use crate::cluster::{Environment, Watchdog};
+use crate::power_loss::{self, Disk};
 use crate::proxy::Link;
 use crate::recorder::Recorder;
 
@@ -62,6 +63,8 @@ pub struct Setting {
     pub process: i64,
     /// The seed of corpora and strikes.
     pub seed: u64,
+    /// Whether the scanners' results can lose power.
+    pub loses_power: bool,
     /// Where results and logs stay.
     pub folder: PathBuf,
 }
@@ -91,7 +94,9 @@ impl Scanning {
         let dog = Arc::new(Watchdog::start()?);
         dog.remove_with_us(files.path());
         let Setting { binary, folder, links, recorder, seed, .. } = &setting;
-        let crew = Crew::new(binary, folder, links.clone(), recorder.clone(), *seed, &dog);
+        let mut crew = Crew::new(binary, folder, links.clone(), recorder.clone(), *seed, &dog);
+        // Not in the run's folder, whose name may have characters that LD_PRELOAD cannot take.
+        crew.disk = setting.loses_power.then(|| Disk::create(&files.path().join("results"))).transpose()?;
         Ok(Self { crew, setting, corpora: Vec::new(), is_open: false, problem: None, files })
     }
 
@@ -121,7 +126,13 @@ impl Scanning {
     }
 
     fn results(&self) -> PathBuf {
-        self.setting.folder.join("scans")
+        self.crew.disk.as_ref().map_or_else(|| self.setting.folder.join("scans"), |disk| disk.root().to_owned())
+    }
+
+    /// The environment of the processes that write results.
+    fn environment(&self) -> Environment {
+        let recorder = self.crew.disk.iter().flat_map(|disk| disk.environment(self.setting.mutant.as_deref()));
+        self.setting.environment.iter().cloned().chain(recorder).collect()
     }
 
     /// `gossip-scan COMMAND` for a scan.
@@ -131,7 +142,8 @@ impl Scanning {
 
     /// With the planted bug.
     fn bugged<'a>(&'a self, more: &[&'a str]) -> Vec<&'a str> {
-        let bug = self.setting.mutant.iter().flat_map(|mutant| ["--mutant", mutant]);
+        let compiled = self.setting.mutant.iter().filter(|mutant| power_loss::missing_sync(mutant).is_none());
+        let bug = compiled.flat_map(|mutant| ["--mutant", mutant]);
         more.iter().copied().chain(bug).collect()
     }
 
@@ -144,7 +156,7 @@ impl Scanning {
         let (rules, source) = (self.files.path().join("rules.toml"), source.display().to_string());
         let (rules, results) = (rules.display().to_string(), results.display().to_string());
         let start = self.arguments("start", &name, &["--rules", &rules, "--results", &results, &source]);
-        output(&self.setting.binary, &self.setting.environment, &start, &[0]).await.context("starting a scan")?;
+        output(&self.setting.binary, &self.environment(), &start, &[0]).await.context("starting a scan")?;
         let call = self.setting.recorder.invoke(self.setting.process, "plant", Value::map([("scan", name.as_str())]));
         call.ok(|sent| sent.with("files", corpus.truth()));
         let lease = LEASE.as_secs().to_string();
@@ -152,7 +164,7 @@ impl Scanning {
         let work = self.arguments("work", &name, &more);
         self.corpora.push((name, corpus));
         self.is_open = true;
-        self.crew.begin(&work, &self.setting.environment).await
+        self.crew.begin(&work, &self.environment()).await
     }
 
     /// Until the scan ends, or the load.

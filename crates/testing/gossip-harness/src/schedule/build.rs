@@ -2,7 +2,7 @@
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
-use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Skew, Step, Who};
+use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Skew, SlowNodes, Step, Who};
 use crate::rng::Stream;
 
 /// What a schedule is made for.
@@ -104,6 +104,7 @@ impl Plan {
             Nemesis::FlakyLinks => self.flaky(at),
             Nemesis::Combined => self.combined(at),
             Nemesis::DamageDisk => self.damage(at),
+            Nemesis::PowerLoss => self.power_loss(at),
             Nemesis::Upgrade => self.upgrade(at),
             Nemesis::Turns(_) => unreachable!("each part has its own turn"),
         }
@@ -165,6 +166,40 @@ impl Plan {
         };
         let length = self.length(300);
         self.during(at, length, Action::Kill(victims), Action::Start)
+    }
+
+    /// A random majority of the nodes.
+    pub(super) fn majority(&mut self) -> Vec<Who> {
+        let mut nodes: Vec<Who> = (0..self.shape.nodes).map(Who::Node).collect();
+        self.rng.shuffle(&mut nodes);
+        nodes.truncate(self.shape.nodes / 2 + 1);
+        nodes
+    }
+
+    /// Slow syncs leave more writes unsynced at the moment of the loss. A follower that acknowledges too early shows only if the
+    /// leader, which has the write, stays down.
+    fn power_loss(&mut self, at: u64) -> u64 {
+        let all: Vec<Who> = (0..self.shape.nodes).map(Who::Node).collect();
+        let (slow, victims) = match self.round % 4 {
+            _ if self.is_long => (SlowNodes::One(self.who()), vec![self.who()]),
+            0 => (SlowNodes::Followers, all),
+            1 => (SlowNodes::All, all),
+            2 => (SlowNodes::One(self.who()), self.majority()),
+            _ => (SlowNodes::One(self.who()), vec![self.who()]),
+        };
+        let millis = self.rng.between(50, 250);
+        let length = self.past_a_lease();
+        let slow_for = (length / 4).min(500);
+        self.step(at, Action::SlowSync(slow, millis));
+        self.step(at + slow_for, Action::PowerLoss(victims));
+        self.step(at + slow_for, Action::ResetSync);
+        if slow == SlowNodes::Followers {
+            self.step(at + slow_for, Action::StartFollowers);
+        }
+        // A long fault is long without its slow syncs.
+        let length = if self.is_long { length + 500 } else { length };
+        self.step(at + length, Action::Start);
+        length
     }
 
     /// Nodes stop in two of three cases; holders of leases stall in two of three.

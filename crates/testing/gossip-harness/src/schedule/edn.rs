@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Action, ClientFault, Cut, Damage, How, Schedule, Skew, Who};
+use super::{Action, ClientFault, Cut, Damage, How, Schedule, Skew, SlowNodes, Who};
 
 /// `n1` for node 0.
 pub fn node_name(index: usize) -> String {
@@ -29,7 +29,10 @@ impl Action {
             Action::StartPartition(..) => "start-partition",
             Action::StopPartition => "stop-partition",
             Action::Kill(_) => "kill",
-            Action::Start => "start",
+            Action::Start | Action::StartFollowers => "start",
+            Action::PowerLoss(_) => "power-loss",
+            Action::SlowSync(..) => "slow-sync",
+            Action::ResetSync => "reset-sync",
             Action::Pause(_) | Action::PauseWorkers(_) => "pause",
             Action::Resume | Action::ResumeWorkers => "resume",
             Action::Skew(_) => "skew",
@@ -48,9 +51,13 @@ impl Action {
     pub fn value(&self) -> String {
         match self {
             Action::StartPartition(cut, how) => format!("{{:cut {} :how {}}}", cut.edn(), how.edn()),
-            Action::Kill(who) | Action::Pause(who) | Action::Upgrade(who) | Action::Downgrade(who) => {
-                list(who.iter().map(|w| w.edn()))
-            }
+            Action::StartFollowers => ":followers".into(),
+            Action::SlowSync(nodes, millis) => format!("{{:nodes {} :ms {millis}}}", nodes.edn()),
+            Action::Kill(who)
+            | Action::PowerLoss(who)
+            | Action::Pause(who)
+            | Action::Upgrade(who)
+            | Action::Downgrade(who) => list(who.iter().map(|w| w.edn())),
             Action::PauseWorkers(workers) => format!("{{:workers {}}}", list(workers.iter().map(usize::to_string))),
             Action::ResumeWorkers => "{:workers :all}".into(),
             Action::Skew(skews) => {
@@ -63,6 +70,7 @@ impl Action {
             | Action::Start
             | Action::Resume
             | Action::ResetClock
+            | Action::ResetSync
             | Action::Grow
             | Action::StopClientFault => "nil".into(),
         }
@@ -82,6 +90,16 @@ impl Who {
         match self {
             Who::Node(node) => format!("{:?}", node_name(node)),
             Who::Leader(otherwise) => format!("[:leader {:?}]", node_name(otherwise)),
+        }
+    }
+}
+
+impl SlowNodes {
+    fn edn(self) -> String {
+        match self {
+            SlowNodes::All => ":all".into(),
+            SlowNodes::Followers => ":followers".into(),
+            SlowNodes::One(who) => who.edn(),
         }
     }
 }

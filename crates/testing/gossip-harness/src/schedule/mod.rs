@@ -44,6 +44,8 @@ pub enum Nemesis {
     Combined,
     /// SIGKILL, then a flipped bit or a cut file: the node must refuse its disk, and is replaced by an empty one.
     DamageDisk,
+    /// One node, a majority or all nodes lose everything that they have not synced, often while syncs are slow.
+    PowerLoss,
     /// Node after node goes from one build to another and back; at the end all go on to the new one.
     Upgrade,
     /// Several by turns.
@@ -56,7 +58,7 @@ pub struct Set(u16);
 
 impl Nemesis {
     /// All that need nothing but one build.
-    pub const ALL: [Nemesis; 12] = [
+    pub const ALL: [Nemesis; 13] = [
         Nemesis::None,
         Nemesis::PartitionRandomHalves,
         Nemesis::PartitionRandomNode,
@@ -69,6 +71,7 @@ impl Nemesis {
         Nemesis::FlakyLinks,
         Nemesis::Combined,
         Nemesis::DamageDisk,
+        Nemesis::PowerLoss,
     ];
 
     /// Those that can have a turn beside others.
@@ -101,6 +104,7 @@ impl Nemesis {
             Nemesis::FlakyLinks => "flaky-links",
             Nemesis::Combined => "combined",
             Nemesis::DamageDisk => "damage-disk",
+            Nemesis::PowerLoss => "power-loss",
             Nemesis::Upgrade => "upgrade",
             Nemesis::Turns(_) => {
                 return self.parts().iter().map(|part| part.name()).collect::<Vec<_>>().join(",").into();
@@ -238,6 +242,17 @@ pub enum Damage {
     },
 }
 
+/// The nodes whose syncs become slow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SlowNodes {
+    /// Every node.
+    All,
+    /// Every node but the current leader.
+    Followers,
+    /// A single node.
+    One(Who),
+}
+
 /// A clock off from the truth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Skew {
@@ -258,6 +273,14 @@ pub enum Action {
     Kill(Vec<Who>),
     /// Starts every node that is down, on its data.
     Start,
+    /// SIGKILL, and the loss of everything unsynced.
+    PowerLoss(Vec<Who>),
+    /// Like [`Action::Start`], but the node that led at the last power loss stays down.
+    StartFollowers,
+    /// Each sync of these nodes takes this many milliseconds longer.
+    SlowSync(SlowNodes, u64),
+    /// Syncs are fast again.
+    ResetSync,
     /// SIGSTOP.
     Pause(Vec<Who>),
     /// SIGCONT to every paused node.
@@ -309,6 +332,8 @@ impl Action {
             self,
             Action::StopPartition
                 | Action::Start
+                | Action::StartFollowers
+                | Action::ResetSync
                 | Action::Resume
                 | Action::ResumeWorkers
                 | Action::ResetClock
@@ -324,7 +349,8 @@ impl Action {
         match (begin, self) {
             (A::Upgrade(upgraded), A::Downgrade(downgraded)) => upgraded == downgraded,
             (A::StartPartition(..), A::StopPartition)
-            | (A::Kill(_), A::Start)
+            | (A::Kill(_) | A::PowerLoss(_), A::Start)
+            | (A::SlowSync(..), A::ResetSync)
             | (A::Pause(_), A::Resume)
             | (A::PauseWorkers(_), A::ResumeWorkers)
             | (A::Skew(_), A::ResetClock)
@@ -359,6 +385,11 @@ impl Schedule {
     /// Whether any step's action matches.
     pub fn has(&self, matches: impl Fn(&Action) -> bool) -> bool {
         self.steps.iter().any(|step| matches(&step.action))
+    }
+
+    /// Whether the nodes must run on disks that can lose power.
+    pub fn records_syncs(&self) -> bool {
+        self.has(|action| matches!(action, Action::PowerLoss(_) | Action::SlowSync(..) | Action::ResetSync))
     }
 
     /// Keeps the faults of these numbers, counted from 0. Ends without a beginning change nothing.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::build::{LONG_FAULT_MS, Plan, Shape};
-use super::{Action, Cut, Nemesis, Schedule, Step, Who};
+use super::{Action, Cut, Nemesis, Schedule, Step};
 use crate::rng::Stream;
 
 /// A `combined` run of this length gets a long fault without being asked.
@@ -40,7 +40,7 @@ impl Track {
             N::PartitionRandomHalves | N::PartitionRandomNode | N::PartitionAsymmetric | N::FlakyLinks => {
                 Some(Track::Links)
             }
-            N::KillRandomNode => Some(Track::Kills),
+            N::KillRandomNode | N::PowerLoss => Some(Track::Kills),
             N::PauseRandomNode => Some(Track::Pauses),
             N::ClockSkew | N::ClockSkewStrong => Some(Track::Clocks),
             N::Membership | N::DamageDisk | N::Upgrade => Some(Track::Members),
@@ -84,9 +84,7 @@ impl Turn {
             }
             Turn::PauseNodes => {
                 let length = plan.past_a_lease();
-                let mut nodes: Vec<Who> = (0..plan.shape.nodes).map(Who::Node).collect();
-                plan.rng.shuffle(&mut nodes);
-                nodes.truncate(plan.shape.nodes / 2 + 1);
+                let nodes = plan.majority();
                 let victims = if !plan.is_long && plan.rng.chance(15) { nodes } else { vec![plan.who()] };
                 if plan.rng.chance(50) {
                     plan.pause_workers(at, length);
@@ -188,7 +186,7 @@ fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape:
             plan.round = (number / program.turns.len()) as u64;
             let since_long = program.long_round.and_then(|long_round| plan.round.checked_sub(long_round));
             let is_due = since_long.is_some_and(|rounds| rounds == 0 || (options.long_faults && rounds % 4 == 0));
-            plan.is_long = is_due && at + LONG_FAULT_MS <= end;
+            plan.is_long = is_due && at + LONG_FAULT_MS + 500 <= end;
             let length = turn.draw(&mut plan, at);
             let mut fault = std::mem::take(&mut plan.steps);
             if at + length > end {
@@ -214,7 +212,7 @@ fn outages(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
     let outage = |(end, begin): (&Step, Option<usize>)| {
         let begin = &schedule.steps[begin?];
         let count = match &begin.action {
-            Action::Kill(victims) | Action::Pause(victims) => victims.len(),
+            Action::Kill(victims) | Action::PowerLoss(victims) | Action::Pause(victims) => victims.len(),
             Action::StartPartition(Cut::Halves(minority), _) => minority.len(),
             Action::StartPartition(Cut::Bridge(_), _) => nodes / 2,
             Action::StartPartition(..) => 1,

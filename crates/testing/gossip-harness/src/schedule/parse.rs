@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gossip_check::history::{self, Value};
 
-use super::{Action, ClientFault, Cut, Damage, How, Schedule, Skew, Step, Who};
+use super::{Action, ClientFault, Cut, Damage, How, Schedule, Skew, SlowNodes, Step, Who};
 
 /// Far more than the schedule of a week's run.
 const MAX_BYTES: u64 = 256 << 20;
@@ -78,7 +78,13 @@ impl Parser<'_> {
             }
             ("stop-partition", _) => Action::StopPartition,
             ("kill", _) => Action::Kill(self.all(value)?),
+            ("start", _) if value.name() == Some("followers") => Action::StartFollowers,
             ("start", _) => Action::Start,
+            ("power-loss", _) => Action::PowerLoss(self.all(value)?),
+            ("slow-sync", _) => {
+                Action::SlowSync(self.slow_nodes(field(value, "nodes")?)?, unsigned(field(value, "ms")?, 0, 60_000)?)
+            }
+            ("reset-sync", _) => Action::ResetSync,
             ("pause", None) => Action::Pause(self.all(value)?),
             ("resume", None) => Action::Resume,
             ("pause", Some(workers)) => {
@@ -125,6 +131,14 @@ impl Parser<'_> {
 
     fn all(&self, value: &Value) -> Result<Vec<Who>> {
         list(value)?.iter().map(|who| self.who(who)).collect()
+    }
+
+    fn slow_nodes(&self, value: &Value) -> Result<SlowNodes> {
+        Ok(match value.name().filter(|_| value.as_str().is_none()) {
+            Some("all") => SlowNodes::All,
+            Some("followers") => SlowNodes::Followers,
+            _ => SlowNodes::One(self.who(value)?),
+        })
     }
 
     fn cut(&self, value: &Value) -> Result<Cut> {

@@ -139,7 +139,11 @@ mod tests {
                     let schedule = build(nemesis, seed, Shape { time_limit_ms: limit, ..SHAPE });
                     assert!(!schedule.steps.is_empty(), "{} has no fault in {limit} ms", nemesis.name());
                     assert!(schedule.steps.iter().all(|s| s.at_ms <= limit), "{} {seed}: {schedule:?}", nemesis.name());
-                    assert_eq!(schedule.steps.len() % 2, 0, "each fault has its end");
+                    assert_eq!(
+                        schedule.beginnings().iter().flatten().count(),
+                        schedule.faults(),
+                        "each fault has its end"
+                    );
                 }
             }
         }
@@ -213,7 +217,8 @@ mod tests {
             let all: String = nemeses.iter().map(|&nemesis| planner.build(nemesis, 4242, shape).to_edn()).collect();
             Schedule { steps: Vec::new() }.digest(&all)
         };
-        let mut others: Vec<Nemesis> = Nemesis::ALL.into_iter().filter(|n| *n != Nemesis::Combined).collect();
+        let mut others: Vec<Nemesis> =
+            Nemesis::ALL.into_iter().filter(|n| ![Nemesis::Combined, Nemesis::PowerLoss].contains(n)).collect();
         others.extend([Nemesis::Upgrade, Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves])]);
         assert_eq!(hash(Planner::default(), &others), "0503eb6d1b1e8edc");
         assert_eq!(hash(Planner { version: 1, ..Planner::default() }, &[Nemesis::Combined]), "5ef421da126361f4");

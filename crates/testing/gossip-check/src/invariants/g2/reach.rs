@@ -66,7 +66,7 @@ impl<'a> Reach<'a> {
             // Without a list, it resumes all paused nodes.
             "resume" if op.value.is_nil() => self.paused.clear(),
             "resume" => self.paused.retain(|node| !names.contains(node)),
-            "kill" | "shrink" => self.stopped.extend(names),
+            "kill" | "power-loss" | "shrink" => self.stopped.extend(names),
             "damage-disk" => self.stopped.extend(op.value.get("node").filter(|node| node.name().is_some()).map(name)),
             "start" => self.restart(&names, op.time),
             "grow" => {
@@ -87,7 +87,7 @@ impl<'a> Reach<'a> {
                     Healing::Open | Healing::BrokenOff => self.nodes.clone(),
                 };
             }
-            "skew" | "reset-clock" => return,
+            "skew" | "reset-clock" | "slow-sync" | "reset-sync" => return,
             _ => {}
         }
         let is_repair =

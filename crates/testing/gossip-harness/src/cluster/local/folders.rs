@@ -1,15 +1,16 @@
-//! What a nemesis does to a node's data folder: another build that opens it, and damage.
+//! What a nemesis does to a node's data folder: another build that opens it, power loss, and damage.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
 use super::{Cluster, Membership, STOP_PATIENCE};
-use crate::cluster::damage;
+use crate::cluster::damage::{self, Damaged};
+use crate::power_loss::Disk;
 use crate::schedule::Damage;
 
-/// A node that refuses its disk has ended by then.
-const REFUSAL_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a node with a damaged disk gets to exit or to serve.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The exit code for it.
 const DAMAGED: i32 = 3;
 
@@ -35,8 +36,35 @@ impl Cluster {
         self.plan.older.is_some()
     }
 
-    /// Kills a node, damages its disk and starts it again. Returns what was damaged, and whether the node refused its disk. The
-    /// caller must then remove the node in any case.
+    /// Kills these nodes at the same moment, and discards everything that they have not synced.
+    ///
+    /// # Errors
+    /// A node does not run, or its disk could not be rebuilt.
+    pub async fn lose_power(&mut self, numbers: &[usize]) -> Result<()> {
+        for &number in numbers {
+            self.nodes[number].process.pause()?;
+        }
+        for &number in numbers {
+            self.kill(number).await?;
+        }
+        // A process that had only just been started may not have loaded the recorder. It has then written nothing.
+        let disks = numbers.iter().filter_map(|&number| self.nodes[number].disk.clone());
+        let (used, unused): (Vec<Disk>, Vec<Disk>) = disks.partition(Disk::was_used);
+        let disks = if used.is_empty() { unused } else { used };
+        tokio::task::spawn_blocking(move || disks.iter().try_for_each(Disk::lose_power)).await?
+    }
+
+    /// Makes each sync of these nodes take this much longer.
+    ///
+    /// # Errors
+    /// The setting cannot be written.
+    pub fn delay_syncs(&self, numbers: impl IntoIterator<Item = usize>, millis: u64) -> Result<()> {
+        let mut disks = numbers.into_iter().filter_map(|number| self.nodes[number].disk.as_ref());
+        disks.try_for_each(|disk| disk.delay_syncs(millis))
+    }
+
+    /// Kills a node, damages one of its files and starts it again. Returns what was damaged, and whether the node refused its disk. A
+    /// node that serves although live data was damaged has failed. The caller must then remove the node in any case.
     ///
     /// # Errors
     /// The disk could not be damaged, or the node not be started.
@@ -47,15 +75,23 @@ impl Cluster {
         self.note_deaths();
         let node = &mut self.nodes[number];
         node.membership = Membership::Leaving;
-        let what = damage::damage(&node.data, damage).with_context(|| format!("damaging {}", node.data.display()))?;
+        let Damaged { what, is_live } =
+            damage::damage(&node.data, damage).with_context(|| format!("damaging {}", node.data.display()))?;
         node.process.start()?;
-        let ended = node.process.ended(REFUSAL_PATIENCE).await;
-        if let Some((code, words)) = &ended
-            && *code != Some(DAMAGED)
-        {
-            let name = &node.name;
-            self.deaths.push(format!("{name}: {what}; it ended with {code:?} instead of {DAMAGED}: {words}"));
+        let name = node.name.clone();
+        let begun = Instant::now();
+        while begun.elapsed() < REFUSAL_TIMEOUT {
+            if let Some((code, words)) = self.nodes[number].process.ended(Duration::from_millis(100)).await {
+                if code != Some(DAMAGED) {
+                    self.deaths.push(format!("{name}: {what}; it ended with {code:?} instead of {DAMAGED}: {words}"));
+                }
+                return Ok((what, true));
+            }
+            if self.ready(number).await == Some(true) {
+                self.deaths.extend(is_live.then(|| format!("{name} serves although {what}")));
+                break;
+            }
         }
-        Ok((what, ended.is_some()))
+        Ok((what, false))
     }
 }

@@ -7,6 +7,7 @@ use gossip_client::{Client, Member};
 use tokio::time::{sleep, timeout};
 
 use super::Cluster;
+use crate::power_loss::Disk;
 
 /// The pause before a change is retried.
 const RETRY: Duration = Duration::from_millis(100);
@@ -65,6 +66,10 @@ impl Cluster {
             let _ = node.process.kill().await;
         }
         let _ = node.process.take_death();
+        if let Some(disk) = &node.disk {
+            // The deletion must survive a power loss.
+            Disk::create(disk.root())?;
+        }
         match std::fs::remove_dir_all(&node.data) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(error).with_context(|| format!("deleting {}", node.data.display()));

@@ -1,0 +1,63 @@
+//! Disk faults that the Jepsen tier runs on its nodes.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Subcommand;
+use gossip_check::history::Value;
+
+use crate::cluster::damage::{Damaged, damage};
+use crate::power_loss::Disk;
+use crate::schedule::Damage;
+
+/// What to do to a folder.
+#[derive(Debug, Subcommand)]
+pub enum DiskCommand {
+    /// Create an empty disk that can lose power, and print the environment for its writers
+    Create {
+        /// The disk's folder
+        root: PathBuf,
+        /// The run's planted bug
+        #[arg(long)]
+        mutant: Option<String>,
+    },
+    /// Make each sync slower
+    Delay {
+        /// The disk's folder
+        root: PathBuf,
+        /// By how much
+        millis: u64,
+    },
+    /// Discard everything that was not synced
+    LosePower {
+        /// The disk's folder
+        root: PathBuf,
+    },
+    /// Flip a bit of one file in a data folder, or cut that file short
+    Damage {
+        /// The data folder
+        data: PathBuf,
+        /// Where, in thousandths of the file
+        #[arg(value_parser = clap::value_parser!(u64).range(..1000))]
+        at: u64,
+        /// Cut instead of flipping
+        #[arg(long)]
+        cut: bool,
+    },
+}
+
+/// Runs the command and returns its result as EDN.
+pub(super) fn run(command: DiskCommand) -> Result<Value> {
+    Ok(match command {
+        DiskCommand::Create { root, mutant } => {
+            let environment = Disk::create(&root)?.environment(mutant.as_deref());
+            Value::map(environment.into_iter().map(|(name, value)| (name, value.display().to_string())))
+        }
+        DiskCommand::Delay { root, millis } => Disk::at(root).delay_syncs(millis).map(|()| Value::Nil)?,
+        DiskCommand::LosePower { root } => Disk::at(root).lose_power().map(|()| Value::Nil)?,
+        DiskCommand::Damage { data, at, cut } => {
+            let Damaged { what, is_live } = damage(&data, if cut { Damage::Cut { at } } else { Damage::Flip { at } })?;
+            Value::map([("what", what)]).with("live?", is_live)
+        }
+    })
+}
