@@ -25,7 +25,7 @@ impl Closing<'_> {
         let left = Mutex::new(VecDeque::from(self.rotation.runs()));
         let take = || left.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let driving = closers.iter_mut().map(|closer| async {
-            while let Some(run) = take() {
+            while let Some(run) = take().filter(|_| Instant::now() < until) {
                 drive_one(closer, &run, until).await;
             }
         });
