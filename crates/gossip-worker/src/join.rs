@@ -18,7 +18,7 @@ use crate::config::Settings;
 use crate::exit::Exit;
 use crate::founding::Founding;
 use crate::log_throttle::LogThrottle;
-use crate::store::{Card, Identity, clear, look};
+use crate::store::{Identity, IdentityFile, clear, look};
 use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
 /// The retry interval for `--join`.
@@ -198,7 +198,12 @@ fn objection(detail: &ErrorDetail) -> Option<String> {
 ///
 /// # Errors
 /// A founder knows this node with another data folder.
-pub async fn meet(settings: &Settings, addresses: &Addresses, card: &Card, members: &[Member]) -> Result<(), Exit> {
+pub async fn meet(
+    settings: &Settings,
+    addresses: &Addresses,
+    card: &IdentityFile,
+    members: &[Member],
+) -> Result<(), Exit> {
     let identity = card.identity();
     let local = local(settings, &identity, card.start());
     let mut left: Vec<&Member> = members.iter().filter(|member| member.id != identity.id).collect();

@@ -7,7 +7,7 @@ use gossip_proto::errors::ErrorDetail;
 use tonic::Status;
 
 use crate::driver::Handle;
-use crate::store::Card;
+use crate::store::IdentityFile;
 
 /// Rejects a node whose build does not support the cluster's level.
 ///
@@ -35,7 +35,7 @@ pub fn look_at_hold(hold: Level, level: Level) {
 }
 
 /// Records each new level in the data folder, so that an older build refuses to open it.
-pub async fn mark(core: Handle, card: Arc<Card>) {
+pub async fn mark(core: Handle, card: Arc<IdentityFile>) {
     let mut level = core.level();
     loop {
         let (now, card) = (*level.borrow_and_update(), Arc::clone(&card));

@@ -40,7 +40,7 @@ use crate::server::{
     Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, Shards, finished,
 };
 use crate::signals::Signals;
-use crate::store::{Card, Disk, Opened, watch_size};
+use crate::store::{Disk, IdentityFile, Opened, watch_size};
 use crate::telemetry;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
@@ -171,9 +171,7 @@ fn open(settings: &Settings, known: &Bootstrap) -> Result<Opened, Exit> {
     if known.identity.restored {
         if opened.recovered.snapshot.is_none() {
             let folder = settings.data.display();
-            return Err(Exit::Config(format!(
-                "the restore into {folder} was broken off: empty the folder and restore again"
-            )));
+            return Err(Exit::Config(format!("the restore into {folder} was interrupted: run the same restore again")));
         }
     } else if let Some(founding) = &known.founding
         && (!known.identity.met || opened.recovered.snapshot.is_none())
@@ -188,7 +186,7 @@ fn open(settings: &Settings, known: &Bootstrap) -> Result<Opened, Exit> {
 struct Stored {
     disk: Disk,
     recovered: Recovered,
-    card: Arc<Card>,
+    card: Arc<IdentityFile>,
     members: Vec<Member>,
 }
 
@@ -233,7 +231,12 @@ fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored:
 }
 
 /// Waits for a signal, this node's removal, its rejection by a peer, or a fatal error.
-async fn wait(core: &Handle, card: &Card, ended: &mut JoinHandle<Stopped>, signals: &mut Signals) -> Result<(), Exit> {
+async fn wait(
+    core: &Handle,
+    card: &IdentityFile,
+    ended: &mut JoinHandle<Stopped>,
+    signals: &mut Signals,
+) -> Result<(), Exit> {
     tokio::select! {
         () = signals.asked() => {}
         () = removed(core) => tracing::warn!("this node was removed from the cluster: stopping"),

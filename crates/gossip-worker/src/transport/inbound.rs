@@ -23,7 +23,7 @@ use crate::auth::AuthContext;
 use crate::driver::Handle;
 use crate::founding::is_restored;
 use crate::levels;
-use crate::store::{Card, Stranger};
+use crate::store::{IdentityFile, Stranger};
 
 /// The queue of incoming gossip packets, each with its sender's id.
 pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
@@ -36,13 +36,13 @@ pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
 pub struct Roster {
     local: Local,
     core: Handle,
-    card: Arc<Card>,
+    card: Arc<IdentityFile>,
     alive: Alive,
 }
 
 impl Roster {
     /// The roster of `local`, whose data folder has `card`.
-    pub fn new(local: Local, core: Handle, card: Arc<Card>) -> Self {
+    pub fn new(local: Local, core: Handle, card: Arc<IdentityFile>) -> Self {
         Roster { local, core, card, alive: Alive::default() }
     }
 

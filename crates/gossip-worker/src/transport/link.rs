@@ -8,7 +8,7 @@ use super::presence::{Presence, read_token};
 use super::queue::{Merged, Waiting};
 use super::{Addresses, LIFE, Local, Refused, SET_BACK, codec, connect_link, greet, liveness, snapshot};
 use crate::driver::{Handle, Verdict};
-use crate::store::Card;
+use crate::store::IdentityFile;
 use gossip_proto::errors::{ErrorDetail, reason};
 use gossip_proto::v1;
 use gossip_proto::v1::peer_message::Message as Frame;
@@ -49,7 +49,7 @@ const BRIEF: Duration = Duration::from_secs(2);
 /// Runs until the queue's other end is dropped.
 pub(super) async fn run(
     local: Local,
-    card: Arc<Card>,
+    card: Arc<IdentityFile>,
     addresses: Addresses,
     peer: Peer,
     mut queue: Waiting,
@@ -92,7 +92,7 @@ pub(super) async fn run(
 
 /// Stops this node if the peer's rejection requires it. It ignores a peer with an unknown data folder, which may belong
 /// to an earlier cluster.
-fn stop_if_rejected(refused: &Refused, peer: u64, card: &Card, core: &Handle) {
+fn stop_if_rejected(refused: &Refused, peer: u64, card: &IdentityFile, core: &Handle) {
     let Refused::By(detail) = refused else { return };
     let life = detail.metadata.get(LIFE).and_then(|life| life.parse().ok());
     if life.is_some_and(|life| card.knows(peer, life).is_err()) {

@@ -11,13 +11,13 @@ use super::link::{self, Peer};
 use super::queue::{Queue, queue};
 use super::{Addresses, Local};
 use crate::driver::Handle;
-use crate::store::Card;
+use crate::store::IdentityFile;
 
 /// The links to all peers. Its methods never block.
 #[derive(Debug)]
 pub struct Outbound {
     local: Local,
-    card: Arc<Card>,
+    card: Arc<IdentityFile>,
     /// Where to reach the founding nodes, until the group itself knows.
     known: BTreeMap<NodeId, Arc<str>>,
     /// Overrides for `known`.
@@ -38,7 +38,7 @@ impl Outbound {
     /// Links of `local`, whose data folder has `card`, and which first knows `members`. The core's handle is set in `core` before the first message.
     pub fn new(
         local: Local,
-        card: Arc<Card>,
+        card: Arc<IdentityFile>,
         members: &[Member],
         addresses: Addresses,
         core: Arc<OnceLock<Handle>>,
