@@ -367,8 +367,8 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         };
         let term = status.term;
         match (self.logged_leader, status.leader) {
-            (_, Some(leader)) if leader == status.id => tracing::info!("became the leader in term {term}"),
-            (_, Some(leader)) => tracing::info!("following {} in term {term}", named(leader)),
+            (_, Some(leader)) if leader == status.id => tracing::info!("leads in term {term}"),
+            (_, Some(leader)) => tracing::info!("follows {} in term {term}", named(leader)),
             (Some(lost), None) if lost == status.id => {
                 let cause = if term > self.logged_term {
                     "another node started an election"

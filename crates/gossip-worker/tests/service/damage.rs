@@ -51,7 +51,7 @@ async fn damage_of_any_kind_ends_a_start_with_words() {
         fs::write(cluster.folder.path().join("n1.log"), "").unwrap();
         cluster.nodes[0].start();
         let node = &mut cluster.nodes[0];
-        until("an end or a start", async || node.has_ended() || node.log().contains("became the leader in term")).await;
+        until("an end or a start", async || node.has_ended() || node.log().contains("leads in term")).await;
         if !node.has_ended() {
             // It harmed nothing that counts.
             node.kill();
