@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::schedule::{Action, Nemesis, Planner, Schedule, Shape};
+use crate::schedule::{Nemesis, Planner, Schedule, Shape};
 use crate::workload::Kind;
 use crate::{power_loss, scan};
 
@@ -159,11 +159,11 @@ impl Spec {
         if self.time_limit > MAX_TIME_LIMIT_S {
             return Err(format!("--time-limit {}: at most {MAX_TIME_LIMIT_S}, a week", self.time_limit));
         }
-        let upgrades = match &self.replay {
-            Some(replay) => replay.schedule.has(|action| matches!(action, Action::Upgrade(_) | Action::Downgrade(_))),
-            None => self.nemesis.parts().contains(&Nemesis::Upgrade),
-        };
-        if upgrades != self.old_bin.is_some() {
+        if let Some(replay) = self.replay.as_ref().filter(|replay| !replay.schedule.is_of(self.nemesis)) {
+            let own = replay.schedule.nemesis().name();
+            return Err(format!("--nemesis {nemesis}: the faults of --schedule are {own}; omit --nemesis"));
+        }
+        if self.nemesis.parts().contains(&Nemesis::Upgrade) != self.old_bin.is_some() {
             return Err(format!("--nemesis {nemesis}: upgrade and --old-bin, the older build, go together"));
         }
         if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use gossip_check::history::{HistoryError, Op, Recording};
 use gossip_check::invariants::Invariant;
 use gossip_check::judge::{MustHappen, Options, Troubles, Verdict, judge};
-use gossip_check::report::{Overlap, overlap};
+use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
 use crate::schedule::Nemesis;
@@ -40,7 +40,7 @@ pub struct Conditions {
     pub rules: u32,
     /// `None` if they were not counted.
     pub steps: Option<Steps>,
-    /// The faults came from a stored schedule, so the nemesis's name says nothing about them.
+    /// The faults came from a stored schedule, so only the history says how far the clocks were skewed.
     pub replayed: bool,
     /// The schedule has two node faults at the same time.
     pub must_overlap: bool,
@@ -94,6 +94,9 @@ impl Criteria<'_> {
         if executed < required {
             troubles.harness.push(format!("the run was cut short after {executed} of {planned} steps"));
         }
+        if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
+            troubles.harness.push("the workers sent no request while a fault was active".into());
+        }
         let Overlap { node_faults, overlapping } = overlap(ops);
         if overlapping > 0 {
             troubles.notes.push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
@@ -130,22 +133,17 @@ impl Criteria<'_> {
 
     /// What the run must have seen, or else its name promises too much.
     fn must_happen(&self) -> Vec<MustHappen> {
-        let Conditions { rules, steps, replayed, .. } = *self.conditions;
-        if rules == 0 {
+        if self.conditions.rules == 0 {
             // That suite checked its own coverage, and the caller passes its findings on.
             return Vec::new();
         }
-        let mut wanted: Vec<MustHappen> = match replayed {
-            true if steps.is_some_and(|steps| steps.planned == 0) => Vec::new(),
-            true => vec![any(&BEGINNINGS)],
-            false => self.nemesis.parts().into_iter().flat_map(of_faults).collect(),
-        };
+        let mut wanted: Vec<MustHappen> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
         if !wanted.is_empty() {
             // A load that has nothing left to be granted shows nothing of what a fault does to it.
             let faults = BEGINNINGS.map(str::to_owned).into();
             wanted.push(MustHappen::GrantAfterFaults { faults, before: "heal".into() });
         }
-        wanted.extend(of_workload(self.workload, if replayed { Nemesis::None } else { self.nemesis }));
+        wanted.extend(of_workload(self.workload, self.nemesis));
         wanted
     }
 }
@@ -234,13 +232,29 @@ mod tests {
         read_str(&format!("{{:process 0 :type :invoke :f :{f} :value nil :time {seconds}000000000}}")).unwrap()
     }
 
+    fn during_a_kill(f: &str) -> Vec<Op> {
+        let kill = "{:process :nemesis :type :info :f :kill :value nil :time 1}";
+        read_str(&format!("{kill}\n{{:process 0 :type :invoke :f :{f} :value nil :time 2}}")).unwrap()
+    }
+
+    #[test]
+    fn a_run_without_load_during_its_faults_cannot_pass() {
+        let steps = Some(Steps { planned: 2, executed: 2, ineffective: 0 });
+        let conditions = Conditions { rules: RULES, steps, ..Conditions::default() };
+        for (f, problems) in [("acquire", 0), ("read-view", 1)] {
+            let mut troubles = Troubles::default();
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill(f), &mut troubles);
+            assert_eq!(troubles.harness.len(), problems, "{troubles:?}");
+        }
+    }
+
     #[test]
     fn a_run_that_was_cut_short_or_never_overlapped_cannot_pass() {
         let problems = |rules, executed, must_overlap| {
             let steps = Some(Steps { planned: 220, executed, ineffective: 0 });
             let conditions = Conditions { rules, steps, must_overlap, ..Conditions::default() };
             let mut troubles = Troubles::default();
-            criteria(Kind::FullLifecycle, &conditions).check_schedule(&[], &mut troubles);
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut troubles);
             assert!(troubles.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
             troubles.harness
         };

@@ -83,7 +83,7 @@
   [test exception]
   (let [cause   (remote/in-words exception)
         ; A history that was begun and lost could have shown anything.
-        intact? (or (empty? @(:sent test))
+        intact? (or (empty? (some-> (:sent test) deref))
                     (.isFile (store/path test "history.edn")))
         result  (judge! test {:crash      cause
                               :retryable? (and intact? (remote/connection-error? exception))

@@ -34,6 +34,8 @@
    :spoiled       0
    :partitioned?  false
    :last-leader   nil
+   :node-died?    false
+   :given-up?     false
    :scan          {:number 0, :step 0, :read []}})
 
 (defn gossip-test
@@ -54,6 +56,7 @@
             :workers      (:concurrency options)
             :concurrency  (generator/thread-count load)
             :binary       (:bin options)
+            :default-bin  verify/worker
             :old-binary   (:old-bin options)
             :addresses    addresses
             :command      (or (System/getenv "GOSSIP_COMMAND") "lein run")
@@ -113,8 +116,8 @@
               254)
 
           (not (.isFile (store/path stored "history.edn")))
-          (do (println (str (store/path stored) ": this run crashed before it stored a history"))
-              (verdict/exit-code :crashed))
+          (verdict/exit-code (checker/crashed! (checker/for-analysis stored)
+                                               (ex-info "it stored no history" {})))
 
           :else
           (let [test (checker/for-analysis stored)]

@@ -62,6 +62,8 @@
 (defn note-death!
   "Notes in the run's folder that a node ended by itself. The file exists once monitoring has started."
   [test death]
+  (when death
+    (reset! (:node-died? test) true))
   (locking writing (spit (store/path! test "deaths.edn") (if death (prn-str death) "") :append true)))
 
 (defn look-for-death!

@@ -127,6 +127,18 @@
   [seconds op]
   (gen/time-limit seconds (->Settled (gen/delay 0.1 (repeat op)) (:f op) false)))
 
+; Ends `gen` if a node has crashed and the cluster did not recover. The run has
+; failed then, and every further request would only time out.
+(defrecord UnlessGivenUp [gen]
+  gen/Generator
+  (op [this test ctx]
+    (when-not (some-> (:given-up? test) deref)
+      (when-let [[op gen] (gen/op gen test ctx)]
+        [op (assoc this :gen gen)])))
+
+  (update [this test ctx event]
+    (assoc this :gen (gen/update gen test ctx event))))
+
 (defn- by-one [gens] (gen/clients (gen/on-threads #{0} (vec gens))))
 
 ;; Runs that end under their holders' hands, for `:lives?`
@@ -281,4 +293,5 @@
                           (surely 15 {:f :read-run, :value {:run run, :node node, :final? true}}))
                         (when (watched? nodes)
                           (final-views nodes)))))
+      ->UnlessGivenUp
       (gen/map #(workload/in-full plan %)))))

@@ -225,17 +225,20 @@
   (reset! (:client-faults test) {})
   (reset! (:partitioned? test) false)
   (let [nodes    (:nodes test)
-        attempt  (fn [what f] (try (f) nil (catch Exception e (warn e "healing:" what) [what (remote/in-words e)])))
+        attempt  (fn [what f] (try (f) nil (catch Exception e (warn "healing" what "failed:" (remote/in-words e)) [what (remote/in-words e)])))
         mended   (on test nodes (fn [test node] (attempt node #(do (c/su (gdb/flush-filters!) (gdb/set-clock! true-time)
                                                                          (when (:records-syncs? test) (disk/delay-syncs! 0)))
                                                                    (db/resume! (:db test) test node)
                                                                    (when-not (gdb/is? test node :out?) (db/start! (:db test) test node))))))
         unmended (filterv mended nodes)
-        served   (or (attempt "members" #(membership/grow! test 60))
-                     (attempt "serving" #(gdb/await-serving! test nodes 60))
-                     (attempt "members" #(membership/await-voters! test 60))
+        ; After a crash the run has failed, and the node may not return.
+        seconds  (if @(:node-died? test) 10 60)
+        served   (or (attempt "members" #(membership/grow! test seconds))
+                     (attempt "serving" #(gdb/await-serving! test nodes seconds))
+                     (attempt "members" #(membership/await-voters! test seconds))
                      (attempt "upgrade" #(change-build! test (gdb/which test :old?) false)))
         failed   (remove nil? (cons served (vals mended)))]
+    (reset! (:given-up? test) (boolean (and served @(:node-died? test))))
     (cond-> {:value {:unmended (if (and served (seq unmended)) (vec nodes) unmended)}
              ; When the history's zero was, for the nodes' logs.
              :zero-ms (- (System/currentTimeMillis) (quot (util/relative-time-nanos) 1000000))}

@@ -35,7 +35,7 @@
                 ["--overlap"          (:overlap test)]
                 ["--long-faults"      (:long-faults test)]
                 ["--schedule"         (:schedule-file test)]
-                ["--bin"              (unless verify/worker (:bin test))]
+                ["--bin"              (unless (:default-bin test verify/worker) (:bin test))]
                 ["--old-bin"          (:old-bin test)]
                 ["--mutant"           (:mutant test)]
                 ["--shared"           (unless "/shared" (:shared test))]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::facts::is_of_service;
 use crate::history::{Name, Op, Process, name};
 
 /// What begins a fault and what ends it. To heal ends all.
@@ -68,6 +69,15 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
         before = Some(op);
     }
     faults
+}
+
+/// Whether a request about runs or shards began or ended while a fault was active.
+pub fn had_load_during_a_fault(ops: &[Op]) -> bool {
+    faults(ops).iter().any(|fault| {
+        let end = fault.end.map_or(u64::MAX, |end| end.index);
+        let later = &ops[ops.partition_point(|op| op.index <= fault.op.index)..];
+        later.iter().take_while(|op| op.index < end).any(|op| op.is_client() && is_of_service(&op.f))
+    })
 }
 
 /// How many node faults took place, and how many of them were active at the same time as one of another kind.

@@ -12,7 +12,7 @@ mod trace;
 mod tests;
 
 pub use edn::results_edn;
-pub use faults::{Overlap, overlap};
+pub use faults::{Overlap, had_load_during_a_fault, overlap};
 pub use html::{NodeLog, html};
 pub use text::text;
 pub use trace::{Trace, failing_trace};

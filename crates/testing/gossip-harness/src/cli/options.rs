@@ -91,7 +91,7 @@ impl RunArgs {
         let workload = workload(&self.workload)?;
         let nemesis = match &self.nemesis {
             Some(names) => nemeses(names)?,
-            None => workload.default_nemesis(),
+            None => self.common.replay()?.map_or(workload.default_nemesis(), |replay| replay.schedule.nemesis()),
         };
         if self.test_count == 0 {
             return Err("--test-count: must be at least 1".into());
@@ -285,6 +285,22 @@ mod tests {
         }
         let error = spec(&format!("--schedule {} --time-limit 10", stored.display())).unwrap_err();
         assert!(error.starts_with("--time-limit 10: the last step"), "{error}");
+    }
+
+    #[test]
+    fn a_replay_is_named_after_the_faults_that_it_has() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let replay = |steps: &str, more: &str| {
+            std::fs::write(file.path(), steps).unwrap();
+            spec(&format!("--schedule {} {more}", file.path().display()))
+        };
+        let kill = r#"[{:at 1000 :f :kill :value ["n1"]} {:at 2000 :f :start}]"#;
+        assert_eq!(replay(kill, "").unwrap().nemesis, Nemesis::KillRandomNode);
+        assert_eq!(replay("[]", "").unwrap().nemesis, Nemesis::None);
+        for (steps, nemesis) in [("[]", "kill"), (kill, "pause"), (kill, "combined"), (kill, "none")] {
+            let error = replay(steps, &format!("--nemesis {nemesis}")).unwrap_err();
+            assert!(error.contains("omit --nemesis"), "{error}");
+        }
     }
 
     #[test]

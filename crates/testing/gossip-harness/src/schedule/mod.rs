@@ -5,6 +5,7 @@
 
 mod build;
 mod edn;
+mod infer;
 mod overlap;
 mod parse;
 mod planner;
