@@ -257,10 +257,15 @@
   [{:keys [unanswered]} _]
   (some-> unanswered deref first val))
 
+(def ^:private step-delay-s
+  "About how much each step of the nemesis extends the load on a busy machine."
+  0.3)
+
 (defn- roots
-  "The shards of the main run. They last even if the load is extended."
-  [{:keys [workload rate time-limit max-extension-s]}]
-  (->> (* rate (+ time-limit max-extension-s))
+  "The shards of the main run. There are enough for the likely extension of the
+  load, and no more, because spare shards reduce contention."
+  [{:keys [workload rate time-limit schedule]}]
+  (->> (* rate (+ time-limit (* step-delay-s (count schedule))))
        (workload/root-count workload)
        (min workload/max-roots)
        (workload/roots main)))
