@@ -27,15 +27,17 @@ pub struct Planted {
     pub violates: &'static [&'static str],
     /// Shown to be caught on every `make test`.
     pub always: bool,
+    /// A shorter run does not reach the fault that shows it.
+    pub min_time_limit: u64,
 }
 
 const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'static [&'static str]) -> Planted {
-    Planted { name, workload, nemesis, violates, always: false }
+    Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0 }
 }
 
-/// A bug of the scanner. The Jepsen tier plants bugs in nodes only.
+/// A bug of the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
 const fn of_scanner(name: &'static str) -> Planted {
-    Planted { name, workload: Kind::ScanExactlyOnce, nemesis: Nemesis::None, violates: &["S9"], always: false }
+    row(name, Kind::ScanExactlyOnce, Nemesis::None, &["S9", "S6"])
 }
 
 const fn always(row: Planted) -> Planted {
@@ -76,15 +78,18 @@ pub const ALL: &[Planted] = &[
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
-    // Facts must go round by way of a third node.
-    row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"]),
+    // Facts must go round by way of a third node. The first partition of a run is never a bridge.
+    Planted {
+        min_time_limit: 45,
+        ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
+    },
     // Old news must come late, over a slow link, after the new has come another way.
     row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"]),
     // A node that finds durable writes missing refuses to start.
     always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),
     row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
     row("snapshot-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),
-    row("scan-page-no-sync", Kind::ScanExactlyOnce, Nemesis::PowerLoss, &["S9"]),
+    Planted { nemesis: Nemesis::PowerLoss, ..of_scanner("scan-page-no-sync") },
     of_scanner("scan-checkpoint-before-store"),
     always(of_scanner("scan-report-reads-orphans")),
     of_scanner("scan-resumes-one-key-late"),
