@@ -120,7 +120,7 @@ fn late<'a>(
         };
         let from = time.max(since);
         let age = asked.saturating_sub(from);
-        let bound = reach.bound(from);
+        let bound = reach.bound(time, from);
         tally.add((age > bound).then(|| {
             let seconds = |ns: i64| ns as f64 / 1e9;
             let message = format!(

@@ -161,9 +161,12 @@ impl<'a> Reach<'a> {
         self.started.get(node).copied().unwrap_or(i64::MIN)
     }
 
-    /// The bound for a fact that has been on its way since `from`.
-    pub(super) fn bound(&self, from: i64) -> i64 {
+    /// The bound for a fact that was `published` and must travel since `from`.
+    pub(super) fn bound(&self, published: i64, from: i64) -> i64 {
+        let Bounds { healthy, degraded } = self.bounds;
         let was_healthy = self.healthy_since.is_some_and(|since| since <= from);
-        self.bounds.degraded.filter(|_| !was_healthy).unwrap_or(self.bounds.healthy)
+        // The time to reconnect counts towards the longer bound. Together they would outlast most faults.
+        let reconnecting = from.saturating_sub(published).min(healthy);
+        degraded.filter(|_| !was_healthy).map_or(healthy, |degraded| healthy.max(degraded - reconnecting))
     }
 }

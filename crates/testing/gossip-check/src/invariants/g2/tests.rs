@@ -146,3 +146,13 @@ fn a_replaced_node_is_not_checked_until_the_other_faults_have_ended() {
     assert_eq!(violations(&history), Vec::<String>::new());
     assert_eq!(violations(&(history + &step("resume", "nil", 21.0) + &view("n2", 3, 40.0))).len(), 1);
 }
+
+#[test]
+fn a_bridge_soon_after_a_repair_is_still_checked() {
+    let bounds = Bounds { degraded: Some(8_000_000_000), ..BOUND };
+    let repaired =
+        view("n3", 3, 0.1) + &cut("[\"n1\" \"n2\"] [\"n3\" \"n2\"]", 0.5) + &step("stop-partition", "nil", 10.0);
+    let bridged = repaired + &cut("[\"n1\" \"n2\"] [\"n2\" \"n1\"]", 12.0) + &publish(7, 12.5);
+    assert_eq!(violations_within(bounds, &(bridged.clone() + &view("n2", 3, 20.4))), Vec::<String>::new());
+    assert_eq!(violations_within(bounds, &(bridged + &view("n2", 3, 20.6))).len(), 1);
+}
