@@ -1,0 +1,205 @@
+//! How a job is stored in a run. `gossipctl` writes these records, and the status page reads them.
+//!
+//! A job is a run whose metadata is a [`Job`]. Its items are numbered from 0, and a key is an item's position in zero-padded
+//! decimal digits. A shard's cursor is the position of its next item, and the cursor's token is a [`ShardState`]. A failed item is
+//! split off into a shard of its own, which is then parked.
+
+use std::fmt;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+/// The format of the records in this module, and of a stored list.
+pub const FORMAT: u32 = 1;
+
+/// A job's metadata starts with this text in every format.
+const PREFIX: &str = r#"{"gossip_job":"#;
+
+/// The description of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Always [`FORMAT`]. It must stay the first field.
+    pub gossip_job: u32,
+    pub kind: Kind,
+    /// The number of items.
+    pub items: u64,
+    /// Identifies the input: `FROM..TO` for ids and dates, and the SHA-256 of a list.
+    pub input: String,
+    /// The user's own text.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub metadata: String,
+}
+
+/// The type of a job's items.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Kind {
+    Lines,
+    Ids,
+    Dates,
+    Uuids,
+}
+
+impl Job {
+    /// Decodes a run's metadata. Returns `None` if the run is not a job.
+    ///
+    /// # Errors
+    /// The run is a job in a format that this build cannot read.
+    pub fn decode(metadata: &[u8]) -> Result<Option<Job>, String> {
+        if !metadata.starts_with(PREFIX.as_bytes()) {
+            return Ok(None);
+        }
+        match serde_json::from_slice::<Job>(metadata) {
+            Ok(job) if job.gossip_job == FORMAT => Ok(Some(job)),
+            _ => Err("the job was created in a format that this version cannot read; upgrade it".into()),
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a job has only strings and numbers")
+    }
+
+    /// The key of the item at `position`.
+    pub fn key(&self, position: u64) -> Vec<u8> {
+        let width = self.items.max(1).ilog10() as usize + 1;
+        format!("{position:0width$}").into_bytes()
+    }
+
+    /// The inverse of [`Job::key`]. Returns `None` for any other key.
+    pub fn position(&self, key: &[u8]) -> Option<u64> {
+        let position = std::str::from_utf8(key).ok()?.parse().ok()?;
+        (position <= self.items && self.key(position) == key).then_some(position)
+    }
+
+    /// The positions of the items that a shard has not processed. Pass no cursor to get all of its items. Returns `None` if a key
+    /// is not one of this job, which can happen after a manual split or checkpoint.
+    pub fn remaining(&self, start: &[u8], end: &[u8], cursor: Option<&[u8]>) -> Option<Range<u64>> {
+        Some(self.position(cursor.unwrap_or(start))?..self.position(end)?)
+    }
+}
+
+/// The history of the item at a shard's cursor.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShardState {
+    /// Set while a worker runs the item. If the next holder finds it set, that worker died or lost its lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub running: Option<Running>,
+    /// How many workers died while they ran the item.
+    pub crashes: u32,
+    /// The last failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failure: Option<ItemFailure>,
+    /// The worker processes on which the item failed, without proof that their machines work.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub failed_on: Vec<FailedOn>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Running {
+    pub worker: String,
+    /// A random id of the worker's process.
+    pub process: u64,
+    /// The size of the batch.
+    pub items: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedOn {
+    pub process: u64,
+    /// How many commands had succeeded in that process.
+    pub successes: u64,
+}
+
+impl ShardState {
+    /// Decodes a cursor's token. Any other token is an empty state.
+    pub fn decode(token: &[u8]) -> ShardState {
+        serde_json::from_slice(token).unwrap_or_default()
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).expect("a state has only strings and numbers")
+    }
+}
+
+/// Why an item was set aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ItemFailure {
+    /// The item as text, or `FROM..TO` for several.
+    pub item: String,
+    pub worker: String,
+    pub tries: u32,
+    pub cause: Cause,
+    /// The last lines of the command's stderr, as plain text.
+    pub stderr: Vec<String>,
+}
+
+/// How the last try ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    ExitCode(i32),
+    /// The signal's name.
+    Signal(String),
+    /// It ran longer than `--stall`.
+    Stalled,
+    /// The worker died or lost its lease.
+    WorkerDied,
+    NotStarted(String),
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Cause::ExitCode(code) => write!(f, "exit code {code}"),
+            Cause::Signal(name) => write!(f, "killed by {name}"),
+            Cause::Stalled => f.write_str("stalled"),
+            Cause::WorkerDied => f.write_str("the worker died"),
+            Cause::NotStarted(error) => f.write_str(error),
+        }
+    }
+}
+
+impl fmt::Display for ItemFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unit = if self.tries == 1 { "try" } else { "tries" };
+        write!(f, "{}: {} after {} {unit}", self.item, self.cause, self.tries)?;
+        self.stderr.last().map_or(Ok(()), |line| write!(f, ": {line}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn job(items: u64) -> Job {
+        Job { gossip_job: FORMAT, kind: Kind::Ids, items, input: format!("0..{items}"), metadata: String::new() }
+    }
+
+    #[test]
+    fn keys_sort_like_positions() {
+        for items in [1, 9, 10, 999, 1_000, u64::MAX] {
+            let job = job(items);
+            let mut positions = vec![0, items / 100, items / 2, items - 1, items];
+            positions.dedup();
+            assert!(positions.windows(2).all(|pair| job.key(pair[0]) < job.key(pair[1])), "{items}");
+            assert!(positions.iter().all(|&position| job.position(&job.key(position)) == Some(position)));
+        }
+    }
+
+    #[test]
+    fn foreign_keys_have_no_position() {
+        for key in ["", "5", "0005", "+05", "101", "00a"] {
+            assert_eq!(job(100).position(key.as_bytes()), None, "{key}");
+        }
+        assert_eq!(job(100).remaining(b"010", b"020", Some(b"015")), Some(15..20));
+        assert_eq!(job(100).remaining(b"010", b"02", None), None);
+    }
+
+    #[test]
+    fn a_newer_format_is_not_mistaken_for_a_plain_run() {
+        assert_eq!(Job::decode(&job(5).encode()), Ok(Some(job(5))));
+        assert_eq!(Job::decode(br#"{"kind":"ids"}"#), Ok(None));
+        assert!(Job::decode(&Job { gossip_job: 2, ..job(5) }.encode()).unwrap_err().contains("upgrade"));
+    }
+}
