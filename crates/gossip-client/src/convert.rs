@@ -4,8 +4,8 @@ use gossip_proto::v1;
 
 use crate::error::{Error, TRANSPORT};
 use crate::types::{
-    Child, Counts, Cursor, LeaseRecord, LeaseRef, Range, Read, RunInfo, RunStatus, ShardInfo, ShardProgress, ShardSpec,
-    ShardStatus,
+    Child, Counts, Cursor, LeaseRecord, LeaseRef, Range, Read, RunInfo, RunLoad, RunStatus, ShardInfo, ShardProgress,
+    ShardSpec, ShardStatus, ShardSummary,
 };
 
 /// The error for a malformed response. The call may still have taken effect.
@@ -111,6 +111,25 @@ pub(crate) fn run(run: Option<v1::Run>) -> Result<RunInfo, Error> {
             cancelled: counts.cancelled,
         },
         changed_at: run.changed_at,
+    })
+}
+
+pub(crate) fn load(message: Option<v1::Run>) -> Result<RunLoad, Error> {
+    let message = need(message, "run")?;
+    Ok(RunLoad {
+        leased: message.leased,
+        limit: message.limit,
+        skipped: message.counts.unwrap_or_default().skipped,
+        run: run(Some(message))?,
+    })
+}
+
+pub(crate) fn summary(shard: v1::Shard) -> Result<ShardSummary, Error> {
+    Ok(ShardSummary {
+        moved_ms: shard.moved_ms,
+        skipped: shard.skipped,
+        // Older nodes always send the metadata.
+        shard: info(v1::Shard { metadata: Vec::new(), ..shard })?,
     })
 }
 

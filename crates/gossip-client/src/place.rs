@@ -94,7 +94,7 @@ macro_rules! answers {
 }
 
 answers!(of mutations: RunResponse DeleteRunResponse GrantResponse RenewResponse CheckpointResponse ReleaseResponse CompleteResponse
-    ParkResponse UnparkResponse SplitReplaceResponse SplitResidualResponse);
+    ParkResponse UnparkResponse SkipShardResponse SplitReplaceResponse SplitResidualResponse);
 answers!(of reads: GetRunResponse ListRunsResponse GetShardResponse ListShardsResponse ListTenantsResponse);
 answers!(of nodes: StatusResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse);
 

@@ -111,6 +111,8 @@ reasons! {
     Unauthenticated = "UNAUTHENTICATED",
     /// Ask an operator for the role that the message names.
     Forbidden = "FORBIDDEN",
+    /// Upgrade and start every node, without `--hold-level`.
+    LevelTooLow = "LEVEL_TOO_LOW",
     // End of generated reasons.
     /// The client could not connect, and sent nothing.
     Unreachable = "UNREACHABLE",

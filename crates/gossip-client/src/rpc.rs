@@ -107,6 +107,7 @@ rpcs! {
     RunService.FailRun(FailRunRequest) -> RunResponse;
     RunService.CancelRun(CancelRunRequest) -> RunResponse;
     RunService.DeleteRun(DeleteRunRequest) -> DeleteRunResponse;
+    RunService.SetRunLimit(SetRunLimitRequest) -> RunResponse;
     RunService.GetRun(GetRunRequest) -> GetRunResponse;
     RunService.ListRuns(ListRunsRequest) -> ListRunsResponse;
     ShardService.Acquire(AcquireRequest) -> GrantResponse as Acquire;
@@ -119,6 +120,7 @@ rpcs! {
     ShardService.SplitReplace(SplitReplaceRequest) -> SplitReplaceResponse as SplitReplace;
     ShardService.SplitResidual(SplitResidualRequest) -> SplitResidualResponse as SplitResidual;
     ShardService.Unpark(UnparkRequest) -> UnparkResponse;
+    ShardService.SkipShard(SkipShardRequest) -> SkipShardResponse;
     ShardService.GetShard(GetShardRequest) -> GetShardResponse;
     ShardService.ListShards(ListShardsRequest) -> ListShardsResponse;
 }

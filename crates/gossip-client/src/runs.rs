@@ -9,7 +9,7 @@ use crate::convert;
 use crate::error::Error;
 use crate::opid::OpId;
 use crate::retry::Kind;
-use crate::types::{Consistency, Page, Read, RunInfo, ShardSpec};
+use crate::types::{Consistency, Page, Read, RunInfo, RunLoad, ShardSpec};
 
 pub(crate) fn service(channel: Channel) -> RunServiceClient<Channel> {
     RunServiceClient::new(channel).max_decoding_message_size(LARGEST_ANSWER)
@@ -87,6 +87,18 @@ impl Client {
         convert::run(answer.run)
     }
 
+    /// Limits the run's live leases. `None` removes the limit, and 0 pauses the run. Existing leases are never revoked.
+    ///
+    /// At the limit, [`Client::claim`] and [`Client::acquire`] queue or fail as they do for a leased shard.
+    ///
+    /// # Errors
+    /// `RUN_ENDED`; `LEVEL_TOO_LOW` below cluster level 2.
+    pub async fn set_run_limit(&self, op: OpId, run: &str, limit: Option<u32>) -> Result<RunInfo, Error> {
+        let request = v1::SetRunLimitRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string(), limit };
+        let answer = self.unary(Kind::Mutation, request).await?;
+        convert::run(answer.run)
+    }
+
     /// Deletes an ended run with its shards and op ids. If a response was lost and the retry finds no run, the call succeeds.
     ///
     /// # Errors
@@ -106,10 +118,19 @@ impl Client {
     /// # Errors
     /// `RUN_NOT_FOUND`; `READ_UNCONFIRMED` while no majority can be reached.
     pub async fn get_run(&self, run: &str, consistency: Consistency) -> Result<Read<RunInfo>, Error> {
+        Ok(self.run_load(run, consistency).await?.map(|load| load.run))
+    }
+
+    /// As [`Client::get_run`], with the run's live leases, lease limit and skipped shards. Its cost does not grow with the number of
+    /// shards, so workers can poll it.
+    ///
+    /// # Errors
+    /// As for [`Client::get_run`].
+    pub async fn run_load(&self, run: &str, consistency: Consistency) -> Result<Read<RunLoad>, Error> {
         let (consistency, at_least) = self.fresh(consistency);
         let request = v1::GetRunRequest { tenant: self.tenant(), run: run.into(), consistency, at_least };
         let answer = self.unary(Kind::Read, request).await?;
-        convert::read(convert::run(answer.run)?, answer.read)
+        convert::read(convert::load(answer.run)?, answer.read)
     }
 
     /// Returns up to `size` of the tenant's runs, sorted by name and starting after `after`. A `size` of 0 selects the default.

@@ -198,6 +198,20 @@ pub struct RunInfo {
     pub changed_at: u64,
 }
 
+/// A run with its live leases, its lease limit and its skipped shards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RunLoad {
+    /// The run's status, counts and metadata.
+    pub run: RunInfo,
+    /// The number of leases that are live at [`Read::lease_clock_ms`]. `None` if the node's build is too old to report it.
+    pub leased: Option<u64>,
+    /// The maximum number of live leases, if one is set. 0 means that the run is paused.
+    pub limit: Option<u32>,
+    /// The number of skipped shards. [`Counts::done`] includes them.
+    pub skipped: u64,
+}
+
 /// Shards of a run by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
@@ -232,7 +246,7 @@ pub struct ShardInfo {
     pub cursor: Option<Cursor>,
     /// As registered.
     pub metadata: Vec<u8>,
-    /// Why it is parked; empty otherwise.
+    /// Why it is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,
 }
 
@@ -249,6 +263,18 @@ impl From<ShardInfo> for ShardProgress {
     fn from(shard: ShardInfo) -> Self {
         ShardProgress { shard, moved_ms: None }
     }
+}
+
+/// A shard without its metadata.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShardSummary {
+    /// The shard. Its `metadata` is always empty.
+    pub shard: ShardInfo,
+    /// As in [`ShardProgress::moved_ms`].
+    pub moved_ms: Option<u64>,
+    /// Whether it is done because an operator skipped it. Its keys beyond the cursor were not processed.
+    pub skipped: bool,
 }
 
 /// A lease on record, live while the lease clock is below its deadline.

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | 0 | all that version 0.1.0 does |
 //! | 1 | snapshots name their level; a shard keeps when it was granted and when its cursor moved; claims take what was tried longest ago; a deletion keeps its log index; membership changes that carry an op id are remembered; a node keeps its log in a journal beside the database |
+//! | 2 | a run can have a lease limit; a parked shard can be skipped |
 //!
 //! What the newest level holds may grow until it is released. After that it is frozen, and a change needs a new level.
 
@@ -21,10 +22,13 @@ pub struct Level(pub u32);
 
 impl Level {
     /// The highest level that this build knows.
-    pub const NEWEST: Level = Level(1);
+    pub const NEWEST: Level = Level(2);
 
     /// The first level that snapshots record.
     pub(crate) const FIRST_NAMED: Level = Level(1);
+
+    /// The first level with lease limits and skipped shards.
+    pub(crate) const LIMITS_AND_SKIPS: Level = Level(2);
 
     /// Whether shards record grant and checkpoint times, and claims use them.
     pub(crate) fn keeps_pace(self) -> bool {

@@ -72,6 +72,14 @@ mutants! {
     EndedRunForgotten = "ended-run-forgotten",
     /// A claim is served from the first run of its tenant, whichever it names (S4).
     RunOfClaimIgnored = "run-of-claim-ignored",
+    /// A run grants one lease more than its limit (S1).
+    LimitOffByOne = "limit-off-by-one",
+    /// Expired leases count towards a run's limit (a valid request is rejected).
+    LimitCountsExpired = "limit-counts-expired",
+    /// An Active shard can be skipped (S3).
+    ActiveShardSkippable = "active-shard-skippable",
+    /// A leader proposes a command that the cluster's level does not allow (older nodes cannot decode it).
+    CommandBeforeLevel = "command-before-level",
     /// The snapshot leaves the op log out (S5).
     SnapshotWithoutOpLog = "snapshot-without-op-log",
     /// A linearizable read is answered from the local state at once (L).

@@ -136,6 +136,7 @@ pub const REASONS: &[Reason] = &[
     row("LEVEL_UNKNOWN", Code::FailedPrecondition, YES, "start the node with a newer build"),
     row("UNAUTHENTICATED", Code::Unauthenticated, YES, "present a valid certificate or token"),
     row("FORBIDDEN", Code::PermissionDenied, YES, "ask an operator for the role that the message names"),
+    row("LEVEL_TOO_LOW", Code::FailedPrecondition, YES, "upgrade and start every node, without `--hold-level`"),
 ];
 
 /// The row of this name.

@@ -207,6 +207,7 @@ impl ShardService for Node {
         complete(CompleteRequest) -> CompleteResponse => |q| q.op_id.clone(), |_| v1::CompleteResponse { write: place() };
         park(ParkRequest) -> ParkResponse => |q| q.op_id.clone(), |_| v1::ParkResponse::default();
         unpark(UnparkRequest) -> UnparkResponse;
+        skip_shard(SkipShardRequest) -> SkipShardResponse;
         split_replace(SplitReplaceRequest) -> SplitReplaceResponse;
         split_residual(SplitResidualRequest) -> SplitResidualResponse;
         get_shard(GetShardRequest) -> GetShardResponse;
@@ -225,6 +226,7 @@ impl RunService for Node {
         complete_run(CompleteRunRequest) -> RunResponse;
         fail_run(FailRunRequest) -> RunResponse;
         cancel_run(CancelRunRequest) -> RunResponse;
+        set_run_limit(SetRunLimitRequest) -> RunResponse;
         delete_run(DeleteRunRequest) -> DeleteRunResponse => |q| q.op_id.clone(), |_| v1::DeleteRunResponse::default();
         get_run(GetRunRequest) -> GetRunResponse => |_| String::new(), |q| v1::GetRunResponse {
             run: Some(run(q.run, 7, v1::RunStatus::Active)),

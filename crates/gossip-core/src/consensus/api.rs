@@ -321,6 +321,17 @@ pub enum Refusal {
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
+    /// The command needs a higher cluster level.
+    #[error(
+        "this request needs cluster level {required}, and the cluster is at level {current}: \
+         upgrade and start every node, without --hold-level"
+    )]
+    LevelTooLow {
+        /// The level that the command needs.
+        required: Level,
+        /// The cluster's level.
+        current: Level,
+    },
 }
 
 impl Refusal {
@@ -345,6 +356,7 @@ impl Refusal {
             Refusal::BadChange { .. } => "BAD_CHANGE",
             Refusal::OpIdConflict => "OP_ID_CONFLICT",
             Refusal::Stopping => "STOPPING",
+            Refusal::LevelTooLow { .. } => "LEVEL_TOO_LOW",
         }
     }
 }

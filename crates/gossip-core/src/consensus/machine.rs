@@ -32,6 +32,11 @@ pub trait StateMachine: Debug {
         index
     }
 
+    /// The lowest cluster level at which the command may enter the log. Nodes that support only lower levels cannot decode it.
+    fn required_level(&self, _: &Self::Command) -> Level {
+        Level::default()
+    }
+
     /// Reads the current state.
     fn read(&self, query: &Self::Query) -> Self::View;
 

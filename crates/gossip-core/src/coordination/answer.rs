@@ -49,6 +49,8 @@ pub enum Answer {
         /// The new right sibling.
         residual: ChildShard,
     },
+    /// After skip.
+    Skipped,
 }
 
 /// A lease as granted.
@@ -164,6 +166,10 @@ pub struct RunSummary {
     pub counts: ShardCounts,
     /// The log index of the last change to the run or one of its shards.
     pub changed_at: u64,
+    /// The maximum number of live leases, if one is set.
+    pub limit: Option<u32>,
+    /// The number of live leases as of the last applied entry. Only reads report it.
+    pub leased: Option<u64>,
 }
 
 /// What a tenant has.
@@ -190,6 +196,9 @@ pub struct ShardCounts {
     pub split: u64,
     /// Cancelled.
     pub cancelled: u64,
+    /// The Done shards that were skipped. The op log's format predates this field, and stores it separately.
+    #[serde(skip)]
+    pub skipped: u64,
 }
 
 /// A shard as it stands.
@@ -211,10 +220,12 @@ pub struct ShardView {
     pub cursor: Option<Cursor>,
     /// As registered; children inherit it.
     pub metadata: Vec<u8>,
-    /// Why it is parked; empty otherwise.
+    /// Why it is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,
     /// When its cursor moved last; `None`: never, or before the cluster reached level 1.
     pub moved: Option<Stamp>,
+    /// Whether it is Done because an operator skipped it.
+    pub skipped: bool,
 }
 
 /// A lease on record.
@@ -274,6 +285,8 @@ pub enum Query {
         after: Option<ShardId>,
         /// Only those with this status.
         status: Option<ShardStatus>,
+        /// Leaves each shard's metadata empty.
+        omit_metadata: bool,
         /// At most this many, 1 to [`super::limits::MAX_PAGE`].
         limit: usize,
     },

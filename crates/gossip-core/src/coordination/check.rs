@@ -34,7 +34,7 @@ impl Command {
         match &self.op {
             Op::CreateRun { metadata } => at_most(|| "metadata".into(), MAX_METADATA, metadata.len()),
             Op::RegisterShards { shards, .. } => check_shards(shards),
-            Op::StartRun | Op::CompleteRun | Op::DeleteRun | Op::Release { .. } => Ok(()),
+            Op::StartRun | Op::CompleteRun | Op::DeleteRun | Op::SetRunLimit { .. } | Op::Release { .. } => Ok(()),
             Op::FailRun { reason } | Op::CancelRun { reason } | Op::Park { reason, .. } => {
                 at_most(|| "reason".into(), MAX_REASON, reason.len())
             }
@@ -50,7 +50,7 @@ impl Command {
             Op::Renew { lease_ms, .. } => check_length(*lease_ms, planted),
             Op::Checkpoint { cursor, .. } => check_cursor(cursor),
             Op::Complete { cursor, .. } => cursor.as_ref().map_or(Ok(()), check_cursor),
-            Op::Unpark { shard } => Ok(shard.recheck("shard")?),
+            Op::Unpark { shard } | Op::Skip { shard } => Ok(shard.recheck("shard")?),
             Op::SplitReplace { cuts, .. } => check_cuts(cuts),
             Op::SplitResidual { at, .. } => check_key(|| "at".into(), at),
         }

@@ -66,10 +66,24 @@ impl Claims {
         self.leased.range((now.after(1), 0)..).map(|&(_, slot)| slot)
     }
 
-    /// How many leases are live at `now`. It iterates over expired leases, which are few, because claims move them to the free set.
+    /// The earliest deadline of a lease that is live at `now`.
+    pub(super) fn next_expiry(&self, now: Stamp) -> Option<Stamp> {
+        self.leased.range((now.after(1), 0)..).next().map(|&(deadline, _)| deadline)
+    }
+
+    /// The number of leases that are live at `now`. It counts expired and live leases from both ends, and stops when either kind
+    /// runs out. That is quick both in normal operation and after a crash has let many leases expire.
     pub(super) fn live(&self, now: Stamp) -> u64 {
-        let ended = self.leased.iter().take_while(|&&(deadline, _)| deadline <= now).count();
-        (self.leased.len() - ended) as u64
+        let total = self.leased.len() as u64;
+        for (counted, (early, late)) in (0..).zip(self.leased.iter().zip(self.leased.iter().rev())) {
+            if early.0 > now {
+                return total - counted;
+            }
+            if late.0 <= now {
+                return counted;
+            }
+        }
+        0
     }
 
     /// Whether a claim would find a shard without looking at leases.

@@ -122,6 +122,16 @@ pub enum Op {
         /// Strictly inside the range and beyond the cursor.
         at: Key,
     },
+    /// Limits the run's live leases. It never revokes one. Needs level 2.
+    SetRunLimit {
+        /// `None` removes the limit, and 0 pauses the run.
+        limit: Option<u32>,
+    },
+    /// Parked -> Done, by an operator. The shard keeps its cursor and reason. Needs level 2.
+    Skip {
+        /// The shard.
+        shard: ShardId,
+    },
 }
 
 /// A root shard to register.
@@ -175,7 +185,7 @@ impl Op {
     /// The shard that is named, if one is.
     pub fn shard(&self) -> Option<&ShardId> {
         match self {
-            Op::Acquire { shard, .. } | Op::Unpark { shard } => Some(shard),
+            Op::Acquire { shard, .. } | Op::Unpark { shard } | Op::Skip { shard } => Some(shard),
             _ => self.lease().map(|l| &l.shard),
         }
     }
@@ -231,6 +241,8 @@ impl Op {
             Op::Unpark { .. } => "unpark",
             Op::SplitReplace { .. } => "split-replace",
             Op::SplitResidual { .. } => "split-residual",
+            Op::SetRunLimit { .. } => "set-run-limit",
+            Op::Skip { .. } => "skip",
         }
     }
 }

@@ -127,6 +127,23 @@ pub enum Rejection {
         /// What is wrong with it.
         problem: String,
     },
+    /// An acquire or claim found a free shard, but the run has reached its lease limit.
+    #[error("{}", describe_limit(*limit))]
+    RunAtLimit {
+        /// The run's limit.
+        limit: u32,
+        /// The time until the first live lease expires. `None` if the run is paused.
+        remaining_ms: Option<u64>,
+        /// Whether the request was a claim.
+        is_claim: bool,
+    },
+}
+
+fn describe_limit(limit: u32) -> String {
+    match limit {
+        0 => "the run is paused: its lease limit is 0".into(),
+        _ => format!("the run has reached its lease limit of {limit}"),
+    }
 }
 
 impl From<Invalid> for Rejection {
@@ -163,6 +180,9 @@ impl Rejection {
             Rejection::CursorRegression => "CURSOR_REGRESSION",
             Rejection::CursorOutOfRange => "CURSOR_OUT_OF_RANGE",
             Rejection::SplitPointInvalid { .. } => "SPLIT_POINT_INVALID",
+            // Clients that predate limits wait and retry after these two reasons.
+            Rejection::RunAtLimit { is_claim: false, .. } => "LEASE_HELD",
+            Rejection::RunAtLimit { is_claim: true, .. } => "NO_SHARD_FREE",
         }
     }
 }

@@ -164,6 +164,9 @@ fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
         ensure(lease.granted <= lease.deadline, Rule::Lease, this, || "the lease ends before it begins".into())?;
         ensure(shard.fence > Fence(0), Rule::Fence, this, || "a lease stands and the fence is 0".into())?;
     }
+    ensure(!shard.skipped || shard.status == ShardStatus::Done, Rule::Ending, this, || {
+        format!("it is marked as skipped, but is {}", shard.status.name())
+    })?;
     let unfinished = !shard.status.is_terminal();
     ensure(!(unfinished && run.status.is_terminal()), Rule::Ending, this, || {
         format!("it is {} in a run that is {}", shard.status.name(), run.status.name())
@@ -181,6 +184,7 @@ fn check_counts(run: &Run) -> Checked {
     let (mut counts, mut highest) = (ShardCounts::default(), Fence::default());
     for shard in run.shards.iter() {
         *counts.of(shard.status) += 1;
+        counts.skipped += u64::from(shard.skipped);
         highest = highest.max(shard.fence);
     }
     let (found, indexed) = ((counts, highest), (run.shards.counts(), run.shards.highest_fence()));

@@ -4,8 +4,9 @@ use super::answer::{Answer, TenantQuery, View};
 use super::command::Command;
 use super::error::Rejection;
 use super::ids::Stamp;
+use super::rules;
 use super::state::State;
-use super::waits::{WaitKey, woken_by};
+use super::waits::WaitKey;
 use crate::consensus::{Encoder, Garbage, RestoreError, StateMachine};
 use crate::level::Level;
 
@@ -28,6 +29,10 @@ impl StateMachine for State {
         self.effect.unwrap_or(index)
     }
 
+    fn required_level(&self, command: &Command) -> Level {
+        rules::required_level(&command.op, self.planted)
+    }
+
     fn read(&self, query: &TenantQuery) -> Self::View {
         self.view(query)
     }
@@ -42,7 +47,7 @@ impl StateMachine for State {
         answer: &Self::Answer,
         waiting: &mut dyn Iterator<Item = &WaitKey>,
     ) -> Vec<WaitKey> {
-        woken_by(command, answer, waiting)
+        self.woken_by(command, answer, waiting)
     }
 
     fn set_level(&mut self, level: Level) {

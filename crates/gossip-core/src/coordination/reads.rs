@@ -18,7 +18,7 @@ impl State {
     pub(super) fn view(&self, TenantQuery { tenant, query }: &TenantQuery) -> Result<View, Rejection> {
         match query {
             Query::Run { run } => {
-                let summary = self.run(tenant, run)?.summary_now(run);
+                let summary = self.run(tenant, run)?.summary_at(run, self.data.clock);
                 rules::as_read(summary, self.planted).map(View::Run)
             }
             Query::Tenants { after, limit } => Ok(self.list_tenants(after.as_ref(), check_limit(*limit)?)),
@@ -27,8 +27,8 @@ impl State {
                 let run = self.run(tenant, run)?;
                 Ok(View::Shard(run.view(run.slot(shard)?)))
             }
-            Query::Shards { run, after, status, limit } => {
-                Ok(self.run(tenant, run)?.list(after.as_ref(), *status, check_limit(*limit)?))
+            Query::Shards { run, after, status, omit_metadata, limit } => {
+                Ok(self.run(tenant, run)?.list(after.as_ref(), *status, *omit_metadata, check_limit(*limit)?))
             }
         }
     }
@@ -53,20 +53,26 @@ impl State {
     fn list_runs(&self, tenant: &TenantId, after: Option<&RunId>, limit: usize) -> Result<View, Rejection> {
         let runs = self.data.tenants.get(tenant).map(|tenant| &tenant.runs);
         let rest = runs.into_iter().flat_map(|runs| runs.range((past(after), Bound::Unbounded)));
-        let (runs, more) = page(rest.map(|(name, run)| run.summary_now(name)), limit);
+        let (runs, more) = page(rest.map(|(name, run)| run.summary_at(name, self.data.clock)), limit);
         Ok(View::Runs { runs, more })
     }
 }
 
 impl Run {
-    fn list(&self, after: Option<&ShardId>, status: Option<ShardStatus>, limit: usize) -> View {
+    fn list(&self, after: Option<&ShardId>, status: Option<ShardStatus>, omit_metadata: bool, limit: usize) -> View {
         let rest = self.shards.list(past(after), status);
-        let (shards, more) = page(rest.map(|slot| self.view(slot)), limit);
+        let view = if omit_metadata { Run::view_without_metadata } else { Run::view };
+        let (shards, more) = page(rest.map(|slot| view(self, slot)), limit);
         View::Shards { shards, more }
     }
 
     fn view(&self, slot: Slot) -> ShardView {
-        let Shard { name, root, parent, range, status, fence, lease, cursor, reason, pace, .. } = &*self.shard(slot);
+        let root = &self.roots[self.shards.records[slot as usize].root as usize];
+        ShardView { metadata: root.metadata.clone(), ..self.view_without_metadata(slot) }
+    }
+
+    pub(super) fn view_without_metadata(&self, slot: Slot) -> ShardView {
+        let Shard { name, parent, range, status, fence, lease, cursor, reason, pace, skipped, .. } = &*self.shard(slot);
         ShardView {
             shard: name.clone(),
             parent: parent.map(|parent| self.shard(parent).name.clone()),
@@ -79,9 +85,10 @@ impl Run {
                 deadline: lease.deadline,
             }),
             cursor: cursor.as_deref().cloned(),
-            metadata: self.roots[*root as usize].metadata.clone(),
+            metadata: Vec::new(),
             reason: reason.to_string(),
             moved: pace.moved,
+            skipped: *skipped,
         }
     }
 }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use super::answer::{RunStatus, RunSummary, ShardStatus};
-use super::command::Cursor;
+use super::claims::Claims;
+use super::command::{Cursor, Op};
 use super::error::Rejection;
 use super::ids::{Fence, Stamp};
 use super::oplog::CommandHash;
@@ -162,4 +163,23 @@ pub(super) fn snapshots_op_log(planted: Planted) -> bool {
 /// A claim takes a shard from the run that it names.
 pub(super) fn claims_in_named_run(planted: Planted) -> bool {
     !planted.is(Mutant::RunOfClaimIgnored)
+}
+
+/// A run grants no lease while it has `limit` live ones.
+pub(super) fn is_at_limit(cx: &Context, claims: &Claims, limit: u32) -> bool {
+    let now = if cx.planted.is(Mutant::LimitCountsExpired) { Stamp::default() } else { cx.now };
+    claims.live(now) >= u64::from(limit) + u64::from(cx.planted.is(Mutant::LimitOffByOne))
+}
+
+/// Only a Parked shard can be skipped.
+pub(super) fn skips_unparked(status: ShardStatus, planted: Planted) -> bool {
+    status == ShardStatus::Active && planted.is(Mutant::ActiveShardSkippable)
+}
+
+/// An operation enters the log only once every node can decode it.
+pub(super) fn required_level(op: &Op, planted: Planted) -> Level {
+    match op {
+        Op::SetRunLimit { .. } | Op::Skip { .. } if !planted.is(Mutant::CommandBeforeLevel) => Level::LIMITS_AND_SKIPS,
+        _ => Level::default(),
+    }
 }

@@ -48,6 +48,9 @@ pub(super) struct Shard {
     /// Written apart: see [`super::snapshot`].
     #[serde(skip)]
     pub(super) pace: Pace,
+    /// Whether it is Done because an operator skipped it. Encoded separately: see [`super::snapshot`].
+    #[serde(skip)]
+    pub(super) skipped: bool,
 }
 
 /// A shard's grant and checkpoint times, recorded from level 1 on.
@@ -84,6 +87,7 @@ impl Shard {
             recent: VecDeque::new(),
             recent_bytes: 0,
             pace: Pace::default(),
+            skipped: false,
         }
     }
 }

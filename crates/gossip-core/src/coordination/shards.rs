@@ -21,6 +21,8 @@ pub(super) struct Shards {
     /// By the status on record.
     names: BTreeMap<ShardStatus, BTreeMap<ShardId, Slot>>,
     highest: Highest,
+    /// The number of skipped records.
+    skipped: u64,
 }
 
 /// The highest fence on record, and how many unfinished records have it. Fences never fall.
@@ -87,7 +89,7 @@ impl Shards {
     }
 
     pub(super) fn counts(&self) -> ShardCounts {
-        let mut counts = ShardCounts::default();
+        let mut counts = ShardCounts { skipped: self.skipped, ..ShardCounts::default() };
         for (status, names) in &self.names {
             *counts.of(self.status(*status)) += names.len() as u64;
         }
@@ -112,7 +114,9 @@ impl Shards {
         let shard = &mut self.records[slot as usize];
         let before = shard.status;
         self.highest.remove(shard);
+        self.skipped -= u64::from(shard.skipped);
         change(shard);
+        self.skipped += u64::from(shard.skipped);
         self.highest.insert(shard);
         if shard.status != before {
             self.names.entry(before).or_default().remove(&shard.name);
@@ -146,6 +150,6 @@ impl<'de> Deserialize<'de> for Shards {
             highest.insert(shard);
         }
         let names = names.into_iter().map(|(status, names)| (status, names.into_iter().collect())).collect();
-        Ok(Shards { records, cancelled: false, names, highest })
+        Ok(Shards { records, cancelled: false, names, highest, skipped: 0 })
     }
 }

@@ -44,28 +44,39 @@ impl State {
                 let earliest = run.claims.next_deadline().unwrap_or(Stamp(u64::MAX));
                 Some((WaitKey::run(command), if run.claims.has_free() { now } else { earliest }))
             }
+            (op, Err(Rejection::RunAtLimit { remaining_ms, .. })) => {
+                let key = op.shard().map_or_else(|| WaitKey::run(command), |shard| WaitKey::shard(command, shard));
+                Some((key, remaining_ms.map_or(Stamp(u64::MAX), |ms| now.after(ms))))
+            }
             _ => None,
         }
     }
-}
 
-/// Waiters are woken also for an answer that is final, such as that the shard is Done.
-pub(super) fn woken_by<'a>(
-    command: &Command,
-    answer: &Result<Answer, Rejection>,
-    waiting: impl Iterator<Item = &'a WaitKey>,
-) -> Vec<WaitKey> {
-    if answer.is_err() {
-        return Vec::new();
-    }
-    let run_key = || WaitKey::run(command);
-    match &command.op {
-        Op::Release { lease } | Op::SplitReplace { lease, .. } => {
-            vec![WaitKey::shard(command, &lease.shard), run_key()]
+    /// The queues to retry after a command. A retry may also get a final rejection, such as that the shard is Done.
+    pub(super) fn woken_by<'a>(
+        &self,
+        command: &Command,
+        answer: &Result<Answer, Rejection>,
+        waiting: impl Iterator<Item = &'a WaitKey>,
+    ) -> Vec<WaitKey> {
+        if answer.is_err() {
+            return Vec::new();
         }
-        Op::Complete { lease, .. } | Op::Park { lease, .. } => vec![WaitKey::shard(command, &lease.shard)],
-        Op::Unpark { .. } | Op::SplitResidual { .. } | Op::CompleteRun => vec![run_key()],
-        Op::FailRun { .. } | Op::CancelRun { .. } => waiting.filter(|key| key.is_in_run_of(command)).cloned().collect(),
-        _ => Vec::new(),
+        let run_key = || WaitKey::run(command);
+        let whole_run = || waiting.filter(|key| key.is_in_run_of(command)).cloned().collect();
+        let has_limit = || self.run(&command.tenant, &command.run).is_ok_and(|run| run.limit.is_some());
+        match &command.op {
+            Op::FailRun { .. } | Op::CancelRun { .. } | Op::SetRunLimit { .. } => whole_run(),
+            // Under a limit, the end of any lease makes room for a lease on any shard.
+            Op::Release { .. } | Op::SplitReplace { .. } | Op::Complete { .. } | Op::Park { .. } if has_limit() => {
+                whole_run()
+            }
+            Op::Release { lease } | Op::SplitReplace { lease, .. } => {
+                vec![WaitKey::shard(command, &lease.shard), run_key()]
+            }
+            Op::Complete { lease, .. } | Op::Park { lease, .. } => vec![WaitKey::shard(command, &lease.shard)],
+            Op::Unpark { .. } | Op::SplitResidual { .. } | Op::CompleteRun => vec![run_key()],
+            _ => Vec::new(),
+        }
     }
 }

@@ -107,6 +107,6 @@ fn a_node_that_does_not_know_the_level_of_its_disk_says_so_and_does_not_start() 
     assert_eq!(levels(&net), [NEW], "who is alone asks nobody");
     let (disk, config) = (net.hosts[&1].disk.clone(), Config { knows: OLD, raise_to: OLD, ..Config::default() });
     let problem = Group::new(1, config, disk, List::default(), Planted::NONE, net.now).expect_err("it starts");
-    let words = "it is of level 1, this node knows levels up to 0: start a newer build";
+    let words = "it is of level 2, this node knows levels up to 0: start a newer build";
     assert!(problem.to_string().contains(words), "{problem}");
 }

@@ -6,6 +6,7 @@
 mod kit;
 
 mod lease_rules;
+mod limits_and_skips;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod op_log;

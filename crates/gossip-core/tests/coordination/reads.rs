@@ -7,7 +7,7 @@ use gossip_core::coordination::*;
 use crate::kit::*;
 
 fn names(world: &World, after: Option<&str>, status: Option<ShardStatus>, limit: usize) -> (Vec<String>, bool) {
-    let query = Query::Shards { run: run_id("r"), after: after.map(shard_id), status, limit };
+    let query = Query::Shards { run: run_id("r"), after: after.map(shard_id), status, omit_metadata: false, limit };
     match world.read(query) {
         Ok(View::Shards { shards, more }) => (shards.into_iter().map(|s| s.shard.to_string()).collect(), more),
         other => panic!("{other:?}"),
@@ -87,7 +87,7 @@ fn what_is_not_there_is_not_found() {
     let shard = |run: &str, shard: &str| world.read(Query::Shard { run: run_id(run), shard: shard_id(shard) });
     assert_eq!(shard("r", "x"), Err(Rejection::ShardNotFound));
     assert_eq!(shard("x", "s"), Err(Rejection::RunNotFound));
-    let list = Query::Shards { run: run_id("x"), after: None, status: None, limit: 1 };
+    let list = Query::Shards { run: run_id("x"), after: None, status: None, omit_metadata: false, limit: 1 };
     assert_eq!(world.read(list), Err(Rejection::RunNotFound));
 }
 

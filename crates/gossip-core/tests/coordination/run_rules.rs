@@ -95,7 +95,7 @@ fn an_ending_cancels_and_fences_whatever_is_unfinished() {
     world.ok("r", checkpoint("leased", "w", 1, "cc"));
 
     let Answer::Run(failed) = world.ok("r", fail("disk full")) else { panic!() };
-    let counts = ShardCounts { active: 0, parked: 0, done: 1, split: 1, cancelled: 5 };
+    let counts = ShardCounts { active: 0, parked: 0, done: 1, split: 1, cancelled: 5, skipped: 0 };
     assert_eq!((failed.status, failed.reason.as_str(), failed.counts), (RunStatus::Failed, "disk full", counts));
     for (shard, fence) in [("free", 1), ("leased", 2), ("parked", 2), ("split~0", 1), ("split~1", 1)] {
         let view = world.shard(shard);

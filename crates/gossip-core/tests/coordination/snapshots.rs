@@ -74,8 +74,9 @@ fn a_cancelled_run_reads_the_same_and_leaves_the_same_fences_after_a_restore() {
             if restore {
                 world.state.restore(&world.state.snapshot()).unwrap();
             }
-            let lists = [None, Some(Active), Some(Parked), Some(Done), Some(Split), Some(Cancelled)]
-                .map(|status| world.read(Query::Shards { run: run_id("r"), after: None, status, limit: 5 }));
+            let lists = [None, Some(Active), Some(Parked), Some(Done), Some(Split), Some(Cancelled)].map(|status| {
+                world.read(Query::Shards { run: run_id("r"), after: None, status, omit_metadata: false, limit: 5 })
+            });
             let seen = (lists, world.run("r"), world.state.snapshot());
             world.ok("r", Op::DeleteRun);
             world.ok("r", Op::CreateRun { metadata: Vec::new() });
@@ -91,7 +92,7 @@ fn a_cancelled_run_reads_the_same_and_leaves_the_same_fences_after_a_restore() {
 fn what_a_level_adds_is_not_written_before_it_and_comes_back_after() {
     let mut world = busy();
     assert_eq!(world.state.snapshot()[0], 2, "the format that the release before reads");
-    world.state.set_level(Level::NEWEST);
+    world.state.set_level(Level(1));
     world.now += LEASE;
     world.ok("r", acquire("a", "w"));
     world.ok("r", checkpoint("a", "w", 2, "cc"));
@@ -151,7 +152,7 @@ fn bytes_that_are_no_snapshot_are_refused_and_change_nothing() {
     let mut world = busy();
     let good = world.state.snapshot();
     let mut newer = good.clone();
-    newer[0] += 2;
+    newer[0] += 3;
     let mut longer = good.clone();
     longer.push(0);
     let cases = [Vec::new(), newer, longer, good[..good.len() - 1].to_vec(), good[..1].to_vec(), vec![0; 100]];
@@ -159,8 +160,8 @@ fn bytes_that_are_no_snapshot_are_refused_and_change_nothing() {
         world.state.restore(&bytes).unwrap_err();
         assert_eq!(world.state.snapshot(), good);
     }
-    let newer = world.state.restore(&[4]).unwrap_err();
-    assert_eq!(newer.to_string(), "snapshot cannot be read: format 4, this build reads formats 2 and 3");
+    let newer = world.state.restore(&[5]).unwrap_err();
+    assert_eq!(newer.to_string(), "snapshot cannot be read: format 5, this build reads formats 2 to 4");
 }
 
 #[test]

@@ -61,6 +61,7 @@ static TABLE: &[Rule] = &[
     row("RunService/FailRun",            Tenant(Operator),     YES,     YES),
     row("RunService/CancelRun",          Tenant(Operator),     YES,     YES),
     row("RunService/DeleteRun",          Tenant(Operator),     YES,     YES),
+    row("RunService/SetRunLimit",        Tenant(Operator),     YES,     YES),
     row("ShardService/GetShard",         Tenant(Reader),       NO,      NO),
     row("ShardService/ListShards",       Tenant(Reader),       NO,      NO),
     row("ShardService/Acquire",          Tenant(Worker),       NO,      YES),
@@ -73,6 +74,7 @@ static TABLE: &[Rule] = &[
     row("ShardService/SplitReplace",     Tenant(Worker),       NO,      YES),
     row("ShardService/SplitResidual",    Tenant(Worker),       NO,      YES),
     row("ShardService/Unpark",           Tenant(Operator),     YES,     YES),
+    row("ShardService/SkipShard",        Tenant(Operator),     YES,     YES),
     row("PipelineService/Pipeline",      Tenant(Worker),       NO,      NO),
 ];
 

@@ -106,12 +106,14 @@ pub(super) fn wire_run(run: RunSummary) -> v1::Run {
         roots: run.roots,
         counts: Some(wire_counts(run.counts)),
         changed_at: run.changed_at,
+        leased: run.leased,
+        limit: run.limit,
     }
 }
 
 fn wire_counts(counts: ShardCounts) -> v1::ShardCounts {
-    let ShardCounts { active, parked, done, split, cancelled } = counts;
-    v1::ShardCounts { active, parked, done, split, cancelled }
+    let ShardCounts { active, parked, done, split, cancelled, skipped } = counts;
+    v1::ShardCounts { active, parked, done, split, cancelled, skipped }
 }
 
 pub(super) fn wire_tenant(tenant: TenantSummary) -> v1::Tenant {
@@ -144,6 +146,7 @@ pub(super) fn wire_shard(shard: ShardView) -> v1::Shard {
         metadata: shard.metadata,
         reason: shard.reason,
         moved_ms: shard.moved.map(|moved| moved.0),
+        skipped: shard.skipped,
     }
 }
 

@@ -36,6 +36,10 @@ fn detail(rejection: &Rejection) -> ErrorDetail {
         Rejection::LeaseHeld { remaining_ms } | Rejection::NoShardFree { remaining_ms: Some(remaining_ms) } => {
             detail.with("remaining-ms", remaining_ms).retry_after(wait(*remaining_ms))
         }
+        Rejection::RunAtLimit { limit, remaining_ms: Some(remaining_ms), .. } => {
+            detail.with("limit", limit).with("remaining-ms", remaining_ms).retry_after(wait(*remaining_ms))
+        }
+        Rejection::RunAtLimit { limit, remaining_ms: None, .. } => detail.with("limit", limit),
         Rejection::FenceMismatch { current } => detail.with("fence", current),
         Rejection::SplitPointInvalid { field, .. } => detail.with("field", field),
         _ => detail,
@@ -63,6 +67,7 @@ pub(super) fn refused(refusal: &Refusal, leader: Option<&Member>) -> Status {
     }
     match refusal {
         Refusal::Overloaded { retry_after } => detail.retry_after(*retry_after),
+        Refusal::LevelTooLow { required, current } => detail.with("level", current).with("required-level", required),
         Refusal::BadChange { field, .. } => detail.with("field", field),
         _ => detail,
     }

@@ -113,6 +113,15 @@ impl ShardService for Shards {
         }
     }
 
+    async fn skip_shard(&self, request: Request<v1::SkipShardRequest>) -> Reply<v1::SkipShardResponse> {
+        let (auth, request) = split_request(request);
+        let op = ShardId::parse("shard", &request.shard).map(|shard| Op::Skip { shard });
+        match self.0.mutate(target!(auth, request), 0, op).await? {
+            (Answer::Skipped, write) => Ok(self.0.mutation_response(v1::SkipShardResponse { write })),
+            other => Err(surprise(&other)),
+        }
+    }
+
     async fn split_replace(&self, request: Request<v1::SplitReplaceRequest>) -> Reply<v1::SplitReplaceResponse> {
         let (auth, request) = split_request(request);
         let cuts = request.cuts.into_iter().map(Into::into).collect();
@@ -164,6 +173,7 @@ impl ShardService for Shards {
                 run: RunId::parse("run", &request.run)?,
                 after: after.map(|after| ShardId::parse("after", after)).transpose()?,
                 status: convert::shard_status(request.status)?,
+                omit_metadata: request.omit_metadata,
                 limit: convert::page_size(request.page_size)?,
             })
         };

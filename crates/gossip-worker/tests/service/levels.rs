@@ -1,14 +1,16 @@
 //! The cluster's level: it rises by itself, an operator may hold it back, and a build that does not know it takes no part.
 
 use std::fs;
+use std::time::Duration;
 
+use gossip_client::{Consistency, LeaseGuard, LeaseOptions, OpId, Reason, ShardStatus};
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use gossip_proto::v1::peer_service_client::PeerServiceClient;
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, until};
+use crate::kit::{Cluster, Node, PATIENCE, RUN, until};
 
 const HELD: [&str; 2] = ["--hold-level", "0"];
 
@@ -36,9 +38,9 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         cluster.ready().await;
     }
     for index in 0..3 {
-        until("the new level", async || level(&cluster, index).await == Some(1)).await;
+        until("the new level", async || level(&cluster, index).await == Some(2)).await;
         let name = &cluster.nodes[index].name;
-        until("its mark on the folder", async || format(&cluster, name) == "\"format\": 3,").await;
+        until("its mark on the folder", async || format(&cluster, name) == "\"format\": 4,").await;
     }
     let leader = cluster.at(cluster.leader().await).status().await.unwrap();
     assert_eq!(leader.levels.into_iter().collect::<Vec<_>>().len(), 3);
@@ -51,13 +53,13 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         cluster.nodes[index] = Node::new(cluster.folder.path(), &name, &address, &how);
     }
     cluster.ready().await;
-    assert_eq!(level(&cluster, 1).await, Some(1));
+    assert_eq!(level(&cluster, 1).await, Some(2));
 }
 
 #[tokio::test]
 async fn a_build_that_does_not_know_the_level_is_told_so() {
     let cluster = Cluster::start(1, &[]).await;
-    until("the new level", async || level(&cluster, 0).await == Some(1)).await;
+    until("the new level", async || level(&cluster, 0).await == Some(2)).await;
     let (node, cluster_id) =
         (format!("http://{}", cluster.nodes[0].address), cluster.at(0).status().await.unwrap().cluster_id);
     let hello = |level| v1::PeerHello {
@@ -75,11 +77,12 @@ async fn a_build_that_does_not_know_the_level_is_told_so() {
     let refused = ErrorDetail::from_status(&greet(0).await.unwrap_err());
     assert_eq!(refused.reason, "NODE_REPLACED");
     assert!(
-        refused.message.contains("at level 1, and this build of n2 supports levels up to 0"),
+        refused.message.contains("at level 2, and this build of n2 supports levels up to 0"),
         "{}",
         refused.message
     );
-    assert_eq!(greet(1).await.unwrap().into_inner().level, 1);
+    assert_eq!(ErrorDetail::from_status(&greet(1).await.unwrap_err()).reason, "LEVEL_UNKNOWN");
+    assert_eq!(greet(2).await.unwrap().into_inner().level, 2);
 
     cluster.client.add_node("n2", "127.0.0.1:9").await.unwrap();
     let mut service = ClusterServiceClient::connect(node).await.unwrap();
@@ -94,11 +97,52 @@ async fn a_folder_of_a_level_that_nobody_here_knows_is_left_alone() {
     cluster.nodes[0].kill();
     let path = cluster.folder.path().join("n1/identity");
     let body = fs::read_to_string(&path).unwrap().split_once('\n').unwrap().1.to_owned();
-    let body = body.replace("\"format\": 2,", "\"format\": 9,").replace("\"format\": 3,", "\"format\": 9,");
+    let body = body.replace("\"format\": 2,", "\"format\": 9,").replace("\"format\": 4,", "\"format\": 9,");
     let text = format!("{:08x}\n{body}", crc32fast::hash(body.as_bytes()));
     fs::write(&path, &text).unwrap();
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(2));
-    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 3: start another build"));
+    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 4: start another build"));
     assert_eq!(fs::read_to_string(&path).unwrap(), text);
+}
+
+#[tokio::test]
+async fn limits_and_skips_are_rejected_below_level_2() {
+    let cluster = Cluster::start(1, &["--hold-level", "1"]).await;
+    until("level 1", async || level(&cluster, 0).await == Some(1)).await;
+    cluster.prepare(1).await;
+    let client = &cluster.client;
+    let limited = client.set_run_limit(OpId::random(), RUN, Some(1)).await.unwrap_err();
+    let skipped = client.skip(OpId::random(), RUN, "s0").await.unwrap_err();
+    for error in [limited, skipped] {
+        assert_eq!((error.kind(), error.definite), (Reason::LevelTooLow, true));
+        assert!(error.message.contains("needs cluster level 2, and the cluster is at level 1"), "{error}");
+    }
+    let load = client.run_load(RUN, Consistency::Linearizable).await.unwrap().value;
+    assert_eq!((load.leased, load.limit), (Some(0), None));
+}
+
+#[tokio::test]
+async fn a_limit_holds_workers_back_and_survives_a_restart_with_the_skipped_shards() {
+    let mut cluster = Cluster::start(1, &[]).await;
+    until("level 2", async || level(&cluster, 0).await == Some(2)).await;
+    cluster.prepare(3).await;
+    let client = cluster.client.clone();
+    client.set_run_limit(OpId::random(), RUN, Some(1)).await.unwrap();
+    let first = client.claim(OpId::random(), RUN, "w1", 10 * PATIENCE, Duration::ZERO).await.unwrap();
+    let error = client.claim(OpId::random(), RUN, "w2", PATIENCE, Duration::ZERO).await.unwrap_err();
+    assert_eq!((error.kind(), &error.metadata["limit"][..]), (Reason::NoShardFree, "1"));
+
+    let mut next = Box::pin(LeaseGuard::next(&client, RUN, "w2", LeaseOptions::lease(PATIENCE)));
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut next).await.is_err(), "the limit was exceeded");
+    client.park(OpId::random(), RUN, &first.lease, "bad input").await.unwrap();
+    let _second = next.await.unwrap().unwrap();
+    client.skip(OpId::random(), RUN, "s0").await.unwrap();
+
+    cluster.nodes[0].restart_with(&[]);
+    let load = client.run_load(RUN, Consistency::Linearizable).await.unwrap().value;
+    assert_eq!((load.leased, load.limit, load.skipped, load.run.counts.done), (Some(1), Some(1), 1, 1));
+    let done = client.list_summaries(RUN, Some(ShardStatus::Done), None, 0, Consistency::Linearizable).await.unwrap();
+    let done: Vec<_> = done.value.items.iter().map(|item| (item.skipped, &item.shard.reason[..])).collect();
+    assert_eq!(done, [(true, "bad input")]);
 }

@@ -46,6 +46,8 @@ pub fn request(command: &Command) -> Request {
         }
         Op::Claim { worker, lease_ms } => Ask::Claim { worker: worker.as_str().into(), lease_ms: *lease_ms },
         Op::Unpark { shard } => Ask::Unpark { shard: shard.as_str().into() },
+        Op::Skip { shard } => Ask::Skip { shard: shard.as_str().into() },
+        Op::SetRunLimit { limit } => Ask::SetRunLimit { limit: limit.map(u64::from) },
         Op::Renew { lease_ms, .. } => write(command, Write::Renew { lease_ms: *lease_ms }),
         Op::Checkpoint { cursor: to, .. } => write(command, Write::Checkpoint(cursor(to))),
         Op::Release { .. } => write(command, Write::Release),
@@ -86,7 +88,9 @@ pub fn answer(answer: &Answer) -> service::Answer {
             metadata: grant.metadata[..].into(),
         }),
         Answer::Renewed { granted, deadline } => service::Answer::Renewed { granted: granted.0, deadline: deadline.0 },
-        Answer::Checkpointed { .. } | Answer::Released | Answer::Completed | Answer::Parked => service::Answer::Done,
+        Answer::Checkpointed { .. } | Answer::Released | Answer::Completed | Answer::Parked | Answer::Skipped => {
+            service::Answer::Done
+        }
         Answer::Unparked { fence } => service::Answer::Unparked { fence: fence.0 },
         Answer::Replaced { children } => service::Answer::Replaced(children.iter().map(part).collect()),
         Answer::Split { residual } => service::Answer::Split(part(residual)),
@@ -108,5 +112,6 @@ pub fn shard(view: &ShardView) -> Shard {
         lease: view.lease.as_ref().map(lease),
         cursor: view.cursor.as_ref().map(cursor),
         metadata: view.metadata[..].into(),
+        skipped: view.skipped,
     }
 }

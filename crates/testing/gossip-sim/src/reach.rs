@@ -79,8 +79,15 @@ static REASONS: LazyLock<Vec<&str>> = LazyLock::new(|| {
 const CLIENT_REASONS: [&str; 3] = ["UNREACHABLE", "DEADLINE", "TRANSPORT"];
 
 /// The service returns these when it checks a connection or a certificate. The simulator has neither.
-const NOT_SIMULATED: &[&str] =
-    &["CLUSTER_MISMATCH", "NODE_REMOVED", "NODE_REPLACED", "LEVEL_UNKNOWN", "UNAUTHENTICATED", "FORBIDDEN"];
+const NOT_SIMULATED: &[&str] = &[
+    "CLUSTER_MISMATCH",
+    "NODE_REMOVED",
+    "NODE_REPLACED",
+    "LEVEL_UNKNOWN",
+    "UNAUTHENTICATED",
+    "FORBIDDEN",
+    "LEVEL_TOO_LOW",
+];
 
 /// Reasons that only faults bring about.
 const STORM_REASONS: &[&str] = &[

@@ -25,7 +25,11 @@ pub(crate) fn is_run_maker(f: &str) -> bool {
 
 /// Calls that change a run or its shards.
 pub(crate) fn is_change(f: &str) -> bool {
-    is_grant(f) || is_lease_write(f) || is_run_end(f) || is_run_maker(f) || matches!(f, "unpark" | "start-run")
+    is_grant(f)
+        || is_lease_write(f)
+        || is_run_end(f)
+        || is_run_maker(f)
+        || matches!(f, "unpark" | "skip" | "start-run" | "set-run-limit")
 }
 
 /// Calls to the service about runs and shards.

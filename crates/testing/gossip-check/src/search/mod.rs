@@ -5,8 +5,8 @@
 //! and of each run's status are ordered by themselves. Where a search gives up, nothing is decided.
 //!
 //! The search finds less than a replay, and errs in the service's favour. A refusal only shows whether the run or shard
-//! existed. The orders of two shards need not agree. Child names, quotas and the first fence after a deletion are not
-//! checked.
+//! existed. The orders of two shards need not agree. Child names, quotas, lease limits and the first fence after a
+//! deletion are not checked.
 
 mod across;
 mod observed;

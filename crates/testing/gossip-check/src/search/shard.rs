@@ -30,6 +30,7 @@ pub(super) enum Step {
     Make(Box<State>),
     Grant(Id),
     Unpark,
+    Skip,
     Write(Held, Write),
     /// Its run fails or is cancelled.
     Cancel,
@@ -133,8 +134,12 @@ impl State {
                 shard.grant(at, worker, lease_ms);
             }
             Step::Unpark => {
-                unless(shard.refuses_unpark())?;
+                unless(shard.refuses_unless_parked())?;
                 shard.unpark();
+            }
+            Step::Skip => {
+                unless(shard.refuses_unless_parked())?;
+                shard.skip();
             }
             Step::Write(held, write) => {
                 unless(shard.refuses_write(at, held).filter(|&why| why != "not-owner" || !held.worker.is_empty()))?;

@@ -75,6 +75,7 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising
     let step = match ask {
         Ask::Acquire { worker, .. } | Ask::Claim { worker, .. } if *is_answered => Step::Grant(worker.clone()),
         Ask::Unpark { .. } => Step::Unpark,
+        Ask::Skip { .. } => Step::Skip,
         Ask::Write(held, write) => Step::Write(held.clone(), write.clone()),
         _ => return,
     };

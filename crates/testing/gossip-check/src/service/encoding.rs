@@ -84,7 +84,8 @@ impl Request {
             Ask::FailRun { reason } | Ask::CancelRun { reason } => value.with("reason", &reason[..]),
             Ask::Acquire { shard, worker, lease_ms } => leased(value.with("shard", &shard[..]), worker, *lease_ms),
             Ask::Claim { worker, lease_ms } => leased(value, worker, *lease_ms),
-            Ask::Unpark { shard } => value.with("shard", &shard[..]),
+            Ask::Unpark { shard } | Ask::Skip { shard } => value.with("shard", &shard[..]),
+            Ask::SetRunLimit { limit } => value.with("limit", limit.map(number)),
             Ask::Write(held, write) => {
                 let value = value.with("shard", &held.shard[..]).with("worker", &held.worker[..]);
                 let value = value.with("fence", number(held.fence));
@@ -140,6 +141,10 @@ impl Ask {
             }
             "claim" => Ask::Claim { worker: text("worker")?, lease_ms: int(value, "lease-ms")? },
             "unpark" => Ask::Unpark { shard: text("shard")? },
+            "skip" => Ask::Skip { shard: text("shard")? },
+            "set-run-limit" => {
+                Ask::SetRunLimit { limit: value.some("limit").map(|_| int(value, "limit")).transpose()? }
+            }
             "renew" => write(Write::Renew { lease_ms: int(value, "lease-ms")? })?,
             "checkpoint" => write(Write::Checkpoint(moved().ok_or(Missing("cursor"))?))?,
             "release" => write(Write::Release)?,

@@ -60,6 +60,8 @@ pub enum Ask {
     Acquire { shard: Id, worker: Id, lease_ms: u64 },
     Claim { worker: Id, lease_ms: u64 },
     Unpark { shard: Id },
+    SetRunLimit { limit: Option<u64> },
+    Skip { shard: Id },
     Write(Held, Write),
 }
 
@@ -192,6 +194,8 @@ impl Ask {
             Ask::Acquire { .. } => "acquire",
             Ask::Claim { .. } => "claim",
             Ask::Unpark { .. } => "unpark",
+            Ask::SetRunLimit { .. } => "set-run-limit",
+            Ask::Skip { .. } => "skip",
             Ask::Write(_, write) => match write {
                 Write::Renew { .. } => "renew",
                 Write::Checkpoint(_) => "checkpoint",
@@ -207,7 +211,7 @@ impl Ask {
     /// The shard that it names, if it names one.
     pub fn shard(&self) -> Option<&Id> {
         match self {
-            Ask::Acquire { shard, .. } | Ask::Unpark { shard } => Some(shard),
+            Ask::Acquire { shard, .. } | Ask::Unpark { shard } | Ask::Skip { shard } => Some(shard),
             Ask::Write(held, _) => Some(&held.shard),
             _ => None,
         }

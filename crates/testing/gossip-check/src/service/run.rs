@@ -46,6 +46,8 @@ struct Ring {
 pub struct Run {
     pub status: Status,
     pub shards: BTreeMap<Id, Shard>,
+    /// The maximum number of live leases.
+    pub limit: Option<u64>,
     roots: u64,
     children: u64,
     known: HashMap<Id, Known>,
@@ -88,6 +90,7 @@ impl Run {
         let mut run = Run {
             status: Status::Open,
             shards: BTreeMap::new(),
+            limit: None,
             roots: 0,
             children: 0,
             known: HashMap::new(),
@@ -103,6 +106,15 @@ impl Run {
     pub(super) fn view(&self) -> RunView {
         let count = |status| self.shards.values().filter(|shard| shard.status == status).count() as u64;
         RunView { status: self.status, roots: self.roots, counts: Status::OF_SHARDS.map(count) }
+    }
+
+    /// The number of live leases.
+    pub fn leased(&self, at: Moment) -> u64 {
+        self.shards.values().filter(|shard| shard.live(at).is_some()).count() as u64
+    }
+
+    fn is_at_limit(&self, at: Moment) -> bool {
+        self.limit.is_some_and(|limit| self.leased(at) >= limit)
     }
 
     pub(super) fn children(&self) -> u64 {
@@ -145,10 +157,11 @@ impl Run {
         }
         match (&request.ask, named.flatten()) {
             (Ask::Acquire { .. }, Some(shard)) => {
-                self.status.refuses(&request.ask).or_else(|| shard.refuses_grant(entry.at)).into()
+                let refused = self.status.refuses(&request.ask).or_else(|| shard.refuses_grant(entry.at));
+                refused.or_else(|| self.is_at_limit(entry.at).then_some("lease-held")).into()
             }
             (Ask::Claim { .. }, _) => self.status.refuses(&request.ask).or_else(|| self.refuses_claim(entry)).into(),
-            (Ask::Unpark { .. }, Some(shard)) => shard.refuses_unpark().into(),
+            (Ask::Unpark { .. } | Ask::Skip { .. }, Some(shard)) => shard.refuses_unless_parked().into(),
             (Ask::Write(held, write), Some(shard)) => match shard.refuses_write(entry.at, held) {
                 None => refuses_own(entry, shard, write).into(),
                 refused => refused.into(),
@@ -171,6 +184,10 @@ impl Run {
             Ask::Unpark { shard } => {
                 let shard = self.shards.get_mut(shard);
                 Answer::Unparked { fence: shard.map_or(0, Shard::unpark) }
+            }
+            Ask::Skip { shard } => {
+                self.shards.get_mut(shard).into_iter().for_each(Shard::skip);
+                Answer::Done
             }
             Ask::Write(held, write) => self.write(entry, held, write),
             ask => self.on_run(entry, ask),
@@ -199,6 +216,9 @@ impl Run {
 
     /// Checks the shard that the claim was given, if known, because that gives the more precise reason.
     fn refuses_claim(&self, entry: &Entry<'_>) -> Option<Refusal> {
+        if self.is_at_limit(entry.at) {
+            return Some("no-shard-free");
+        }
         match entry.claimed.and_then(|name| self.shards.get(name)) {
             Some(shard) => shard.refuses_grant(entry.at),
             None => self.claimed(entry).is_none().then_some("no-shard-free"),
@@ -279,6 +299,7 @@ impl Run {
                 self.shards.extend(shards.iter().map(made));
             }
             Ask::FailRun { .. } | Ask::CancelRun { .. } => self.shards.values_mut().for_each(Shard::cancel),
+            Ask::SetRunLimit { limit } => self.limit = *limit,
             _ => {}
         }
         self.status = self.status.after(ask);
@@ -307,7 +328,7 @@ impl Status {
             Ask::DeleteRun => (!self.is_over()).then_some("run-not-ended"),
             _ if self.is_over() => Some("run-ended"),
             Ask::Register { .. } | Ask::StartRun => (self != Status::Open).then_some("run-not-open"),
-            Ask::FailRun { .. } | Ask::CancelRun { .. } => None,
+            Ask::FailRun { .. } | Ask::CancelRun { .. } | Ask::SetRunLimit { .. } => None,
             _ => (self == Status::Open).then_some("run-not-started"),
         }
     }
@@ -325,10 +346,11 @@ impl Status {
 }
 
 impl Ask {
-    /// Whether the op log can evict its answer. Completions and splits are never evicted.
+    /// Whether the op log can evict its answer. Completions, skips and splits are never evicted.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         match self {
             Ask::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
+            Ask::Skip { .. } => false,
             Ask::Claim { .. } => true,
             ask => ask.shard().is_some(),
         }

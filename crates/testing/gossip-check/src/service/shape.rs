@@ -41,6 +41,7 @@ impl Ask {
             }
             Ask::Write(_, Write::SplitResidual { at }) => faults.key(at),
             Ask::StartRun | Ask::CompleteRun | Ask::DeleteRun | Ask::Unpark { .. } => {}
+            Ask::SetRunLimit { .. } | Ask::Skip { .. } => {}
             Ask::Write(_, Write::Release | Write::Complete(None)) => {}
         }
         faults.0

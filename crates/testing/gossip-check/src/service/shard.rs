@@ -11,6 +11,8 @@ pub struct Shard {
     pub lease: Option<Lease>,
     pub cursor: Option<Cursor>,
     pub metadata: Bytes,
+    /// Whether it is Done because it was skipped.
+    pub skipped: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -34,7 +36,7 @@ pub struct Moment {
 
 impl Shard {
     pub(crate) fn new(range: Range, fence: u64, metadata: Bytes) -> Self {
-        Shard { range, status: Status::Active, fence, lease: None, cursor: None, metadata }
+        Shard { range, status: Status::Active, fence, lease: None, cursor: None, metadata, skipped: false }
     }
 
     /// The lease that is live. One that was given up is on record no more.
@@ -54,7 +56,8 @@ impl Shard {
         self.set_aside().or_else(|| self.live(at).map(|_| "lease-held"))
     }
 
-    pub(crate) fn refuses_unpark(&self) -> Option<Refusal> {
+    /// Unpark and skip both need a parked shard.
+    pub(crate) fn refuses_unless_parked(&self) -> Option<Refusal> {
         match self.status {
             Status::Parked => None,
             Status::Active => Some("shard-not-parked"),
@@ -141,6 +144,11 @@ impl Shard {
         self.status = Status::Active;
         self.fence += 1;
         self.fence
+    }
+
+    pub(crate) fn skip(&mut self) {
+        self.status = Status::Done;
+        self.skipped = true;
     }
 
     /// Sets the status and ends the lease.

@@ -142,6 +142,8 @@ pub(super) fn record(info: &ShardInfo) -> Value {
         lease: info.lease.as_ref().map(lease),
         cursor: info.cursor.as_ref().map(cursor),
         metadata: info.metadata[..].into(),
+        // Histories do not record it.
+        skipped: false,
     };
     service::record(&info.shard, &shard)
 }

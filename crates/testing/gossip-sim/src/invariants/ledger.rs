@@ -261,6 +261,10 @@ impl StateMachine for Watched {
         self.state.effect(index)
     }
 
+    fn required_level(&self, command: &Command) -> Known {
+        self.state.required_level(command)
+    }
+
     fn read(&self, query: &TenantQuery) -> Self::View {
         self.state.read(query)
     }

@@ -193,7 +193,10 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
     let query = |after| -> Result<TenantQuery, Violation> {
         let tenant = TenantId::parse("tenant", tenant).map_err(|e| named(&e.to_string()))?;
         let run = RunId::parse("run", name).map_err(|e| named(&e.to_string()))?;
-        Ok(TenantQuery { tenant, query: Query::Shards { run, after, status: None, limit: MAX_PAGE } })
+        Ok(TenantQuery {
+            tenant,
+            query: Query::Shards { run, after, status: None, omit_metadata: false, limit: MAX_PAGE },
+        })
     };
     let (mut after, mut seen) = (None, 0);
     loop {

@@ -115,7 +115,7 @@ impl World {
             Stage::ListRuns => self.list_runs(heard),
             Stage::ListShards => self.list_shards(heard),
             Stage::Drive => self.ask(
-                Query::Shards { run: self.first_open(), after: None, status: None, limit: 1000 },
+                Query::Shards { run: self.first_open(), after: None, status: None, omit_metadata: false, limit: 1000 },
                 None,
                 Stage::ListShards,
             ),
@@ -277,7 +277,7 @@ impl World {
         let Some(Ok(Reply::Read { view: Ok(View::Run(summary)), applied })) = heard else {
             return self.not_read(run, place, name, heard);
         };
-        let query = Query::Shards { run: name, after: None, status: None, limit: 1000 };
+        let query = Query::Shards { run: name, after: None, status: None, omit_metadata: false, limit: 1000 };
         self.ask(query, Some(place), Stage::ReadShards { run, place, status: (summary.status, applied) });
     }
 

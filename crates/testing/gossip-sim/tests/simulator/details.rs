@@ -17,7 +17,13 @@ pub(crate) struct Records {
 impl Records {
     pub(crate) fn read(state: &State, tenant: &TenantId, run: &RunId) -> Option<Self> {
         let read = |query| state.read(&TenantQuery { tenant: tenant.clone(), query });
-        let all = Query::Shards { run: run.clone(), after: None, status: None, limit: limits::MAX_PAGE };
+        let all = Query::Shards {
+            run: run.clone(),
+            after: None,
+            status: None,
+            omit_metadata: false,
+            limit: limits::MAX_PAGE,
+        };
         match (read(Query::Run { run: run.clone() }), read(all)) {
             (Ok(View::Run(summary)), Ok(View::Shards { shards, more: false })) => Some(Records { summary, shards }),
             (Err(Rejection::RunNotFound), Err(Rejection::RunNotFound)) => None,
@@ -37,6 +43,7 @@ impl Records {
             done: count(ShardStatus::Done),
             split: count(ShardStatus::Split),
             cancelled: count(ShardStatus::Cancelled),
+            skipped: self.shards.iter().filter(|shard| shard.skipped).count() as u64,
         }
     }
 }
@@ -54,6 +61,12 @@ pub(crate) fn check_refusal(run: &Records, op: &Op, now: Stamp, refusal: &Reject
         Rejection::ShardTerminal { status } => assert_eq!(Some(status), shard.map(|shard| shard.status)),
         Rejection::FenceMismatch { current } => assert_eq!(Some(current), shard.map(|shard| shard.fence)),
         Rejection::LeaseHeld { remaining_ms } => assert_eq!(Some(remaining_ms), shard.and_then(remaining)),
+        Rejection::RunAtLimit { limit, remaining_ms, is_claim } => {
+            let deadlines = run.shards.iter().filter_map(|shard| Some(shard.lease.as_ref()?.deadline));
+            let first = deadlines.filter(|deadline| *deadline > now).min().filter(|_| limit > 0);
+            assert_eq!(remaining_ms, first.map(|deadline| deadline.0 - now.0));
+            assert_eq!((Some(limit), is_claim), (run.summary.limit, shard.is_none()));
+        }
         Rejection::NoShardFree { remaining_ms } => {
             assert_eq!(remaining_ms, run.shards.iter().filter_map(remaining).min())
         }
@@ -89,6 +102,8 @@ impl Change<'_> {
         match (self.op, answer) {
             (Op::CreateRun { metadata }, _) => (expected.metadata, expected.reason) = (metadata.clone(), String::new()),
             (Op::FailRun { reason } | Op::CancelRun { reason }, _) => expected.reason = reason.clone(),
+            (Op::SetRunLimit { limit }, _) => expected.limit = *limit,
+            (Op::Skip { .. }, _) => assert_eq!(*answer, Answer::Skipped),
             (Op::Acquire { worker, .. } | Op::Claim { worker, .. }, Answer::Granted(grant)) => {
                 assert_eq!(grant.worker, *worker)
             }
@@ -100,8 +115,10 @@ impl Change<'_> {
         }
         if let Answer::Run(summary) = answer {
             expected.status = summary.status;
-            assert_eq!(*summary, expected);
+            assert_eq!(*summary, RunSummary { leased: None, ..expected.clone() });
         }
+        // The model checks this count.
+        expected.leased = self.after.summary.leased;
         assert_eq!(self.after.summary, expected);
     }
 

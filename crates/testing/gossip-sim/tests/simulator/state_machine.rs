@@ -231,13 +231,16 @@ impl Pair {
     /// Applies one entry and checks the result. Returns the reason of the refusal, or `OK`.
     fn apply(&mut self, index: u64, now: Stamp, command: &Command) -> &'static str {
         let (Pair { state, model, answers }, Command { tenant, run, op, .. }) = (self, command);
-        let before = Records::read(state, tenant, run);
+        let mut before = Records::read(state, tenant, run);
         let outcome = state.apply(index, now, command);
         let (after, effect) = (Records::read(state, tenant, run), state.effect(index));
         assert_eq!(model.applied(index, now, command, &outcome, effect), Ok(()));
         assert_eq!(model.compare_all(state), Ok(()), "{command:?}");
         state.check_invariants().unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
         if outcome.is_err() || effect != index {
+            // Leases expire as the clock advances, so their count may change.
+            let leased = after.as_ref().and_then(|run| run.summary.leased);
+            before.iter_mut().for_each(|run| run.summary.leased = leased);
             assert_eq!(before, after, "{command:?} was refused or replayed, and changed the run");
         }
         match &outcome {

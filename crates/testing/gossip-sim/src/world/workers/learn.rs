@@ -166,7 +166,7 @@ impl World {
                 let held = worker.held.iter_mut().find(|held| Some(&held.token) == lease);
                 held.into_iter().for_each(|held| held.range.end = residual.range.start.clone());
             }
-            Answer::Unparked { .. } => {
+            Answer::Unparked { .. } | Answer::Skipped => {
                 self.directory.parked.retain(|(_, shard)| Some(shard) != command.op.shard());
             }
             Answer::Parked => {

@@ -46,7 +46,7 @@ impl World {
 
     /// Goes on with the shards of a run whose status is read.
     fn read_on(&mut self, place: usize, call: Call, run: RunId, stale: bool, status: (RunStatus, u64)) {
-        let query = ask_of(Query::Shards { run, after: None, status: None, limit: MAX_PAGE });
+        let query = ask_of(Query::Shards { run, after: None, status: None, omit_metadata: false, limit: MAX_PAGE });
         let ask = Ask::Query { query, stale };
         self.workers[place].call = Some(Call { ask, status: Some(status), tries: 0, ..call });
         self.attempt(place, 0);

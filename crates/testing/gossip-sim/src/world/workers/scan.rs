@@ -296,7 +296,7 @@ impl World {
         if !self.options.scan {
             return 0;
         }
-        let query = Query::Shards { run: run_name(), after: None, status: None, limit: 1000 };
+        let query = Query::Shards { run: run_name(), after: None, status: None, omit_metadata: false, limit: 1000 };
         let query = TenantQuery { tenant: tenant_of(&run_name()), query };
         let node = self.machines.iter().find_map(|machine| machine.process.as_ref());
         let Some(Ok(View::Shards { shards, .. })) = node.map(|node| node.group.machine().read(&query)) else {
