@@ -67,6 +67,10 @@ events! {
     Upgraded = "upgraded",
     /// A cluster was restored from a backup, and granted higher fences than this one.
     Restored = "restored",
+    /// A run's lease limit prevented a grant.
+    LimitReached = "limit-reached",
+    /// A parked shard was skipped.
+    Skipped = "skipped",
 }
 
 /// The error reasons that a sweep must reach. A new row of the error table is included unless [`NOT_SIMULATED`] lists it.
@@ -79,15 +83,8 @@ static REASONS: LazyLock<Vec<&str>> = LazyLock::new(|| {
 const CLIENT_REASONS: [&str; 3] = ["UNREACHABLE", "DEADLINE", "TRANSPORT"];
 
 /// The service returns these when it checks a connection or a certificate. The simulator has neither.
-const NOT_SIMULATED: &[&str] = &[
-    "CLUSTER_MISMATCH",
-    "NODE_REMOVED",
-    "NODE_REPLACED",
-    "LEVEL_UNKNOWN",
-    "UNAUTHENTICATED",
-    "FORBIDDEN",
-    "LEVEL_TOO_LOW",
-];
+const NOT_SIMULATED: &[&str] =
+    &["CLUSTER_MISMATCH", "NODE_REMOVED", "NODE_REPLACED", "LEVEL_UNKNOWN", "UNAUTHENTICATED", "FORBIDDEN"];
 
 /// Reasons that only faults bring about.
 const STORM_REASONS: &[&str] = &[
@@ -96,6 +93,7 @@ const STORM_REASONS: &[&str] = &[
     "CHANGE_IN_PROGRESS",
     "BAD_CHANGE",
     "STOPPING",
+    "LEVEL_TOO_LOW",
     "UNREACHABLE",
     "TRANSPORT",
 ];

@@ -90,3 +90,33 @@ impl<'a> Parts<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history;
+
+    /// The invariants that the search finds violated if these calls on shard `s` all succeed.
+    fn violated(calls: &[&str]) -> Vec<&'static str> {
+        let value = r#":run "r" :shard "s" :worker "w" :fence 1 :lease-ms 100"#;
+        let register = ("register", r#":run "r" :shards [{:shard "s"}] :start? true"#);
+        let limit = ("set-run-limit", r#":run "r" :limit 1"#);
+        let calls = [register, limit].into_iter().chain(calls.iter().map(|f| (*f, value)));
+        let mut text = String::new();
+        for (time, (f, value)) in calls.enumerate() {
+            for kind in ["invoke", "ok"] {
+                text += &format!("{{:process 0 :type :{kind} :f :{f} :time {time} :value {{{value}}}}}\n");
+            }
+        }
+        let ops = history::read_str(&text).unwrap();
+        let found = Parts::new(&ops).unwrap().search(Limits::default());
+        found.broken.iter().map(|broken| broken.id).collect()
+    }
+
+    #[test]
+    fn only_a_parked_shard_can_be_skipped_and_it_stays_done() {
+        assert_eq!(violated(&["acquire", "park", "skip"]), [""; 0]);
+        assert_eq!(violated(&["acquire", "skip"]), ["S3"]);
+        assert_eq!(violated(&["acquire", "park", "skip", "unpark"]), ["S3"]);
+    }
+}

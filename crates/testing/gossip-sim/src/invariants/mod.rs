@@ -6,7 +6,7 @@
 //! | log-matching | entries with the same index and term are equal, and so is what precedes them | `logs` |
 //! | applied-prefix | every node applies the same commands in the same order and answers them alike | `ledger` |
 //! | lease-clock | stamps never fall | `model` |
-//! | S1 | no grant and no write goes past a live lease, a deadline or an owner | `model` |
+//! | S1 | no grant and no write goes past a live lease, a deadline, an owner or the run's limit | `model` |
 //! | S2 | each grant and unpark raises the fence, beyond a restore too; writes carry the current one | `model`, `world/succession` |
 //! | S3 | nothing succeeds on what has ended | `model` |
 //! | S4 | the leaves tile the roots | `model`, `State::check_invariants` |

@@ -25,7 +25,7 @@ pub type Held = ([Id; 3], u64);
 pub struct Model {
     service: Service,
     now: Stamp,
-    by_turns: bool,
+    level: u32,
     /// Leases that were taken over after their deadline.
     taken_over: BTreeSet<Held>,
     /// Op ids that may be forgotten, each with its run and shard and its number among the answers of that shard.
@@ -52,7 +52,7 @@ fn broken(Wrong { id, what }: Wrong, about: impl std::fmt::Debug) -> Violation {
 
 /// Whether the op log can evict its answer.
 fn is_forgettable(op: &Op) -> bool {
-    let stays = matches!(op, Op::Complete { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
+    let stays = matches!(op, Op::Complete { .. } | Op::Skip { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
     !stays && (op.shard().is_some() || matches!(op, Op::Claim { .. }))
 }
 
@@ -62,7 +62,7 @@ impl Model {
         Model {
             service: Service::new(quotas),
             now: Stamp::default(),
-            by_turns: false,
+            level: 0,
             taken_over: BTreeSet::new(),
             answered: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -72,7 +72,7 @@ impl Model {
 
     /// The next entries are of a cluster at this level.
     pub fn set_level(&mut self, level: u32) {
-        self.by_turns = level >= 1;
+        self.level = level;
     }
 
     /// Whether any lease was taken over after its deadline.
@@ -114,9 +114,13 @@ impl Model {
             format!("the lease clock went from {:?} to {stamp:?}", self.now)
         })?;
         self.now = stamp;
+        let needs_level_2 = matches!(command.op, Op::SetRunLimit { .. } | Op::Skip { .. });
+        ensure(self.level >= 2 || !needs_level_2, Rule::State, || {
+            format!("{command:?} is in the log at level {}, where older nodes cannot decode it", self.level)
+        })?;
         self.note(index, command, answer, effect);
         let request = convert::request(command);
-        let (at, by_turns) = (self.moment(), Some(self.by_turns));
+        let (at, by_turns) = (self.moment(), Some(self.level >= 1));
         let logged = Logged { index, at, request: &request, claimed: None, by_turns };
         let checked = match answer {
             Ok(success) => {
@@ -161,6 +165,12 @@ impl Model {
     /// # Errors
     /// The first that differs.
     pub fn compare_touched(&self, command: &Command, answer: &Answer, state: &State) -> Checked {
+        self.compare_touched_shards(command, answer, state)?;
+        let run = self.service.run(command.tenant.as_str(), command.run.as_str());
+        run.map_or(Ok(()), |run| compare_load(command.tenant.clone(), command.run.clone(), run, state))
+    }
+
+    fn compare_touched_shards(&self, command: &Command, answer: &Answer, state: &State) -> Checked {
         let touched = match answer {
             Answer::Run(_) | Answer::Replaced { .. } | Answer::Split { .. } | Answer::RunDeleted => None,
             Answer::Granted(grant) => Some(&grant.shard),
@@ -190,17 +200,15 @@ impl Model {
 
 fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Checked {
     let named = |what: &str| Violation::new(Rule::State, format!("run {name}: {what}"));
-    let query = |after| -> Result<TenantQuery, Violation> {
-        let tenant = TenantId::parse("tenant", tenant).map_err(|e| named(&e.to_string()))?;
-        let run = RunId::parse("run", name).map_err(|e| named(&e.to_string()))?;
-        Ok(TenantQuery {
-            tenant,
-            query: Query::Shards { run, after, status: None, omit_metadata: false, limit: MAX_PAGE },
-        })
+    let tenant = TenantId::parse("tenant", tenant).map_err(|e| named(&e.to_string()))?;
+    let run_id = RunId::parse("run", name).map_err(|e| named(&e.to_string()))?;
+    let query = |after| TenantQuery {
+        tenant: tenant.clone(),
+        query: Query::Shards { run: run_id.clone(), after, status: None, omit_metadata: false, limit: MAX_PAGE },
     };
     let (mut after, mut seen) = (None, 0);
     loop {
-        let Ok(View::Shards { shards, more }) = state.read(&query(after)?) else {
+        let Ok(View::Shards { shards, more }) = state.read(&query(after)) else {
             return Err(named("it has no list of shards"));
         };
         for view in &shards {
@@ -213,7 +221,24 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
             break;
         }
     }
-    ensure(seen == run.shards.len(), Rule::S4, || format!("{name} has {seen} shards, {} were made", run.shards.len()))
+    ensure(seen == run.shards.len(), Rule::S4, || format!("{name} has {seen} shards, {} were made", run.shards.len()))?;
+    compare_load(tenant, run_id, run, state)
+}
+
+/// Compares a run's limit, live leases and skipped shards. Histories do not record them.
+fn compare_load(tenant: TenantId, name: RunId, run: &service::Run, state: &State) -> Checked {
+    // The judge checks that a run which exists can be read.
+    let Ok(View::Run(summary)) = state.read(&TenantQuery { tenant, query: Query::Run { run: name } }) else {
+        return Ok(());
+    };
+    let now = state.clock().0;
+    let leased = run.leased(Moment { now, latest: now, assume_live: false });
+    let skipped = run.shards.values().filter(|shard| shard.skipped).count() as u64;
+    let expected = (run.limit, Some(leased), skipped);
+    let actual = (summary.limit.map(u64::from), summary.leased, summary.counts.skipped);
+    ensure(actual == expected, Rule::State, || {
+        format!("the limit, live leases and skipped shards of {} are {actual:?}, but must be {expected:?}", summary.run)
+    })
 }
 
 fn agree(expected: &service::Shard, view: &ShardView) -> Checked {

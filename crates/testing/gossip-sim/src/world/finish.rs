@@ -114,6 +114,9 @@ impl World {
         match finish.stage.clone() {
             Stage::ListRuns => self.list_runs(heard),
             Stage::ListShards => self.list_shards(heard),
+            Stage::Drive if matches!(heard, Some(Err(failure)) if self.may_be_limited(failure)) => {
+                self.order(Op::SetRunLimit { limit: None }, 0);
+            }
             Stage::Drive => self.ask(
                 Query::Shards { run: self.first_open(), after: None, status: None, omit_metadata: false, limit: 1000 },
                 None,

@@ -112,6 +112,16 @@ fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
         ("r", 31, claim(), ""),
         ("r", 32, Op::Complete { lease: lease("a", "w2", 3), cursor: Some(cursor("d")) }, ""),
         ("r", 33, acquire("a", "w2"), "SHARD_TERMINAL"),
+        ("r", 40, Op::SetRunLimit { limit: Some(0) }, ""),
+        ("r", 41, acquire("b", "w1"), "LEASE_HELD"),
+        ("r", 41, Op::SetRunLimit { limit: Some(1) }, ""),
+        ("r", 42, acquire("b", "w1"), ""),
+        ("r", 43, claim(), "NO_SHARD_FREE"),
+        ("r", 43, Op::Skip { shard: shard("b") }, "SHARD_NOT_PARKED"),
+        ("r", 43, Op::Park { lease: lease("b", "w1", 2), reason: reason() }, ""),
+        ("r", 44, Op::Skip { shard: shard("b") }, ""),
+        ("r", 44, Op::Skip { shard: shard("b") }, ""),
+        ("r", 45, Op::Skip { shard: shard("b") }, "SHARD_TERMINAL"),
         ("q", 34, Op::FailRun { reason: reason() }, ""),
         ("q", 35, acquire("n0", "w1"), "RUN_ENDED"),
         ("q", 36, Op::DeleteRun, ""),
@@ -167,6 +177,9 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         let tenant = TenantId::parse("tenant", "t").unwrap();
         let command = Command { tenant, run: RunId::parse("run", run).unwrap(), op_id: OpId(op_id), op };
         let stamp = Stamp(10_000 + index);
+        let level = state.level().max(state.required_level(&command));
+        state.set_level(level);
+        model.set_level(level.0);
         let answer = state.apply(index, stamp, &command);
         let reason = answer.as_ref().err().map_or("", Rejection::reason);
         assert_eq!(reason, expected, "{command:?}: {answer:?}");

@@ -36,6 +36,10 @@ const ALL: &[Row] = &[
     (M::SplitMovesCursor, Sunny, &["S7"]),
     (M::EndCountsAsInside, Sunny, &["S4", "S7"]),
     (M::ReleaseForgetsCursor, Sunny, &["S7"]),
+    (M::LimitOffByOne, Sunny, &["S1"]),
+    (M::LimitCountsExpired, Sunny, &["state"]),
+    (M::ActiveShardSkippable, Sunny, &["S3"]),
+    (M::CommandBeforeLevel, Stormy, &["state"]),
     (M::LeaseLengthUnchecked, Sunny, &["state"]),
     (M::LiveRunDeletable, Sunny, &["S3"]),
     (M::FailedRunUndeletable, Sunny, &["state"]),
@@ -72,7 +76,8 @@ const ALL: &[Row] = &[
 /// By the judge alone. Not here: `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked`, which end in a
 /// core that stops or in replicas that differ long before a worker sees anything of it; `empty-learner-votes`, which a worker sees if a
 /// second node is lost at that very moment; `set-back-unnoticed`, likewise; `restore-keeps-fences`, since the workers of this world never
-/// see the restored cluster; `lease-length-unchecked`, since histories do not record malformed requests.
+/// see the restored cluster; `lease-length-unchecked`, since histories do not record malformed requests; `command-before-level`, since they
+/// do not record the level.
 /// The model that replays the log names the first answer that differs, which may be an effect of the bug.
 const BLIND: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, Sunny, &["S2"]),
@@ -94,6 +99,9 @@ const BLIND: &[Row] = &[
     (M::CursorLeavesRange, Sunny, &["S7"]),
     (M::EndCountsAsInside, Sunny, &["S4", "S7"]),
     (M::ReleaseForgetsCursor, Sunny, &["S2", "S7"]),
+    (M::LimitOffByOne, Sunny, &["S1"]),
+    (M::LimitCountsExpired, Sunny, &["L"]),
+    (M::ActiveShardSkippable, Sunny, &["S3"]),
     (M::LiveRunDeletable, Sunny, &["S2", "S3"]),
     (M::FailedRunUndeletable, Sunny, &["L"]),
     (M::FailedRunReadsCancelled, Sunny, &["S3"]),

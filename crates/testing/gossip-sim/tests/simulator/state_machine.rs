@@ -91,9 +91,11 @@ const PARK: usize = 13;
 const UNPARK: usize = 14;
 const REPLACE: usize = 15;
 const RESIDUAL: usize = 16;
+const SKIP: usize = 17;
+const SET_LIMIT: usize = 18;
 
 #[rustfmt::skip]
-const WEIGHTED: [usize; 112] = [
+const WEIGHTED: [usize; 118] = [
     CREATE, REGISTER, REGISTER, START, COMPLETE_RUN, COMPLETE_RUN, FAIL, DELETE,
     ACQUIRE, ACQUIRE, ACQUIRE, ACQUIRE, ACQUIRE, ACQUIRE, CLAIM, CLAIM, CLAIM, CLAIM, CLAIM, CLAIM,
     RENEW, RENEW, RENEW, RENEW, CHECKPOINT, CHECKPOINT, CHECKPOINT, CHECKPOINT, CHECKPOINT, CHECKPOINT, CHECKPOINT, CHECKPOINT,
@@ -105,6 +107,7 @@ const WEIGHTED: [usize; 112] = [
     RELEASE, RELEASE, RELEASE, RELEASE, COMPLETE, COMPLETE, COMPLETE, PARK, PARK, PARK, UNPARK, UNPARK, UNPARK, UNPARK,
     REPLACE, REPLACE, REPLACE, REPLACE, REPLACE, REPLACE, REPLACE,
     RESIDUAL, RESIDUAL, RESIDUAL, RESIDUAL, RESIDUAL, RESIDUAL, CANCEL,
+    SKIP, SKIP, SKIP, SKIP, SET_LIMIT, SET_LIMIT,
 ];
 
 fn kind_of(step: &Step, run: Option<&Records>) -> usize {
@@ -116,7 +119,11 @@ fn kind_of(step: &Step, run: Option<&Records>) -> usize {
         Some(RunStatus::Active) if run.is_some_and(|run| run.shards.iter().all(|s| s.status.is_terminal())) => {
             COMPLETE_RUN
         }
-        Some(RunStatus::Active) if step.op >= RENEW && step.op != UNPARK && !run.is_some_and(has_lease) => CLAIM,
+        Some(RunStatus::Active)
+            if step.op >= RENEW && ![UNPARK, SKIP, SET_LIMIT].contains(&step.op) && !run.is_some_and(has_lease) =>
+        {
+            CLAIM
+        }
         Some(RunStatus::Active) => step.op,
         Some(_) => DELETE,
     }
@@ -138,7 +145,7 @@ fn keys_in(step: &Step, chosen: Option<&ShardView>) -> Vec<Key> {
 /// Mostly a shard that can do what is asked for.
 fn choose<'a>(step: &Step, kind: usize, shards: &'a [ShardView]) -> Option<&'a ShardView> {
     let apt = |shard: &&ShardView| match kind {
-        UNPARK => shard.status == ShardStatus::Parked,
+        UNPARK | SKIP => shard.status == ShardStatus::Parked,
         ACQUIRE => shard.status == ShardStatus::Active,
         _ => shard.lease.is_some(),
     };
@@ -182,6 +189,8 @@ fn op_of(step: &Step, run: Option<&Records>) -> Op {
         COMPLETE => Op::Complete { lease, cursor: step.flag.then_some(cursor) },
         PARK => Op::Park { lease, reason },
         UNPARK => Op::Unpark { shard },
+        SKIP => Op::Skip { shard },
+        SET_LIMIT => Op::SetRunLimit { limit: step.flag.then_some((lease_ms % 4) as u32) },
         REPLACE => {
             if step.flag {
                 keys.sort();
@@ -295,6 +304,10 @@ fn run_history(steps: &[Step]) -> Met {
         let (tenant, run) = ids(step.tenant, step.run);
         let op = op_of(step, Records::read(&pair.state, &tenant, &run).as_ref());
         let mut command = Command { tenant, run, op_id: OpId(index.into()), op };
+        if pair.state.required_level(&command) > pair.state.level() {
+            // The leader rejects it before it enters the log.
+            continue;
+        }
         if let Some((which, same)) = &step.again
             && !used.is_empty()
         {
@@ -350,7 +363,7 @@ fn the_histories_succeed_with_every_operation_and_meet_every_refusal() {
         }
     }
     let others = ["create-run", "register", "start-run", "complete-run", "fail-run", "cancel-run", "delete-run"];
-    for op in leased.into_iter().chain(others).chain(["acquire", "claim", "unpark"]) {
+    for op in leased.into_iter().chain(others).chain(["acquire", "claim", "unpark", "skip", "set-run-limit"]) {
         assert!(times(op, "OK") >= 20, "{op} hardly ever succeeded: {met:#?}");
     }
     // The generator makes no malformed commands.

@@ -30,7 +30,7 @@ impl World {
             return self.scan(place);
         }
         worker.give_up_old(now);
-        if let Some(draft) = self.eviction(place) {
+        if let Some(draft) = self.eviction(place).or_else(|| self.operator_request(place)) {
             return Some(draft);
         }
         if let Some(node) = self.about_to_resume()

@@ -6,6 +6,7 @@
 mod choice;
 mod eviction;
 mod learn;
+mod limits;
 mod reads;
 mod recorded;
 mod scan;
@@ -357,6 +358,7 @@ impl World {
         if worker.call.as_ref().is_none_or(|call| call.attempt != caller.attempt) {
             return;
         }
+        self.note_limit_events(&reply);
         match reply.failure() {
             Some(failure) => self.try_again(caller.party, failure),
             None => self.succeed(caller.party, reply),

@@ -1,0 +1,67 @@
+//! An operator's requests under load: lease limits and skips.
+//!
+//! They occur in a share of seeds. A separate random stream picks those, so the other seeds are unaffected.
+
+use gossip_core::coordination::{Answer, Op, Rejection};
+
+use super::Draft;
+use crate::faults::options::Builds;
+use crate::reach::Event;
+use crate::rng::{Rng, Subject};
+use crate::world::World;
+use crate::world::request::{Failure, Reply};
+
+/// The share of seeds with these requests, in ppm.
+const SEEDS: u32 = 300_000;
+/// The share of steps that they replace in such a seed, in ppm.
+const STEPS: u32 = 120_000;
+/// The limits to choose from. Most are small enough to be reached.
+const LIMITS: [Option<u32>; 8] = [None, None, Some(0), Some(1), Some(1), Some(2), Some(3), Some(u32::MAX)];
+
+impl World {
+    fn uses_limits(&self) -> bool {
+        self.options.builds != Builds::Old && Rng::stream(self.options.seed, Subject::Limits).chance(SEEDS)
+    }
+
+    /// Sometimes replaces a worker's step with an operator's request.
+    pub(super) fn operator_request(&mut self, place: usize) -> Option<Draft> {
+        let uses_limits = self.uses_limits();
+        let worker = &mut self.workers[place];
+        if !uses_limits || !worker.rng.chance(STEPS) {
+            return None;
+        }
+        let (run, op) = match worker.rng.weighted(&[5, 2, 1, 2]) {
+            0 => {
+                let limit = *worker.rng.pick(&LIMITS)?;
+                (worker.rng.pick(&self.directory.runs)?.clone(), Op::SetRunLimit { limit })
+            }
+            kind @ (1 | 2) => {
+                // Skipping a shard that is not parked must be rejected.
+                let shards = if kind == 1 { &self.directory.parked } else { &self.directory.shards };
+                let (run, shard) = worker.rng.pick(shards)?.clone();
+                (run, Op::Skip { shard })
+            }
+            _ => {
+                let held = worker.held.first()?.clone();
+                let skip = worker.command(&held.run, Op::Skip { shard: held.token.shard.clone() });
+                worker.intents.push_back(skip);
+                (held.run, Op::Park { lease: held.token, reason: "bad input".into() })
+            }
+        };
+        Some(Draft::submit(worker.command(&run, op), 0))
+    }
+
+    /// Whether a limit may have caused this failure. The final phase then removes the limit, so that the run can finish.
+    pub(in crate::world) fn may_be_limited(&self, failure: Failure) -> bool {
+        failure.reason == "LEASE_HELD" && self.uses_limits()
+    }
+
+    /// Records coverage of limits and skips.
+    pub(super) fn note_limit_events(&mut self, reply: &Reply) {
+        match reply {
+            Reply::Applied(Err(Rejection::RunAtLimit { .. }), _) => self.reach.event(Event::LimitReached),
+            Reply::Applied(Ok(Answer::Skipped), _) => self.reach.event(Event::Skipped),
+            _ => {}
+        }
+    }
+}
