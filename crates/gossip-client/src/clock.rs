@@ -23,23 +23,23 @@ impl Moment {
         Moment(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64)
     }
 
-    /// From nanoseconds since the clock's zero.
+    /// Creates a moment from nanoseconds since the clock's zero.
     pub const fn from_nanos(nanos: u64) -> Self {
         Moment(nanos)
     }
 
-    /// Nanoseconds since the clock's zero; for the system's clock that is its boot.
+    /// Nanoseconds since the clock's zero. For the system clock, that is boot time.
     pub fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// `by` later.
+    /// The moment `by` later.
     #[must_use]
     pub fn after(self, by: Duration) -> Self {
         Moment(self.0.saturating_add(nanos(by)))
     }
 
-    /// `by` earlier, but not before the clock's zero.
+    /// The moment `by` earlier, but not before the clock's zero.
     #[must_use]
     pub fn before(self, by: Duration) -> Self {
         Moment(self.0.saturating_sub(nanos(by)))
@@ -71,7 +71,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that several parts share.
+/// A shared clock.
 pub(crate) type SharedClock = Arc<dyn Clock>;
 
 /// Returns the time until which a holder may rely on a lease. The lease counts from when the request was `sent`, and is shortened
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn belief_ends_a_margin_before_the_lease() {
+    fn the_holder_stops_early_by_the_drift_margin() {
         let sent = Moment(5_000_000_000);
         assert_eq!(believed_until(sent, Duration::from_secs(10), 0.1), Moment(14_000_000_000));
         assert_eq!(believed_until(sent, Duration::from_secs(10), 2.0), sent);

@@ -27,13 +27,13 @@ fn service(channel: Channel) -> ClusterServiceClient<Channel> {
 pub struct Backup(Streaming<v1::BackupResponse>);
 
 impl Backup {
-    /// The next bytes of the file; `None` after the last ones.
+    /// The next chunk of the file, or `None` at its end.
     ///
     /// # Errors
     /// The connection broke. Start a new backup.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let piece = self.0.message().await.map_err(|status| Error {
-            // It changes nothing.
+            // It has no side effects.
             definite: true,
             ..Error::from_status(&status, "backup")
         })?;
@@ -45,7 +45,7 @@ impl Client {
     /// Returns the status of the responding node. To choose the node, use `client.pinned("host:port").status()`.
     ///
     /// # Errors
-    /// No node answers.
+    /// No node responds.
     pub async fn status(&self) -> Result<NodeStatus, Error> {
         self.unary(Kind::Read, v1::StatusRequest {}).await
     }
@@ -53,7 +53,7 @@ impl Client {
     /// Returns the cluster's members, as the responding node knows them.
     ///
     /// # Errors
-    /// No node answers.
+    /// No node responds.
     pub async fn members(&self) -> Result<Vec<Member>, Error> {
         Ok(self.view().await?.members)
     }
@@ -62,7 +62,7 @@ impl Client {
     /// node, use `client.pinned("host:port").view()`.
     ///
     /// # Errors
-    /// No node answers.
+    /// No node responds.
     pub async fn view(&self) -> Result<ClusterView, Error> {
         self.unary(Kind::Read, v1::MembersRequest {}).await
     }
@@ -148,7 +148,7 @@ impl Client {
     pub async fn backup(&self, consistency: Consistency) -> Result<Backup, Error> {
         let (consistency, at_least) = self.fresh(consistency);
         let request = v1::BackupRequest { consistency, at_least };
-        // It encodes its whole state before it answers.
+        // The node encodes its whole state before it responds.
         let awake = self.awake().await?;
         let open = |channel, mut request: Request<_>| async move {
             // The timeout applies only to opening the stream.

@@ -10,7 +10,7 @@ use crate::types::{
 
 /// The error for a malformed response. The call may still have taken effect.
 pub(crate) fn missing(what: &str) -> Error {
-    Error::own(TRANSPORT, false, format!("the answer has no valid `{what}`"))
+    Error::own(TRANSPORT, false, format!("the response has no valid `{what}`"))
 }
 
 /// Unwraps a field that every valid response has.

@@ -1,4 +1,4 @@
-//! Why a call did not succeed, in a form that a caller can act on.
+//! The client's error type.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -36,7 +36,7 @@ pub struct Error {
 }
 
 impl Error {
-    /// An error of the client itself.
+    /// An error raised by the client itself.
     pub(crate) fn own(reason: &str, definite: bool, message: impl Into<String>) -> Self {
         Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message: message.into() }
     }
@@ -57,7 +57,11 @@ impl Error {
             return Error::own(UNREACHABLE, true, format!("{address}: {}", cause(status)));
         }
         if detail.code == Code::Unimplemented {
-            return Error::own(TRANSPORT, true, format!("{address} does not know this call: it runs an older build"));
+            return Error::own(
+                TRANSPORT,
+                true,
+                format!("{address} does not support this call: it runs an older build"),
+            );
         }
         // tonic reports an expired timeout as "cancelled".
         let reason = match detail.code {
@@ -88,10 +92,10 @@ impl Error {
         self.again() != Again::No
     }
 
-    /// Where the same request, with the same op id, is worth another try.
+    /// Where the same request, with the same op id, should be retried.
     pub(crate) fn again(&self) -> Again {
         match errors::reason(&self.reason) {
-            // The op id makes the second try harmless: it gets the first one's answer.
+            // The op id makes a retry safe, because it gets the original response.
             _ if !self.definite => Again::Elsewhere,
             None if matches!(&self.reason[..], UNREACHABLE | DEADLINE | TRANSPORT) => Again::Elsewhere,
             row => row.map_or(Again::No, |row| row.again),
@@ -111,7 +115,7 @@ fn never_connected(status: &Status) -> bool {
     false
 }
 
-/// The innermost reason, which is what a person wants to know ("connection refused").
+/// The root cause, such as "connection refused".
 fn cause(status: &Status) -> String {
     let mut text = status.message().to_string();
     let mut source = status.source();
@@ -139,8 +143,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_is_too_old_for_a_call_is_named_and_did_nothing() {
+    fn an_unimplemented_call_is_definite_and_names_the_node() {
         let error = Error::from_status(&Status::unimplemented(""), "n1:7000");
-        assert!(error.definite && error.message.starts_with("n1:7000 does not know this call"), "{error}");
+        assert!(error.definite && error.message.starts_with("n1:7000 does not support this call"), "{error}");
     }
 }

@@ -39,7 +39,7 @@ impl OpId {
         OpId { id, since: Moment::from_nanos(0) }
     }
 
-    /// The number.
+    /// The id as a number.
     pub fn get(self) -> u128 {
         self.id
     }

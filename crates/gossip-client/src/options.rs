@@ -1,4 +1,4 @@
-//! How a client behaves.
+//! Client options.
 
 use std::sync::Arc;
 use std::time::Duration;

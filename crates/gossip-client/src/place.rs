@@ -1,4 +1,4 @@
-//! Where in the log a call was decided.
+//! The log position of a call.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -34,7 +34,7 @@ pub struct LogPlace {
 /// let (released, place) = with_place(client.release(client.op_id(), "crawl", &lease)).await;
 /// released?;
 /// if let Some(place) = place {
-///     // Any node may answer this, without a word from the leader.
+///     // Any node may answer this, without contacting the leader.
 ///     client.at_least(place.index).get_run("crawl", Consistency::Stale).await?;
 /// }
 /// # Ok(())
@@ -63,9 +63,9 @@ impl LogPlace {
     }
 }
 
-/// An answer of the service.
+/// A response from the service.
 pub(crate) trait Answer {
-    /// Where in the log it was decided, if it says so.
+    /// Its log position, if it includes one.
     fn place(&self) -> Option<LogPlace> {
         None
     }
@@ -98,5 +98,5 @@ answers!(of mutations: RunResponse DeleteRunResponse GrantResponse RenewResponse
 answers!(of reads: GetRunResponse ListRunsResponse GetShardResponse ListShardsResponse ListTenantsResponse);
 answers!(of nodes: StatusResponse MembersResponse TransferLeaderResponse AddNodeResponse RemoveNodeResponse JoinResponse);
 
-/// A watch has a place with each change, and none of its own.
+/// Each message of a watch has a position, but the stream itself has none.
 impl<T> Answer for tonic::Streaming<T> {}

@@ -19,7 +19,7 @@ macro_rules! reasons {
         }
 
         impl Reason {
-            /// The reason of this name.
+            /// The reason with this name.
             pub fn of(name: &str) -> Reason {
                 match name {
                     $(name if name == $name => Reason::$reason,)*

@@ -23,8 +23,8 @@ impl Client {
     pub async fn create_run(&self, op: OpId, run: &str, metadata: Vec<u8>) -> Result<RunInfo, Error> {
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::CreateRunRequest { tenant, run: run.into(), op_id, metadata };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Registers root shards atomically. With `start`, it also starts the run.
@@ -41,8 +41,8 @@ impl Client {
         let shards = shards.into_iter().map(v1::ShardSpec::from).collect();
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::RegisterShardsRequest { tenant, run: run.into(), op_id, shards, start };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Starts the run. Workers can now acquire its shards, and registration is closed.
@@ -51,8 +51,8 @@ impl Client {
     /// `RUN_NOT_OPEN`.
     pub async fn start_run(&self, op: OpId, run: &str) -> Result<RunInfo, Error> {
         let request = v1::StartRunRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string() };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Ends the run as done.
@@ -61,8 +61,8 @@ impl Client {
     /// `RUN_UNFINISHED` while a shard is active or parked.
     pub async fn complete_run(&self, op: OpId, run: &str) -> Result<RunInfo, Error> {
         let request = v1::CompleteRunRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string() };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Ends the run as failed; every unfinished shard is cancelled and its holder fenced.
@@ -72,8 +72,8 @@ impl Client {
     pub async fn fail_run(&self, op: OpId, run: &str, reason: &str) -> Result<RunInfo, Error> {
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::FailRunRequest { tenant, run: run.into(), op_id, reason: reason.into() };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Ends the run as cancelled; every unfinished shard is cancelled and its holder fenced.
@@ -83,8 +83,8 @@ impl Client {
     pub async fn cancel_run(&self, op: OpId, run: &str, reason: &str) -> Result<RunInfo, Error> {
         let (tenant, op_id) = (self.tenant(), op.to_string());
         let request = v1::CancelRunRequest { tenant, run: run.into(), op_id, reason: reason.into() };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Limits the run's live leases. `None` removes the limit, and 0 pauses the run. Existing leases are never revoked.
@@ -95,8 +95,8 @@ impl Client {
     /// `RUN_ENDED`; `LEVEL_TOO_LOW` below cluster level 2.
     pub async fn set_run_limit(&self, op: OpId, run: &str, limit: Option<u32>) -> Result<RunInfo, Error> {
         let request = v1::SetRunLimitRequest { tenant: self.tenant(), run: run.into(), op_id: op.to_string(), limit };
-        let answer = self.unary(Kind::Mutation, request).await?;
-        convert::run(answer.run)
+        let response = self.unary(Kind::Mutation, request).await?;
+        convert::run(response.run)
     }
 
     /// Deletes an ended run with its shards and op ids. If a response was lost and the retry finds no run, the call succeeds.
@@ -129,8 +129,8 @@ impl Client {
     pub async fn run_load(&self, run: &str, consistency: Consistency) -> Result<Read<RunLoad>, Error> {
         let (consistency, at_least) = self.fresh(consistency);
         let request = v1::GetRunRequest { tenant: self.tenant(), run: run.into(), consistency, at_least };
-        let answer = self.unary(Kind::Read, request).await?;
-        convert::read(convert::load(answer.run)?, answer.read)
+        let response = self.unary(Kind::Read, request).await?;
+        convert::read(convert::load(response.run)?, response.read)
     }
 
     /// Returns up to `size` of the tenant's runs, sorted by name and starting after `after`. A `size` of 0 selects the default.
@@ -151,9 +151,9 @@ impl Client {
             after: after.unwrap_or_default().into(),
             at_least,
         };
-        let answer = self.unary(Kind::Read, request).await?;
-        let items = answer.runs.into_iter().map(|run| convert::run(Some(run))).collect::<Result<_, _>>()?;
-        let next = Some(answer.next).filter(|next| !next.is_empty());
-        convert::read(Page { items, next }, answer.read)
+        let response = self.unary(Kind::Read, request).await?;
+        let items = response.runs.into_iter().map(|run| convert::run(Some(run))).collect::<Result<_, _>>()?;
+        let next = Some(response.next).filter(|next| !next.is_empty());
+        convert::read(Page { items, next }, response.read)
     }
 }

@@ -1,4 +1,4 @@
-//! TLS, and who this client is.
+//! TLS and the client's credentials.
 
 use std::env::var_os;
 use std::path::PathBuf;

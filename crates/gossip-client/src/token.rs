@@ -88,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_found_as_tools_save_it() {
+    fn a_token_is_parsed_from_common_file_formats() {
         for text in ["a.b.c", " a.b.c\n\n", "\"a.b.c\"\n", "Bearer a.b.c", "a.\nb.c\n"] {
             assert_eq!(extract(text).as_deref(), Ok("a.b.c"), "{text:?}");
         }

@@ -1,4 +1,4 @@
-//! What requests and answers are made of.
+//! The types in requests and responses.
 
 use std::fmt;
 
@@ -277,7 +277,7 @@ pub struct ShardSummary {
     pub skipped: bool,
 }
 
-/// A lease on record, live while the lease clock is below its deadline.
+/// A recorded lease. It is live while the lease clock is below its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
     /// The holder.
@@ -298,19 +298,19 @@ pub enum Consistency {
     Stale,
 }
 
-/// A part of a list.
+/// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
-    /// In order of their names.
+    /// The items, sorted by name.
     pub items: Vec<T>,
     /// Pass this as `after` to get the next page. `None` on the last page.
     pub next: Option<String>,
 }
 
-/// What was read, and how fresh it is.
+/// The result of a read, and how fresh it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Read<T> {
-    /// What was read.
+    /// The result.
     pub value: T,
     /// The log index whose state was read.
     pub applied: u64,

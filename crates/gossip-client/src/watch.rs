@@ -26,7 +26,7 @@ pub struct RunWatch {
     over: bool,
 }
 
-/// Between a stream's end and the next one.
+/// The delay before reopening a stream.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Client {

@@ -1,27 +1,27 @@
 //! Cluster levels: the formats and rules that all members support.
 //!
-//! While a cluster is upgraded, nodes of two builds apply one log. So no change to an entry's effect or to a stored format may
-//! be used before every node supports it. The cluster's level is one replicated number. The leader raises it when every member knows a
-//! higher one, and it never falls.
+//! During an upgrade, nodes of two builds apply the same log. A change to an entry's effect or to a stored format must
+//! therefore wait until every node supports it. The cluster's level is a replicated number. The leader raises it when
+//! every member supports a higher one, and it never decreases.
 //!
-//! | level | what counts from it on |
+//! | level | what it adds |
 //! |---|---|
-//! | 0 | all that version 0.1.0 does |
-//! | 1 | snapshots name their level; a shard keeps when it was granted and when its cursor moved; claims take what was tried longest ago; a deletion keeps its log index; membership changes that carry an op id are remembered; a node keeps its log in a journal beside the database |
+//! | 0 | the behaviour of version 0.1.0 |
+//! | 1 | snapshots record their level; a shard records its grant and checkpoint times; claims take the least recently granted shard; a deletion records its log index; membership changes that carry an op id are remembered; a node keeps its log in a journal beside the database |
 //! | 2 | a run can have a lease limit; a parked shard can be skipped |
 //!
-//! What the newest level holds may grow until it is released. After that it is frozen, and a change needs a new level.
+//! The newest level may change until it is released. After that, a change needs a new level.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A cluster's level, or the highest one that a node knows.
+/// A cluster's level, or the highest one that a node supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// The highest level that this build knows.
+    /// The highest level that this build supports.
     pub const NEWEST: Level = Level(2);
 
     /// The first level that snapshots record.
@@ -40,7 +40,7 @@ impl Level {
         self >= Level(1)
     }
 
-    /// Whether snapshots name their level.
+    /// Whether snapshots record their level.
     pub(crate) fn is_named(self) -> bool {
         self >= Level::FIRST_NAMED
     }

@@ -1,7 +1,7 @@
-//! Planted bugs, one name each: the proof that the harness can see a bug of that kind.
+//! Planted bugs, which show that the tests can detect each kind of bug.
 //!
-//! A component carries a [`Planted`] and asks `planted.is(Mutant::X)` where the bug would be. Without the cargo feature
-//! `mutants` there is no way to make a [`Planted`] that says yes, and each question is the constant `false`.
+//! A component holds a [`Planted`] and checks `planted.is(Mutant::X)` where the bug would be. Without the cargo feature
+//! `mutants`, every check is the constant `false`.
 
 macro_rules! mutants {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
@@ -10,10 +10,10 @@ macro_rules! mutants {
         pub enum Mutant { $($(#[$doc])* $variant,)* }
 
         impl Mutant {
-            /// All of them, in the order of this file.
+            /// All planted bugs, in the order of this file.
             pub const ALL: &'static [Mutant] = &[$(Mutant::$variant,)*];
 
-            /// The name by which a start-up flag chooses it.
+            /// The value of `--mutant` that selects it.
             pub const fn name(self) -> &'static str {
                 match self { $(Mutant::$variant => $name,)* }
             }
@@ -30,7 +30,7 @@ mutants! {
     AcquireIgnoresLiveLease = "acquire-ignores-live-lease",
     /// The holder's write is accepted after its deadline (S1).
     ExpiryUnchecked = "expiry-unchecked",
-    /// A lease is still taken for live at its deadline's very instant (S1, boundary).
+    /// A lease still counts as live exactly at its deadline (S1, boundary).
     ExpiryOffByOne = "expiry-off-by-one",
     /// Unpark leaves the fence as it was (S2).
     UnparkKeepsFence = "unpark-keeps-fence",
@@ -46,31 +46,31 @@ mutants! {
     ResidualOverlaps = "residual-overlaps",
     /// A replayed op id is applied again (S5).
     OpLogForgotten = "op-log-forgotten",
-    /// The op log is asked after the lease, so that a replay after expiry is refused (S5).
+    /// The op log is checked after the lease, so a retry after expiry is rejected (S5).
     OpLogAfterLease = "op-log-after-lease",
-    /// Two payloads under one op id are taken for the same (S5).
+    /// Different requests with the same op id are treated as one (S5).
     OpIdConflictUnchecked = "op-id-conflict-unchecked",
     /// A cursor may move back (S7).
     CursorMovesBack = "cursor-moves-back",
     /// A cursor may leave the range (S7).
     CursorLeavesRange = "cursor-leaves-range",
-    /// The first child of a split-replace begins behind a key that nobody reported (S7).
+    /// The first child of a split-replace starts after a key that was never checkpointed (S7).
     SplitMovesCursor = "split-moves-cursor",
-    /// A range holds its own end (S7, in the arithmetic that every check of the product shares).
+    /// A range includes its end key (S7, in the comparison that all of the product's checks share).
     EndCountsAsInside = "end-counts-as-inside",
     /// A release forgets the cursor (S7).
     ReleaseForgetsCursor = "release-forgets-cursor",
-    /// A lease of any length is asked for and granted (the shape of requests).
+    /// A lease of any length is accepted (request validation).
     LeaseLengthUnchecked = "lease-length-unchecked",
-    /// A run that has not ended is deleted when somebody asks for it (S3).
+    /// A run can be deleted before it has ended (S3).
     LiveRunDeletable = "live-run-deletable",
-    /// A run that failed cannot be deleted (a refusal that is not due).
+    /// A failed run cannot be deleted (a valid request is rejected).
     FailedRunUndeletable = "failed-run-undeletable",
     /// A run that failed reads as Cancelled (S3).
     FailedRunReadsCancelled = "failed-run-reads-cancelled",
-    /// A run that has ended is forgotten: who asks for it is told that there is none (S8).
+    /// Reading an ended run returns "not found" (S8).
     EndedRunForgotten = "ended-run-forgotten",
-    /// A claim is served from the first run of its tenant, whichever it names (S4).
+    /// A claim takes a shard from its tenant's first run, whichever run it names (S4).
     RunOfClaimIgnored = "run-of-claim-ignored",
     /// A run grants one lease more than its limit (S1).
     LimitOffByOne = "limit-off-by-one",
@@ -84,7 +84,7 @@ mutants! {
     SnapshotWithoutOpLog = "snapshot-without-op-log",
     /// A linearizable read is answered from the local state at once (L).
     StaleRead = "stale-read",
-    /// A leader never asks whether it still has a quorum, neither in time nor for a read: a deposed one goes on answering (L).
+    /// A leader never checks its quorum, so a deposed leader keeps serving reads (L).
     LeaseBasedRead = "lease-based-read",
     /// A repeated ReadIndex request keeps its context, so a late heartbeat response confirms newer reads (L).
     ReadContextReused = "read-context-reused",
@@ -92,79 +92,81 @@ mutants! {
     WallClockLease = "wall-clock-lease",
     /// A new leader's lease clock starts at its own uptime instead of the last applied stamp (S1).
     LeaseClockRestarts = "lease-clock-restarts",
-    /// Messages and answers go out before the write is durable (S8).
+    /// Messages and responses are sent before the write is durable (S8).
     AckBeforeSync = "ack-before-sync",
     /// The vote is not written (leader per term).
     VoteNotPersisted = "vote-not-persisted",
-    /// A proposal is answered when it is appended, not when it is committed (S8).
+    /// A proposal is acknowledged when it is appended, before it is committed (S8).
     AckBeforeCommit = "ack-before-commit",
     /// A restart forgets the last log entry although it was synced (S8).
     RestartDropsTail = "restart-drops-tail",
-    /// A waiter is granted the lease without asking the state machine (S1).
+    /// A waiter is granted the lease without a log entry (S1).
     WaiterGrantedUnasked = "waiter-granted-unasked",
-    /// A start takes a log that begins right behind its snapshot for one with a hole (a node serves again after a crash).
+    /// Recovery reports a gap in a log that starts right after its snapshot (a node must recover from a crash).
     RecoverySeesAHole = "recovery-sees-a-hole",
-    /// Raft joins messages by itself, also entries to an empty message that they do not follow (a follower acknowledges what it holds).
+    /// Raft batches entries onto an empty message whose index they do not follow (a follower must acknowledge only
+    /// entries that it has).
     EntriesJoinedUnfollowed = "entries-joined-unfollowed",
-    /// A node campaigns while a snapshot that took the place of its log is not durable (a node goes on).
+    /// A node campaigns before the snapshot that replaced its log is durable (a node must not crash).
     CampaignsWhileInstalling = "campaigns-while-installing",
-    /// A learner that holds nothing gets a vote, where the log is short (a majority that holds something can answer).
+    /// With a short log, an empty learner is promoted to voter (a majority must have the data).
     EmptyLearnerVotes = "empty-learner-votes",
-    /// A leader that inherited its own removal goes on leading (a node goes on).
+    /// A leader that commits its own removal from an earlier term keeps leading (a node must not crash).
     RemovedLeaderStays = "removed-leader-stays",
-    /// A claim takes the first free shard in order of ranges, however often it was tried (a shard that fails starves the others).
+    /// A claim takes the first free shard in key order, however often it was granted (a failing shard starves the
+    /// others).
     ClaimsIgnoreTurns = "claims-ignore-turns",
-    /// A leader raises the cluster's level as soon as it knows the next one itself (a node goes on).
+    /// A leader raises the cluster's level without waiting for the other nodes (older nodes stop).
     LevelRaisedUnasked = "level-raised-unasked",
-    /// A snapshot is written in the newest form, whatever the cluster's level (a node goes on).
+    /// A snapshot uses the newest format, whatever the cluster's level (older nodes stop).
     FormatBeforeLevel = "format-before-level",
-    /// A restored cluster gives out the fences of the lost one again (S2).
+    /// A restored cluster reuses the fences of the lost one (S2).
     RestoreKeepsFences = "restore-keeps-fences",
-    /// A holder counts its lease from the answer instead of from before it sent (S1, believed).
+    /// A holder times its lease from the response instead of from the request (S1, on the client).
     HolderCountsFromAnswer = "holder-counts-from-answer",
-    /// A scanner of the simulator commits a page before it is synced (S9).
+    /// A simulated scanner commits a page before it is synced (S9).
     ScanCheckpointBeforeStore = "scan-checkpoint-before-store",
-    /// The report of a simulated scan has every page that is there (S9).
+    /// The report of a simulated scan includes uncommitted pages (S9).
     ScanReportReadsOrphans = "scan-report-reads-orphans",
-    /// A scanner of the simulator that takes a part over begins one file late (S9).
+    /// A simulated scanner skips one file when it resumes a shard (S9).
     ScanResumesOneKeyLate = "scan-resumes-one-key-late",
-    /// A scanner of the simulator lists files in the wrong order (S9).
+    /// A simulated scanner lists files in the wrong order (S9).
     ScanWalksByNames = "scan-walks-by-names",
-    /// A scanner of the simulator hands in refused results with the next page (S9).
+    /// A simulated scanner includes the results of a rejected checkpoint in its next page (S9).
     ScanKeepsRefusedPage = "scan-keeps-refused-page",
-    /// Nobody notices a node whose disk was set back to an older copy (S8).
+    /// A disk that was rolled back to an older copy is not detected (S8).
     SetBackUnnoticed = "set-back-unnoticed",
-    /// A checksum mismatch is read as if it were good (S8).
+    /// A checksum mismatch is ignored (S8).
     ChecksumUnchecked = "checksum-unchecked",
-    /// A payload behind a gap is taken, and the gap acknowledged with it (broadcast: nothing is lost).
+    /// A payload after a gap is accepted, and the gap is acknowledged too (broadcast loses messages).
     GapAcknowledged = "gap-acknowledged",
-    /// What was sent is never sent again, acknowledged or not (broadcast: a loss is repaired in time).
+    /// Unacknowledged messages are never resent (broadcast does not repair a loss).
     UnacknowledgedNotResent = "unacknowledged-not-resent",
-    /// Nobody takes over from a hub that is gone (broadcast: one lost hub costs one fail-over).
+    /// A failed hub is never replaced (broadcast does not fail over).
     HubNeverReplaced = "hub-never-replaced",
     /// Anti-entropy never sends facts of other nodes (G1).
     GossipOwnFactsOnly = "gossip-own-facts-only",
-    /// An older fact takes the place of a newer one (G1).
+    /// An older fact overwrites a newer one (G1).
     OlderFactOverwrites = "older-fact-overwrites",
-    /// Nothing but what the driver gave tells one life of a node from another (G1).
+    /// Only the driver's initial incarnation number distinguishes a node's restarts (G1).
     LivesShareIncarnations = "lives-share-incarnations",
-    /// A suspected node answers at the incarnation at which it is suspected (no healthy node dies).
+    /// A suspected node refutes without raising its incarnation (a healthy node is declared dead).
     RefutationKeepsIncarnation = "refutation-keeps-incarnation",
-    /// A slow node never gives others more time (who is slow accuses nobody).
+    /// A slow node does not extend its probe timeouts (it suspects healthy nodes).
     NoLocalHealth = "no-local-health",
-    /// A node that was stopped takes what it did not read for silence (who stalls accuses nobody).
+    /// A node that was paused treats unread acks as missing (it suspects healthy nodes).
     NoStallDetection = "no-stall-detection",
-    /// Who passes a suspicion on counts as one more accuser (confirmations are independent).
+    /// A relayed suspicion counts as another confirmation (confirmations must be independent).
     HearsayConfirms = "hearsay-confirms",
-    /// The ack of a helper is not taken after its nack (a lost link is bridged).
+    /// An indirect probe's ack is ignored after its nack (a broken link causes a suspicion).
     NackForgetsHelper = "nack-forgets-helper",
-    /// A death is believed on the word of one (no healthy node dies).
+    /// One node's report is enough to declare another dead (a healthy node is declared dead).
     DeathBelievedUnheard = "death-believed-unheard",
-    /// Who is held dead goes on accusing others (no healthy node is suspected for long).
+    /// Suspicions from nodes that are considered dead are accepted (a healthy node stays suspected).
     DeadAreHeard = "dead-are-heard",
     /// Confirmations do not shorten a suspicion (time to detect a crash).
     SuspicionIgnoresConfirmations = "suspicion-ignores-confirmations",
-    /// A role counts in every tenant (a test that asks a node for all calls in all roles).
+    /// A role is valid in every tenant (caught by the test of every RPC in every role).
     TenantUnchecked = "tenant-unchecked",
 }
 

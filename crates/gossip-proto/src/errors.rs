@@ -15,15 +15,15 @@ pub const DOMAIN: &str = "gossip-rs";
 
 /// The size limit for a message, in bytes. Headers carry up to three encoded copies of it, and many libraries accept only 8 KiB
 /// of headers. A longer message would look like a broken connection.
-const LONGEST: usize = 1_000;
+const MAX_MESSAGE: usize = 1_000;
 
-/// The message with its middle left out if it is too long.
-fn fitting(message: String) -> String {
-    if message.len() <= LONGEST {
+/// Shortens a long message by removing its middle.
+fn shortened(message: String) -> String {
+    if message.len() <= MAX_MESSAGE {
         return message;
     }
     let boundary = |from: usize| (from..).find(|at| message.is_char_boundary(*at)).unwrap_or(message.len());
-    let (head, tail) = (boundary(LONGEST * 3 / 4), boundary(message.len() - LONGEST / 5));
+    let (head, tail) = (boundary(MAX_MESSAGE * 3 / 4), boundary(message.len() - MAX_MESSAGE / 5));
     format!("{} … {}", &message[..head], &message[tail..])
 }
 
@@ -32,7 +32,7 @@ fn fitting(message: String) -> String {
 pub struct Reason {
     /// The stable name, for example `LEASE_HELD`.
     pub name: &'static str,
-    /// The gRPC status it travels under.
+    /// Its gRPC status code.
     pub code: Code,
     /// Whether the error is definite. `None` if that varies from case to case.
     pub definite: Option<bool>,
@@ -44,7 +44,7 @@ pub struct Reason {
     pub advice: &'static str,
 }
 
-/// Where a refused request may still succeed.
+/// Where a rejected request may still succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Again {
     /// Nowhere: the caller has to decide.
@@ -139,7 +139,7 @@ pub const REASONS: &[Reason] = &[
     row("LEVEL_TOO_LOW", Code::FailedPrecondition, YES, "upgrade and start every node, without `--hold-level`"),
 ];
 
-/// The row of this name.
+/// The row with this name.
 pub fn reason(name: &str) -> Option<&'static Reason> {
     REASONS.iter().find(|r| r.name == name)
 }
@@ -147,7 +147,7 @@ pub fn reason(name: &str) -> Option<&'static Reason> {
 /// A decoded error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorDetail {
-    /// The reason's name. After a failure that brought no details, `TRANSPORT`.
+    /// The reason's name, or `TRANSPORT` if the status had no details.
     pub reason: String,
     /// The gRPC status.
     pub code: Code,
@@ -162,10 +162,10 @@ pub struct ErrorDetail {
 }
 
 impl ErrorDetail {
-    /// An error of this reason.
+    /// Creates an error with this reason.
     ///
     /// # Panics
-    /// If the table has no such reason: a bug of the caller.
+    /// If the table has no such reason, which is a bug.
     pub fn new(name: &str, message: impl Into<String>) -> Self {
         let row = reason(name).unwrap_or_else(|| panic!("{name} is not in the table of error reasons"));
         ErrorDetail {
@@ -178,21 +178,21 @@ impl ErrorDetail {
         }
     }
 
-    /// Says whether it is definite, for a reason that leaves it open.
+    /// Sets whether the error is definite, for a reason where that varies.
     #[must_use]
     pub fn definite(mut self, definite: bool) -> Self {
         self.definite = definite;
         self
     }
 
-    /// Adds what the caller needs to know.
+    /// Adds a metadata entry.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl ToString) -> Self {
         self.metadata.insert(key.into(), value.to_string());
         self
     }
 
-    /// Says when trying again makes sense.
+    /// Sets the suggested retry delay.
     #[must_use]
     pub fn retry_after(mut self, delay: Duration) -> Self {
         self.retry_after = Some(delay);
@@ -201,7 +201,7 @@ impl ErrorDetail {
 
     /// Encodes the error.
     pub fn into_status(self) -> Status {
-        let message = fitting(self.message);
+        let message = shortened(self.message);
         let mut metadata = self.metadata;
         metadata.insert("definite".into(), self.definite.to_string());
         let mut details = ErrorDetails::new();
@@ -240,7 +240,7 @@ impl ErrorDetail {
 /// An indefinite `INTERNAL` error, for a bug or a system failure. It carries details so that the server does not mistake it for
 /// a request that failed to decode.
 pub fn broken(message: impl Into<String>) -> Status {
-    let message = fitting(message.into());
+    let message = shortened(message.into());
     let details = ErrorDetails::with_debug_info(Vec::new(), message.clone());
     Status::with_error_details(Code::Internal, message, details)
 }
@@ -250,11 +250,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_broken_is_indefinite_and_has_details() {
+    fn an_internal_error_is_indefinite_and_has_details() {
         let status = broken("the disk is gone");
         assert!(!status.details().is_empty());
-        let came = ErrorDetail::from_status(&status);
-        assert_eq!((came.code, came.definite, came.message.as_str()), (Code::Internal, false, "the disk is gone"));
+        let decoded = ErrorDetail::from_status(&status);
+        assert_eq!(
+            (decoded.code, decoded.definite, decoded.message.as_str()),
+            (Code::Internal, false, "the disk is gone")
+        );
     }
 
     #[test]
@@ -262,13 +265,13 @@ mod tests {
         for row in REASONS {
             let sent =
                 ErrorDetail::new(row.name, "why").with("field", "lease_ms").retry_after(Duration::from_millis(70));
-            let came = ErrorDetail::from_status(&sent.clone().into_status());
-            assert_eq!(came, sent);
+            let decoded = ErrorDetail::from_status(&sent.clone().into_status());
+            assert_eq!(decoded, sent);
         }
     }
 
     #[test]
-    fn a_message_that_repeats_what_the_caller_sent_fits_into_headers() {
+    fn a_message_that_quotes_long_input_fits_into_headers() {
         for unit in ["x", "ü", "\u{1f980}"] {
             let problem = format!("{:?} must be shorter", unit.repeat(100_000));
             let status = ErrorDetail::new("INVALID_ARGUMENT", problem).with("field", "run").into_status();
@@ -276,17 +279,21 @@ mod tests {
             status.add_header(&mut headers).unwrap();
             let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
             assert!(bytes < 8 << 10, "{bytes}");
-            let came = ErrorDetail::from_status(&status);
-            assert!(came.message.starts_with('"') && came.message.ends_with(" must be shorter"), "{}", came.message);
+            let decoded = ErrorDetail::from_status(&status);
+            assert!(
+                decoded.message.starts_with('"') && decoded.message.ends_with(" must be shorter"),
+                "{}",
+                decoded.message
+            );
         }
     }
 
     #[test]
     fn a_status_without_details_is_indefinite() {
         for code in [Code::Unavailable, Code::InvalidArgument, Code::NotFound, Code::Unknown] {
-            let came = ErrorDetail::from_status(&Status::new(code, "connection refused"));
-            assert!(!came.definite);
-            assert_eq!(came.reason, "TRANSPORT");
+            let decoded = ErrorDetail::from_status(&Status::new(code, "connection refused"));
+            assert!(!decoded.definite);
+            assert_eq!(decoded.reason, "TRANSPORT");
         }
     }
 

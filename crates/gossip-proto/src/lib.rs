@@ -1,4 +1,4 @@
-//! The contract between nodes, clients and harnesses: generated from `proto/`, plus the error table.
+//! The gRPC API: code generated from `proto/`, and the table of error reasons.
 
 pub mod errors;
 pub mod pipeline;
@@ -9,5 +9,5 @@ pub mod v1 {
     tonic::include_proto!("gossip.v1");
 }
 
-/// The compiled contract, for reflection and for callers that generate no code.
+/// The compiled descriptors, for reflection and for callers that generate no code.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/gossip_descriptors.bin"));

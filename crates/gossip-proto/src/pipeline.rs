@@ -1,4 +1,4 @@
-//! What clients and nodes agree on about `PipelineService`.
+//! The limits and error encoding of `PipelineService`.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tonic::Status;
 
 use crate::v1::PipelineError;
 
-/// Bytes of one call at most.
+/// The maximum size of one call, in bytes.
 pub const LARGEST_CALL: usize = 4 << 10;
 
 /// How long a node reads calls from one stream.

@@ -25,7 +25,7 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
     Err(ErrorDetail::new(reason, problem).into_status())
 }
 
-/// Warns of a `--hold-level` below the level that the cluster has already.
+/// Warns if `--hold-level` is below the cluster's current level.
 pub fn look_at_hold(hold: Level, level: Level) {
     if hold < level {
         tracing::warn!(
@@ -35,11 +35,11 @@ pub fn look_at_hold(hold: Level, level: Level) {
 }
 
 /// Records each new level in the data folder, so that an older build refuses to open it.
-pub async fn mark(core: Handle, card: Arc<IdentityFile>) {
+pub async fn mark(core: Handle, identity: Arc<IdentityFile>) {
     let mut level = core.level();
     loop {
-        let (now, card) = (*level.borrow_and_update(), Arc::clone(&card));
-        let written = tokio::task::spawn_blocking(move || card.set_level(now)).await;
+        let (now, identity) = (*level.borrow_and_update(), Arc::clone(&identity));
+        let written = tokio::task::spawn_blocking(move || identity.set_level(now)).await;
         if let Ok(Err(error)) = written {
             tracing::warn!(%error, "cannot record the cluster's level in the data folder");
         }

@@ -1,4 +1,4 @@
-//! How calls find their node, what is tried again, and what is said about what may have happened.
+//! Routing, retries, and whether errors are definite.
 
 use std::time::Duration;
 
@@ -28,11 +28,11 @@ async fn a_hint_is_followed_and_the_leader_remembered() {
     acquire(&client, client.op_id()).await.unwrap();
     assert_eq!(follower.methods(), ["acquire"]);
     assert_eq!(leader.methods(), ["acquire", "acquire"]);
-    assert_eq!(follower.seen()[0].op_id, leader.seen()[0].op_id, "the second try is the same operation");
+    assert_eq!(follower.seen()[0].op_id, leader.seen()[0].op_id, "the retry has the same op id");
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_asked_for_again_under_the_same_op_id() {
+async fn a_lost_response_is_retried_with_the_same_op_id() {
     let node = Node::start(vec![Reply::Lose, refuse("LEADERSHIP_LOST"), Reply::Good]).await;
     let client = client(&[&node.address]);
     let op = client.op_id();
@@ -47,17 +47,17 @@ async fn a_lost_answer_is_asked_for_again_under_the_same_op_id() {
 }
 
 #[tokio::test]
-async fn a_refusal_after_a_lost_answer_is_indefinite() {
+async fn a_rejection_after_a_lost_response_is_indefinite() {
     let node = Node::start(vec![Reply::Lose, refuse("SHARD_TERMINAL"), refuse("SHARD_TERMINAL")]).await;
     let client = client(&[&node.address]);
     let error = acquire(&client, client.op_id()).await.unwrap_err();
     assert_eq!((&error.reason[..], error.definite), ("SHARD_TERMINAL", false));
     let error = acquire(&client, client.op_id()).await.unwrap_err();
-    assert_eq!((&error.reason[..], error.definite), ("SHARD_TERMINAL", true), "a call without a lost answer");
+    assert_eq!((&error.reason[..], error.definite), ("SHARD_TERMINAL", true), "a call without a lost response");
 }
 
 #[tokio::test]
-async fn a_refusal_is_not_tried_again() {
+async fn a_rejection_is_not_retried() {
     let node = Node::start(vec![refuse("FENCE_MISMATCH")]).await;
     let client = client(&[&node.address]);
     let error = acquire(&client, client.op_id()).await.unwrap_err();
@@ -66,18 +66,18 @@ async fn a_refusal_is_not_tried_again() {
 }
 
 #[tokio::test]
-async fn a_change_of_members_is_sent_again_under_its_op_id_after_a_lost_answer() {
+async fn a_membership_change_is_retried_with_its_op_id_after_a_lost_response() {
     let node = Node::start(vec![Reply::Good, Reply::Lose, Reply::Good]).await;
     let client = client(&[&node.address]);
     let op = client.op_id();
     assert_eq!(client.add_node_under(op, "n4", "h:1").await, Ok(4));
     let seen = node.seen();
-    assert_eq!(node.methods(), ["status", "add_node", "add_node"], "first a node is looked for that answers");
+    assert_eq!(node.methods(), ["status", "add_node", "add_node"], "the client first finds a responsive node");
     assert!(seen[1..].iter().all(|seen| seen.op_id == op.to_string()));
 }
 
 #[tokio::test]
-async fn a_hand_over_is_not_sent_again_after_a_lost_answer() {
+async fn a_leadership_transfer_is_not_retried_after_a_lost_response() {
     let node = Node::start(vec![Reply::Good, Reply::Lose, Reply::Good, refuse("OVERLOADED"), Reply::Good]).await;
     let client = client(&[&node.address]);
     assert!(!client.transfer_leader(Some("n2")).await.unwrap_err().definite);
@@ -89,7 +89,7 @@ async fn a_hand_over_is_not_sent_again_after_a_lost_answer() {
 }
 
 #[tokio::test]
-async fn a_change_of_members_is_sent_to_a_node_that_is_awake() {
+async fn a_membership_change_is_sent_to_a_responsive_node() {
     let (hung, node) = (Node::start(vec![Reply::Never]).await, Node::start(vec![]).await);
     let client = client(&[&hung.address, &node.address]);
     assert_eq!(client.add_node("n4", "h:1").await, Ok(4));
@@ -97,7 +97,7 @@ async fn a_change_of_members_is_sent_to_a_node_that_is_awake() {
 }
 
 #[tokio::test]
-async fn a_delete_whose_answer_was_lost_succeeds_when_the_run_is_gone() {
+async fn a_delete_whose_response_was_lost_succeeds_when_the_run_is_gone() {
     let node = Node::start(vec![Reply::Lose, refuse("RUN_NOT_FOUND"), refuse("RUN_NOT_FOUND")]).await;
     let client = client(&[&node.address]);
     assert_eq!(client.delete_run(client.op_id(), "r").await, Ok(()));
@@ -105,7 +105,7 @@ async fn a_delete_whose_answer_was_lost_succeeds_when_the_run_is_gone() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_down_is_passed_over() {
+async fn a_node_that_is_down_is_skipped() {
     let node = Node::start(vec![]).await;
     let client = client(&[&Node::nobody().await, &node.address]);
     acquire(&client, client.op_id()).await.unwrap();
@@ -113,7 +113,7 @@ async fn a_node_that_is_down_is_passed_over() {
 }
 
 #[tokio::test]
-async fn a_leader_whose_own_address_is_out_of_reach_is_found_among_the_endpoints() {
+async fn a_leader_whose_advertised_address_is_unreachable_is_found_among_the_endpoints() {
     for order in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 2, 1], [2, 1, 0], [1, 0, 2]] {
         let inside = hint(&Node::nobody().await);
         let nodes = [Node::start(vec![]).await, Node::start(vec![]).await, Node::start(vec![]).await];
@@ -130,7 +130,7 @@ async fn a_leader_whose_own_address_is_out_of_reach_is_found_among_the_endpoints
 }
 
 #[tokio::test]
-async fn a_node_is_asked_to_pass_on_what_cannot_reach_the_leader() {
+async fn a_follower_is_asked_to_forward_if_the_leader_is_unreachable() {
     let inside = hint(&Node::nobody().await);
     let node = Node::start(vec![inside.clone(), Reply::Good, inside, Reply::Good]).await;
     let client = client(&[&node.address]);
@@ -140,7 +140,7 @@ async fn a_node_is_asked_to_pass_on_what_cannot_reach_the_leader() {
 }
 
 #[tokio::test]
-async fn an_address_that_answers_again_is_asked_again() {
+async fn a_recovered_address_is_used_again() {
     let silent = Node::start(vec![Reply::Never]).await;
     let node = Node::start(vec![]).await;
     let options = Options { attempt: Duration::from_millis(100), ..Options::default() };
@@ -148,11 +148,11 @@ async fn an_address_that_answers_again_is_asked_again() {
     acquire(&client, client.op_id()).await.unwrap();
     node.then(hint(&silent.address));
     acquire(&client, client.op_id()).await.unwrap();
-    assert!(silent.methods().contains(&"status"), "looked at on the side, before a call was risked");
+    assert!(silent.methods().contains(&"status"), "it is probed in the background before it gets a call");
 }
 
 #[tokio::test]
-async fn what_was_never_sent_is_definite() {
+async fn a_failure_before_sending_is_definite() {
     let single = Options { retries: 0, ..Options::default() };
     let client = Client::lazy(vec![Node::nobody().await], single).unwrap();
     let error = acquire(&client, client.op_id()).await.unwrap_err();
@@ -160,7 +160,7 @@ async fn what_was_never_sent_is_definite() {
 }
 
 #[tokio::test]
-async fn a_silent_node_costs_the_deadline_and_leaves_the_outcome_open() {
+async fn an_unresponsive_node_causes_an_indefinite_timeout() {
     let node = Node::start(vec![]).await;
     node.then(Reply::Never);
     let short =
@@ -181,7 +181,7 @@ async fn a_silent_node_costs_the_deadline_and_leaves_the_outcome_open() {
 }
 
 #[tokio::test]
-async fn a_silent_node_is_left_for_another_one() {
+async fn the_client_fails_over_from_an_unresponsive_node() {
     let silent = Node::start(vec![Reply::Never]).await;
     let node = Node::start(vec![]).await;
     let options = Options { attempt: Duration::from_millis(100), ..Options::default() };
@@ -204,7 +204,7 @@ async fn a_pinned_client_asks_one_node_once() {
 }
 
 #[tokio::test]
-async fn reads_are_tried_again_and_connect_needs_an_answer() {
+async fn reads_are_retried_and_connect_needs_a_response() {
     let node = Node::start(vec![Reply::Good, Reply::Lose, refuse("READ_UNCONFIRMED")]).await;
     let client = Client::connect(vec![node.address.clone()], Options::default()).await.unwrap();
     let run = client.get_run("r", Consistency::Linearizable).await.unwrap();
@@ -213,7 +213,7 @@ async fn reads_are_tried_again_and_connect_needs_an_answer() {
 }
 
 #[tokio::test]
-async fn a_wait_in_line_that_the_service_cuts_goes_on() {
+async fn the_client_queues_again_if_the_service_ends_the_wait_early() {
     let node = Node::start(vec![refuse("LEASE_HELD"), refuse("LEASE_HELD"), Reply::Good]).await;
     let client = client(&[&node.address]);
     client.acquire(client.op_id(), "r", "s", "w", LEASE, Duration::from_secs(60)).await.unwrap();
@@ -221,7 +221,7 @@ async fn a_wait_in_line_that_the_service_cuts_goes_on() {
 }
 
 #[tokio::test]
-async fn a_watch_goes_on_elsewhere_and_tells_nothing_twice() {
+async fn a_watch_resumes_at_another_node_without_duplicates() {
     let breaking = Node::start(vec![Reply::Lose]).await;
     let node = Node::start(vec![]).await;
     let client = client(&[&breaking.address, &node.address]);
@@ -232,7 +232,7 @@ async fn a_watch_goes_on_elsewhere_and_tells_nothing_twice() {
     }
     assert_eq!(changes, [1, 2, 3]);
     assert_eq!((breaking.methods(), node.methods()), (vec!["watch_run"], vec!["watch_run"]));
-    assert_eq!(node.seen()[0].timeout, None, "a stream lasts");
+    assert_eq!(node.seen()[0].timeout, None, "a stream has no timeout");
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn the_docs_list_the_reasons_of_the_client() {
 }
 
 #[tokio::test]
-async fn a_call_says_where_in_the_log_it_was_decided_if_the_service_does() {
+async fn a_call_reports_its_log_position_if_the_service_sends_one() {
     let decided = ErrorDetail::new("FENCE_MISMATCH", "test").with("index", 14).with("lease-clock-ms", 800);
     let node =
         Node::start(vec![Reply::Lose, Reply::Good, Reply::Refuse(decided), refuse("STOPPING"), Reply::Good]).await;
@@ -260,5 +260,5 @@ async fn a_call_says_where_in_the_log_it_was_decided_if_the_service_does() {
     assert_eq!(refused.unwrap_err().reason, "FENCE_MISMATCH");
     assert_eq!(place, Some(LogPlace { index: 14, effect_index: 0, lease_clock_ms: 800 }));
     let (released, place) = with_place(client.release(client.op_id(), "r", &lease)).await;
-    assert_eq!((released, place), (Ok(()), None), "an older node says nothing of it");
+    assert_eq!((released, place), (Ok(()), None), "an older node reports no position");
 }

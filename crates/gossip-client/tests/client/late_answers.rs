@@ -1,4 +1,4 @@
-//! Answers to calls that were given up do not cost the connection, on which all renewals run.
+//! Responses to cancelled calls must not close the connection, which all renewals share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,15 +11,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// A way to a node on which what the client sends can be held up.
-struct Road {
+/// A proxy to a node that can delay the client's traffic.
+struct Proxy {
     address: String,
     is_open: watch::Sender<bool>,
     connections: Arc<AtomicUsize>,
 }
 
-impl Road {
-    async fn to(node: String) -> Road {
+impl Proxy {
+    async fn to(node: String) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (is_open, open) = watch::channel(true);
@@ -41,22 +41,22 @@ impl Road {
                 });
             }
         });
-        Road { address, is_open, connections }
+        Proxy { address, is_open, connections }
     }
 }
 
 #[tokio::test]
-async fn more_late_answers_than_http2_allows_by_default_leave_the_connection_open() {
+async fn more_late_responses_than_http2_allows_by_default_leave_the_connection_open() {
     const AT_ONCE: usize = 150;
     const ROUNDS: usize = 12;
     let node = Node::start(vec![]).await;
-    let road = Road::to(node.address.clone()).await;
-    let client = Client::connect(vec![road.address.clone()], Options::default()).await.unwrap();
+    let proxy = Proxy::to(node.address.clone()).await;
+    let client = Client::connect(vec![proxy.address.clone()], Options::default()).await.unwrap();
     node.then(Reply::Slow(Duration::from_millis(100)));
     for _ in 0..ROUNDS {
         let call = |_| {
             tokio::spawn({
-                let client = client.pinned(&road.address);
+                let client = client.pinned(&proxy.address);
                 async move { client.status().await }
             })
         };
@@ -66,14 +66,14 @@ async fn more_late_answers_than_http2_allows_by_default_leave_the_connection_ope
         while node.methods().len() < expected && !calls.iter().all(|call| call.is_finished()) {
             sleep(Duration::from_millis(1)).await;
         }
-        // The node does not hear that they are given up, and answers.
-        road.is_open.send_replace(false);
+        // The node does not receive the cancellations, so it responds.
+        proxy.is_open.send_replace(false);
         calls.iter().for_each(|call| call.abort());
         sleep(Duration::from_millis(120)).await;
-        road.is_open.send_replace(true);
+        proxy.is_open.send_replace(true);
     }
     node.then(Reply::Good);
     client.status().await.unwrap();
-    assert_eq!(road.connections.load(Ordering::Relaxed), 1);
+    assert_eq!(proxy.connections.load(Ordering::Relaxed), 1);
     assert!(node.methods().len() > AT_ONCE * ROUNDS);
 }

@@ -1,4 +1,4 @@
-//! The client against nodes that answer as a test wants.
+//! Tests of the client against scripted nodes.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 

@@ -1,7 +1,7 @@
-//! A program that was written against version 0.1.0 (commit db78c04) and uses all that its API had: every function with its types, every
-//! struct by all of its fields, every enum by all of its variants. While this builds, nothing was taken away, renamed or made to ask for more.
+//! A program written against version 0.1.0 (commit db78c04). It uses that version's whole API: every function, every
+//! struct field and every enum variant. As long as it compiles, nothing was removed, renamed or given new requirements.
 //!
-//! Leave it as it is. What is added since has its own tests; with the next release its additions come here.
+//! Do not change it. Later additions have their own tests, and are added here at the next release.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -164,8 +164,8 @@ fn names(run: RunStatus, shard: ShardStatus) -> (&'static str, &'static str) {
 }
 
 #[test]
-fn a_program_of_the_last_release_builds_and_finds_the_same_words() {
-    // It is there to be built: its nodes do not exist.
+fn a_program_of_the_last_release_compiles_and_gets_the_same_names() {
+    // It only has to compile, because its nodes do not exist.
     drop(program());
     assert_eq!(names(RunStatus::Open, ShardStatus::Split), (RunStatus::Open.name(), ShardStatus::Split.name()));
     assert!(ShardStatus::Done.is_terminal() && ShardStatus::Parked.to_string() == "parked");

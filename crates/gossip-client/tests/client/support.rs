@@ -1,4 +1,4 @@
-//! A node that answers from a script and remembers what it was asked.
+//! A node that responds from a script and records its requests.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -17,18 +17,18 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-/// One scripted answer.
+/// A scripted response.
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
-    /// The call's ordinary answer.
+    /// The call's normal response.
     Good,
-    /// A refusal with our details.
+    /// An error with the service's details.
     Refuse(ErrorDetail),
-    /// As when the connection breaks after the request was sent.
+    /// An error as if the connection broke after the request was sent.
     Lose,
-    /// None, ever.
+    /// No response.
     Never,
-    /// The ordinary answer, after this time.
+    /// The normal response, after this delay.
     Slow(Duration),
 }
 
@@ -40,18 +40,18 @@ pub(crate) fn hint(address: &str) -> Reply {
     Reply::Refuse(ErrorDetail::new("NOT_LEADER", "test").with("leader-address", address))
 }
 
-/// What a node was asked.
+/// A request that a node received.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
     pub(crate) method: &'static str,
     pub(crate) op_id: String,
-    /// The time that the caller gave, as it stands in the header.
+    /// The timeout from the request's header.
     pub(crate) timeout: Option<String>,
-    /// Whether the node was to pass the call on to the leader.
+    /// Whether the client asked the node to forward the call.
     pub(crate) forward: bool,
 }
 
-/// A node; its script is worked off call by call, then every call is answered with `then`.
+/// A scripted node. After the script ends, every call gets the response `then`.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) address: String,
@@ -66,7 +66,7 @@ struct Inner {
     asked: Notify,
 }
 
-/// Nodes serve from a runtime of their own: a client's may end before them.
+/// Nodes have their own runtime, because a client's may shut down first.
 static SERVING: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
 
@@ -94,7 +94,7 @@ impl Node {
         node
     }
 
-    /// An address at which nobody listens.
+    /// An address without a listener.
     pub(crate) async fn nobody() -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         listener.local_addr().unwrap().to_string()
@@ -112,7 +112,7 @@ impl Node {
         self.seen().iter().map(|seen| seen.method).collect()
     }
 
-    /// Waits until it was asked this.
+    /// Waits until the node has received this request.
     pub(crate) async fn asked(&self, method: &str) {
         loop {
             let notified = self.inner.asked.notified();
@@ -151,7 +151,7 @@ impl Node {
 
 type Answer<'f, R> = Pin<Box<dyn Future<Output = Result<Response<R>, Status>> + Send + 'f>>;
 
-/// Methods of a service, as `async_trait` would write them: with `=>` those that answer, the others are not served.
+/// Generates a service's methods as `async_trait` would. Those with `=>` respond, and the others are unimplemented.
 macro_rules! methods {
     ($($name:ident($request:ident) -> $response:ident $(=> $op:expr, $good:expr)?;)*) => {
         $(methods!(@one $name $request $response $($op, $good)?);)*
@@ -176,7 +176,7 @@ macro_rules! methods {
     };
 }
 
-/// Where the answers of this node are decided that say so.
+/// The log position in the responses that report one.
 fn place() -> Option<v1::WriteInfo> {
     Some(v1::WriteInfo { index: 12, effect_index: 9, lease_clock_ms: 700 })
 }
@@ -237,7 +237,7 @@ impl RunService for Node {
 
     type WatchRunStream = Watch;
 
-    /// Tells the changes 1 and 2, and 3, which ends the run; a stream that is to be lost breaks after the second.
+    /// Sends changes 1, 2 and 3. The third ends the run. If scripted to fail, the stream breaks after the second.
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Watch>, Status> {
         let breaks = self.answer("watch_run", |_| String::new(), request, |_| ()).await.is_err();
         let change = |changed_at, status| {

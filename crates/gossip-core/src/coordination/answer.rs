@@ -7,12 +7,12 @@ use super::ids::{Fence, RunId, ShardId, Stamp, TenantId, WorkerId};
 use super::limits::{MAX_METADATA, MAX_PAGE_BYTES};
 use super::range::Range;
 
-/// The outcome of a mutation that took place. It is kept in the op log and replayed for the same op id.
+/// The result of a successful mutation. A retry with the same op id gets it again from the op log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The run after create, register, start, complete, fail or cancel.
     Run(RunSummary),
-    /// The run is gone.
+    /// The run was deleted.
     RunDeleted,
     /// After acquire and claim.
     Granted(Grant),
@@ -23,7 +23,7 @@ pub enum Answer {
         /// The lease ends when the lease clock reaches this.
         deadline: Stamp,
     },
-    /// After checkpoint: the cursor that is now kept.
+    /// After checkpoint: the stored cursor.
     Checkpointed {
         /// The cursor.
         cursor: Cursor,
@@ -60,13 +60,13 @@ pub struct Grant {
     pub shard: ShardId,
     /// Its holder.
     pub worker: WorkerId,
-    /// What every write under this lease carries.
+    /// The fence that every write under this lease must include.
     pub fence: Fence,
     /// The lease clock at the grant.
     pub granted: Stamp,
     /// The lease ends when the lease clock reaches this.
     pub deadline: Stamp,
-    /// What the shard owns.
+    /// The shard's keys.
     pub range: Range,
     /// Where the last holder stopped.
     pub cursor: Option<Cursor>,
@@ -79,18 +79,18 @@ pub struct Grant {
 pub struct ChildShard {
     /// Its name.
     pub shard: ShardId,
-    /// What it owns.
+    /// Its keys.
     pub range: Range,
 }
 
-/// Where a run is in its life.
+/// The status of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum RunStatus {
     /// Shards may be registered.
     Open,
     /// Shards may be acquired.
     Active,
-    /// Every shard came to its end.
+    /// All shards are finished.
     Done,
     /// Ended by `fail`.
     Failed,
@@ -98,12 +98,12 @@ pub enum RunStatus {
     Cancelled,
 }
 
-/// Where a shard is in its life.
+/// The status of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ShardStatus {
     /// Unfinished; leased or free.
     Active,
-    /// Set aside until an operator unparks it.
+    /// Set aside until an operator unparks or skips it.
     Parked,
     /// Processed to its end.
     Done,
@@ -114,12 +114,12 @@ pub enum ShardStatus {
 }
 
 impl RunStatus {
-    /// Whether it ended for ever.
+    /// Whether this status is final.
     pub fn is_terminal(self) -> bool {
         matches!(self, RunStatus::Done | RunStatus::Failed | RunStatus::Cancelled)
     }
 
-    /// As in histories: `open`, `active`, ...
+    /// The name used in histories: `open`, `active`, ...
     pub fn name(self) -> &'static str {
         match self {
             RunStatus::Open => "open",
@@ -132,12 +132,12 @@ impl RunStatus {
 }
 
 impl ShardStatus {
-    /// Whether it ended for ever.
+    /// Whether this status is final.
     pub fn is_terminal(self) -> bool {
         matches!(self, ShardStatus::Done | ShardStatus::Split | ShardStatus::Cancelled)
     }
 
-    /// As in histories: `active`, `parked`, ...
+    /// The name used in histories: `active`, `parked`, ...
     pub fn name(self) -> &'static str {
         match self {
             ShardStatus::Active => "active",
@@ -154,7 +154,7 @@ impl ShardStatus {
 pub struct RunSummary {
     /// Its name.
     pub run: RunId,
-    /// Where it is.
+    /// Its status.
     pub status: RunStatus,
     /// As given at its creation.
     pub metadata: Vec<u8>,
@@ -162,7 +162,7 @@ pub struct RunSummary {
     pub reason: String,
     /// Root shards registered.
     pub roots: u64,
-    /// How its shards stand.
+    /// The number of shards in each status.
     pub counts: ShardCounts,
     /// The log index of the last change to the run or one of its shards.
     pub changed_at: u64,
@@ -172,14 +172,14 @@ pub struct RunSummary {
     pub leased: Option<u64>,
 }
 
-/// What a tenant has.
+/// A tenant's runs and shards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSummary {
     /// Its name.
     pub tenant: TenantId,
-    /// Its runs, ended ones counted.
+    /// The number of its runs, including ended ones.
     pub runs: u64,
-    /// How the shards of all its runs stand.
+    /// The number of shards in each status, over all its runs.
     pub counts: ShardCounts,
 }
 
@@ -201,20 +201,20 @@ pub struct ShardCounts {
     pub skipped: u64,
 }
 
-/// A shard as it stands.
+/// The current state of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardView {
     /// Its name.
     pub shard: ShardId,
-    /// The shard from which a split made it.
+    /// The shard that it was split from.
     pub parent: Option<ShardId>,
-    /// What it owns now.
+    /// Its current keys.
     pub range: Range,
-    /// Where it is.
+    /// Its status.
     pub status: ShardStatus,
     /// The current fence.
     pub fence: Fence,
-    /// The lease on record. It stays on record when it has expired: nothing changes at expiry.
+    /// The recorded lease. Expiry does not change the state, so it may have expired.
     pub lease: Option<LeaseView>,
     /// How far it is processed.
     pub cursor: Option<Cursor>,
@@ -222,13 +222,13 @@ pub struct ShardView {
     pub metadata: Vec<u8>,
     /// Why it is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,
-    /// When its cursor moved last; `None`: never, or before the cluster reached level 1.
+    /// When its cursor last moved. `None` if it has not moved since the cluster reached level 1.
     pub moved: Option<Stamp>,
     /// Whether it is Done because an operator skipped it.
     pub skipped: bool,
 }
 
-/// A lease on record.
+/// A recorded lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseView {
     /// Its holder.
@@ -242,13 +242,13 @@ pub struct LeaseView {
 /// A read, limited to one tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantQuery {
-    /// The tenant that asks.
+    /// The caller's tenant.
     pub tenant: TenantId,
-    /// What it asks.
+    /// The query.
     pub query: Query,
 }
 
-/// What can be read.
+/// The kinds of reads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
     /// The tenants that have runs, by name, regardless of the caller's tenant. For operators.
@@ -299,39 +299,39 @@ impl Query {
             Query::Runs { limit, .. } | Query::Shards { limit, .. } => {
                 limit.saturating_mul(MAX_METADATA).min(MAX_PAGE_BYTES)
             }
-            // A name and some numbers each.
+            // Each row has a name and a few numbers.
             Query::Tenants { limit, .. } => limit.saturating_mul(256),
             Query::Run { .. } | Query::Shard { .. } => 0,
         }
     }
 }
 
-/// What was read.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum View {
-    /// Of [`Query::Tenants`].
+    /// The result of [`Query::Tenants`].
     Tenants {
         /// The page.
         tenants: Vec<TenantSummary>,
-        /// More follow.
+        /// Whether there is another page.
         more: bool,
     },
-    /// Of [`Query::Run`].
+    /// The result of [`Query::Run`].
     Run(RunSummary),
-    /// Of [`Query::Runs`].
+    /// The result of [`Query::Runs`].
     Runs {
         /// The page.
         runs: Vec<RunSummary>,
-        /// More follow.
+        /// Whether there is another page.
         more: bool,
     },
-    /// Of [`Query::Shard`].
+    /// The result of [`Query::Shard`].
     Shard(ShardView),
-    /// Of [`Query::Shards`].
+    /// The result of [`Query::Shards`].
     Shards {
         /// The page.
         shards: Vec<ShardView>,
-        /// More follow.
+        /// Whether there is another page.
         more: bool,
     },
 }

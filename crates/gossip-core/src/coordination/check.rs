@@ -12,8 +12,8 @@ use crate::mutants::{Mutant, Planted};
 type Checked = Result<(), Rejection>;
 
 impl Command {
-    /// Checks names, sizes and numbers. The server calls it before a command enters the log, and `apply` once more, since the log
-    /// may hold what an older build let through.
+    /// Validates names, sizes and numbers. The server calls it before a command enters the log. `apply` calls it again,
+    /// because the log may contain commands that an older build accepted.
     ///
     /// # Errors
     /// `INVALID_ARGUMENT` or `LIMIT_EXCEEDED` with the field as the request names it, for example `shards[3].range.start`.
@@ -21,10 +21,10 @@ impl Command {
         self.check_with(Planted::NONE)
     }
 
-    /// [`Self::check`] in a process with this bug.
+    /// [`Self::check`] with a planted bug.
     ///
     /// # Errors
-    /// As there.
+    /// As for [`Self::check`].
     pub fn check_with(&self, planted: Planted) -> Checked {
         self.tenant.recheck("tenant")?;
         self.run.recheck("run")?;
@@ -95,7 +95,7 @@ fn check_key(field: impl Fn() -> String, key: &Key) -> Checked {
 
 fn check_cuts(cuts: &[Key]) -> Checked {
     if cuts.is_empty() {
-        return invalid("cuts", "must hold at least one key");
+        return invalid("cuts", "must contain at least one key");
     }
     at_most(|| "cuts".into(), MAX_CHILDREN - 1, cuts.len())?;
     cuts.iter().enumerate().try_for_each(|(i, cut)| check_key(|| format!("cuts[{i}]"), cut))
@@ -103,7 +103,7 @@ fn check_cuts(cuts: &[Key]) -> Checked {
 
 fn check_shards(shards: &[ShardSpec]) -> Checked {
     if shards.is_empty() {
-        return invalid("shards", "must hold at least one shard");
+        return invalid("shards", "must contain at least one shard");
     }
     at_most(|| "shards".into(), MAX_ROOTS, shards.len())?;
     shards

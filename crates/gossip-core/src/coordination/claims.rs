@@ -1,4 +1,4 @@
-//! Which shard a claim takes, without a scan of the run.
+//! Selects the shard for a claim without scanning the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use super::shard::{Shard, Slot};
 /// An index of a run's Active shards, derived from their records and not part of a snapshot.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims {
-    /// Shards without a lease, and those whose lease a claim has found expired: by their turns, and those that nobody has tried in order
-    /// of their ranges.
+    /// Shards without a lease, and those whose lease a claim found expired. Never-granted shards come first, in key
+    /// order, then the least recently granted.
     free: BTreeSet<(u64, Arc<Range>, Slot)>,
-    /// The other shards with a lease on record, by deadline.
+    /// The other shards with a recorded lease, by deadline.
     leased: BTreeSet<(Stamp, Slot)>,
 }
 
@@ -42,8 +42,8 @@ impl Claims {
         }
     }
 
-    /// The shard without a live lease whose turn it is. Each expired lease is looked at once, so a claim costs
-    /// O(log n) on average also when a crash let thousands of leases expire at one moment.
+    /// The next shard to grant. Each expired lease is visited once, so a claim takes amortized O(log n), even after a
+    /// crash has let thousands of leases expire together.
     pub(super) fn first_free(&mut self, shards: &PagedVec<Shard>, live: impl Fn(Stamp) -> bool) -> Option<Slot> {
         while let Some(&(deadline, slot)) = self.leased.first() {
             if live(deadline) {
@@ -91,7 +91,7 @@ impl Claims {
         !self.free.is_empty()
     }
 
-    /// The shards next to where `range` would stand in a run in which nobody has tried any: the one before it and the one at or after it.
+    /// The shards just before and at or after `range`, in a run that has not granted any shard yet.
     pub(super) fn neighbours(&self, range: &Arc<Range>) -> [Option<Slot>; 2] {
         let here = (0, range.clone(), 0);
         let before = self.free.range(..&here).next_back();
@@ -99,7 +99,7 @@ impl Claims {
         [before, after].map(|found| found.map(|&(.., slot)| slot))
     }
 
-    /// Every slot with `true` if it is in the free set: for the check of invariants.
+    /// Every slot, and whether it is in the free set. Used to check invariants.
     pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, bool)> + '_ {
         self.free.iter().map(|&(.., slot)| (slot, true)).chain(self.leased.iter().map(|&(_, slot)| (slot, false)))
     }

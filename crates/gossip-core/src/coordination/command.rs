@@ -1,6 +1,7 @@
-//! What callers may ask of the state machine.
+//! The state machine's commands.
 //!
-//! Arguments are validated by [`Command::check`] before a command enters the log; what depends on the state is checked by `apply`.
+//! [`Command::check`] validates the arguments before a command enters the log. `apply` checks everything that depends
+//! on the state.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,11 +13,11 @@ use super::range::{Key, Range};
 pub struct Command {
     /// The caller's tenant. Other tenants are invisible to it.
     pub tenant: TenantId,
-    /// The run that is spoken of.
+    /// The target run.
     pub run: RunId,
     /// The idempotency key: a retry with the same key and payload gets the original response.
     pub op_id: OpId,
-    /// What to do.
+    /// The operation.
     pub op: Op,
 }
 
@@ -24,7 +25,7 @@ pub struct Command {
 /// is changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Op {
-    /// Makes a run, Open.
+    /// Creates an Open run.
     CreateRun {
         /// Opaque to the service.
         #[serde(with = "crate::bytes")]
@@ -39,16 +40,16 @@ pub enum Op {
     },
     /// Open -> Active: no more roots, shards may be acquired.
     StartRun,
-    /// Active -> Done; refused while a shard is Active or Parked.
+    /// Active -> Done. Rejected while a shard is Active or Parked.
     CompleteRun,
     /// Open, Active -> Failed: cancels and fences every unfinished shard.
     FailRun {
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
     /// Open, Active -> Cancelled: cancels and fences every unfinished shard.
     CancelRun {
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
     /// Deletes an ended run and all its data.
@@ -57,19 +58,19 @@ pub enum Op {
     Acquire {
         /// The shard.
         shard: ShardId,
-        /// Who will hold the lease.
+        /// The worker that will hold the lease.
         worker: WorkerId,
         /// Its length on the lease clock.
         lease_ms: u64,
     },
-    /// Takes the lease of the free shard whose turn it is: see [`crate::level`].
+    /// Takes the lease on the next free shard. The order depends on the [level](crate::level).
     Claim {
-        /// Who will hold the lease.
+        /// The worker that will hold the lease.
         worker: WorkerId,
         /// Its length on the lease clock.
         lease_ms: u64,
     },
-    /// Moves the deadline to `lease_ms` from now; never back.
+    /// Extends the deadline to `lease_ms` from now. It never shortens a lease.
     Renew {
         /// The lease.
         lease: LeaseRef,
@@ -83,7 +84,7 @@ pub enum Op {
         /// The last key fully processed.
         cursor: Cursor,
     },
-    /// Gives the lease back; the cursor stays.
+    /// Ends the lease. The shard keeps its cursor.
     Release {
         /// The lease.
         lease: LeaseRef,
@@ -92,14 +93,14 @@ pub enum Op {
     Complete {
         /// The lease.
         lease: LeaseRef,
-        /// A last move of the cursor; an empty shard needs none.
+        /// An optional final checkpoint.
         cursor: Option<Cursor>,
     },
-    /// Active -> Parked: nobody gets the shard until an operator unparks it.
+    /// Active -> Parked: no worker gets the shard until an operator unparks it.
     Park {
         /// The lease.
         lease: LeaseRef,
-        /// For people.
+        /// A human-readable reason.
         reason: String,
     },
     /// Parked -> Active, by an operator; raises the fence.
@@ -111,7 +112,7 @@ pub enum Op {
     SplitReplace {
         /// The lease.
         lease: LeaseRef,
-        /// 1 to 255 keys, rising, strictly inside the range and beyond the cursor; each is the first key of a child. The
+        /// 1 to 255 ascending keys, strictly inside the range and beyond the cursor; each is the first key of a child. The
         /// first child inherits the cursor.
         cuts: Vec<Key>,
     },
@@ -139,14 +140,14 @@ pub enum Op {
 pub struct ShardSpec {
     /// Its name, without `~`.
     pub shard: ShardId,
-    /// What it owns.
+    /// Its keys.
     pub range: Range,
     /// Opaque to the service.
     #[serde(with = "crate::bytes")]
     pub metadata: Vec<u8>,
 }
 
-/// The token of a lease: what every write under it carries.
+/// Identifies a lease. Every write under the lease includes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct LeaseRef {
     /// The shard.
@@ -169,20 +170,20 @@ pub struct Cursor {
 }
 
 impl Command {
-    /// Bytes that it takes in the log.
+    /// Its size in the log, in bytes.
     pub fn size(&self) -> usize {
         size(self)
     }
 }
 
-/// Bytes in postcard's form.
+/// The size of a value's `postcard` encoding.
 pub(super) fn size(value: &impl Serialize) -> usize {
     let size = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
     size.expect("commands and rows have sequences of known length only")
 }
 
 impl Op {
-    /// The shard that is named, if one is.
+    /// The target shard, if the operation has one.
     pub fn shard(&self) -> Option<&ShardId> {
         match self {
             Op::Acquire { shard, .. } | Op::Unpark { shard } | Op::Skip { shard } => Some(shard),
@@ -212,7 +213,7 @@ impl Op {
         }
     }
 
-    /// The cursor that is handed in, if one is.
+    /// The new cursor, if the operation has one.
     pub fn cursor(&self) -> Option<&Cursor> {
         match self {
             Op::Checkpoint { cursor, .. } => Some(cursor),

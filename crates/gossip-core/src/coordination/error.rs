@@ -1,4 +1,4 @@
-//! Why a mutation or a read was refused. Every refusal is definite: nothing changed.
+//! The state machine's errors. Each is definite: the request changed nothing.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -6,20 +6,20 @@ use thiserror::Error;
 use super::answer::{RunStatus, ShardStatus};
 use super::ids::{Fence, Invalid};
 
-/// A refusal by the state machine.
+/// An error from the state machine.
 #[derive(Clone, Debug, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum Rejection {
     /// A field is malformed.
     #[error("{0}")]
     InvalidArgument(Invalid),
-    /// A size or number is past its bound.
+    /// A size or number exceeds its limit.
     #[error("{field}: at most {max} allowed, is {actual}")]
     LimitExceeded {
         /// The field or the quota.
         field: String,
-        /// The bound.
+        /// The limit.
         max: u64,
-        /// What was asked for.
+        /// The requested amount.
         actual: u64,
     },
     /// The op id was used before with another payload, or by another worker.
@@ -28,13 +28,13 @@ pub enum Rejection {
     /// The tenant has no such run.
     #[error("no such run")]
     RunNotFound,
-    /// A run of this name exists, made under another op id.
-    #[error("a run of this name exists")]
+    /// A run with this name exists, and was created with another op id.
+    #[error("a run with this name already exists")]
     RunExists,
     /// The run is Active: no more roots.
     #[error("the run is {}, shards can be registered only while it is open", status.name())]
     RunNotOpen {
-        /// Where it is.
+        /// Its status.
         status: RunStatus,
     },
     /// The run is Open: start it first.
@@ -43,10 +43,10 @@ pub enum Rejection {
     /// The run is Done, Failed or Cancelled.
     #[error("the run is {}", status.name())]
     RunEnded {
-        /// Where it is.
+        /// Its status.
         status: RunStatus,
     },
-    /// Completion is refused while shards are unfinished.
+    /// Completion is rejected while shards are unfinished.
     #[error("{active} shards are active and {parked} parked")]
     RunUnfinished {
         /// Active shards.
@@ -57,14 +57,14 @@ pub enum Rejection {
     /// Only an ended run can be deleted.
     #[error("the run is {}, only an ended run can be deleted", status.name())]
     RunNotEnded {
-        /// Where it is.
+        /// Its status.
         status: RunStatus,
     },
     /// The run has no such shard.
     #[error("no such shard")]
     ShardNotFound,
-    /// A shard of this name exists in the run.
-    #[error("shard {shard} exists already")]
+    /// A shard with this name exists in the run.
+    #[error("shard {shard} already exists")]
     ShardExists {
         /// The name.
         shard: String,
@@ -72,45 +72,45 @@ pub enum Rejection {
     /// Two roots would own the same key.
     #[error("shard {shard} overlaps shard {other}")]
     ShardOverlap {
-        /// The new one.
+        /// The new shard.
         shard: String,
-        /// The one it overlaps.
+        /// The shard that it overlaps.
         other: String,
     },
     /// The shard is Done, Split or Cancelled.
     #[error("the shard is {}", status.name())]
     ShardTerminal {
-        /// Where it is.
+        /// Its status.
         status: ShardStatus,
     },
-    /// The shard is set aside.
+    /// The shard is Parked.
     #[error("the shard is parked")]
     ShardParked,
-    /// Unpark needs a parked shard.
+    /// Unpark and skip need a parked shard.
     #[error("the shard is not parked")]
     ShardNotParked,
     /// A lease is live.
-    #[error("another lease is live for {remaining_ms} ms more at most")]
+    #[error("the shard is leased, and the lease expires in {remaining_ms} ms")]
     LeaseHeld {
-        /// Until it expires, if it is not renewed or released before.
+        /// The time until it expires, unless it is renewed or released first.
         remaining_ms: u64,
     },
     /// A claim found no free shard.
     #[error("no shard is free")]
     NoShardFree {
-        /// Until the first live lease expires; `None` when no shard is Active.
+        /// The time until the first live lease expires. `None` if no shard is Active.
         remaining_ms: Option<u64>,
     },
     /// The write's fence is not the current one.
-    #[error("the fence is {current}")]
+    #[error("the current fence is {current}")]
     FenceMismatch {
         /// The current fence.
         current: Fence,
     },
-    /// The fence is right, but the lease is past its deadline or was released.
+    /// The fence matches, but the lease is past its deadline or was released.
     #[error("the lease has ended")]
     LeaseExpired,
-    /// The fence is right, but another worker holds the lease.
+    /// The fence matches, but another worker holds the lease.
     #[error("another worker holds the lease")]
     NotOwner,
     /// The cursor would move back.
@@ -119,10 +119,10 @@ pub enum Rejection {
     /// The cursor would leave the range.
     #[error("the cursor is outside of the shard's range")]
     CursorOutOfRange,
-    /// A cut is not strictly inside the range, not rising, or behind the cursor.
+    /// A cut is not strictly inside the range, not ascending, or not beyond the cursor.
     #[error("{field}: {problem}")]
     SplitPointInvalid {
-        /// Which cut.
+        /// The invalid cut.
         field: String,
         /// What is wrong with it.
         problem: String,
@@ -153,7 +153,7 @@ impl From<Invalid> for Rejection {
 }
 
 impl Rejection {
-    /// The machine-readable reason: stable, in the error table of `docs/reference.md`.
+    /// The stable, machine-readable reason. `docs/reference.md` lists them all.
     pub fn reason(&self) -> &'static str {
         match self {
             Rejection::InvalidArgument(_) => "INVALID_ARGUMENT",

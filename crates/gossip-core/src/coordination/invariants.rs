@@ -1,4 +1,4 @@
-//! What must be true of the state at every moment: for the simulator, and for every snapshot that is restored.
+//! The state's invariants. The simulator checks them, and so does every restore of a snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,17 +12,17 @@ use super::shard::Shard;
 use super::state::State;
 use crate::mutants::Planted;
 
-/// A rule that the state breaks.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{rule} of {tenant}{}{}: {what}", below(run.as_ref()), below(shard.as_ref()))]
 pub struct Violation {
-    /// Which kind of rule.
+    /// The kind of invariant.
     pub rule: Rule,
-    /// Where.
+    /// The tenant.
     pub tenant: TenantId,
-    /// Where, if it is one run's.
+    /// The run, if the violation concerns one.
     pub run: Option<RunId>,
-    /// Where, if it is one shard's.
+    /// The shard, if the violation concerns one.
     pub shard: Option<ShardId>,
     /// What is wrong.
     pub what: String,
@@ -31,13 +31,13 @@ pub struct Violation {
 /// The kinds of invariants that can be checked on a single state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// S1: only an Active shard has a lease, and counts from its grant.
+    /// S1: only an Active shard has a lease, and its deadline is not before its grant.
     Lease,
     /// S2: a lease has a fence that a grant has raised.
     Fence,
     /// S3: an ended run has no unfinished shard.
     Ending,
-    /// S4: the leaves tile the roots.
+    /// S4: the leaves cover the roots exactly.
     Coverage,
     /// S7: a cursor lies in the range.
     Cursor,
@@ -62,36 +62,42 @@ fn below(name: Option<&impl fmt::Display>) -> String {
     name.map(|name| format!("/{name}")).unwrap_or_default()
 }
 
-/// A broken rule of a run, before it is known which run.
-struct Broken {
+/// A violation without its tenant and run.
+struct RunViolation {
     rule: Rule,
     shard: Option<ShardId>,
     what: String,
 }
 
-type Checked = Result<(), Broken>;
+type Checked = Result<(), RunViolation>;
 
 fn ensure(holds: bool, rule: Rule, shard: Option<&Shard>, what: impl FnOnce() -> String) -> Checked {
     if holds {
         return Ok(());
     }
-    Err(Broken { rule, shard: shard.map(|shard| shard.name.clone()), what: what() })
+    Err(RunViolation { rule, shard: shard.map(|shard| shard.name.clone()), what: what() })
 }
 
 impl State {
     /// Checks every rule on the whole state: O(n log n) in shards and op log.
     ///
     /// # Errors
-    /// The first rule that is broken.
+    /// The first violation.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.check_idle()?;
         for (tenant_name, tenant) in &self.data.tenants {
             // Once for all of its runs: a tenant may have thousands.
             let shards = tenant.runs.values().map(|run| run.shards.len() as u64).sum();
             for (run_name, run) in &tenant.runs {
-                check_run((tenant.shards, shards), run, self.planted).map_err(|Broken { rule, shard, what }| {
-                    Violation { rule, tenant: tenant_name.clone(), run: Some(run_name.clone()), shard, what }
-                })?;
+                check_run((tenant.shards, shards), run, self.planted).map_err(
+                    |RunViolation { rule, shard, what }| Violation {
+                        rule,
+                        tenant: tenant_name.clone(),
+                        run: Some(run_name.clone()),
+                        shard,
+                        what,
+                    },
+                )?;
             }
         }
         Ok(())
@@ -104,15 +110,15 @@ impl State {
         let wrong = line.symmetric_difference(&idle.collect()).next().copied();
         let twice = (line.len() < self.data.idle.len()).then(|| self.data.idle.front()).flatten();
         let Some(tenant) = wrong.or(twice) else { return Ok(()) };
-        let what = "the tenants without runs are not those in line".to_owned();
+        let what = "the idle queue does not match the tenants without runs".to_owned();
         Err(Violation { rule: Rule::Bookkeeping, tenant: tenant.clone(), run: None, shard: None, what })
     }
 }
 
-/// `counted` and `there` are the tenant's shards.
-fn check_run((counted, there): (u64, u64), run: &Run, planted: Planted) -> Checked {
-    ensure(counted == there, Rule::Bookkeeping, None, || {
-        format!("the tenant has {there} shards and counts {counted}")
+/// `recorded` is the tenant's stored number of shards, and `actual` the real one.
+fn check_run((recorded, actual): (u64, u64), run: &Run, planted: Planted) -> Checked {
+    ensure(recorded == actual, Rule::Bookkeeping, None, || {
+        format!("the tenant has {actual} shards, but its count is {recorded}")
     })?;
     check_references(run)?;
     for shard in run.shards.iter() {
@@ -123,31 +129,31 @@ fn check_run((counted, there): (u64, u64), run: &Run, planted: Planted) -> Check
     check_coverage(run)
 }
 
-/// Slots come first: the other checks follow them.
+/// Checks slot references. The other checks rely on them, so this runs first.
 fn check_references(run: &Run) -> Checked {
     let slots = run.shards.len() as u64;
     let shards: Vec<&Shard> = run.shards.records.iter().collect();
     let (roots, children) = shards.split_at_checked(run.roots.len()).unwrap_or((&shards, &[]));
     for (slot, shard) in (0..).zip(roots) {
         let right = shard.parent.is_none() && shard.root == slot;
-        ensure(right, Rule::Bookkeeping, Some(shard), || "it stands where a root must stand".into())?;
+        ensure(right, Rule::Bookkeeping, Some(shard), || "it is in a root's slot, but is not that root".into())?;
     }
     for (number, shard) in (0..).zip(children) {
         let known = shard.parent.is_some_and(|parent| u64::from(parent) < slots);
         let named = roots.get(shard.root as usize).is_some_and(|root| root.name.child(number) == shard.name);
-        ensure(known && named, Rule::Bookkeeping, Some(shard), || {
-            "it is not the child of a split that is next".into()
-        })?;
+        ensure(known && named, Rule::Bookkeeping, Some(shard), || "its name or parent does not match its slot".into())?;
     }
     let made = run.children;
     ensure(made == children.len() as u64 && roots.len() == run.roots.len(), Rule::Bookkeeping, None, || {
-        format!("{} roots and {made} children are counted, {slots} shards are there", run.roots.len())
+        format!("the run counts {} roots and {made} children, but has {slots} shards", run.roots.len())
     })?;
     let end = run.log.slots().max().map_or(0, |last| last + 1);
-    ensure(end <= slots, Rule::Bookkeeping, None, || format!("the op log names {end} shards of {slots}"))?;
+    ensure(end <= slots, Rule::Bookkeeping, None, || {
+        format!("the op log refers to {end} shards, but the run has {slots}")
+    })?;
     let kept = shards.iter().fold((0, 0), |(n, bytes), shard| (n + shard.recent.len(), bytes + shard.recent_bytes));
     ensure(kept == run.log.evictable(), Rule::Bookkeeping, None, || {
-        format!("the shards list {kept:?} evictable answers and bytes, the op log {:?}", run.log.evictable())
+        format!("the shards list {kept:?} evictable responses and bytes, the op log {:?}", run.log.evictable())
     })?;
     let named = (0..).zip(&shards).all(|(slot, shard)| run.shards.find(&shard.name) == Some(slot));
     ensure(named, Rule::Bookkeeping, None, || "the index of names does not match the shards".into())?;
@@ -159,10 +165,10 @@ fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
     let this = Some(shard);
     if let Some(lease) = &shard.lease {
         ensure(shard.status == ShardStatus::Active, Rule::Lease, this, || {
-            format!("a lease stands on a shard that is {}", shard.status.name())
+            format!("it has a lease, but is {}", shard.status.name())
         })?;
         ensure(lease.granted <= lease.deadline, Rule::Lease, this, || "the lease ends before it begins".into())?;
-        ensure(shard.fence > Fence(0), Rule::Fence, this, || "a lease stands and the fence is 0".into())?;
+        ensure(shard.fence > Fence(0), Rule::Fence, this, || "it has a lease, but its fence is 0".into())?;
     }
     ensure(!shard.skipped || shard.status == ShardStatus::Done, Rule::Ending, this, || {
         format!("it is marked as skipped, but is {}", shard.status.name())
@@ -177,7 +183,7 @@ fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
         ensure(inside, Rule::Cursor, this, || format!("its cursor is outside of {}", shard.range))?;
     }
     let kept = shard.recent.len();
-    ensure(kept <= OP_LOG_PER_SHARD, Rule::Bookkeeping, this, || format!("{kept} evictable answers are kept"))
+    ensure(kept <= OP_LOG_PER_SHARD, Rule::Bookkeeping, this, || format!("{kept} evictable responses are kept"))
 }
 
 fn check_counts(run: &Run) -> Checked {
@@ -192,19 +198,21 @@ fn check_counts(run: &Run) -> Checked {
 }
 
 fn check_claims(run: &Run) -> Checked {
-    let mut filed = 0;
+    let mut indexed = 0;
     for (slot, free) in run.claims.iter() {
         let shard = &*run.shard(slot);
-        filed += 1;
-        // One that is in the free set may have a lease that a claim found expired; one with a deadline has a lease.
+        indexed += 1;
+        // A shard in the free set may have an expired lease. A shard in the leased set must have a lease.
         let right = shard.status == ShardStatus::Active && (free || shard.lease.is_some());
         ensure(right, Rule::Bookkeeping, Some(shard), || "the index of claims does not match it".into())?;
     }
     let active = run.shards.counts().active;
-    ensure(filed == active, Rule::Bookkeeping, None, || format!("{active} shards are Active, {filed} can be claimed"))
+    ensure(indexed == active, Rule::Bookkeeping, None, || {
+        format!("{active} shards are Active, {indexed} can be claimed")
+    })
 }
 
-/// The leaves (all shards but Split) own what the roots own, each key once.
+/// The leaves, which are all shards that are not Split, cover each key of the roots exactly once.
 fn check_coverage(run: &Run) -> Checked {
     let leaves = run.shards.records.iter().filter(|shard| shard.status != ShardStatus::Split);
     let leaves = union(leaves.map(|shard| &*shard.range))?;
@@ -212,8 +220,8 @@ fn check_coverage(run: &Run) -> Checked {
     ensure(leaves == roots, Rule::Coverage, None, || "the leaves do not cover what the roots do".into())
 }
 
-/// Joins ranges that touch; refuses those that overlap.
-fn union<'a>(ranges: impl Iterator<Item = &'a Range>) -> Result<Vec<(&'a Key, &'a Key)>, Broken> {
+/// Merges adjacent ranges, and rejects overlapping ones.
+fn union<'a>(ranges: impl Iterator<Item = &'a Range>) -> Result<Vec<(&'a Key, &'a Key)>, RunViolation> {
     let sorted: BTreeMap<(&Key, &Key), usize> = ranges.fold(BTreeMap::new(), |mut map, range| {
         *map.entry((&range.start, &range.end)).or_default() += 1;
         map

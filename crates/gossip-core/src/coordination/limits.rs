@@ -2,42 +2,42 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a key.
+/// The maximum size of a key, in bytes.
 pub const MAX_KEY: usize = 4 * 1024;
-/// Bytes of a cursor's opaque token.
+/// The maximum size of a cursor's token, in bytes.
 pub const MAX_CURSOR_TOKEN: usize = 64 * 1024;
-/// Bytes of a shard's metadata, and of a run's.
+/// The maximum size of a shard's or run's metadata, in bytes.
 pub const MAX_METADATA: usize = 16 * 1024;
-/// Bytes of the reason of a park or of a run's ending.
+/// The maximum size of the reason for parking a shard or ending a run, in bytes.
 pub const MAX_REASON: usize = 1024;
-/// Roots registered in one run.
+/// The maximum number of root shards in a run.
 pub const MAX_ROOTS: usize = 10_000;
-/// Children of one split.
+/// The maximum number of children of one split.
 pub const MAX_CHILDREN: usize = 256;
-/// Rows of one page of a listing.
+/// The maximum number of rows in a page.
 pub const MAX_PAGE: usize = 1_000;
-/// Bytes of one page of a listing: it ends before the row that would take it past this, though not before its first.
+/// The maximum size of a page, in bytes. A page always has at least one row.
 pub const MAX_PAGE_BYTES: usize = 1024 * 1024;
 /// The shortest lease, in milliseconds: with less, a brief network delay would expire every lease.
 pub const MIN_LEASE_MS: u64 = 100;
 /// The longest lease, in milliseconds: one day.
 pub const MAX_LEASE_MS: u64 = 24 * 60 * 60 * 1000;
-/// Answers kept for each shard beyond those that are never evicted: the newest this many.
+/// The number of evictable responses that the op log keeps for each shard.
 pub const OP_LOG_PER_SHARD: usize = 64;
-/// Bytes of ranges and cursors that the evictable answers of one shard may hold: grants of shards with large cursors are
-/// kept for fewer than [`OP_LOG_PER_SHARD`] operations, and always for at least three.
+/// The maximum size of the ranges and cursors in a shard's evictable responses. With large cursors, the op log keeps
+/// fewer than [`OP_LOG_PER_SHARD`] responses, but always at least three.
 pub const OP_LOG_BYTES_PER_SHARD: usize = 256 * 1024;
-/// Deletions of runs remembered for each tenant, so that a retried deletion does not hit a new run of the same name.
+/// The number of run deletions remembered for each tenant, so that a retry cannot delete a new run with the same name.
 pub const DELETIONS_PER_TENANT: usize = 1_024;
-/// Tenants remembered whose runs are all deleted: the newest this many.
+/// The number of tenants without runs that are remembered.
 pub const IDLE_TENANTS: usize = 1_024;
 
-/// What an operator may set. It is part of the replicated state, so that all nodes make the same decisions.
+/// The limits that an operator can configure. They are replicated, so that all nodes make the same decisions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quotas {
-    /// Live (not deleted) shards of one tenant, terminal ones counted.
+    /// The maximum number of shards in a tenant, including finished ones.
     pub shards_per_tenant: u64,
-    /// Live runs of one tenant, ended ones counted.
+    /// The maximum number of runs in a tenant, including ended ones.
     pub runs_per_tenant: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The state machine as the consensus group sees it.
+//! Implements the consensus layer's [`StateMachine`] trait.
 
 use super::answer::{Answer, TenantQuery, View};
 use super::command::Command;
@@ -55,7 +55,7 @@ impl StateMachine for State {
     }
 
     fn take_over(&mut self, floor: u64) {
-        self.void_grants(floor);
+        self.revoke_leases(floor);
     }
 
     fn snapshot(&self) -> Vec<u8> {

@@ -2,8 +2,9 @@
 //!
 //! It is deterministic: `apply` is a function of the state and the command with its stamp. See `docs/architecture.md`.
 //!
-//! The path of a command: [`State`] checks its shape (`check`), finds tenant and run (`state`); the run finds the shard, asks the op
-//! log (`oplog`), then whether the record admits it (`leases`, `runs`), and carries it out (`leases`, `runs`, `splits`).
+//! [`State`] validates a command (`check`) and finds its tenant and run (`state`). The run finds the shard, looks up
+//! the op id (`oplog`), checks the preconditions (`leases`, `runs`), and executes the command (`leases`, `runs`,
+//! `splits`).
 
 pub mod answer;
 mod check;

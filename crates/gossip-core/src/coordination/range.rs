@@ -12,10 +12,10 @@ pub type Key = Box<[u8]>;
 /// `[start, end)`. An empty `start` is minus infinity, an empty `end` plus infinity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Range {
-    /// The first key inside; empty: from the very beginning.
+    /// The first key in the range. Empty means minus infinity.
     #[serde(with = "crate::bytes")]
     pub start: Key,
-    /// The first key past it; empty: to the very end.
+    /// The first key after the range. Empty means plus infinity.
     #[serde(with = "crate::bytes")]
     pub end: Key,
 }
@@ -26,7 +26,7 @@ impl Range {
         Range { start: start.into(), end: end.into() }
     }
 
-    /// Whether `start < end`, infinities counted.
+    /// Whether the range contains at least one key.
     pub fn is_proper(&self) -> bool {
         self.end.is_empty() || self.start < self.end
     }

@@ -1,4 +1,4 @@
-//! Reads of the state as it stands.
+//! Reads of the current state.
 
 use std::ops::Bound;
 

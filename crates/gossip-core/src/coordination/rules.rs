@@ -1,5 +1,5 @@
-//! Rules of the state machine that go by the cluster's level, or that a planted bug can break: one sentence each, so that those who apply
-//! them read clean.
+//! The rules that depend on the cluster's level or that a planted bug can break. Keeping them here keeps the main logic
+//! free of both.
 
 use std::sync::Arc;
 
@@ -15,13 +15,13 @@ use super::shard::{Lease, Pace, Shard, is_live};
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 
-/// Only an Active shard is given out.
+/// Only an Active shard can be granted.
 pub(super) fn may_be_acquired(status: ShardStatus, planted: Planted) -> bool {
     status == ShardStatus::Active || (status == ShardStatus::Done && planted.is(Mutant::DoneIsAcquirable))
 }
 
 /// A live lease blocks other workers.
-pub(super) fn bars_others(cx: &Context, lease: &Lease) -> bool {
+pub(super) fn blocks_grants(cx: &Context, lease: &Lease) -> bool {
     is_live(lease.deadline, cx.now, cx.planted) && !cx.planted.is(Mutant::AcquireIgnoresLiveLease)
 }
 
@@ -30,7 +30,7 @@ pub(super) fn is_fenced_off(cx: &Context, shard: &Shard, fence: Fence) -> bool {
     fence > shard.fence || (fence < shard.fence && !cx.planted.is(Mutant::FenceUnchecked))
 }
 
-/// A write needs a lease that is still live, and so does the write of a planted bug that lets an old fence pass.
+/// A write needs a live lease. This also applies when a planted bug accepts an old fence.
 pub(super) fn has_expired(cx: &Context, lease: &Lease) -> bool {
     !is_live(lease.deadline, cx.now, cx.planted) && !cx.planted.is(Mutant::ExpiryUnchecked)
 }
@@ -40,7 +40,7 @@ pub(super) fn grant_raises_fence(shard: &Shard, planted: Planted) -> bool {
     shard.lease.is_none() || !planted.is(Mutant::FenceNotRaisedOnTakeover)
 }
 
-/// A Done shard stays Done; only a planted bug grants one, and reopens it to do so.
+/// A Done shard stays Done. The planted bug that grants one must reopen it first.
 pub(super) fn reopen(shard: &mut Shard, planted: Planted) {
     if planted.is(Mutant::DoneIsAcquirable) {
         shard.status = ShardStatus::Active;
@@ -60,20 +60,20 @@ pub(super) fn keep_cursor(shard: &mut Shard, planted: Planted) {
 }
 
 /// A grant records its time, and moves the shard to the end of the claim order. Level 0 does not record this.
-pub(super) fn note_grant(cx: &Context, pace: &mut Pace) {
+pub(super) fn record_grant(cx: &Context, pace: &mut Pace) {
     if cx.level.keeps_pace() {
         let turn = if cx.planted.is(Mutant::ClaimsIgnoreTurns) { 0 } else { cx.index };
         (pace.turn, pace.since) = (turn, cx.now);
     }
 }
 
-/// When the cursor moved: now, unless it stays at its key with another token. Level 0 does not record this.
+/// The time of the cursor's last move: now, unless only its token changes. Level 0 does not record this.
 pub(super) fn moved(cx: &Context, shard: &Shard, cursor: &Cursor) -> Option<Stamp> {
     let stays = shard.cursor.as_ref().is_some_and(|old| old.key == cursor.key);
     if stays || !cx.level.keeps_pace() { shard.pace.moved } else { Some(cx.now) }
 }
 
-/// The log index that is kept of a deletion. Level 0 keeps none.
+/// The log index to record for a deletion. Level 0 records none.
 pub(super) fn deleted_at(level: Level, index: u64) -> u64 {
     if level.keeps_pace() { index } else { 0 }
 }
@@ -105,7 +105,7 @@ pub(super) fn may_be_deleted(status: RunStatus, planted: Planted) -> bool {
     (status.is_terminal() || planted.is(Mutant::LiveRunDeletable)) && !kept
 }
 
-/// A read shows a run as it is, also after its end.
+/// A read returns a run's true status, even after it has ended.
 pub(super) fn as_read(mut summary: RunSummary, planted: Planted) -> Result<RunSummary, Rejection> {
     if planted.is(Mutant::EndedRunForgotten) && summary.status.is_terminal() {
         return Err(Rejection::RunNotFound);
@@ -116,7 +116,7 @@ pub(super) fn as_read(mut summary: RunSummary, planted: Planted) -> Result<RunSu
     Ok(summary)
 }
 
-/// The op log answers each repeat that it still knows.
+/// The op log replays the response to every retry whose op id it still has.
 pub(super) fn op_log_forgets(planted: Planted) -> bool {
     planted.is(Mutant::OpLogForgotten)
 }
@@ -151,7 +151,7 @@ pub(super) fn restored_fence_floor(floor: u64, planted: Planted) -> u64 {
 }
 
 /// A retry gets its original response, even after the lease has ended.
-pub(super) fn asks_op_log_first(planted: Planted) -> bool {
+pub(super) fn checks_op_log_first(planted: Planted) -> bool {
     !planted.is(Mutant::OpLogAfterLease)
 }
 

@@ -1,4 +1,4 @@
-//! Operations on runs: register, start, complete, fail, cancel. Create and delete are in `state`.
+//! Operations on runs: register, start, limit, complete, fail and cancel. Create and delete are in `state`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Run {
     }
 
     pub(super) fn register(&mut self, cx: &Context, specs: &[ShardSpec], start: bool) -> Result<(), Rejection> {
-        // Shards are neither leased nor split while the run is Open: all that exist are free roots.
+        // Shards cannot be leased or split while the run is Open, so all existing shards are free roots.
         Quota { field: "shards", max: MAX_ROOTS as u64, used: self.roots.len() as u64 }.admit(specs.len())?;
         cx.shards.admit(specs.len())?;
         self.check_names(specs)?;
@@ -73,7 +73,7 @@ impl Run {
         }
     }
 
-    /// Checks that no two roots own the same key. Roots never overlap, so that only a new one's neighbours can conflict with it.
+    /// Checks that no two roots overlap. Existing roots are disjoint, so only a new root's neighbours can overlap it.
     fn check_overlaps(&self, specs: &[ShardSpec]) -> Result<Vec<Arc<Range>>, Rejection> {
         let mut new: BTreeMap<Arc<Range>, &ShardSpec> = BTreeMap::new();
         let mut ranges = Vec::with_capacity(specs.len());

@@ -11,13 +11,13 @@ use super::ids::{Fence, OpId, ShardId, Stamp, WorkerId};
 use super::range::Range;
 use crate::mutants::{Mutant, Planted};
 
-/// A shard's index in [`super::run::Run::shards`]. Shards leave a run only together with it, so a slot stays valid.
+/// A shard's index in [`super::run::Run::shards`]. Shards are only deleted with their run, so a slot stays valid.
 pub(super) type Slot = u32;
 
-/// What all shards that came from one root by splits have in common.
+/// The data that a root shard shares with all its descendants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Root {
-    /// As registered. The leaves tile it at all times.
+    /// The registered range. The leaves always cover it exactly.
     pub(super) range: Arc<Range>,
     /// Opaque to the service; children inherit it.
     #[serde(with = "crate::bytes")]
@@ -29,12 +29,12 @@ pub(super) struct Shard {
     pub(super) name: ShardId,
     /// Index into [`super::run::Run::roots`].
     pub(super) root: u32,
-    /// The shard from which a split made it.
+    /// The shard that it was split from.
     pub(super) parent: Option<Slot>,
     pub(super) range: Arc<Range>,
     pub(super) status: ShardStatus,
     pub(super) fence: Fence,
-    /// The lease on record, live or expired.
+    /// The recorded lease, which may have expired.
     pub(super) lease: Option<Lease>,
     pub(super) cursor: Option<Arc<Cursor>>,
     /// Why it is parked.
@@ -42,10 +42,10 @@ pub(super) struct Shard {
     /// The evictable entries of the op log that belong to this shard, oldest first. Derived from the op log.
     #[serde(skip)]
     pub(super) recent: VecDeque<OpId>,
-    /// What they hold: see [`super::limits::OP_LOG_BYTES_PER_SHARD`].
+    /// Their size: see [`super::limits::OP_LOG_BYTES_PER_SHARD`].
     #[serde(skip)]
     pub(super) recent_bytes: usize,
-    /// Written apart: see [`super::snapshot`].
+    /// Encoded separately: see [`super::snapshot`].
     #[serde(skip)]
     pub(super) pace: Pace,
     /// Whether it is Done because an operator skipped it. Encoded separately: see [`super::snapshot`].
@@ -56,11 +56,11 @@ pub(super) struct Shard {
 /// A shard's grant and checkpoint times, recorded from level 1 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pace {
-    /// The log index of its last grant: claims take the lowest one first. 0: nobody has tried it.
+    /// The log index of its last grant, or 0 if it was never granted. Claims take the lowest first.
     pub(super) turn: u64,
-    /// When that was.
+    /// The time of that grant.
     pub(super) since: Stamp,
-    /// When its cursor moved last.
+    /// When its cursor last moved.
     pub(super) moved: Option<Stamp>,
 }
 
@@ -92,7 +92,7 @@ impl Shard {
     }
 }
 
-/// Whether a lease with this deadline is live: strictly before it.
+/// Whether a lease with this deadline is live. It expires exactly at the deadline.
 pub(super) fn is_live(deadline: Stamp, now: Stamp, planted: Planted) -> bool {
     now < deadline || (planted.is(Mutant::ExpiryOffByOne) && now == deadline)
 }

@@ -1,4 +1,4 @@
-//! The shards of one run. A run may have millions, so no call of a client visits them all.
+//! The shards of one run. A run may have millions, so no request iterates over them all.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,21 +11,21 @@ use super::ids::{Fence, ShardId};
 use super::paged::{self, PagedVec};
 use super::shard::{Shard, Slot};
 
-/// Encodes as the list that [`Shards::iter`] gives.
+/// Encoded as the list that [`Shards::iter`] returns.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shards {
     /// Read status, fence and lease through [`Shards::get`], and write them through [`Shards::change`].
     pub(super) records: PagedVec<Shard>,
-    /// Every unfinished record counts as cancelled.
+    /// If set, every unfinished record is treated as cancelled.
     cancelled: bool,
-    /// By the status on record.
+    /// The slots by stored status and name.
     names: BTreeMap<ShardStatus, BTreeMap<ShardId, Slot>>,
     highest: Highest,
     /// The number of skipped records.
     skipped: u64,
 }
 
-/// The highest fence on record, and how many unfinished records have it. Fences never fall.
+/// The highest stored fence, and how many unfinished records have it. Fences never decrease.
 #[derive(Clone, Copy, Debug, Default)]
 struct Highest {
     fence: Fence,
@@ -78,7 +78,7 @@ impl Shards {
         self.names.values().find_map(|names| names.get(name)).copied()
     }
 
-    /// In the order of names. `None` lists every status.
+    /// Lists slots, sorted by name. `None` lists every status.
     pub(super) fn list(&self, from: Bound<&ShardId>, status: Option<ShardStatus>) -> impl Iterator<Item = Slot> {
         let wanted = self.names.iter().filter(|(of, _)| status.is_none_or(|status| self.status(**of) == status));
         let mut lists: Vec<_> = wanted.map(|(_, names)| names.range((from, Bound::Unbounded)).peekable()).collect();
@@ -103,7 +103,7 @@ impl Shards {
 
     pub(super) fn push(&mut self, shard: Shard) -> Slot {
         let slot = Slot::try_from(self.len()).expect("the quota keeps shards below 2^32");
-        assert!(self.find(&shard.name).is_none(), "two shards of one name: {}", shard.name);
+        assert!(self.find(&shard.name).is_none(), "duplicate shard name: {}", shard.name);
         self.names.entry(shard.status).or_default().insert(shard.name.clone(), slot);
         self.highest.insert(&shard);
         self.records.push(shard);
@@ -129,7 +129,7 @@ impl Shards {
         self.cancelled = true;
     }
 
-    /// A cheap copy that is only good for encoding.
+    /// A cheap copy for encoding.
     pub(super) fn frozen(&self) -> Self {
         Shards { records: self.records.clone(), names: BTreeMap::new(), ..*self }
     }

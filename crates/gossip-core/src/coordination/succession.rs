@@ -1,7 +1,7 @@
-//! The first state of a restored cluster.
+//! The initial state of a restored cluster.
 //!
-//! It is unknown what the lost cluster did after the backup. So every lease is dropped, and every fence is raised above all that it can
-//! have granted.
+//! The lost cluster may have granted leases after the backup. So every lease is dropped, and every fence is raised
+//! above any that it could have granted.
 
 use super::ids::Fence;
 use super::rules;
@@ -9,7 +9,7 @@ use super::shard::Slot;
 use super::state::State;
 
 impl State {
-    pub(super) fn void_grants(&mut self, floor: u64) {
+    pub(super) fn revoke_leases(&mut self, floor: u64) {
         let floor = rules::restored_fence_floor(floor, self.planted);
         let raise = |fence: &mut Fence| fence.0 = fence.0.max(floor);
         raise(&mut self.data.floor);

@@ -1,4 +1,4 @@
-//! Who waits for what: acquires for their shard, claims for any shard of their run.
+//! Wait queues: an acquire waits for its shard, and a claim for any shard of its run.
 
 use super::answer::Answer;
 use super::command::{Command, Op};
@@ -6,12 +6,12 @@ use super::error::Rejection;
 use super::ids::{RunId, ShardId, Stamp, TenantId};
 use super::state::State;
 
-/// What a waiter waits on.
+/// Identifies a wait queue.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitKey {
-    /// One shard: an acquire that found a live lease.
+    /// Acquires that wait for one shard.
     Shard(TenantId, RunId, ShardId),
-    /// Any shard of a run: a claim that found none free.
+    /// Claims that wait for any shard of a run.
     Run(TenantId, RunId),
 }
 
@@ -39,7 +39,7 @@ impl State {
                 let deadline = run.shard(run.slot(shard).ok()?).lease.as_ref().map(|lease| lease.deadline);
                 Some((WaitKey::shard(command, shard), deadline.unwrap_or(now)))
             }
-            // Without an Active shard only an unpark or the run's end can change the answer: both wake.
+            // Without an Active shard, only an unpark or the run's end can change the result. Both wake the queue.
             (Op::Claim { .. }, Err(Rejection::NoShardFree { .. })) => {
                 let earliest = run.claims.next_deadline().unwrap_or(Stamp(u64::MAX));
                 Some((WaitKey::run(command), if run.claims.has_free() { now } else { earliest }))

@@ -1,4 +1,4 @@
-//! A state machine with a hand on its clock, and short ways to say commands.
+//! A state machine with a manual clock, and constructors for commands.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
@@ -9,7 +9,7 @@ pub(crate) type Outcome = Result<Answer, Rejection>;
 
 pub(crate) const LEASE: u64 = 1_000;
 
-/// One tenant's view of a state machine, for which each call is the next entry of the log.
+/// One tenant's view of a state machine. Each call is the next log entry.
 pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) now: u64,
@@ -111,7 +111,7 @@ impl World {
         world
     }
 
-    /// The same, for a state machine that may break its own rules.
+    /// Like `with_roots`, but does not check invariants, because a planted bug may violate them.
     pub(crate) fn with_bug_unchecked(planted: Planted, specs: Vec<ShardSpec>) -> World {
         let mut world = World::empty(Quotas::default(), planted);
         world.apply("r", u128::MAX, Op::CreateRun { metadata: b"run".to_vec() }).unwrap();
@@ -124,7 +124,7 @@ impl World {
         World::with_roots(vec![spec("s", "b", "y")])
     }
 
-    /// Applies with an op id that was chosen by the caller. A correct state keeps its invariants and changes nothing when it refuses.
+    /// Applies an operation with the given op id.
     pub(crate) fn apply(&mut self, run: &str, op_id: u128, op: Op) -> Outcome {
         let command = Command { tenant: tenant_id(self.tenant), run: run_id(run), op_id: OpId(op_id), op };
         self.apply_command(&command)
@@ -149,7 +149,7 @@ impl World {
         self.call(run, op).unwrap_or_else(|rejection| panic!("{text}: {rejection}"))
     }
 
-    /// What a fresh call is refused with.
+    /// Applies an operation that must be rejected without changing the state.
     pub(crate) fn refused(&mut self, run: &str, op: Op) -> Rejection {
         let before = self.frozen();
         let text = format!("{op:?}");

@@ -1,4 +1,4 @@
-//! Who gets a lease, and until when it counts.
+//! Granting leases, and their expiry.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use gossip_core::level::Level;
 use crate::kit::*;
 
 #[test]
-fn a_grant_says_everything_its_holder_needs() {
+fn a_grant_contains_everything_its_holder_needs() {
     let mut world = World::one_shard();
     let grant = world.grant("s", "w1");
     assert_eq!(grant.shard, shard_id("s"));
@@ -22,7 +22,7 @@ fn a_grant_says_everything_its_holder_needs() {
 }
 
 #[test]
-fn a_live_lease_is_refused_to_everyone_until_its_very_deadline() {
+fn a_live_lease_blocks_every_acquire_until_its_deadline() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     for worker in ["w1", "w2"] {
@@ -43,12 +43,12 @@ fn the_holder_may_write_until_just_before_the_deadline() {
     assert_eq!(world.ok("r", checkpoint("s", "w1", 1, "c")), Answer::Checkpointed { cursor: cursor("c") });
     world.now += 1;
     assert_eq!(world.refused("r", checkpoint("s", "w1", 1, "d")), Rejection::LeaseExpired);
-    // Nothing changed at expiry: the lease stays on record.
+    // Expiry does not change the state, so the lease is still recorded.
     assert_eq!(world.shard("s").lease.unwrap().worker, worker_id("w1"));
 }
 
 #[test]
-fn a_stamp_that_falls_behind_does_not_bring_a_lease_back() {
+fn an_earlier_stamp_does_not_revive_a_lease() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     world.now += LEASE;
@@ -58,7 +58,7 @@ fn a_stamp_that_falls_behind_does_not_bring_a_lease_back() {
 }
 
 #[test]
-fn a_renewal_moves_the_deadline_and_never_back() {
+fn a_renewal_extends_the_deadline_and_never_shortens_it() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     world.now += 600;
@@ -86,7 +86,7 @@ fn a_release_frees_the_shard_at_once_and_keeps_the_cursor() {
 }
 
 #[test]
-fn a_fence_that_was_never_granted_is_refused_too() {
+fn a_fence_that_was_never_granted_is_rejected_too() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     assert_eq!(world.refused("r", checkpoint("s", "w1", 2, "c")), Rejection::FenceMismatch { current: Fence(1) });
@@ -127,7 +127,7 @@ fn an_empty_shard_is_completed_without_a_key() {
 }
 
 #[test]
-fn a_completion_may_move_the_cursor_a_last_time() {
+fn a_completion_can_include_a_final_checkpoint() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     world.ok("r", checkpoint("s", "w1", 1, "m"));
@@ -162,7 +162,7 @@ fn nothing_succeeds_on_a_shard_that_is_done() {
 }
 
 #[test]
-fn a_parked_shard_is_nobodys_until_it_is_unparked() {
+fn a_parked_shard_is_not_granted_until_it_is_unparked() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     world.ok("r", checkpoint("s", "w1", 1, "m"));
@@ -184,7 +184,7 @@ fn a_parked_shard_is_nobodys_until_it_is_unparked() {
 }
 
 #[test]
-fn at_level_0_a_claim_takes_the_first_free_shard_in_order_of_ranges() {
+fn at_level_0_a_claim_takes_the_first_free_shard_in_key_order() {
     let mut world = World::with_roots(vec![spec("z", "a", "d"), spec("y", "d", "g"), spec("x", "", "a")]);
     let names = |world: &mut World, n: usize| -> Vec<String> {
         (0..n).map(|_| granted(world.ok("r", claim("w"))).shard.to_string()).collect()
@@ -203,10 +203,10 @@ fn at_level_0_a_claim_takes_the_first_free_shard_in_order_of_ranges() {
 }
 
 #[test]
-fn a_claim_takes_what_nobody_has_tried_in_order_of_ranges_and_then_what_was_tried_longest_ago() {
+fn a_claim_takes_new_shards_in_key_order_and_then_the_least_recently_granted() {
     let mut world = World::with_roots(vec![spec("b", "g", "p"), spec("c", "p", ""), spec("a", "", "g")]);
     world.state.set_level(Level::NEWEST);
-    // One worker that fails at every shard gets to all of them, again and again, also within one millisecond.
+    // A worker that fails on every shard cycles through all of them, even within one millisecond.
     let mut fences = BTreeMap::new();
     let mut fail = |world: &mut World| {
         let shard = granted(world.ok("r", claim("w"))).shard.to_string();
@@ -218,7 +218,7 @@ fn a_claim_takes_what_nobody_has_tried_in_order_of_ranges_and_then_what_was_trie
     let tried: Vec<String> = (0..7).map(|_| fail(&mut world)).collect();
     assert_eq!(tried, ["a", "b", "c", "a", "b", "c", "a"]);
 
-    // A lease that ran out is in line by its grant, and what a split makes is new.
+    // An expired lease is ordered by its grant, and a split's children count as never granted.
     let grant = granted(world.ok("r", claim("w")));
     assert_eq!(grant.shard, shard_id("b"));
     world.ok("r", residual("b", "w", grant.fence.0, "h"));
@@ -228,7 +228,7 @@ fn a_claim_takes_what_nobody_has_tried_in_order_of_ranges_and_then_what_was_trie
 }
 
 #[test]
-fn a_shard_says_when_its_cursor_moved_and_which_one_stands_longest_is_known() {
+fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     let mut world = World::with_roots(vec![spec("a", "", "g"), spec("b", "g", "")]);
     world.state.set_level(Level::NEWEST);
     assert_eq!((world.shard("a").moved, world.state.longest_standing()), (None, None));
@@ -238,7 +238,7 @@ fn a_shard_says_when_its_cursor_moved_and_which_one_stands_longest_is_known() {
     let moved = world.now;
     world.ok("r", checkpoint("a", "w", 1, "c"));
     world.now += 200;
-    // The same key with another token is no move.
+    // Changing only the token does not count as a move.
     world.ok("r", Op::Checkpoint { lease: lease("a", "w", 1), cursor: Cursor { key: key("c"), token: vec![9] } });
     assert_eq!(world.shard("a").moved, Some(Stamp(moved)));
     world.now += 50;

@@ -1,6 +1,6 @@
 //! The coordination state machine, rule by rule. The tests of `gossip-sim` compare it with the judge's model.
 
-// Clippy allows it in test functions; here all functions are.
+// Clippy allows it only in `#[test]` functions, but the helpers need it too.
 #![allow(clippy::unwrap_used)]
 
 mod kit;

@@ -1,4 +1,4 @@
-//! One op id, one effect, one answer.
+//! An op id has one effect and one response.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::{DELETIONS_PER_TENANT, IDLE_TENANTS, OP_LOG_BYTES_PER_SHARD, OP_LOG_PER_SHARD};
@@ -6,7 +6,7 @@ use gossip_core::coordination::*;
 
 use crate::kit::*;
 
-/// Applies twice and expects the same answer and no second effect.
+/// Applies twice and expects the same response and no second effect.
 fn replayed(world: &mut World, op_id: u128, op: Op) -> Answer {
     let first = world.apply("r", op_id, op.clone()).unwrap();
     let before = world.state.snapshot();
@@ -43,7 +43,7 @@ fn every_mutation_is_replayed_without_a_second_effect() {
         answers.push((op_id, op.clone(), replayed(&mut world, op_id, op)));
         world.state.check_invariants().unwrap();
     }
-    // Each still gets its first answer after all the others, in an ended run and long after every lease.
+    // Each still gets its original response after all the others, in an ended run and long after every lease.
     world.now += 1_000 * LEASE;
     for (op_id, op, first) in answers {
         assert_eq!(world.apply("r", op_id, op).unwrap(), first);
@@ -65,7 +65,7 @@ fn a_worker_learns_what_happened_after_its_lease_was_taken_over() {
 }
 
 #[test]
-fn a_replayed_grant_shows_the_range_and_cursor_of_its_time() {
+fn a_replayed_grant_shows_the_range_and_cursor_from_the_original_response() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     world.ok("r", checkpoint("s", "w1", 1, "d"));
@@ -79,7 +79,7 @@ fn a_replayed_grant_shows_the_range_and_cursor_of_its_time() {
 }
 
 #[test]
-fn a_replayed_split_shows_the_children_of_its_time() {
+fn a_replayed_split_shows_the_children_from_the_original_response() {
     let mut world = World::one_shard();
     world.grant("s", "w");
     let first = world.apply("r", 7, residual("s", "w", 1, "m")).unwrap();
@@ -113,7 +113,7 @@ fn another_payload_or_worker_under_one_op_id_is_a_conflict() {
 }
 
 #[test]
-fn a_refusal_is_not_logged() {
+fn a_rejection_is_not_logged() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     assert_eq!(world.apply("r", 7, acquire("s", "w2")), Err(Rejection::LeaseHeld { remaining_ms: LEASE }));
@@ -134,7 +134,7 @@ fn an_op_id_belongs_to_one_run_of_one_tenant() {
 }
 
 #[test]
-fn the_newest_answers_of_each_shard_are_kept_and_no_more() {
+fn only_the_newest_responses_of_each_shard_are_kept() {
     let mut world = World::with_roots(vec![spec("s", "", "m"), spec("t", "m", "")]);
     world.apply("r", 1, acquire("t", "w")).unwrap();
     world.apply("r", 2, acquire("s", "w")).unwrap();
@@ -147,14 +147,14 @@ fn the_newest_answers_of_each_shard_are_kept_and_no_more() {
     world.apply("r", 99, renewal).unwrap();
     let oldest = world.apply("r", 2, acquire("s", "w"));
     assert_eq!(oldest, Err(Rejection::LeaseHeld { remaining_ms: LEASE }), "one more and the oldest is forgotten");
-    // The other shard's answers are its own.
+    // The other shard has its own limit.
     world.apply("r", 1, acquire("t", "w")).unwrap();
-    // Two of the run, one of t, 64 of s.
+    // The run has two entries, t has one, and s has 64.
     assert_eq!(world.state.totals().op_log_entries, 2 + 1 + OP_LOG_PER_SHARD as u64);
 }
 
 #[test]
-fn answers_of_splits_and_completions_outlive_any_number_of_others() {
+fn responses_to_splits_and_completions_are_never_evicted() {
     let mut world = World::one_shard();
     world.grant("s", "w");
     let split = world.apply("r", 1, residual("s", "w", 1, "x")).unwrap();
@@ -167,7 +167,7 @@ fn answers_of_splits_and_completions_outlive_any_number_of_others() {
 }
 
 #[test]
-fn grants_with_huge_cursors_are_kept_for_as_many_bytes_as_are_allowed() {
+fn grants_with_huge_cursors_are_kept_up_to_the_size_limit() {
     let mut world = World::one_shard();
     let token = 60_000;
     let kept = OP_LOG_BYTES_PER_SHARD / (token + 3);
@@ -179,13 +179,13 @@ fn grants_with_huge_cursors_are_kept_for_as_many_bytes_as_are_allowed() {
     }
     world.grant("s", "w");
     let held = Err(Rejection::LeaseHeld { remaining_ms: LEASE });
-    // The first grant had no cursor, so it weighs nothing; the second is the oldest that does.
+    // The first grant had no cursor, so its size is zero. The second is the oldest with a size.
     assert_eq!(world.apply("r", 2, acquire("s", "w")), held);
     assert_eq!(granted(world.apply("r", 3, acquire("s", "w")).unwrap()).cursor.unwrap().token, vec![2; token]);
 }
 
 #[test]
-fn a_deletion_is_replayed_and_does_not_hit_a_new_run_of_the_name() {
+fn a_deletion_is_replayed_and_spares_a_new_run_with_the_same_name() {
     let mut world = World::one_shard();
     world.ok("r", Op::CancelRun { reason: String::new() });
     assert_eq!(world.apply("r", 7, Op::DeleteRun), Ok(Answer::RunDeleted));
@@ -201,7 +201,7 @@ fn a_deletion_is_replayed_and_does_not_hit_a_new_run_of_the_name() {
     assert_eq!(world.apply("r", 10, Op::DeleteRun), Ok(Answer::RunDeleted));
 }
 
-/// A tenant that comes, has one shard leased to it, and deletes all. Gives the fence of the lease.
+/// Creates a run for a tenant, leases one shard, and deletes the run. Returns the lease's fence.
 fn visit(world: &mut World, tenant: &str) -> u64 {
     let mut apply = |op| {
         world.next_op += 1;
@@ -217,7 +217,7 @@ fn visit(world: &mut World, tenant: &str) -> u64 {
 }
 
 #[test]
-fn of_tenants_without_runs_the_newest_are_remembered_and_no_more() {
+fn only_the_newest_idle_tenants_are_remembered() {
     let mut world = World::empty(limits::Quotas::default(), gossip_core::mutants::Planted::NONE);
     // The deletion of a visit was its last operation.
     let again = |world: &mut World, tenant: &str, op_id: u128| {
@@ -240,7 +240,7 @@ fn of_tenants_without_runs_the_newest_are_remembered_and_no_more() {
     assert!(visit(&mut world, "first") > highest, "a zombie of the forgotten tenant must not match");
     world.state.check_invariants().unwrap();
 
-    // Whoever comes back is not forgotten before those who came after its first visit.
+    // A tenant that becomes active again moves to the end of the idle queue.
     visit(&mut world, "u000000");
     let deleted = world.next_op;
     for i in 0..IDLE_TENANTS - 1 {
@@ -251,7 +251,7 @@ fn of_tenants_without_runs_the_newest_are_remembered_and_no_more() {
 }
 
 #[test]
-fn the_newest_deletions_are_remembered_and_no_more() {
+fn only_the_newest_deletions_are_remembered() {
     let mut world = World::one_shard();
     let cycle = |world: &mut World, op_id: u128| {
         world.ok("x", Op::CreateRun { metadata: Vec::new() });

@@ -1,5 +1,5 @@
-//! What a request with several faults is refused with: the checks come in one order, and each case below mends the fault that the
-//! case before it was refused for.
+//! The order of checks for a request with several errors. Each case fixes the error that the previous case was rejected
+//! for.
 
 use gossip_core::coordination::*;
 
@@ -7,7 +7,7 @@ use crate::kit::*;
 
 const USED: u128 = 77;
 
-/// What a write is made with.
+/// Builds a write from a lease.
 #[derive(Clone, Copy)]
 struct With {
     shard: &'static str,
@@ -17,7 +17,7 @@ struct With {
 
 type Write = (&'static str, fn(With) -> Op, Option<Rejection>);
 
-/// Each operation under a lease, with an argument that its own checks refuse where it has such checks.
+/// Each operation under a lease, with an argument that its own checks reject, if it has any.
 fn writes() -> Vec<Write> {
     let point = |field: &str| Rejection::SplitPointInvalid {
         field: field.into(),
@@ -85,7 +85,7 @@ fn a_write_under_a_lease() {
 }
 
 #[test]
-fn a_write_without_any_lease_on_record() {
+fn a_write_without_a_recorded_lease() {
     for (name, op, _) in writes() {
         let mut world = World::one_shard();
         let never = With { shard: "s", worker: "w1", fence: 0 };
@@ -100,7 +100,7 @@ fn a_write_without_any_lease_on_record() {
 }
 
 #[test]
-fn the_shape_comes_before_everything() {
+fn validation_comes_first() {
     let mut world = world();
     let short = Op::Acquire { shard: shard_id("none"), worker: worker_id("w"), lease_ms: 1 };
     assert!(matches!(world.apply("gone", USED, short), Err(Rejection::InvalidArgument(_))));

@@ -1,4 +1,4 @@
-//! Reads: one tenant's own, page by page.
+//! Reads, which are paginated and limited to one tenant.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::{MAX_METADATA, MAX_PAGE, MAX_PAGE_BYTES};
@@ -15,7 +15,7 @@ fn names(world: &World, after: Option<&str>, status: Option<ShardStatus>, limit:
 }
 
 #[test]
-fn shards_come_in_order_of_names_page_by_page() {
+fn shards_are_paginated_by_name() {
     let ranges = [("d", "a", "b"), ("b", "b", "c"), ("a", "c", "d"), ("c", "d", "e")];
     let mut world = World::with_roots(ranges.map(|(name, start, end)| spec(name, start, end)).to_vec());
     assert_eq!(names(&world, None, None, 2), (vec!["a".into(), "b".into()], true));
@@ -34,7 +34,7 @@ fn shards_come_in_order_of_names_page_by_page() {
 }
 
 #[test]
-fn runs_come_in_order_of_names_and_are_the_tenants_own() {
+fn runs_are_sorted_by_name_and_limited_to_the_tenant() {
     let mut world = World::one_shard();
     for run in ["c", "a", "b"] {
         world.ok(run, Op::CreateRun { metadata: Vec::new() });
@@ -61,7 +61,7 @@ fn a_page_holds_one_to_a_thousand_rows() {
 }
 
 #[test]
-fn a_page_is_cut_by_its_bytes_and_no_row_is_left_out() {
+fn a_page_ends_at_its_size_limit_without_losing_rows() {
     let name = |i: u32| format!("s{i:03}");
     let key = |i: u32| format!("k{i:03}");
     let heavy = |i| ShardSpec { metadata: vec![7; MAX_METADATA], ..spec(&name(i), &key(i), &key(i + 1)) };
@@ -82,7 +82,7 @@ fn a_page_is_cut_by_its_bytes_and_no_row_is_left_out() {
 }
 
 #[test]
-fn what_is_not_there_is_not_found() {
+fn missing_runs_and_shards_are_not_found() {
     let world = World::one_shard();
     let shard = |run: &str, shard: &str| world.read(Query::Shard { run: run_id(run), shard: shard_id(shard) });
     assert_eq!(shard("r", "x"), Err(Rejection::ShardNotFound));
@@ -109,9 +109,9 @@ fn active_shards_and_live_leases_are_counted_as_of_the_last_entry() {
     world.ok("r", renew("b", "w", 1, LEASE));
     assert_eq!(loads(&world), (3, 2));
     world.now += 1;
-    assert_eq!(loads(&world), (3, 2), "time passes with entries alone");
+    assert_eq!(loads(&world), (3, 2), "only entries advance the clock");
     world.grant("d", "w");
-    assert_eq!(loads(&world), (3, 2), "that of a is over at its deadline, before any claim has noticed");
+    assert_eq!(loads(&world), (3, 2), "the lease on a expires at its deadline, even without a claim");
     assert_eq!(granted(world.ok("r", claim("v"))).shard, shard_id("a"));
     assert_eq!(loads(&world), (3, 3));
     world.state.restore(&world.state.snapshot()).unwrap();

@@ -1,4 +1,4 @@
-//! `apply` never panics, whatever stands in the log, and a refusal changes nothing.
+//! `apply` never panics, whatever the log contains, and a rejection changes nothing.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
@@ -10,7 +10,7 @@ use crate::kit::*;
 
 fn name<T: serde::de::DeserializeOwned + std::fmt::Debug>(known: &'static [&'static str]) -> impl Strategy<Value = T> {
     let text = prop_oneof![8 => prop::sample::select(known).prop_map(String::from), 1 => ".{0,5}", 1 => "[a~.]{0,300}"];
-    // As the log would bring it: past every parser.
+    // Deserialize it as the log does, which bypasses validation.
     text.prop_map(|text| postcard::from_bytes(&postcard::to_stdvec(&text).unwrap()).unwrap())
 }
 
@@ -88,7 +88,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     })
 }
 
-/// Something for random commands to hit: `s` and `t` leased by `w` under fence 1.
+/// A target for random commands: `s` and `t` leased by `w` under fence 1.
 fn ready(state: &mut State) {
     let roots = vec![spec("s", "", "d"), spec("t", "d", "")];
     let ops = [Op::CreateRun { metadata: Vec::new() }, register(roots, true), acquire("s", "w"), acquire("t", "w")];

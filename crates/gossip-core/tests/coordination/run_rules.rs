@@ -1,4 +1,4 @@
-//! The life of a run, its quotas, and what its end does to the workers.
+//! A run's lifecycle, its quotas, and how its end affects workers.
 
 use gossip_core::coordination::answer::ShardCounts;
 use gossip_core::coordination::limits::{MAX_ROOTS, Quotas};
@@ -78,7 +78,7 @@ fn nothing_succeeds_on_a_run_that_has_ended() {
 }
 
 #[test]
-fn an_ending_cancels_and_fences_whatever_is_unfinished() {
+fn ending_a_run_cancels_and_fences_unfinished_shards() {
     let mut world = World::with_roots(vec![
         spec("done", "a", "b"),
         spec("free", "b", "c"),
@@ -130,7 +130,7 @@ fn a_run_without_shards_can_be_completed() {
 }
 
 #[test]
-fn what_is_not_there_is_not_found() {
+fn missing_runs_and_shards_are_not_found() {
     let mut world = fresh();
     for op in [Op::StartRun, Op::DeleteRun, claim("w"), acquire("s", "w")] {
         assert_eq!(world.refused("r", op), Rejection::RunNotFound);
@@ -146,7 +146,7 @@ fn what_is_not_there_is_not_found() {
 }
 
 #[test]
-fn roots_are_registered_all_or_none() {
+fn roots_are_registered_atomically() {
     let mut world = fresh();
     world.ok("r", create());
     world.ok("r", register(vec![spec("m", "m", "p")], false));
@@ -196,7 +196,7 @@ fn a_run_takes_10_000_roots_and_no_more() {
 }
 
 #[test]
-fn quotas_are_the_tenants_own_and_freed_by_deletion() {
+fn quotas_are_per_tenant_and_freed_by_deletion() {
     let mut world = World::empty(Quotas { shards_per_tenant: 3, runs_per_tenant: 2 }, Planted::NONE);
     let shards = |actual| Rejection::LimitExceeded { field: "quota.shards_per_tenant".into(), max: 3, actual };
     world.ok("r", create());
@@ -220,7 +220,7 @@ fn quotas_are_the_tenants_own_and_freed_by_deletion() {
 }
 
 #[test]
-fn a_fence_never_comes_twice_for_one_name_even_after_deletion() {
+fn a_fence_is_never_reused_for_a_name_even_after_deletion() {
     let mut world = World::one_shard();
     for fence in 1..=5 {
         assert_eq!(world.grant("s", "w").fence, Fence(fence));
@@ -237,7 +237,7 @@ fn a_fence_never_comes_twice_for_one_name_even_after_deletion() {
     assert_eq!(world.shard("s~0").fence, Fence(6));
     assert_eq!(world.grant("s~0", "w").fence, Fence(7));
 
-    // Another tenant's fences tell nothing of this one's.
+    // Each tenant's fences are independent.
     world.tenant = "u";
     world.ok("r", create());
     world.ok("r", register(vec![spec("s", "b", "y")], true));
@@ -245,7 +245,7 @@ fn a_fence_never_comes_twice_for_one_name_even_after_deletion() {
 }
 
 #[test]
-fn the_state_follows_live_data() {
+fn deleting_runs_shrinks_the_state() {
     let mut world = fresh();
     let cycle = |world: &mut World| {
         world.ok("r", create());

@@ -1,4 +1,4 @@
-//! What is refused without a look at the state, and the field that the caller is told.
+//! Request validation, and the field that each error names.
 
 use gossip_core::coordination::limits::*;
 use gossip_core::coordination::*;
@@ -21,7 +21,7 @@ fn long_key(n: usize) -> Key {
     vec![b'k'; n].into()
 }
 
-/// A name that no parser let through, as a damaged or foreign log might hold it.
+/// An unvalidated name, as a damaged or foreign log might contain.
 fn forged<T: serde::de::DeserializeOwned>(text: &str) -> T {
     postcard::from_bytes(&postcard::to_stdvec(text).unwrap()).unwrap()
 }
@@ -35,7 +35,7 @@ fn fourth(bad: ShardSpec) -> Op {
 }
 
 #[test]
-fn every_bound_is_inclusive() {
+fn every_limit_is_inclusive() {
     let cursor = Cursor { key: long_key(MAX_KEY), token: vec![0; MAX_CURSOR_TOKEN] };
     let widest = Range::new(long_key(MAX_KEY - 1), long_key(MAX_KEY));
     let root = ShardSpec { shard: shard_id(&"r".repeat(128)), range: widest, metadata: vec![0; MAX_METADATA] };
@@ -57,7 +57,7 @@ fn every_bound_is_inclusive() {
 }
 
 #[test]
-fn one_past_a_bound_names_the_field() {
+fn exceeding_a_limit_names_the_field() {
     let at = |key: &str, token: usize| Cursor { key: self::key(key), token: vec![0; token] };
     let cases = [
         (Op::CreateRun { metadata: vec![0; MAX_METADATA + 1] }, "metadata 16385>16384"),
@@ -109,7 +109,7 @@ fn one_past_a_bound_names_the_field() {
 }
 
 #[test]
-fn names_that_no_parser_let_through_are_refused_by_apply() {
+fn apply_rejects_invalid_names() {
     let good = || Command { tenant: tenant_id("t"), run: run_id("r"), op_id: OpId(1), op: Op::StartRun };
     let bad_lease =
         |shard: &str, worker: &str| LeaseRef { shard: forged(shard), worker: forged(worker), fence: Fence(1) };

@@ -1,4 +1,4 @@
-//! A snapshot is the whole state, the same bytes on every node.
+//! A snapshot contains the whole state, and has the same bytes on every node.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
@@ -27,7 +27,7 @@ fn busy() -> World {
 }
 
 #[test]
-fn a_restored_state_goes_on_as_the_first() {
+fn a_restored_state_behaves_like_the_original() {
     let mut first = busy();
     let bytes = first.state.snapshot();
     let mut second = World::empty(Quotas { shards_per_tenant: 1, runs_per_tenant: 1 }, Planted::NONE);
@@ -58,7 +58,7 @@ fn a_restored_state_goes_on_as_the_first() {
     }
 }
 
-/// Ending a run leaves its records as they are. Only a restored state has the cancellation on record.
+/// Ending a run leaves its records as they are. Only a restored state stores the cancellation in them.
 #[test]
 fn a_cancelled_run_reads_the_same_and_leaves_the_same_fences_after_a_restore() {
     use ShardStatus::{Active, Cancelled, Done, Parked, Split};
@@ -89,9 +89,9 @@ fn a_cancelled_run_reads_the_same_and_leaves_the_same_fences_after_a_restore() {
 }
 
 #[test]
-fn what_a_level_adds_is_not_written_before_it_and_comes_back_after() {
+fn the_fields_of_level_1_are_written_only_from_that_level_on() {
     let mut world = busy();
-    assert_eq!(world.state.snapshot()[0], 2, "the format that the release before reads");
+    assert_eq!(world.state.snapshot()[0], 2, "the format of level 0");
     world.state.set_level(Level(1));
     world.now += LEASE;
     world.ok("r", acquire("a", "w"));
@@ -103,7 +103,7 @@ fn what_a_level_adds_is_not_written_before_it_and_comes_back_after() {
 }
 
 #[test]
-fn a_repetition_names_the_entry_in_which_it_took_place_also_after_a_restart() {
+fn a_retry_reports_the_original_entry_even_after_a_restart() {
     let mut world = World::one_shard();
     world.state.set_level(Level::NEWEST);
     let place = |world: &mut World, op_id: u128, op: Op| {
@@ -114,7 +114,7 @@ fn a_repetition_names_the_entry_in_which_it_took_place_also_after_a_restart() {
     assert_eq!(granted.0, granted.1);
     assert_eq!(place(&mut world, 50, acquire("s", "w")).1, granted.0);
     world.refused("r", acquire("s", "w"));
-    assert_eq!(world.state.effect(world.index), 0, "what is refused takes place nowhere");
+    assert_eq!(world.state.effect(world.index), 0, "a rejection has no effect index");
     place(&mut world, 51, Op::FailRun { reason: "x".into() });
     let deleted = place(&mut world, 52, Op::DeleteRun);
     let bytes = world.state.snapshot();
@@ -128,7 +128,7 @@ fn a_repetition_names_the_entry_in_which_it_took_place_also_after_a_restart() {
 }
 
 #[test]
-fn failed_claims_leave_no_trace_in_the_bytes() {
+fn failed_claims_do_not_change_the_snapshot() {
     // A claim moves expired leases within an index; a node that was restored in between must not differ.
     let with_two_expired = || {
         let mut world = busy();
@@ -148,7 +148,7 @@ fn failed_claims_leave_no_trace_in_the_bytes() {
 }
 
 #[test]
-fn bytes_that_are_no_snapshot_are_refused_and_change_nothing() {
+fn an_invalid_snapshot_is_rejected_and_changes_nothing() {
     let mut world = busy();
     let good = world.state.snapshot();
     let mut newer = good.clone();
@@ -165,7 +165,7 @@ fn bytes_that_are_no_snapshot_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn no_flipped_byte_makes_restore_panic_or_admit_a_state_that_breaks_the_rules() {
+fn no_flipped_byte_makes_restore_panic_or_accept_an_invalid_state() {
     let good = busy().state.snapshot();
     for at in 0..good.len() {
         for flip in [1, 0x80, 0xff] {
@@ -180,7 +180,7 @@ fn no_flipped_byte_makes_restore_panic_or_admit_a_state_that_breaks_the_rules() 
 }
 
 #[test]
-fn an_empty_state_is_a_snapshot_too() {
+fn an_empty_state_can_be_restored() {
     let mut world = World::one_shard();
     let empty = State::new(Quotas { shards_per_tenant: 5, runs_per_tenant: 6 }, Planted::NONE).snapshot();
     world.state.restore(&empty).unwrap();

@@ -1,4 +1,4 @@
-//! Splits lose no key and give none away twice.
+//! A split neither loses nor duplicates a key.
 
 use gossip_core::coordination::limits::{MAX_CHILDREN, Quotas};
 use gossip_core::coordination::*;
@@ -22,7 +22,7 @@ fn children(answer: Answer) -> Vec<(String, Range)> {
 }
 
 #[test]
-fn children_tile_the_parent_and_inherit() {
+fn children_cover_the_parent_and_inherit_from_it() {
     let mut world = World::one_shard();
     world.grant("s", "w");
     world.ok("r", checkpoint("s", "w", 1, "c"));
@@ -63,7 +63,7 @@ fn a_residual_split_keeps_the_left_part_and_the_lease() {
 }
 
 #[test]
-fn names_count_through_the_run_and_never_grow_with_depth() {
+fn children_are_numbered_per_run_regardless_of_depth() {
     let mut world = World::with_roots(vec![spec("a", "", "m"), spec("b", "m", "")]);
     world.grant("a", "w");
     world.ok("r", replace("a", "w", 1, &["g"]));
@@ -76,7 +76,7 @@ fn names_count_through_the_run_and_never_grow_with_depth() {
 }
 
 #[test]
-fn cuts_lie_inside_rise_and_stay_above_the_cursor() {
+fn cuts_must_be_ascending_inside_the_range_and_beyond_the_cursor() {
     let mut world = World::one_shard();
     world.grant("s", "w");
     world.ok("r", checkpoint("s", "w", 1, "c"));
@@ -96,7 +96,7 @@ fn cuts_lie_inside_rise_and_stay_above_the_cursor() {
     for (at, problem) in [("a", INSIDE), ("b", INSIDE), ("y", INSIDE), ("c", CURSOR), ("bz", CURSOR)] {
         assert_eq!(world.refused("r", residual("s", "w", 1, at)), point("at", problem), "{at}");
     }
-    // The very next key after the cursor will do.
+    // The first key after the cursor is valid.
     world.ok("r", residual("s", "w", 1, "c\0"));
     assert_eq!(world.shard("s").range, range("b", "c\0"));
 }

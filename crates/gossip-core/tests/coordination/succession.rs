@@ -1,4 +1,4 @@
-//! A state that takes the place of a lost one: what the lost cluster gave out counts for nothing.
+//! A restored cluster, in which the lost cluster's leases and fences are invalid.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::*;
@@ -21,10 +21,10 @@ fn no_lease_and_no_fence_of_the_lost_cluster_matches_again() {
     assert_eq!((world.state.totals().leases, world.shard("a").lease), (0, None));
     let past = Rejection::FenceMismatch { current: Fence(RISE) };
     assert_eq!(world.apply("r", 100, checkpoint("a", "w", 1, "d")), Err(past));
-    assert_eq!(world.shard("a").cursor, Some(cursor("c")), "what was done stays done");
+    assert_eq!(world.shard("a").cursor, Some(cursor("c")), "a Done shard stays Done");
     assert_eq!(world.shard("b").status, ShardStatus::Done);
 
-    // A retry still hears its first answer, which is worth nothing.
+    // A retry still gets its original response, but that lease is no longer valid.
     let answered = granted(world.apply("r", 7, acquire("a", "w")).unwrap());
     assert_eq!(answered.fence, Fence(1));
     let mut fences = Vec::new();
@@ -35,7 +35,7 @@ fn no_lease_and_no_fence_of_the_lost_cluster_matches_again() {
 }
 
 #[test]
-fn runs_and_tenants_that_came_after_the_backup_begin_beyond_what_they_had() {
+fn runs_and_tenants_created_after_the_backup_get_higher_fences() {
     let mut world = World::with_roots(vec![spec("a", "", "")]);
     world.state.take_over(RISE);
     for tenant in ["t", "new"] {

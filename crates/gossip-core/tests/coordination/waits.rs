@@ -1,4 +1,4 @@
-//! What a waiter waits for, and what wakes it.
+//! Which queue a request waits in, and what wakes it.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::*;
@@ -50,12 +50,12 @@ fn a_claim_waits_for_the_run_until_the_first_deadline() {
     world.ok("r", complete("b", "w1", 1));
     assert_eq!(blocked(&mut world, claim("w2")), Some((on_run(), Stamp(10_300 + LEASE))));
     world.ok("r", complete("a", "w1", 1));
-    // Nothing but an unpark or the run's end can change the answer now: it is not asked again before.
+    // Only an unpark or the run's end can change the result now, so there is no retry timer.
     assert_eq!(blocked(&mut world, claim("w2")), Some((on_run(), Stamp(u64::MAX))));
 }
 
 #[test]
-fn final_refusals_wait_for_nothing() {
+fn a_final_rejection_is_not_queued() {
     let mut world = World::one_shard();
     world.grant("s", "w1");
     for op in [checkpoint("s", "w1", 9, "m"), acquire("x", "w1"), renew("s", "w2", 1, LEASE), Op::CompleteRun] {
@@ -64,7 +64,7 @@ fn final_refusals_wait_for_nothing() {
 }
 
 #[test]
-fn whatever_frees_or_finishes_a_shard_wakes_those_who_wait_for_it() {
+fn freeing_or_finishing_a_shard_wakes_its_waiters() {
     let mut world = World::with_roots(["a", "b", "c", "d"].windows(2).map(|w| spec(w[0], w[0], w[1])).collect());
     let grant = |world: &mut World, shard: &str| world.grant(shard, "w").fence.0;
     let fence = grant(&mut world, "a");
@@ -87,7 +87,7 @@ fn whatever_frees_or_finishes_a_shard_wakes_those_who_wait_for_it() {
 }
 
 #[test]
-fn an_ending_wakes_the_waiters_of_its_run() {
+fn ending_a_run_wakes_its_waiters() {
     let mut world = World::with_roots(vec![spec("a", "", "m"), spec("b", "m", "")]);
     world.grant("a", "w");
     world.ok("r", complete("a", "w", 1));
@@ -96,7 +96,7 @@ fn an_ending_wakes_the_waiters_of_its_run() {
 }
 
 #[test]
-fn a_refusal_wakes_nobody() {
+fn a_rejection_wakes_no_waiter() {
     let mut world = World::one_shard();
     let op = release("s", "w", 0);
     let answer = world.call("r", op.clone());

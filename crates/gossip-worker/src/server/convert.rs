@@ -1,4 +1,4 @@
-//! Requests into the core's words, answers into the contract's.
+//! Converts between protobuf messages and the core's types.
 
 use gossip_core::consensus::{Consistency, Decided};
 use gossip_core::coordination::answer::{ChildShard, LeaseView, RunSummary, ShardCounts, TenantSummary};
@@ -13,17 +13,17 @@ use crate::driver::ReadAnswer;
 pub(super) fn consistency(number: i32) -> Result<Consistency, Invalid> {
     match v1::Consistency::try_from(number) {
         Ok(v1::Consistency::Unspecified | v1::Consistency::Linearizable) => Ok(Consistency::Linearizable),
-        // The wait comes before.
+        // The caller has already waited for the entry.
         Ok(v1::Consistency::Stale | v1::Consistency::AtLeast) => Ok(Consistency::Stale),
-        Err(_) => Err(Invalid::new("consistency", format!("{number} is none"))),
+        Err(_) => Err(Invalid::new("consistency", format!("unknown value {number}"))),
     }
 }
 
-pub(super) fn page_size(asked: u32) -> Result<usize, Invalid> {
-    match asked {
+pub(super) fn page_size(requested: u32) -> Result<usize, Invalid> {
+    match requested {
         0 => Ok(100),
-        asked if asked as usize <= MAX_PAGE => Ok(asked as usize),
-        asked => Err(Invalid::new("page_size", format!("must be at most {MAX_PAGE}, is {asked}"))),
+        requested if requested as usize <= MAX_PAGE => Ok(requested as usize),
+        requested => Err(Invalid::new("page_size", format!("must be at most {MAX_PAGE}, is {requested}"))),
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn cursor(cursor: v1::Cursor) -> Cursor {
     Cursor { key: cursor.key.into(), token: cursor.token }
 }
 
-/// An absent range is all keys.
+/// An absent range covers all keys.
 pub(super) fn range(range: Option<v1::Range>) -> Range {
     let v1::Range { start, end } = range.unwrap_or_default();
     Range::new(start, end)
@@ -54,7 +54,7 @@ pub(super) fn shard_status(number: i32) -> Result<Option<ShardStatus>, Invalid> 
         Ok(v1::ShardStatus::Done) => Some(ShardStatus::Done),
         Ok(v1::ShardStatus::Split) => Some(ShardStatus::Split),
         Ok(v1::ShardStatus::Cancelled) => Some(ShardStatus::Cancelled),
-        Err(_) => return Err(Invalid::new("status", format!("{number} is none"))),
+        Err(_) => return Err(Invalid::new("status", format!("unknown value {number}"))),
     })
 }
 

@@ -47,7 +47,7 @@ fn detail(rejection: &Rejection) -> ErrorDetail {
 }
 
 /// Distinguishes an unknown leader from another node being the leader.
-fn words(refusal: &Refusal, leader: Option<&Member>) -> String {
+fn describe(refusal: &Refusal, leader: Option<&Member>) -> String {
     match refusal {
         Refusal::NotLeader { .. } | Refusal::ReadUnconfirmed if leader.is_none() => {
             "no leader is known here: an election is in progress, or a majority of the nodes is not responding".into()
@@ -61,7 +61,7 @@ fn words(refusal: &Refusal, leader: Option<&Member>) -> String {
 }
 
 pub(super) fn refused(refusal: &Refusal, leader: Option<&Member>) -> Status {
-    let mut detail = ErrorDetail::new(refusal.reason(), words(refusal, leader)).definite(refusal.is_definite());
+    let mut detail = ErrorDetail::new(refusal.reason(), describe(refusal, leader)).definite(refusal.is_definite());
     if let Some(leader) = leader {
         detail = detail.with("leader", &leader.name).with("leader-address", &leader.address);
     }

@@ -1,4 +1,4 @@
-//! `PipelineService`: the calls of `ShardService`, many over one stream.
+//! `PipelineService`: many `ShardService` calls over one stream.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::{Shards, error, split_request};
 use crate::auth::AuthContext;
 
 /// The limit on a stream's calls whose responses are not sent yet. Further calls wait in the connection.
-const UNANSWERED: usize = 1_024;
+const MAX_IN_FLIGHT: usize = 1_024;
 
 #[tonic::async_trait]
 impl PipelineService for Shards {
@@ -36,10 +36,10 @@ impl PipelineService for Shards {
         let (out, answers) = unbounded_channel();
         // A separate task, so that responses count against the memory budget even if the client does not read them.
         tokio::spawn(async move {
-            let (shards, auth, out, places) = (&shards, &auth, &out, Arc::new(Semaphore::new(UNANSWERED)));
-            let calls = calls.then(|call| async { (call, Arc::clone(&places).acquire_owned().await) });
+            let (shards, auth, out, permits) = (&shards, &auth, &out, Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
+            let calls = calls.then(|call| async { (call, Arc::clone(&permits).acquire_owned().await) });
             let end = pin!(tokio::time::sleep(LIFETIME));
-            let served = calls.take_until(end).for_each_concurrent(None, |(call, place)| async move {
+            let served = calls.take_until(end).for_each_concurrent(None, |(call, permit)| async move {
                 let answer = match call {
                     Ok(PipelineRequest { id, call }) => {
                         let answer =
@@ -49,8 +49,8 @@ impl PipelineService for Shards {
                     Err(unreadable) => Err(unreadable),
                 };
                 let room = shards.0.core.answer(answer.as_ref().map_or(0, Message::encoded_len));
-                // The caller may have gone.
-                let _ = out.send((answer, room, place));
+                // The client may have disconnected.
+                let _ = out.send((answer, room, permit));
             });
             tokio::select! {
                 () = served => {}

@@ -11,7 +11,7 @@ use super::{Gate, Target, read_response, split_request, surprise, surprised_view
 
 type Reply<T> = Result<Response<T>, Status>;
 
-/// The service of shards.
+/// Implements `ShardService`.
 #[derive(Clone, Debug)]
 pub struct Shards(pub Gate);
 

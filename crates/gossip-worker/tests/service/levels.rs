@@ -1,4 +1,5 @@
-//! The cluster's level: it rises by itself, an operator may hold it back, and a build that does not know it takes no part.
+//! The cluster's level: it rises automatically, an operator can hold it back, and a build that does not support it is
+//! rejected.
 
 use std::fs;
 use std::time::Duration;
@@ -18,7 +19,7 @@ async fn level(cluster: &Cluster, node: usize) -> Option<u32> {
     cluster.at(node).status().await.ok().map(|status| status.level)
 }
 
-/// What stands on a data folder before anything else is read.
+/// The format line of a node's identity file.
 fn format(cluster: &Cluster, node: &str) -> String {
     let identity = fs::read_to_string(cluster.folder.path().join(node).join("identity")).unwrap();
     identity.lines().find(|line| line.contains("\"format\"")).unwrap().trim().to_owned()
@@ -40,11 +41,11 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
     for index in 0..3 {
         until("the new level", async || level(&cluster, index).await == Some(2)).await;
         let name = &cluster.nodes[index].name;
-        until("its mark on the folder", async || format(&cluster, name) == "\"format\": 4,").await;
+        until("the level in the data folder", async || format(&cluster, name) == "\"format\": 4,").await;
     }
     let leader = cluster.at(cluster.leader().await).status().await.unwrap();
     assert_eq!(leader.levels.into_iter().collect::<Vec<_>>().len(), 3);
-    // It never falls, whoever asks for it.
+    // The level never decreases, even with `--hold-level`.
     cluster.nodes.iter_mut().for_each(Node::kill);
     for index in 0..3 {
         let (name, address) = (cluster.nodes[index].name.clone(), cluster.nodes[index].address.clone());
@@ -57,7 +58,7 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
 }
 
 #[tokio::test]
-async fn a_build_that_does_not_know_the_level_is_told_so() {
+async fn a_build_that_does_not_support_the_level_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
     until("the new level", async || level(&cluster, 0).await == Some(2)).await;
     let (node, cluster_id) =
@@ -73,7 +74,7 @@ async fn a_build_that_does_not_know_the_level_is_told_so() {
     };
     let mut peer = PeerServiceClient::connect(node.clone()).await.unwrap();
     let mut greet = async |level| peer.greet(v1::GreetRequest { hello: Some(hello(level)), look: true }).await;
-    // A build that names no level stops at this reason, in these words.
+    // A build without levels exits on this reason, and prints the message.
     let refused = ErrorDetail::from_status(&greet(0).await.unwrap_err());
     assert_eq!(refused.reason, "NODE_REPLACED");
     assert!(
@@ -92,7 +93,7 @@ async fn a_build_that_does_not_know_the_level_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_folder_of_a_level_that_nobody_here_knows_is_left_alone() {
+async fn a_data_folder_of_an_unsupported_level_is_left_unchanged() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.nodes[0].kill();
     let path = cluster.folder.path().join("n1/identity");

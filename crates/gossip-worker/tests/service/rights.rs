@@ -1,4 +1,4 @@
-//! Every call in every role, beside the table in `docs/security.md`.
+//! Checks every RPC in every role against the table in `docs/security.md`.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,7 @@ use tonic::{Request, Status};
 use crate::certs::Certs;
 use crate::kit::{Cluster, until};
 
-/// Messages as they are.
+/// A codec that passes bytes through.
 #[derive(Clone, Copy, Default)]
 struct Raw;
 
@@ -59,7 +59,7 @@ impl Decoder for Raw {
     }
 }
 
-/// All calls of the contract: method and path.
+/// The method name and path of every RPC.
 fn calls() -> Vec<(String, String)> {
     let files = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap().file;
     let services = files.iter().flat_map(|file| file.service.iter().map(move |service| (file.package(), service)));
@@ -72,7 +72,7 @@ fn calls() -> Vec<(String, String)> {
     calls
 }
 
-/// What the page says of each method: a cell for nodes, readers, workers and operators.
+/// The documented permissions of each method, for nodes, readers, workers and operators.
 fn table() -> BTreeMap<String, Vec<String>> {
     let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/security.md");
     let page = std::fs::read_to_string(page).unwrap();
@@ -81,7 +81,7 @@ fn table() -> BTreeMap<String, Vec<String>> {
     for row in rows.take_while(|line| line.starts_with('|')) {
         let cells: Vec<String> = row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect();
         for method in cells[0].split('`').skip(1).step_by(2) {
-            assert!(table.insert(method.to_owned(), cells[1..].to_vec()).is_none(), "{method} stands there twice");
+            assert!(table.insert(method.to_owned(), cells[1..].to_vec()).is_none(), "{method} is listed twice");
         }
     }
     table
@@ -96,7 +96,7 @@ fn may(row: &[String], role: &str) -> bool {
         "in T" | "as N" => matches!(of, "n1" | "*"),
         "if T is `*`" => of == "*",
         "-" => false,
-        other => panic!("{other:?} means nothing to this test"),
+        other => panic!("unknown table cell {other:?}"),
     }
 }
 
@@ -114,9 +114,9 @@ async fn channel(cluster: &Cluster, certs: &Certs, role: &str) -> Channel {
     Dialer::new(credentials).connect(&endpoint).await.unwrap()
 }
 
-/// Makes the call and answers with the reason of its refusal, if it is one for want of a right.
+/// Makes the call, and returns the error reason if it was denied.
 async fn refusal(channel: &Channel, path: &str) -> Option<String> {
-    // Field 1 of every request is text: the tenant, or else a node. Where it is no text the rest of the call comes to nothing.
+    // Field 1 of most requests is a string: the tenant or the node. Other requests fail to decode, which is harmless.
     let mut request = b"\x0a\x02n1".to_vec();
     let is_pipeline = path.ends_with("/Pipeline");
     if is_pipeline {
@@ -135,7 +135,7 @@ async fn refusal(channel: &Channel, path: &str) -> Option<String> {
         Ok(answer) => answer.into_inner().message().await.err()?,
         Err(status) => status,
     };
-    // What has no right for anybody is not there.
+    // An RPC that no role may call is reported as unimplemented.
     let reason = if status.code() == tonic::Code::Unimplemented {
         "UNIMPLEMENTED".into()
     } else {
@@ -144,7 +144,7 @@ async fn refusal(channel: &Channel, path: &str) -> Option<String> {
     matches!(&reason[..], "UNAUTHENTICATED" | "FORBIDDEN" | "UNIMPLEMENTED").then_some(reason)
 }
 
-/// Where a node and the page differ.
+/// The differences between a node's behaviour and the documentation.
 async fn differences(flags: &[&str]) -> Vec<String> {
     const ROLES: [&str; 11] = [
         "node/n1",
@@ -182,7 +182,7 @@ async fn differences(flags: &[&str]) -> Vec<String> {
                 false => Some("UNAUTHENTICATED"),
             };
             if refused.as_deref() != expected {
-                found.push(format!("{role} {method}: {refused:?}, the page says {expected:?}"));
+                found.push(format!("{role} {method}: {refused:?}, but the documentation says {expected:?}"));
             }
         }
     }
@@ -190,12 +190,12 @@ async fn differences(flags: &[&str]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn every_role_may_do_what_the_page_says_and_no_more() {
+async fn every_role_has_exactly_its_documented_permissions() {
     assert_eq!(differences(&[]).await, Vec::<String>::new());
 }
 
 #[test]
-fn the_page_says_which_calls_are_audited() {
+fn the_audited_calls_match_the_documentation() {
     let table = table();
     for (method, path) in calls() {
         assert_eq!(gossip_worker::auth::rule(&path).unwrap().audited, table[&method][4] == "yes", "{method}");

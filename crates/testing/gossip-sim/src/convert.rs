@@ -4,7 +4,7 @@ use gossip_check::service::{self, Ask, Grant, Held, Part, Request, Root, RunView
 use gossip_core::coordination::answer::{ChildShard, LeaseView};
 use gossip_core::coordination::{Answer, Command, Cursor, Op, Range, ShardSpec, ShardView};
 
-/// A reason of the error table as histories spell it.
+/// Converts an error reason to its spelling in histories.
 pub fn in_history(reason: &str) -> String {
     reason.to_ascii_lowercase().replace('_', "-")
 }
@@ -29,7 +29,7 @@ fn part(child: &ChildShard) -> Part {
     Part { shard: child.shard.as_str().into(), range: range(&child.range) }
 }
 
-/// A command.
+/// Converts a command.
 pub fn request(command: &Command) -> Request {
     let ask = match &command.op {
         Op::CreateRun { metadata } => Ask::CreateRun { metadata: metadata[..].into() },
@@ -68,7 +68,7 @@ fn write(command: &Command, write: Write) -> Ask {
     Ask::Write(Held { shard: shard.into(), worker: worker.into(), fence }, write)
 }
 
-/// An answer.
+/// Converts a response.
 pub fn answer(answer: &Answer) -> service::Answer {
     match answer {
         Answer::Run(run) => {
@@ -97,7 +97,7 @@ pub fn answer(answer: &Answer) -> service::Answer {
     }
 }
 
-/// A shard's record.
+/// Converts a shard's record.
 pub fn shard(view: &ShardView) -> Shard {
     let lease = |lease: &LeaseView| service::Lease {
         worker: lease.worker.as_str().into(),

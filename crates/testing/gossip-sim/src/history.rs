@@ -1,4 +1,4 @@
-//! The history as the workers see it, in the vocabulary that every judge reads.
+//! Records the workers' calls in the history format that the checker reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::convert::{answer, in_history, request, shard};
 use crate::invariants::Effect;
 use crate::time::Nanos;
 
-/// Takes in operations and faults.
+/// Collects operations and faults.
 #[derive(Debug, Default)]
 pub struct Recorder {
     lines: Vec<Line>,
@@ -25,7 +25,7 @@ fn number(n: u64) -> Value {
     Value::Int(i64::try_from(n).unwrap_or(i64::MAX))
 }
 
-/// Where in the log a call was answered.
+/// The log position of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
     /// The newest entry that the read saw.
@@ -93,7 +93,7 @@ impl Recorder {
         }
     }
 
-    /// The places of invocations that were not answered.
+    /// The positions of the invocations with an unknown outcome.
     fn open(&self) -> BTreeSet<usize> {
         let (mut pending, mut open) = (BTreeMap::new(), BTreeSet::new());
         for (at, line) in self.lines.iter().enumerate().filter(|(_, line)| line.process != Process::Nemesis) {
@@ -107,7 +107,7 @@ impl Recorder {
         open
     }
 
-    /// A fault strikes or ends.
+    /// Records the start or end of a fault.
     pub fn nemesis(&mut self, now: Nanos, f: &str, value: Value) {
         self.lines.push(Line::new(Process::Nemesis, OpType::Info, f, value, time(now)));
     }
@@ -143,7 +143,7 @@ pub fn invocation(command: &Command) -> Value {
     request(command).to_value()
 }
 
-/// The invocation with what came back. `believed`: until when, in real time, its holder believes in the lease.
+/// The `:value` of a completion. `believed` is the real time until which the holder considers its lease valid.
 pub fn completion(sent: Value, success: &Answer, believed: Nanos) -> Value {
     let value = answer(success).to_value(sent);
     let leased = matches!(success, Answer::Granted(_) | Answer::Renewed { .. });
@@ -155,7 +155,7 @@ pub fn record(view: &ShardView) -> Value {
     service::record(view.shard.as_str(), &shard(view))
 }
 
-/// The answer to a read of a shard, beside what its invocation said.
+/// The `:value` of a completed read of a shard.
 pub fn shard_read(sent: &Value, view: &ShardView, applied: u64) -> Value {
     let read = record(view).with("run", sent.get("run").cloned()).with("applied", number(applied));
     if sent.get("stale").is_some() { read.with("stale", true) } else { read }
@@ -166,12 +166,12 @@ pub fn run_read(run: &RunId, node: &str) -> Value {
     Value::map([("run", run.as_str()), ("node", node)]).with("final?", true)
 }
 
-/// Where a read of a run was answered: its status at one entry, its shards at another.
+/// The log positions of a run's read: one for its status, and one for its shards.
 pub fn run_log(status: u64, shards: u64) -> Value {
     Value::map([("index", number(shards)), ("status-index", number(status))])
 }
 
-/// The answer to a read of a run.
+/// The `:value` of a completed read of a run.
 pub fn run_seen(sent: Value, status: RunStatus, shards: &[ShardView], applied: u64) -> Value {
     sent.with("status", Value::keyword(status.name()))
         .with("shards", shards.iter().map(record).collect::<Vec<Value>>())
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_stands_unless_its_deletion_may_have_happened() {
+    fn a_run_exists_unless_it_may_have_been_deleted() {
         let run = |name: &str| Value::map([("run", name)]);
         let mut history = Recorder::default();
         for name in ["r0", "r1", "r2", "r3"] {

@@ -11,7 +11,7 @@ use crate::history::{Call, Name, Op, Process, Value, name};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Healing<'a> {
-    /// The faults of all nodes but these are over.
+    /// The faults have ended on all nodes except these.
     Over { unmended: BTreeSet<Name<'a>> },
     /// Too many nodes may still have faults.
     Open,
@@ -48,7 +48,7 @@ impl<'a> Healing<'a> {
     }
 }
 
-/// Whether a heal failed for a reason of the harness.
+/// Whether a heal failed because of the harness.
 pub(crate) fn has_failed(heal: &Op) -> bool {
     heal.has_failed() && heal.reason().as_deref() != Some("not-serving")
 }

@@ -1,4 +1,4 @@
-//! What kinds of calls there are.
+//! Classifies calls.
 
 use crate::history::{Call, Value};
 

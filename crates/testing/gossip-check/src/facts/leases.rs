@@ -5,36 +5,36 @@ use std::collections::HashMap;
 use super::kinds::{is_grant, is_lease_end, is_lease_write};
 use crate::history::{Call, Name, name};
 
-/// One grant, with what became of it. Times are on the lease clock, in milliseconds, unless said otherwise.
+/// A grant with its renewals and its end. Unless noted, times are milliseconds on the lease clock.
 #[derive(Debug, Clone)]
 pub(crate) struct Lease<'a> {
     pub(crate) fence: i64,
     pub(crate) worker: Name<'a>,
-    /// The first answer to the grant; a place in the history.
+    /// The position of the grant's first response in the history.
     pub(crate) end: usize,
     pub(crate) granted: Option<i64>,
     /// As granted.
     pub(crate) first_deadline: Option<i64>,
-    /// The latest that is known: as granted, or as moved by answered renewals.
+    /// The latest known deadline, from the grant or a successful renewal.
     pub(crate) known_deadline: i64,
-    /// Answered renewals.
+    /// Successful renewals.
     pub(crate) renewals: Vec<Call<'a>>,
-    /// All answers to the grant, replays included.
+    /// All responses to the grant, including replays.
     pub(crate) answers: Vec<Call<'a>>,
     /// The position in the history where its holder first tried to give it up.
     pub(crate) ended_from: Option<usize>,
-    /// When that was, in nanoseconds of the recorder.
+    /// The time of that attempt, in nanoseconds on the recorder's clock.
     pub(crate) ended_at: Option<i64>,
 }
 
 impl<'a> Lease<'a> {
-    /// Whether it may have been given up by the time that another lease was answered.
+    /// Whether it may have been released before another lease's grant returned.
     pub(crate) fn given_up_before(&self, other: &Lease<'_>) -> bool {
         self.ended_from.is_some_and(|from| from < other.end)
     }
 
-    /// When its holder believed in it: stretches of real time in nanoseconds, each with the call whose answer began it. A
-    /// renewal extends a belief; it does not fill a gap in it.
+    /// The intervals of real time, in nanoseconds, in which the holder considered the lease valid. Each comes with the
+    /// call whose response began it. A renewal extends an interval, but does not fill a gap before it.
     pub(crate) fn beliefs(&self) -> impl Iterator<Item = (i64, i64, &Call<'a>)> {
         self.answers.iter().chain(&self.renewals).filter_map(|call| {
             let (from, until) = (call.end_time()?, call.output_int("believed-until")?);
@@ -44,7 +44,7 @@ impl<'a> Lease<'a> {
     }
 }
 
-/// The distinct grants of one shard, in order of first invocation. Answers belong to one grant if op id and fence are
+/// The distinct grants of one shard, in order of first invocation. Responses belong to one grant if op id and fence are
 /// equal. The op id alone is not enough: once evicted from the op log, it can be granted again with a new fence.
 pub(crate) fn granted<'a>(calls: &[Call<'a>], places: &[usize]) -> Vec<Lease<'a>> {
     let own = || places.iter().map(|&i| calls[i]);

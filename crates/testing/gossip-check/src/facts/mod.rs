@@ -17,13 +17,13 @@ pub(crate) use kinds::*;
 use leases::Lease;
 pub(crate) use runs::{Runs, made, records};
 
-/// Everything that the judges look at.
+/// The input of all checks.
 #[derive(Debug)]
 pub(crate) struct Facts<'a> {
     pub(crate) ops: &'a [Op],
     /// In order of invocation.
     pub(crate) calls: Vec<Call<'a>>,
-    /// Calls of each shard, as places in `calls`, in order of invocation.
+    /// The calls of each shard, as indexes into `calls`, in order of invocation.
     pub(crate) by_shard: BTreeMap<Name<'a>, Vec<usize>>,
     pub(crate) leases: BTreeMap<Name<'a>, Vec<Lease<'a>>>,
     /// Why the calls about some runs are not among `calls`: one sentence for each.
@@ -32,7 +32,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) runs: Runs<'a>,
     /// For each run, the position of the first deletion that may have taken effect.
     deleted_from: HashMap<Name<'a>, usize>,
-    /// How the end of all faults went.
+    /// The result of the final heal.
     pub(crate) healing: Healing<'a>,
     /// Whether monotonic clocks kept within the drift margin.
     pub(crate) rates_are_sane: bool,
@@ -69,7 +69,7 @@ impl<'a> Facts<'a> {
         places.iter().map(|&i| &self.calls[i])
     }
 
-    /// The run that a call is about; empty where that is not known.
+    /// The call's run, or an empty name if it is unknown.
     pub(crate) fn run_of(&self, call: &Call<'a>) -> Name<'a> {
         self.runs.of_call(call)
     }
@@ -79,7 +79,7 @@ impl<'a> Facts<'a> {
         self.calls.iter().filter(move |call| call.f() == f && call.ok() && is_final(call) && is_fresh(call))
     }
 
-    /// Shards that are surely there, each with the first answer that made it or was about it.
+    /// The shards that certainly exist, each with the first successful call that created or mentioned it.
     pub(crate) fn known_shards(&self) -> BTreeMap<Name<'a>, &Call<'a>> {
         let mut known = BTreeMap::new();
         for call in self.calls.iter().filter(|call| call.ok() && is_of_service(call.f())) {
@@ -93,12 +93,12 @@ impl<'a> Facts<'a> {
         known
     }
 
-    /// Whether a run may have been deleted before a place. The empty name stands for any run.
+    /// Whether a run may have been deleted before a position in the history. The empty name stands for any run.
     pub(crate) fn may_be_deleted(&self, run: &str, place: usize) -> bool {
         self.deleted_from.get(run).is_some_and(|at| *at < place)
     }
 
-    /// A violation at these positions in the history. The last one is the culprit.
+    /// A violation at these positions in the history. The report blames the last one.
     pub(crate) fn violation(&self, message: String, places: impl IntoIterator<Item = usize>) -> Violation {
         let mut places: Vec<usize> = places.into_iter().filter(|&p| p != OPEN_END).collect();
         places.sort_unstable();

@@ -9,7 +9,7 @@ use super::kinds::{is_fresh, is_of_service, is_run_maker};
 use super::runs::{Runs, made};
 use crate::history::{Call, Name};
 
-/// Takes these calls out. Gives one sentence for each run.
+/// Removes the calls about ambiguous runs. Returns an explanation for each run.
 pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) -> Vec<String> {
     let mut unclear: BTreeMap<Name<'a>, String> = BTreeMap::new();
     let mut by_run: BTreeMap<Name<'a>, Vec<&Call<'a>>> = BTreeMap::new();
@@ -41,7 +41,7 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
     unclear.into_values().collect()
 }
 
-/// Whether one of a run's calls may be from before a deletion, and an answer from after the run was made once more.
+/// Whether a run may have calls from both before a deletion and after its re-creation.
 fn may_be_recreated(calls: &[&Call<'_>]) -> bool {
     let others = || calls.iter().filter(|call| call.f() != "delete-run");
     let answers = || others().filter(|call| call.ok() && is_fresh(call));

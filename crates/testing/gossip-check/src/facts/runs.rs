@@ -28,12 +28,13 @@ pub(crate) fn records<'a>(call: &Call<'a>) -> impl Iterator<Item = (Name<'a>, &'
     named(listed.unwrap_or_default()).chain(answer("read-shard").and_then(|record| Some((call.shard()?, record))))
 }
 
-/// The run of each shard. Where none is known its name is empty.
+/// The run of each shard. An unknown run has an empty name.
 #[derive(Debug, Default)]
 pub(crate) struct Runs<'a>(HashMap<Name<'a>, Name<'a>>);
 
 impl<'a> Runs<'a> {
-    /// A shard is in the run of its registration or of its parent; otherwise in the one that an answer about it names.
+    /// A shard belongs to the run of its registration or of its parent. Failing that, it belongs to the run that a
+    /// response names.
     pub(super) fn new(calls: &[Call<'a>]) -> Self {
         let mut runs = Self::default();
         let makers: Vec<&Call<'a>> =

@@ -1,11 +1,11 @@
-//! Calls: an invocation together with how it ended. Judges look at these and not at ops.
+//! Pairs each invocation with its completion. The checks work on these calls.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
 use super::{HistoryError, Op, OpType, Process, Value};
 
-/// The end of a call that is open: it may take effect at any later time.
+/// The end of a call with an unknown outcome, which may take effect at any later time.
 pub const OPEN_END: usize = usize::MAX;
 
 /// The name of a shard, run, node, worker or op id.
@@ -17,9 +17,9 @@ pub struct Call<'a> {
     pub invoke: &'a Op,
     /// Absent when the history ends before the call does.
     pub completion: Option<&'a Op>,
-    /// Place of the invocation in the slice of ops.
+    /// The position of the invocation in the history.
     pub at: usize,
-    /// Place of the completion, whatever its type.
+    /// The position of the completion, whatever its type.
     pub completed_at: Option<usize>,
 }
 
@@ -32,37 +32,37 @@ impl<'a> Call<'a> {
         self.completion.is_some_and(|c| c.typ == OpType::Ok)
     }
 
-    /// It definitely had no effect.
+    /// Whether it definitely had no effect.
     pub fn failed(&self) -> bool {
         self.completion.is_some_and(|c| c.typ == OpType::Fail)
     }
 
-    /// It may have had, or may still have, an effect.
+    /// Whether its outcome is unknown: it may have taken effect, or still may.
     pub fn open(&self) -> bool {
         !self.ok() && !self.failed()
     }
 
-    /// Place after which it has no effect any more.
+    /// The position after which it can no longer take effect.
     pub fn end(&self) -> usize {
         self.completed_at.filter(|_| !self.open()).unwrap_or(OPEN_END)
     }
 
-    /// Nanoseconds.
+    /// The time of the invocation, in nanoseconds.
     pub fn time(&self) -> i64 {
         self.invoke.time
     }
 
-    /// Nanoseconds; none when it never came back.
+    /// The time of the completion, in nanoseconds, if there is one.
     pub fn end_time(&self) -> Option<i64> {
         self.completion.map(|c| c.time)
     }
 
-    /// What the invocation says at a keyword; `nil` is none.
+    /// A field of the invocation. `nil` counts as absent.
     pub fn input(&self, key: &str) -> Option<&'a Value> {
         self.invoke.value.some(key)
     }
 
-    /// What the answer says at a keyword, or the invocation where the answer does not; `nil` is none.
+    /// A field of the response, or else of the invocation. `nil` counts as absent.
     pub fn output(&self, key: &str) -> Option<&'a Value> {
         self.answer(key).filter(|v| !v.is_nil())
     }
@@ -81,7 +81,7 @@ impl<'a> Call<'a> {
         self.output(key).and_then(Value::as_i64)
     }
 
-    /// The shard that it touched, as far as that is known.
+    /// The shard that it affected, if known.
     pub fn shard(&self) -> Option<Name<'a>> {
         self.output("shard").map(name)
     }
@@ -95,7 +95,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// A value as the name of something: the text of strings, keywords and symbols, other values as they print.
+/// A value as a name: the text of a string, keyword or symbol, or the printed form of any other value.
 pub fn name(value: &Value) -> Name<'_> {
     value.name().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed)
 }

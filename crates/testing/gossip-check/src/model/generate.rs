@@ -1,7 +1,7 @@
-//! Random histories that are linearizable by construction, to measure the search with.
+//! Generates random histories that are linearizable by construction, to test and benchmark the search.
 //!
-//! Clients take turns at random. Each operation is invoked, later takes effect on the one true state, and later still is
-//! answered, so that operations of different clients overlap. Some answers are lost, before or after the effect.
+//! Clients run in random order. Each operation is invoked, takes effect on a shared state later, and completes later
+//! still, so operations overlap. Some responses are lost, before or after the effect.
 
 use super::{RegisterInput, RegisterOutput};
 use crate::history::{Op, OpType, Process, Value, number};
@@ -15,15 +15,15 @@ use crate::wgl::Entry;
 pub struct Shape {
     pub seed: u64,
     pub shards: usize,
-    /// Clients of each shard, all with one call at a time.
+    /// The number of clients for each shard. Each makes one call at a time.
     pub clients: usize,
-    /// Calls of all shards together.
+    /// The total number of calls.
     pub operations: usize,
-    /// Calls in a thousand whose answer is lost.
+    /// The share of calls whose response is lost, per thousand.
     pub lost: u64,
 }
 
-/// Steele's SplitMix64: good enough to draw a load from, and the same everywhere.
+/// The SplitMix64 generator, which gives the same numbers on every platform.
 #[derive(Debug, Clone)]
 struct Dice(u64);
 
@@ -36,7 +36,7 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// Below `n`, which is not zero.
+    /// A number below `n`, which must not be zero.
     fn below(&mut self, n: u64) -> u64 {
         self.next() % n
     }
@@ -107,7 +107,7 @@ fn apply_to_register(state: &mut Option<i64>, input: RegisterInput) -> RegisterO
     }
 }
 
-/// A service that does what the model says, for the one run `r`.
+/// A service backed by the model, with the single run `r`.
 #[derive(Debug, Default)]
 pub struct ModelService {
     pub service: Service,
@@ -116,7 +116,7 @@ pub struct ModelService {
 }
 
 impl ModelService {
-    /// Decides an invocation at its own time. Gives its completion, with its place in the log, and the answer to a mutation.
+    /// Executes an invocation. Returns its completion with the log position, and the response if it is a mutation.
     pub fn complete(&mut self, mut op: Op) -> (Op, Option<Answer>) {
         op.typ = OpType::Ok;
         let Ok(Some(request)) = Request::read(&op.f, &op.value) else { return (self.read(op), None) };
@@ -127,7 +127,7 @@ impl ModelService {
         let (answer, effect) = match self.service.due(&logged) {
             Due::Refused(why) => (Err(why[0]), 0),
             Due::Repeated(answer, first) => (Ok(answer), first),
-            Due::New => (Ok(self.service.carry_out(&logged)), index),
+            Due::New => (Ok(self.service.execute(&logged)), index),
         };
         let places = [("index", index), ("effect", effect), ("clock", now)];
         op.ext.set("log", Value::map(places.map(|(key, place)| (key, place as i64))));
@@ -151,7 +151,7 @@ impl ModelService {
     }
 }
 
-/// Milliseconds of the lease clock.
+/// In milliseconds on the lease clock.
 const LEASE_MS: u64 = 100;
 
 /// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not sent again.
@@ -182,7 +182,7 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
             }
             Phase::Invoked { call, .. } if dice.below(1000) < shape.lost => {
                 let op = Op { time, typ: OpType::Info, ..ops[call].clone() };
-                // Half of them take effect all the same.
+                // Half of the lost calls still take effect.
                 if dice.below(2) == 0 {
                     service.complete(op.clone());
                 }
@@ -207,7 +207,7 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
 
 #[derive(Debug)]
 struct Client {
-    /// Changes when an answer is lost.
+    /// Changes when a response is lost.
     process: i64,
     shard: usize,
     phase: Phase<(), Op>,
@@ -215,7 +215,7 @@ struct Client {
 }
 
 impl Client {
-    /// Its next call, which stands at this place of the history.
+    /// Its next call, at this position in the history.
     fn draw(&self, dice: &mut Dice, at: usize) -> (&'static str, Value) {
         let shard = shard_name(self.shard);
         let ask = match (self.held.clone(), dice.below(20)) {

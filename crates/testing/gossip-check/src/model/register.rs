@@ -2,7 +2,7 @@
 
 use crate::wgl::Model;
 
-/// Holds a number, or nothing at first.
+/// A register that holds a number. It starts empty.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Register {
     pub init: Option<i64>,
@@ -12,7 +12,7 @@ pub struct Register {
 pub enum RegisterInput {
     Read,
     Write(i64),
-    /// Puts the second in place of the first.
+    /// Replaces the first value with the second.
     Cas(i64, i64),
 }
 
@@ -20,7 +20,7 @@ pub enum RegisterInput {
 pub enum RegisterOutput {
     Read(Option<i64>),
     Written,
-    /// Whether the register held what was expected.
+    /// Whether the register held the expected value.
     Swapped(bool),
 }
 

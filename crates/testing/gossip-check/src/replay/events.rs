@@ -6,17 +6,17 @@ use super::Found;
 use crate::history::{Call, Name, Op, Value};
 use crate::service::Wrong;
 
-/// Something that was decided at an entry of the log.
+/// A response or effect at a log index.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Event<'a> {
     pub(super) index: u64,
     pub(super) kind: Kind,
-    /// Place in the calls.
+    /// The index into the calls.
     pub(super) call: usize,
-    /// It was decided between these, in nanoseconds of the recorder.
+    /// The interval in which it happened, in nanoseconds on the recorder's clock.
     pub(super) from: i64,
     pub(super) to: i64,
-    /// The lease clock there, where it is known.
+    /// The lease clock at that entry, if known.
     pub(super) clock: Option<u64>,
     /// For an unanswered call, the log entry that the recorder found.
     pub(super) unheard: Option<&'a Value>,
@@ -25,9 +25,10 @@ pub(super) struct Event<'a> {
 /// Reads come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// The mutation took place here, although this answer was lost: a later one says so.
+    /// The mutation took effect here. The response was lost, but a retry reported this entry.
     Effect,
-    /// An answer. The mutation took place at the entry that it names: 0 if the service does not know any more.
+    /// A successful response, with the entry in which the mutation took effect. That is 0 if the service has forgotten
+    /// it.
     Answered(u64),
     Refused,
     Shard,
@@ -59,7 +60,7 @@ pub(super) fn is_read(f: &str) -> bool {
     matches!(f, "read-run" | "read-shard")
 }
 
-/// A replay needs the log index of every answer and the creation of every run.
+/// A replay needs the log index of every response and the creation of every run.
 pub(super) fn is_complete(calls: &[Call<'_>]) -> bool {
     let runs = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<Name<'_>> {
         calls
@@ -74,7 +75,7 @@ pub(super) fn is_complete(calls: &[Call<'_>]) -> bool {
         && answers().all(|call| call.completion.is_some_and(|op| place(op, "index").is_some()))
 }
 
-/// All events in the order of the log. `calls` are those of the service.
+/// All events, in log order. `calls` must contain only calls to the service.
 pub(super) fn events<'a>(calls: &[Call<'a>]) -> Vec<Event<'a>> {
     let mut events = Vec::with_capacity(calls.len());
     let mut first_sent: HashMap<(Name<'_>, Name<'_>), i64> = HashMap::new();
@@ -117,8 +118,8 @@ pub(super) fn events<'a>(calls: &[Call<'a>]) -> Vec<Event<'a>> {
     events
 }
 
-/// Checks that no call ended before one with a lower index began, that no entry decided two mutations, and that the lease clock never falls
-/// and runs no faster than real time, but for the drift margin.
+/// Checks that no call ended before one with a lower index began, and that no entry decided two mutations. Also checks
+/// that the lease clock never decreases, and runs no faster than real time plus the drift margin.
 pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bool, found: &mut Found<'_>) {
     let is_stale =
         |event: &Event<'_>| event.is_read() && calls[event.call].output("stale").is_some_and(Value::is_truthy);
@@ -129,7 +130,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
     for event in events.iter().filter(|event| !is_stale(event)) {
         if let Some(before) = latest.filter(|before| event.to < before.from) {
             let id = if before.is_read() || event.is_read() { "S8" } else { "L" };
-            let what = format!("entry {} was answered before entry {} was asked for", event.index, before.index);
+            let what = format!("entry {} was answered before entry {} was requested", event.index, before.index);
             found.add(Wrong { id, what }, [before.call, event.call]);
         }
         if latest.is_none_or(|before| event.from > before.from) {
@@ -152,7 +153,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
         if !rates_are_sane {
             continue;
         }
-        // Between two entries the clock moves no further than the time from sending the first to the answer to the second.
+        // Between two entries, the clock can advance by at most the time from the first request to the second response.
         let ahead = |real: i64| clock as f64 - real as f64 / 1e6 * FASTEST;
         if let Some((_, before)) = slowest.filter(|(slowest, _)| ahead(event.to) > slowest + ROUNDING_MS) {
             let what = format!(

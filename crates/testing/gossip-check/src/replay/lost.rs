@@ -1,16 +1,16 @@
 //! Places unanswered calls in the log. Recorders retry, so few calls stay unanswered. Each of these may or may not have
-//! taken effect. The replay tries them just before the first answer that the model cannot explain otherwise.
+//! taken effect. The replay tries them just before the first response that the model cannot explain otherwise.
 
 use std::collections::{HashMap, HashSet};
 
 use super::events::{Event, Kind};
-use super::play::{Play, request};
+use super::play::{Replayer, request};
 use crate::history::{Call, HistoryError};
 use crate::service::{Ask, Due, Logged, Moment, Request};
 
-/// Calls that are tried together.
+/// The maximum number of calls that are tried together.
 const DEPTH: usize = 3;
-/// Trials for all of a history. Each copies the state.
+/// The maximum number of trials for a history. Each copies the state.
 const TRIALS: usize = 2_000;
 
 /// Identifies a request across its retries.
@@ -40,9 +40,9 @@ pub(super) struct Lost {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mended {
+pub(super) enum Explained {
     Placed,
-    /// An unanswered call may explain the answer.
+    /// An unanswered call may explain the response.
     Unsure,
     No,
 }
@@ -86,19 +86,19 @@ impl Lost {
 
     /// Looks for open calls that explain the event at `at`, which violated `id`. If there are none, the model stays
     /// unchanged.
-    pub(super) fn mend(
+    pub(super) fn explain(
         &mut self,
-        play: &mut Play<'_>,
+        play: &mut Replayer<'_>,
         events: &[Event<'_>],
         at: usize,
         run: &str,
         id: &str,
-    ) -> Result<Mended, HistoryError> {
+    ) -> Result<Explained, HistoryError> {
         let event = &events[at];
         // New shards start at the highest fence of all deleted runs. A lost call may have raised that fence unobserved.
         let is_gone = |open: &Open| play.service.run("", &open.request.run).is_none();
         let misleads = id == "S2" && self.open.iter().any(is_gone);
-        let no = if misleads { Mended::Unsure } else { Mended::No };
+        let no = if misleads { Explained::Unsure } else { Explained::No };
         let fits = |open: &Open| {
             *open.request.run == *run && open.behind < event.index && play.calls[open.call].time() <= event.to
         };
@@ -111,21 +111,21 @@ impl Lost {
         if self.try_with(play, event, &candidates, DEPTH, &mut placed)? {
             placed.sort_unstable();
             placed.into_iter().rev().for_each(|open| drop(self.open.swap_remove(open)));
-            return Ok(Mended::Placed);
+            return Ok(Explained::Placed);
         }
         let sure = self.trials > 0 && candidates.iter().all(|&open| self.open[open].refused);
-        Ok(if sure { no } else { Mended::Unsure })
+        Ok(if sure { no } else { Explained::Unsure })
     }
 
     fn try_with(
         &mut self,
-        play: &mut Play<'_>,
+        play: &mut Replayer<'_>,
         event: &Event<'_>,
         candidates: &[usize],
         depth: usize,
         placed: &mut Vec<usize>,
     ) -> Result<bool, HistoryError> {
-        let suspect = play.odd_shard(event);
+        let suspect = play.suspect_shard(event);
         for &open in candidates {
             if self.trials == 0 || placed.contains(&open) {
                 continue;
@@ -143,7 +143,7 @@ impl Lost {
             self.trials -= 1;
             let before = play.service.clone();
             logged.at = earliest;
-            play.service.carry_out(&logged);
+            play.service.execute(&logged);
             placed.push(open);
             if play.play(event)?.is_ok() {
                 return Ok(true);

@@ -1,8 +1,9 @@
-//! Judges a recording whose answers say where in the log they were decided.
+//! Checks a history whose responses include their log positions.
 //!
-//! The calls are sorted by their entries. If that order fits real time, and one pass through the model of the [`service`](crate::service)
-//! gives each answer as it was recorded, refusals included, it *is* a linearization: a pass cannot be wrong, whatever the service says of
-//! its log. The first wrong answer of a run names the promise that it breaks. What follows in that run is left out.
+//! The calls are sorted by log index. If that order is consistent with real time, and the [`service`](crate::service)
+//! model reproduces every response and rejection in one pass, the order is a linearization. A pass is therefore sound
+//! even if the service misreports its positions. A run's first wrong response names the violated invariant, and the
+//! run's later calls are skipped.
 
 mod events;
 mod lost;
@@ -13,7 +14,7 @@ use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Op, calls};
 use crate::service::{Missing, Wrong};
 use lost::Lost;
-use play::Play;
+use play::Replayer;
 
 struct Found<'a> {
     calls: &'a [Call<'a>],
@@ -46,10 +47,10 @@ fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
     })
 }
 
-/// Replays a history. Returns `None` if an answer lacks its log index, or a run's creation is not recorded.
+/// Replays a history. Returns `None` if a response lacks its log index, or a run's creation is not recorded.
 ///
 /// # Errors
-/// Ops that are no history, or a call without a key that it must have.
+/// The ops are not a valid history, or a call lacks a required key.
 pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, HistoryError> {
     let mut calls = calls(ops)?;
     calls.retain(|call| is_of_service(call.f()));
@@ -61,7 +62,7 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     let mut found = Found { calls: &calls, broken: Vec::new() };
     events::order(&events, &calls, rates_are_sane, &mut found);
     let lost = Lost::new(&calls, &events)?;
-    let mut play = Play::new(&calls);
+    let mut play = Replayer::new(&calls);
     let unsure = play.all(&events, lost, &mut found)?;
     Ok(Some(Findings { broken: found.broken, unsure, count: events.len() as u64, counts: play.counts }))
 }

@@ -1,39 +1,39 @@
-//! One pass through the model. It compares each answer with the expected one, and names the invariant that a difference
+//! One pass through the model. It compares each response with the expected one, and names the invariant that a difference
 //! violates.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::Found;
 use super::events::{Event, Kind};
-use super::lost::{Lost, Mended};
+use super::lost::{Explained, Lost};
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
     Checked, Id, Logged, Missing, Moment, Request, Response, Run, Service, Wrong, promises, record, same, wrong,
 };
 
-/// More than any lease here, in milliseconds.
+/// Longer than any lease, in milliseconds.
 const LONG: u64 = 100_000_000;
 
-pub(super) struct Play<'a> {
+pub(super) struct Replayer<'a> {
     pub(super) calls: &'a [Call<'a>],
     pub(super) service: Service,
     /// The last known lease clock.
     pub(super) now: u64,
     /// The next known lease clock.
     pub(super) next: u64,
-    /// Runs with a wrong or undecided answer. Their later calls are skipped.
+    /// Runs with a wrong or undecided response. Their later calls are skipped.
     left: HashSet<Id>,
-    /// The call that changed each shard last, and each run as a whole.
+    /// The last call that changed each shard and each run.
     changed: HashMap<(Id, Option<Id>), usize>,
-    /// Answers checked for each invariant.
+    /// The number of responses checked for each invariant.
     pub(super) counts: BTreeMap<&'static str, u64>,
-    /// There are open calls, so a wrong answer must be undone and tried again with them.
-    mends: bool,
+    /// There are open calls, so a wrong response must be undone and tried again with them.
+    has_open_calls: bool,
 }
 
-impl<'a> Play<'a> {
+impl<'a> Replayer<'a> {
     pub(super) fn new(calls: &'a [Call<'a>]) -> Self {
-        Play {
+        Replayer {
             calls,
             service: Service::default(),
             now: 0,
@@ -41,11 +41,11 @@ impl<'a> Play<'a> {
             left: HashSet::new(),
             changed: HashMap::new(),
             counts: BTreeMap::new(),
-            mends: false,
+            has_open_calls: false,
         }
     }
 
-    /// Plays all events. Gives the runs that could not be followed to their end because of calls without an answer.
+    /// Replays all events. Returns the runs that could not be fully checked because of unanswered calls.
     pub(super) fn all(
         &mut self,
         events: &[Event<'_>],
@@ -53,7 +53,7 @@ impl<'a> Play<'a> {
         found: &mut Found<'_>,
     ) -> Result<Vec<String>, HistoryError> {
         let mut unsure = Vec::new();
-        self.mends = lost.is_any();
+        self.has_open_calls = lost.is_any();
         for (at, event) in events.iter().enumerate() {
             let calls = self.calls;
             let call = &calls[event.call];
@@ -61,7 +61,7 @@ impl<'a> Play<'a> {
             let run: Id = (&*run).into();
             if self.left.contains(&run) {
                 if call.f() == "delete-run" && call.ok() {
-                    // Its highest fence is not known, and with that the fences of all later shards.
+                    // Its highest fence is unknown, so the fences of all later shards are too.
                     unsure.push(format!("all after the deletion of {run}"));
                     break;
                 }
@@ -75,15 +75,15 @@ impl<'a> Play<'a> {
             };
             let next = events[at..].iter().find_map(|event| event.clock.filter(|_| !event.is_read()));
             self.next = next.unwrap_or(self.now + LONG).max(self.now);
-            match lost.mend(self, events, at, &run, why.id)? {
-                Mended::Placed => continue,
-                Mended::Unsure => unsure.push(format!("{run} from entry {} on", event.index)),
-                Mended::No => {
+            match lost.explain(self, events, at, &run, why.id)? {
+                Explained::Placed => continue,
+                Explained::Unsure => unsure.push(format!("{run} from entry {} on", event.index)),
+                Explained::No => {
                     let what = format!("entry {}, {} in {run}: {}", event.index, call.f(), why.what);
-                    let shard = self.odd_shard(event).map(Id::from);
+                    let shard = self.suspect_shard(event).map(Id::from);
                     let known = [(run.clone(), shard), (run.clone(), None)];
                     let before = known.iter().find_map(|of| self.changed.get(of)).copied();
-                    // The last one that is named is the culprit.
+                    // The report blames the last call in the list.
                     let before = before.filter(|&before| calls[before].completed_at < call.completed_at);
                     found.add(Wrong { what, ..why }, before.into_iter().chain([event.call]));
                 }
@@ -103,18 +103,18 @@ impl<'a> Play<'a> {
     }
 
     fn note_change(&mut self, event: &Event<'_>, run: &Id) {
-        let took_place = match event.kind {
+        let took_effect = match event.kind {
             Kind::Answered(effect) => effect == event.index,
             kind => kind == Kind::Effect,
         };
-        if took_place {
+        if took_effect {
             let shard = claimed(event, &self.calls[event.call]).map(Id::from);
             self.changed.insert((run.clone(), shard), event.call);
         }
     }
 
     /// The event's shard. For a read of a run, the first shard that differs from the model.
-    pub(super) fn odd_shard(&mut self, event: &Event<'_>) -> Option<String> {
+    pub(super) fn suspect_shard(&mut self, event: &Event<'_>) -> Option<String> {
         let calls = self.calls;
         let call = &calls[event.call];
         if event.kind != Kind::Shards {
@@ -126,7 +126,7 @@ impl<'a> Play<'a> {
         odd.get("shard").map(|name| crate::history::name(name).into_owned())
     }
 
-    /// Checks one event, and carries it out if it changes something and is right.
+    /// Checks one event, and applies it if it is a correct mutation.
     pub(super) fn play(&mut self, event: &Event<'_>) -> Result<Checked, HistoryError> {
         let calls = self.calls;
         let call = &calls[event.call];
@@ -154,10 +154,10 @@ impl<'a> Play<'a> {
         if call.f() == "renew" && call.ok() {
             self.learn_deadline(call);
         }
-        Ok(self.service.check(&logged, response, self.mends))
+        Ok(self.service.check(&logged, response, self.has_open_calls))
     }
 
-    /// A renewal's answer may reveal a deadline that a lost call left uncertain.
+    /// A renewal's response may reveal a deadline that a lost call left uncertain.
     fn learn_deadline(&mut self, call: &Call<'_>) {
         let (Some(run), Some(shard)) = (call.input("run"), call.shard()) else { return };
         let run = self.service.run_mut("", &crate::history::name(run));
@@ -198,7 +198,7 @@ impl<'a> Play<'a> {
     }
 }
 
-/// The shard that a mutation was about, or was given.
+/// The shard that a mutation targeted or was granted.
 fn claimed<'a>(event: &Event<'a>, call: &Call<'a>) -> Option<Name<'a>> {
     let given = event.unheard.and_then(|entry| entry.some("shard")).map(crate::history::name);
     given.or_else(|| call.shard().filter(|_| call.ok() || event.unheard.is_some()))
@@ -208,7 +208,7 @@ fn answer<'a>(call: &Call<'a>) -> &'a Value {
     call.completion.map_or(&Value::Nil, |op| &op.value)
 }
 
-/// The mutation that a call asks for.
+/// The call's request.
 pub(super) fn request(call: &Call<'_>) -> Result<Request, HistoryError> {
     Request::read(call.f(), &call.invoke.value).and_then(|read| read.ok_or(Missing("f"))).map_err(|key| key.of(call))
 }
@@ -230,7 +230,7 @@ fn present(call: &Call<'_>) -> Checked {
 /// Compares a record with the model. It may reveal a deadline that a lost call left uncertain.
 fn check_record(run: &mut Run, seen: &Value) -> Checked {
     let name = seen.get("shard").map(crate::history::name).unwrap_or_default();
-    let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never made")) };
+    let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never created")) };
     if let Some(lease) = shard.lease.as_mut().filter(|lease| lease.deadline < lease.latest) {
         let deadline = seen.get("deadline").and_then(Value::as_i64).and_then(|deadline| u64::try_from(deadline).ok());
         lease.learn_deadline(deadline.unwrap_or(lease.deadline));

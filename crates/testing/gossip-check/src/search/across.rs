@@ -9,16 +9,16 @@ use crate::findings::{Broken, Findings};
 use crate::history::{Call, Name, Value};
 use crate::service::{Ask, Range, Status, read_range};
 
-/// The record highs of a service-wide number that never decreases, each with its answer.
-pub(super) struct Rising<'a>(Vec<(u64, Call<'a>)>);
+/// The successive maxima of a service-wide number that never decreases, each with the call that returned it.
+pub(super) struct Maxima<'a>(Vec<(u64, Call<'a>)>);
 
-impl<'a> Rising<'a> {
+impl<'a> Maxima<'a> {
     pub(super) fn new(facts: &Facts<'a>, key: &str) -> Self {
         let answers = facts.calls.iter().filter(|call| call.ok() && is_of_service(call.f()));
         let mut observed: Vec<_> = answers.filter_map(|call| Some((natural(call.output(key))?, *call))).collect();
         observed.sort_by_cached_key(|(_, call)| call.end());
         observed.dedup_by(|(later, _), (highest, _)| later <= highest);
-        Rising(observed)
+        Maxima(observed)
     }
 
     /// The highest value returned before a position.
@@ -27,9 +27,9 @@ impl<'a> Rising<'a> {
     }
 }
 
-/// A fresh read shows no older state than any answer before it.
+/// A linearizable read must not return an older state than any earlier response.
 pub(super) fn check_applied(facts: &Facts<'_>, found: &mut Findings) {
-    let applied = Rising::new(facts, "applied");
+    let applied = Maxima::new(facts, "applied");
     for call in facts.calls.iter().filter(|call| call.ok() && is_of_service(call.f())) {
         if let Some((highest, before)) = applied.before(call.at)
             && let Some(observed) = natural(call.output("applied"))
@@ -42,7 +42,7 @@ pub(super) fn check_applied(facts: &Facts<'_>, found: &mut Findings) {
     }
 }
 
-/// A shard that an answer has shown is found, and is in each read of its run, until the run is deleted.
+/// Once a response has mentioned a shard, the shard must be found and listed until its run is deleted.
 pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
     let mut known: HashMap<Name<'_>, BTreeMap<Name<'_>, &Call<'_>>> = HashMap::new();
     for (shard, since) in facts.known_shards() {
@@ -61,7 +61,8 @@ pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
     }
 }
 
-/// No two roots of a run own one key. In each read of it the leaves own the keys of the roots, and they have ended if the run has.
+/// Roots must not overlap. In each read of the run, the leaves must cover the roots exactly, and must be finished if
+/// the run has ended.
 pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>, found: &mut Findings) {
     let mut broken =
         |id, what, call: &Call<'_>| found.broken.push(Broken::new(id, format!("run {run}: {what}"), [call]));
@@ -101,7 +102,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
     }
 }
 
-/// The keys of some ranges, in as few ranges as it takes. `None`: two own one key, or one owns none.
+/// Merges adjacent ranges. Returns `None` if two overlap or one is empty.
 fn joined(ranges: impl Iterator<Item = Range>) -> Option<Vec<Range>> {
     let mut ranges: Vec<Range> = ranges.collect();
     ranges.sort_by(|a, b| a.start.cmp(&b.start));

@@ -1,8 +1,8 @@
-//! Judges a recording whose answers do not say where in the log they were decided: [`wgl`](crate::wgl) searches for an order that the
-//! model of the [`service`](crate::service) allows.
+//! Checks a history whose responses lack log positions. [`wgl`](crate::wgl) searches for an order that the
+//! [`service`](crate::service) model allows.
 //!
-//! A search through a whole tenant would not end. So the tries of each request are made one operation, and the operations of each shard
-//! and of each run's status are ordered by themselves. Where a search gives up, nothing is decided.
+//! Searching a whole tenant would take too long. So the attempts of each request are merged into one operation, and
+//! each shard and each run's status is searched separately. If a search gives up, its result is unknown.
 //!
 //! The search finds less than a replay, and errs in the service's favour. A refusal only shows whether the run or shard
 //! existed. The orders of two shards need not agree. Child names, quotas, lease limits and the first fence after a
@@ -23,23 +23,23 @@ use crate::facts::Facts;
 use crate::findings::Findings;
 use crate::history::{HistoryError, Op};
 use crate::wgl::Limits;
-use part::Part;
+use part::Partition;
 
-/// With fewer answers than these, threads cost more than they save.
+/// With fewer responses than this, threads cost more than they save.
 const WORTH_THREADS: u64 = 4_096;
 
 /// A history, split into parts that are searched separately.
 #[derive(Debug)]
 pub struct Parts<'a> {
-    runs: Vec<Part<'a, run::OneRun>>,
-    shards: Vec<Part<'a, shard::OneShard>>,
+    runs: Vec<Partition<'a, run::OneRun>>,
+    shards: Vec<Partition<'a, shard::OneShard>>,
     /// Findings that needed no search.
     found: Findings,
 }
 
 impl<'a> Parts<'a> {
     /// # Errors
-    /// Ops that are no history, or a call without a key that it must have.
+    /// The ops are not a valid history, or a call lacks a required key.
     pub fn new(ops: &'a [Op]) -> Result<Self, HistoryError> {
         Self::of(&Facts::new(ops, None)?)
     }
@@ -47,7 +47,7 @@ impl<'a> Parts<'a> {
     pub(crate) fn of(facts: &Facts<'a>) -> Result<Self, HistoryError> {
         let mut parts = Parts { runs: Vec::new(), shards: Vec::new(), found: Findings::default() };
         let found = &mut parts.found;
-        let clock = across::Rising::new(facts, "granted");
+        let clock = across::Maxima::new(facts, "granted");
         across::check_applied(facts, found);
         across::check_presence(facts, found);
         for recorded in operations::by_run(facts, found)? {
@@ -60,7 +60,7 @@ impl<'a> Parts<'a> {
         Ok(parts)
     }
 
-    /// Searches an order of each part. The limit of time holds for all together.
+    /// Searches each part for a valid order. The time limit covers all parts together.
     pub fn search(&self, limits: Limits) -> Findings {
         let deadline = Instant::now() + limits.time;
         let left = || Limits { time: deadline.saturating_duration_since(Instant::now()), ..limits };

@@ -1,11 +1,11 @@
-//! Reads requests and answers from a recording. Older recorders omit many fields, and an omitted field matches any
+//! Reads requests and responses from a recording. Older recorders omit many fields, and an omitted field matches any
 //! value.
 
 use crate::facts::{is_grant, made};
 use crate::history::{Call, HistoryError, Value, name};
 use crate::service::{Ask, Bytes, Cursor, Id, Missing, Range, Status, Write, read_bytes, read_cursor, read_range};
 
-/// The shard's fields in an answer. An outer `None` means that the field was not recorded.
+/// The shard's fields in a response. An outer `None` means that the field was not recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Observed {
     /// The highest lease clock seen on any shard before the call was sent.
@@ -18,7 +18,7 @@ pub(super) struct Observed {
     pub(super) cursor: Option<Option<Cursor>>,
     pub(super) start: Option<Bytes>,
     pub(super) end: Option<Bytes>,
-    /// The ranges that a split made.
+    /// The ranges that a split created.
     pub(super) parts: Vec<Range>,
 }
 
@@ -39,7 +39,7 @@ impl Observed {
         }
     }
 
-    /// Reads the answer to a mutation.
+    /// Reads the response to a mutation.
     pub(super) fn of_answer(call: &Call<'_>) -> Self {
         let answer = call.completion.map_or(&Value::Nil, |op| &op.value);
         let number = |key| natural(answer.get(key));
@@ -56,7 +56,7 @@ pub(super) fn natural(value: Option<&Value>) -> Option<u64> {
     value?.as_i64().map(|number| u64::try_from(number).unwrap_or(0))
 }
 
-/// `None`: there is no such status.
+/// Parses a status. Returns `None` if it is unknown.
 pub(super) fn status(value: &Value) -> Option<Status> {
     Status::ALL.into_iter().find(|status| name(value).eq_ignore_ascii_case(status.name()))
 }
@@ -67,11 +67,11 @@ fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
     Cursor { token: ids.iter().filter_map(Value::as_i64).flat_map(|id| (id as u32).to_be_bytes()).collect(), ..cursor }
 }
 
-/// What a call asks for. `None`: it is a read.
+/// The call's mutation, or `None` for a read.
 pub(super) fn ask(call: &Call<'_>) -> Result<Option<Ask>, HistoryError> {
     let sent = &call.invoke.value;
     let read = Ask::read(call.f(), sent).or_else(|Missing(_)| {
-        // The answer gives the lease's length. An empty name matches any worker.
+        // The response gives the lease's length. An empty name matches any worker.
         let worker = call.output("worker").cloned().unwrap_or_else(|| "".into());
         Ask::read(call.f(), &sent.clone().with("lease-ms", 0).with("worker", worker))
     });

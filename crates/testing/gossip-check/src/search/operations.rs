@@ -1,4 +1,4 @@
-//! Makes one operation of all tries of a request, and judges S5 on the way: one op id has one effect and one answer.
+//! Merges the attempts of each request into one operation, and checks S5: an op id has one effect and one response.
 //!
 //! S5 holds only while the service remembers the op id. Evictions are not recorded, so the check asks whether one was
 //! possible.
@@ -12,29 +12,29 @@ use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Map, Name, name};
 use crate::service::{ANSWER_BYTES, ANSWERS, Ask, Write};
 
-/// A mutation that took place, or may have.
+/// A mutation that took effect, or may have.
 #[derive(Debug)]
 pub(super) struct Operation<'a> {
     pub(super) ask: Ask,
-    /// Place of the first try that was not refused.
+    /// The position of the first attempt that was not rejected.
     pub(super) from: usize,
-    /// The try that was answered first, if any was.
+    /// The first successful attempt, if there is one.
     pub(super) call: Call<'a>,
-    /// Otherwise it may take place at any later time, or never.
+    /// If `false`, it may take effect at any later time, or never.
     pub(super) is_answered: bool,
 }
 
-/// What was recorded of one run.
+/// The calls and operations of one run.
 #[derive(Debug)]
 pub(super) struct Recorded<'a> {
     /// Empty for shards whose run is unknown.
     pub(super) run: Name<'a>,
     pub(super) calls: Vec<Call<'a>>,
-    /// In the order of their first tries.
+    /// In the order of their first attempts.
     pub(super) operations: Vec<Operation<'a>>,
 }
 
-type Try<'a> = (Call<'a>, Ask);
+type Attempt<'a> = (Call<'a>, Ask);
 
 pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<Recorded<'a>>, HistoryError> {
     let mut calls: BTreeMap<Name<'a>, Vec<Call<'a>>> = BTreeMap::new();
@@ -47,16 +47,16 @@ pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<
     for (run, calls) in calls {
         let op_ids = by_op_id(&calls)?;
         let log = OpLog { facts, run: &run, op_ids: &op_ids, rings: OnceCell::new() };
-        let mut operations: Vec<_> = op_ids.iter().flat_map(|tries| log.operations(tries, found)).collect();
+        let mut operations: Vec<_> = op_ids.iter().flat_map(|attempts| log.operations(attempts, found)).collect();
         operations.sort_by_key(|operation| operation.from);
         all.push(Recorded { run, calls, operations });
     }
     Ok(all)
 }
 
-/// Groups tries by op id. A call without an op id is its own group, unless it repeats a request about the run.
-fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Try<'a>>>, HistoryError> {
-    let mut all: Vec<Vec<Try<'a>>> = Vec::new();
+/// Groups attempts by op id. A call without an op id is its own group, unless it repeats a request about the run.
+fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Attempt<'a>>>, HistoryError> {
+    let mut all: Vec<Vec<Attempt<'a>>> = Vec::new();
     let (mut by_id, mut by_ask) = (HashMap::new(), HashMap::<Ask, (usize, bool)>::new());
     for call in calls {
         let op_id = call.op_id().or_else(|| call.invoke.ext.get("op-id").filter(|id| !id.is_nil()).map(name));
@@ -73,7 +73,7 @@ fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Try<'a>>>, HistoryError> {
             by_ask.insert(ask.clone(), (place, op_id.is_some()));
         }
         match all.get_mut(place) {
-            Some(tries) => tries.push((*call, ask)),
+            Some(attempts) => attempts.push((*call, ask)),
             None => all.push(vec![(*call, ask)]),
         }
     }
@@ -83,14 +83,14 @@ fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Try<'a>>>, HistoryError> {
 struct OpLog<'l, 'a> {
     facts: &'l Facts<'a>,
     run: &'l str,
-    op_ids: &'l [Vec<Try<'a>>],
+    op_ids: &'l [Vec<Attempt<'a>>],
     rings: OnceCell<Rings<'a>>,
 }
 
 impl<'a> OpLog<'_, 'a> {
-    /// Merges the tries of one op id into operations.
-    fn operations(&self, tries: &[Try<'a>], found: &mut Findings) -> Vec<Operation<'a>> {
-        let mut ended: Vec<&Try<'a>> = tries.iter().collect();
+    /// Merges the attempts of one op id into operations.
+    fn operations(&self, attempts: &[Attempt<'a>], found: &mut Findings) -> Vec<Operation<'a>> {
+        let mut ended: Vec<&Attempt<'a>> = attempts.iter().collect();
         ended.sort_by_key(|(call, _)| call.end());
         let mut operations: Vec<Operation<'a>> = Vec::new();
         for (call, ask) in ended {
@@ -105,10 +105,10 @@ impl<'a> OpLog<'_, 'a> {
             check_echo(call, found);
             let (from, is_answered) = match known {
                 None => {
-                    let first = tries.iter().find(|(other, same)| !other.failed() && same == ask);
+                    let first = attempts.iter().find(|(other, same)| !other.failed() && same == ask);
                     (first.map_or(call.at, |(first, _)| first.at), call.ok())
                 }
-                // It may have taken place once more, where no answer would show that.
+                // It may have taken effect again without any response showing it.
                 Some(known) if (call.open() || call.f() == "checkpoint") && self.may_forget(known, call) => {
                     (call.at, false)
                 }
@@ -119,7 +119,7 @@ impl<'a> OpLog<'_, 'a> {
         operations
     }
 
-    /// Compares a retry with the earlier answer to its op id.
+    /// Compares a retry with the earlier response to its op id.
     fn check_again(&self, first: &Operation<'a>, call: &Call<'a>, ask: &Ask, agrees: bool, found: &mut Findings) {
         let is_same = first.ask == *ask;
         let wrong = match refusal(call) {
@@ -153,21 +153,21 @@ impl<'a> OpLog<'_, 'a> {
     }
 }
 
-/// What may have gone into the rings of answers.
+/// The op ids that may have entered each shard's op log.
 struct Rings<'a> {
-    /// For each shard the places where op ids were first sent, and where their last tries ended, each ascending. Under `None` are
-    /// the lost claims, which may be in any ring.
+    /// For each shard, the sorted positions at which op ids were first sent, and at which their last attempts ended.
+    /// Lost claims, which may belong to any shard, are under `None`.
     spans: HashMap<Option<Name<'a>>, [Vec<usize>; 2]>,
-    /// Answers that a ring surely holds.
+    /// The number of responses that a shard's op log is certain to keep.
     room: usize,
 }
 
 impl<'a> Rings<'a> {
-    fn new(op_ids: &[Vec<Try<'a>>]) -> Self {
+    fn new(op_ids: &[Vec<Attempt<'a>>]) -> Self {
         let mut spans: HashMap<_, [Vec<usize>; 2]> = HashMap::new();
-        for tries in op_ids {
+        for attempts in op_ids {
             let mut own = BTreeMap::new();
-            for (call, _) in tries.iter().filter(|(call, ask)| !call.failed() && ask.can_be_forgotten()) {
+            for (call, _) in attempts.iter().filter(|(call, ask)| !call.failed() && ask.can_be_forgotten()) {
                 let (_, end) = own.entry(call.shard()).or_insert((call.at, 0));
                 *end = call.end().max(*end);
             }
@@ -178,13 +178,13 @@ impl<'a> Rings<'a> {
             }
         }
         spans.values_mut().flatten().for_each(|places| places.sort_unstable());
-        // An answer holds two bounds and a cursor.
+        // A response contains two bounds and a cursor.
         let heaviest = 3 * op_ids.iter().flatten().filter_map(|(_, ask)| longest(ask)).max().unwrap_or(0);
         Rings { spans, room: (ANSWER_BYTES / heaviest.max(1)).min(ANSWERS) }
     }
 }
 
-/// Bytes of the longest bound or cursor in a request.
+/// The size of the longest bound or cursor in a request.
 fn longest(ask: &Ask) -> Option<usize> {
     match ask {
         Ask::Register { shards, .. } => {
@@ -196,7 +196,7 @@ fn longest(ask: &Ask) -> Option<usize> {
     }
 }
 
-/// Whether two answers are equal.
+/// Whether two responses are equal.
 fn agree(one: &Call<'_>, other: &Call<'_>) -> bool {
     one.shard() == other.shard() && made(one).eq(made(other)) && Observed::of_answer(one) == Observed::of_answer(other)
 }
@@ -208,7 +208,7 @@ fn has_same_fields(one: &Call<'_>, other: &Call<'_>) -> bool {
     keys.all(|key| matches!(key, "node" | "wait-ms") || one.input(key) == other.input(key))
 }
 
-/// An answer must name the same shards and worker as its request.
+/// A response must name the same shards and worker as its request.
 fn check_echo(call: &Call<'_>, found: &mut Findings) {
     let differs = |key: &&str| call.input(key).is_some_and(|sent| call.output(key) != Some(sent));
     if let Some(key) = ["shard", "worker", "shards"].into_iter().find(differs) {

@@ -6,7 +6,7 @@ use crate::history::Call;
 use crate::service::Wrong;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 
-/// A violation names the last change before the wrong answer, and this many more that overlap its call.
+/// A violation names the last change before the wrong response, and this many more that overlap its call.
 const MOST_CONCURRENT: usize = 3;
 
 /// A model that can say why it does not allow a step.
@@ -15,7 +15,7 @@ pub(super) trait Explains: Model {
 }
 
 #[derive(Debug)]
-pub(super) struct Part<'a, M: Model> {
+pub(super) struct Partition<'a, M: Model> {
     /// For example `shard s1`.
     title: String,
     pub(super) model: M,
@@ -24,12 +24,13 @@ pub(super) struct Part<'a, M: Model> {
     calls: Vec<Option<Call<'a>>>,
 }
 
-impl<'a, M: Explains> Part<'a, M> {
+impl<'a, M: Explains> Partition<'a, M> {
     pub(super) fn new(title: String, model: M) -> Self {
-        Part { title, model, entries: Vec::new(), calls: Vec::new() }
+        Partition { title, model, entries: Vec::new(), calls: Vec::new() }
     }
 
-    /// A step between the place `from` and the end of the call. Without an answer it may come at any later time, or never.
+    /// Adds a step between the position `from` and the end of the call. Without a response, it may happen at any later
+    /// time, or never.
     pub(super) fn add(&mut self, from: usize, call: Option<&Call<'a>>, input: M::Input, output: Option<M::Output>) {
         let answered = call.filter(|_| output.is_some()).map(|call| call.end() as u64);
         self.entries.push(Entry { invoked: from as u64, answered, input, output });

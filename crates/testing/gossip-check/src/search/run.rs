@@ -1,10 +1,10 @@
-//! The status of one run, as the search steps through it.
+//! The model of a run's status, for the search.
 
 use std::collections::BTreeMap;
 
 use super::observed::status;
 use super::operations::{Operation, Recorded};
-use super::part::{Explains, Part};
+use super::part::{Explains, Partition};
 use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
 use crate::history::Call;
@@ -21,17 +21,17 @@ fn possible(fits: impl Fn(Option<Status>) -> bool) -> Possible {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Step {
-    /// One of these takes place.
+    /// One of these mutations takes effect.
     Change(Vec<Ask>),
-    /// An answer shows that it is one of these.
+    /// A response shows that the status is one of these.
     Is(Possible),
     /// An unrecorded client creates the run again, and may leave it in any status.
-    Anew,
+    Recreate,
 }
 
 #[derive(Debug)]
 pub(super) struct OneRun {
-    /// It may be older than the recording.
+    /// Whether the run may predate the history.
     is_older: bool,
 }
 
@@ -54,7 +54,7 @@ impl Model for OneRun {
 
     fn step(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Possible> {
         let next = possible(|next| match step {
-            Step::Anew => state.contains(&None),
+            Step::Recreate => state.contains(&None),
             Step::Is(observed) => state.contains(&next) && observed.contains(&next),
             Step::Change(asks) => state.iter().any(|&before| asks.iter().any(|ask| after(before, ask) == Some(next))),
         });
@@ -76,21 +76,22 @@ impl Explains for OneRun {
     }
 }
 
-/// The answers that imply the same statuses. A status never returns, so the first and last answer are enough.
-struct Sightings<'c, 'a> {
+/// The responses that imply the same statuses. A run never returns to an earlier status, so the first and last are
+/// enough.
+struct Observations<'c, 'a> {
     observed: Possible,
     ends: [(usize, &'c Call<'a>); 2],
 }
 
-pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a, OneRun> {
+pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partition<'a, OneRun> {
     let Recorded { run, calls, operations } = recorded;
     let makers = || operations.iter().filter(|operation| is_run_maker(operation.call.f()));
     let is_older = makers().next().is_none() || operations.first().is_some_and(|first| first.ask == Ask::DeleteRun);
-    let mut part = Part::new(format!("run {run}"), OneRun { is_older });
+    let mut part = Partition::new(format!("run {run}"), OneRun { is_older });
     let create = || Step::Change(vec![Ask::CreateRun { metadata: [].into() }]);
     if makers().next().is_none() {
         for deletion in operations.iter().filter(|operation| operation.ask == Ask::DeleteRun) {
-            part.add(deletion.from, None, Step::Anew, None);
+            part.add(deletion.from, None, Step::Recreate, None);
         }
     } else if makers().all(|maker| maker.call.f() == "register") {
         // Older recorders do not record the creation.
@@ -101,9 +102,10 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
     for late in calls.iter().filter(|call| !call.ok() && is_run_maker(call.f())) {
         part.add(late.at, Some(late), create(), None);
     }
-    let mut seen: BTreeMap<&str, Sightings<'_, 'a>> = BTreeMap::new();
+    let mut seen: BTreeMap<&str, Observations<'_, 'a>> = BTreeMap::new();
     let mut see = |what, from: usize, call, fits: &dyn Fn(Option<Status>) -> bool| {
-        let known = seen.entry(what).or_insert_with(|| Sightings { observed: possible(fits), ends: [(from, call); 2] });
+        let known =
+            seen.entry(what).or_insert_with(|| Observations { observed: possible(fits), ends: [(from, call); 2] });
         let [first, last] = &mut known.ends;
         *first = std::cmp::min_by_key(*first, (from, call), |(_, call)| call.end());
         *last = std::cmp::max_by_key(*last, (from, call), |(from, _)| *from);
@@ -120,7 +122,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
     }
     let known = calls.iter().filter(|call| call.ok()).map(Call::end).min();
     for call in calls {
-        // A stale read shows any moment before its answer.
+        // A stale read may reflect any moment before its response.
         let from = if is_fresh(call) { call.at } else { 0 };
         match (refusal(call).as_deref(), call.f()) {
             (Some("run-not-found"), _) if is_fresh(call) => part.add(from, Some(call), Step::Is(vec![None]), Some(())),
@@ -140,7 +142,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Part<'a
             _ => see("there", from, call, &|status| status.is_some()),
         }
     }
-    for Sightings { observed, ends } in seen.into_values() {
+    for Observations { observed, ends } in seen.into_values() {
         for (from, call) in ends {
             part.add(from, Some(call), Step::Is(observed.clone()), Some(()));
         }

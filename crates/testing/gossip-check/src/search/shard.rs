@@ -1,4 +1,4 @@
-//! The model of one shard, for the search. A field stays unknown until an answer reveals it.
+//! The model of one shard, for the search. A field stays unknown until a response reveals it.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::wgl::Model;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct State {
-    /// A holder without a name is not known yet.
+    /// An empty worker name means that the holder is not yet known.
     pub(super) shard: Shard,
     pub(super) unknown: Unknown,
     /// The lease clock of the last grant or renewal that recorded one.
@@ -43,22 +43,22 @@ pub(super) struct OneShard {
     /// Fences that answered calls created. No lost call can have created them.
     pub(super) answered_fences: BTreeSet<u64>,
     /// Workers that may hold it through a lost grant. `None`: any worker.
-    pub(super) askers: Option<BTreeSet<Id>>,
+    pub(super) possible_holders: Option<BTreeSet<Id>>,
 }
 
-/// Why a step does not fit. Most steps that are tried do not, so this is put into words only at the end.
-enum Misfit {
+/// Why a step is not allowed. Most attempted steps fail, so the message is only built at the end.
+enum StepError {
     Refused(Refusal),
-    /// The promise, and what is wrong.
+    /// The violated invariant, and a description.
     Breaks(&'static str, &'static str),
 }
 
-fn unless(refused: Option<Refusal>) -> Result<(), Misfit> {
-    refused.map_or(Ok(()), |why| Err(Misfit::Refused(why)))
+fn unless(refused: Option<Refusal>) -> Result<(), StepError> {
+    refused.map_or(Ok(()), |why| Err(StepError::Refused(why)))
 }
 
-fn must(holds: bool, id: &'static str, otherwise: &'static str) -> Result<(), Misfit> {
-    if holds { Ok(()) } else { Err(Misfit::Breaks(id, otherwise)) }
+fn must(holds: bool, id: &'static str, otherwise: &'static str) -> Result<(), StepError> {
+    if holds { Ok(()) } else { Err(StepError::Breaks(id, otherwise)) }
 }
 
 fn learn<T: Clone>(is_unknown: &mut bool, value: &mut T, observed: Option<&T>) {
@@ -68,16 +68,16 @@ fn learn<T: Clone>(is_unknown: &mut bool, value: &mut T, observed: Option<&T>) {
 }
 
 impl OneShard {
-    fn apply(&self, before: Option<&State>, step: &Step, answer: Option<&Observed>) -> Result<State, Misfit> {
+    fn apply(&self, before: Option<&State>, step: &Step, answer: Option<&Observed>) -> Result<State, StepError> {
         let Some(before) = before else {
-            let Step::Make(made) = step else { return Err(Misfit::Refused("shard-not-found")) };
+            let Step::Make(made) = step else { return Err(StepError::Refused("shard-not-found")) };
             return Ok((**made).clone());
         };
         let nothing = Observed::default();
         let observed = answer.unwrap_or(&nothing);
         let mut state = before.clone();
         self.learn(&mut state, step, observed);
-        let parts = state.carry_out(step, observed)?;
+        let parts = state.execute(step, observed)?;
         if state.unknown.fence {
             state.shard.fence = 0;
         }
@@ -88,7 +88,7 @@ impl OneShard {
         Ok(state)
     }
 
-    /// Settles what was unknown before a step, as the step needs it.
+    /// Fills in unknown fields with the values that the step needs.
     fn learn(&self, State { shard, unknown, .. }: &mut State, step: &Step, observed: &Observed) {
         let (fence, worker) = match step {
             Step::Write(held, _) => (Some(held.fence), Some(&held.worker)),
@@ -106,7 +106,10 @@ impl OneShard {
         );
         if let Some((lease, worker)) = shard.lease.as_mut().zip(worker)
             && lease.worker.is_empty()
-            && self.askers.as_ref().is_none_or(|askers| askers.contains(worker) || askers.contains(""))
+            && self
+                .possible_holders
+                .as_ref()
+                .is_none_or(|possible_holders| possible_holders.contains(worker) || possible_holders.contains(""))
         {
             lease.worker = worker.clone();
         }
@@ -116,11 +119,11 @@ impl OneShard {
 impl State {
     /// Applies a step to the model, and returns the ranges that it splits off. A step without a recorded time gets the
     /// most favourable one.
-    fn carry_out(&mut self, step: &Step, observed: &Observed) -> Result<Vec<Range>, Misfit> {
+    fn execute(&mut self, step: &Step, observed: &Observed) -> Result<Vec<Range>, StepError> {
         let State { shard, unknown, clock } = self;
         let earliest = observed.clock.max(*clock);
         let now = observed.granted.unwrap_or(earliest);
-        // A lease is at least a millisecond long. How long it is shows in the deadline alone.
+        // Assume the shortest lease. Only the response's deadline reveals its real length.
         let (at, lease_ms) = (Moment { now, latest: u64::MAX, assume_live: true }, 1);
         let mut parts = Vec::new();
         match step {
@@ -161,7 +164,7 @@ impl State {
     }
 }
 
-fn compare(shard: &Shard, observed: &Observed) -> Result<(), Misfit> {
+fn compare(shard: &Shard, observed: &Observed) -> Result<(), StepError> {
     fn fits<T: PartialEq>(observed: Option<T>, is: T) -> bool {
         observed.is_none_or(|observed| observed == is)
     }
@@ -178,7 +181,7 @@ fn compare(shard: &Shard, observed: &Observed) -> Result<(), Misfit> {
 }
 
 impl Model for OneShard {
-    /// `None`: it is not made yet.
+    /// `None` until the shard is created.
     type State = Option<State>;
     type Input = Step;
     type Output = Observed;
@@ -195,7 +198,7 @@ impl Model for OneShard {
         matches!(step, Step::Read | Step::CompleteRun)
     }
 
-    /// Fences and cursors only rise, a range only shrinks, and an end is for ever.
+    /// Fences and cursors only increase, a range only shrinks, and a final status never changes.
     fn is_spent(&self, state: &Option<State>, step: &Step, _: Option<&Observed>) -> bool {
         let Some(State { shard, .. }) = state else { return false };
         match step {
@@ -210,17 +213,17 @@ impl Model for OneShard {
 impl Explains for OneShard {
     fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Wrong> {
         let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
-            Misfit::Refused(why) => (broken_by(why), format!("it must be refused as {why}")),
-            Misfit::Breaks(id, what) => (id, what.to_owned()),
+            StepError::Refused(why) => (broken_by(why), format!("it must be refused as {why}")),
+            StepError::Breaks(id, what) => (id, what.to_owned()),
         };
-        let was = state.as_ref().map_or_else(|| "not made".to_owned(), State::in_words);
+        let was = state.as_ref().map_or_else(|| "not made".to_owned(), State::describe);
         Some(Wrong { id, what: format!("{what}; the shard was {was}") })
     }
 }
 
 impl State {
-    /// What is known of it.
-    fn in_words(&self) -> String {
+    /// Describes the known fields.
+    fn describe(&self) -> String {
         let (record, lease) = (record("", &self.shard), self.shard.lease.as_ref());
         let keys = [
             ("fence", self.unknown.fence),

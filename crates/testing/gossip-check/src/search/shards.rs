@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use super::across::Rising;
+use super::across::Maxima;
 use super::observed::Observed;
 use super::operations::{Operation, Recorded};
-use super::part::Part;
+use super::part::Partition;
 use super::shard::{OneShard, State, Step, Unknown};
 use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
@@ -14,36 +14,36 @@ use crate::history::{Name, OPEN_END, Value};
 use crate::service::{Ask, Bytes, Cursor, Id, Moment, Range, Shard, Status, promises, read_range};
 use crate::wgl::Entry;
 
-type ShardPart<'a> = Part<'a, OneShard>;
+type ShardPart<'a> = Partition<'a, OneShard>;
 type ByName<'a> = BTreeMap<Name<'a>, ShardPart<'a>>;
 
 fn part_of<'p, 'a>(parts: &'p mut ByName<'a>, shard: Name<'a>) -> &'p mut ShardPart<'a> {
-    let model = OneShard { askers: Some(BTreeSet::new()), ..OneShard::default() };
-    parts.entry(shard).or_insert_with_key(|shard| Part::new(format!("shard {shard}"), model))
+    let model = OneShard { possible_holders: Some(BTreeSet::new()), ..OneShard::default() };
+    parts.entry(shard).or_insert_with_key(|shard| Partition::new(format!("shard {shard}"), model))
 }
 
 pub(super) fn parts<'a>(
     facts: &Facts<'a>,
     recorded: &Recorded<'a>,
-    clock: &Rising<'a>,
+    clock: &Maxima<'a>,
     found: &mut Findings,
 ) -> Vec<ShardPart<'a>> {
     let mut parts = ByName::new();
     for call in &recorded.calls {
         for (shard, record) in records(call) {
-            // A stale read shows any moment before its answer.
+            // A stale read may reflect any moment before its response.
             let from = if is_fresh(call) { call.at } else { 0 };
             part_of(&mut parts, shard).add(from, Some(call), Step::Read, Some(Observed::of_record(record)));
             found.checked(promises("read-shard"));
         }
     }
-    // In reverse, so that the children's answers are known when their split is added.
+    // In reverse, so that the children's responses are known when their split is added.
     for operation in recorded.operations.iter().rev() {
         add_own(&mut parts, operation, clock, found);
         add_made(&mut parts, operation, facts);
     }
     parts.retain(|_, part| part.entries.iter().any(|entry| entry.answered.is_some()));
-    add_unmade(&mut parts, recorded, facts);
+    add_missing_creations(&mut parts, recorded, facts);
     add_lost_grants(&mut parts, recorded, found);
     for end in recorded.operations.iter().filter(|operation| is_run_end(operation.call.f())) {
         let step = if end.ask == Ask::CompleteRun { Step::CompleteRun } else { Step::Cancel };
@@ -55,7 +55,7 @@ pub(super) fn parts<'a>(
     parts.into_values().collect()
 }
 
-/// If the recorder omitted tokens from writes, tokens in answers cannot be checked.
+/// If the recorder omitted tokens from writes, tokens in responses cannot be checked.
 fn drop_unrecorded_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
     let mut written = recorded.operations.iter().filter_map(|operation| match &operation.ask {
         Ask::Write(_, write) => write.cursor(),
@@ -69,8 +69,8 @@ fn drop_unrecorded_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
     }
 }
 
-/// Adds an operation to the shard that it names or was given.
-fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising<'a>, found: &mut Findings) {
+/// Adds an operation to the shard that it targeted or was granted.
+fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Maxima<'a>, found: &mut Findings) {
     let Operation { ask, from, call, is_answered } = operation;
     let step = match ask {
         Ask::Acquire { worker, .. } | Ask::Claim { worker, .. } if *is_answered => Step::Grant(worker.clone()),
@@ -85,7 +85,7 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising
         let mut observed = Observed::of_answer(call);
         observed.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
         if call.f() == "split-replace" {
-            observed.cursor = made(call).next().and_then(|(heir, _)| first_cursor(parts.get(&heir)?));
+            observed.cursor = made(call).next().and_then(|(first_child, _)| first_cursor(parts.get(&first_child)?));
         }
         observed
     });
@@ -94,7 +94,7 @@ fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Rising
     part.add(*from, Some(call), step, answer);
 }
 
-/// A shard's initial cursor, if an answer returns it before any write moves it.
+/// A shard's initial cursor, if a response returns it before any write moves it.
 fn first_cursor(part: &ShardPart<'_>) -> Option<Option<Cursor>> {
     let moves =
         |entry: &&Entry<Step, Observed>| matches!(&entry.input, Step::Write(_, write) if write.cursor().is_some());
@@ -110,10 +110,10 @@ fn new_shard(range: Range, unknown: Unknown) -> Box<State> {
     Box::new(State { shard: Shard::new(range, 0, [].into()), unknown, clock: 0 })
 }
 
-/// Adds an operation to the shards that it makes.
+/// Adds an operation to the shards that it creates.
 fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. }: &Operation<'a>, facts: &Facts<'a>) {
     for (place, (shard, fields)) in made(call).enumerate() {
-        // After a deletion new shards begin at a higher fence. The first child goes on at its parent's cursor.
+        // After a deletion, new shards start at a higher fence. The first child inherits its parent's cursor.
         let (fence, cursor) = (facts.may_be_deleted("", call.end()), place == 0 && call.f() == "split-replace");
         let state = new_shard(read_range(fields), Unknown { fence, cursor, ..Unknown::default() });
         part_of(parts, shard).add(*from, Some(call), Step::Make(state), is_answered.then(Observed::default));
@@ -121,7 +121,7 @@ fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. 
 }
 
 /// Adds a creation for shards that lack one, if they can be older than the recording or children of a lost split.
-fn add_unmade<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts<'a>) {
+fn add_missing_creations<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts<'a>) {
     let operations = || recorded.operations.iter();
     let is_registered = operations().any(|operation| operation.call.f() == "register");
     let lost_split =
@@ -133,7 +133,7 @@ fn add_unmade<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts
             continue;
         }
         if !is_registered {
-            part.model.askers = None;
+            part.model.possible_holders = None;
             let mut held = unseen(true);
             held.shard.grant(Moment { now: 0, latest: u64::MAX, assume_live: true }, &Id::default(), 0);
             held.shard.fence = 0;
@@ -166,10 +166,10 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
         claims_needed += unexplained_fences(part, true).saturating_sub(grants.len() + unparks).min(claims.len());
         grants.extend(&claims);
         grants.sort_by_key(|(grant, _)| grant.from);
-        if let Some(askers) = &mut part.model.askers {
-            askers.extend(grants.iter().map(|&(_, worker)| worker.clone()));
+        if let Some(possible_holders) = &mut part.model.possible_holders {
+            possible_holders.extend(grants.iter().map(|&(_, worker)| worker.clone()));
         }
-        // One more may have made the lowest fence that shows, and one a fence that never does.
+        // Add two: one may have created the lowest observed fence, and one a fence that was never observed.
         for (grant, _) in grants.into_iter().take(unexplained_fences(part, false).saturating_add(2)) {
             part.add(grant.from, Some(&grant.call), Step::Grant(Id::default()), None);
         }

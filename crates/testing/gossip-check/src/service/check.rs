@@ -1,12 +1,12 @@
-//! Compares an answer with the model's, and names the invariant that a wrong answer violates.
+//! Compares a response with the model's, and names the invariant that a difference violates.
 
 use super::{Due, Logged, Service};
 use crate::history::Value;
 
-/// An answer that cannot be right.
+/// A response that differs from the model's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wrong {
-    /// The promise that it breaks: `S1` to `S8`, or `L`.
+    /// The invariant that it violates: `S1` to `S8`, or `L`.
     pub id: &'static str,
     pub what: String,
 }
@@ -16,10 +16,10 @@ pub type Checked = Result<(), Wrong>;
 /// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Response<'a> {
-    /// The answer, and the entry in which it took place: 0 if the service does not know any more.
+    /// The response, and the entry in which the mutation took effect. That is 0 if the service has forgotten it.
     Answer(&'a Value, u64),
     Refusal(&'a str),
-    /// It took effect, but no answer arrived.
+    /// It took effect, but no response arrived.
     Nothing,
 }
 
@@ -61,11 +61,11 @@ pub fn same(expected: &Value, seen: &Value) -> Checked {
 }
 
 impl Service {
-    /// Checks the outcome of the next entry, and applies the entry if it took effect. With `undo`, a wrong answer
+    /// Checks the outcome of the next entry, and applies the entry if it took effect. With `undo`, a wrong response
     /// leaves the model unchanged.
     ///
     /// # Errors
-    /// What is wrong.
+    /// The difference from the model.
     pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>, undo: bool) -> Checked {
         let due = self.due(logged);
         let answer = match response {
@@ -76,13 +76,13 @@ impl Service {
         };
         match due {
             Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, but must be refused as {}", why[0])),
-            Due::Repeated(_, first) => wrong("S5", format!("it took place again, after entry {first}")),
+            Due::Repeated(_, first) => wrong("S5", format!("it took effect again, after entry {first}")),
             Due::New => {
                 let before = undo.then(|| self.before(logged));
-                let expected = self.carry_out(logged);
+                let expected = self.execute(logged);
                 let checked = answer.map_or(Ok(()), |answer| same(&expected.to_value(Value::Nil), answer));
                 if let Some(before) = before.filter(|_| checked.is_err()) {
-                    self.take_back(logged, before);
+                    self.undo(logged, before);
                 }
                 checked
             }
@@ -90,7 +90,7 @@ impl Service {
     }
 }
 
-/// The invariants that an answer to `f` counts for. For `read-run` this covers only the run's status.
+/// The invariants that a response to `f` tests. For `read-run` this covers only the run's status.
 pub(crate) fn promises(f: &str) -> &'static [&'static str] {
     match f {
         "read-run" => &["S3", "S8"],
@@ -133,14 +133,14 @@ fn refused(reason: &str, due: &Due) -> Checked {
     }
 }
 
-/// Checks a replayed answer. `effect` is 0 if the service no longer knows the original entry.
+/// Checks a replayed response. `effect` is 0 if the service no longer knows the original entry.
 fn repeated(effect: u64, due: &Due, answer: &Value) -> Checked {
     match due {
         Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.to_value(Value::Nil), answer),
         Due::Repeated(_, index) => {
-            wrong("S5", format!("it took place at entry {index}, but the answer names entry {effect}"))
+            wrong("S5", format!("it took effect at entry {index}, but the response names entry {effect}"))
         }
-        // A deletion whose answer was lost is known by its run's absence.
+        // A retried deletion counts as successful if the run no longer exists.
         Due::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),
         _ => wrong("S5", format!("it replays entry {effect}, but the op log has no such answer")),
     }

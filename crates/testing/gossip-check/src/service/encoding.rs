@@ -1,4 +1,4 @@
-//! Converts requests and answers to and from history values. All Rust recorders and the judge use it.
+//! Converts requests and responses to and from history values. All Rust recorders and the judge use it.
 
 use super::request::{Answer, Ask, Bytes, Cursor, Held, Id, Part, Range, Request, Root, RunView, Status, Write};
 use super::shard::Shard;
@@ -24,7 +24,7 @@ impl Missing {
 
 type Read<T> = Result<T, Missing>;
 
-/// `nil` is an open end.
+/// Empty bytes, which are an unlimited bound, become `nil`.
 fn bytes(bytes: &[u8]) -> Value {
     if bytes.is_empty() { Value::Nil } else { Value::hex_key(bytes) }
 }
@@ -164,7 +164,7 @@ impl Ask {
 }
 
 impl Answer {
-    /// The `:value` of its completion: `sent` plus the answer's fields.
+    /// The `:value` of its completion: `sent` plus the response's fields.
     pub fn to_value(&self, sent: Value) -> Value {
         match self {
             Answer::Run(RunView { status, roots, counts }) => {

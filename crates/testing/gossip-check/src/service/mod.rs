@@ -1,6 +1,7 @@
-//! The service as one state machine, worked out from the `.proto` files and the manual alone: what it must answer to each entry of the log.
+//! A model of the service, written from the `.proto` files and the manual alone. It predicts the response to each log
+//! entry.
 //!
-//! It predicts refusals too. Histories do not record the cluster level, which decides the shard that a claim gets.
+//! It predicts rejections too. Histories do not record the cluster level, which decides the shard that a claim gets.
 //! Without the level, any free shard is accepted.
 
 mod check;
@@ -26,10 +27,10 @@ pub(crate) use run::{ANSWER_BYTES, ANSWERS};
 
 use run::Entry;
 
-/// Deletions that a tenant remembers.
+/// The number of deletions that a tenant remembers.
 const DELETIONS: usize = 1_024;
 
-/// What a tenant may have. The default is the service's, unless an operator sets it.
+/// A tenant's quotas. The defaults are the service's.
 #[derive(Clone, Copy, Debug)]
 pub struct Quotas {
     pub runs: usize,
@@ -58,13 +59,13 @@ struct Tenant {
     deletions: VecDeque<(Request, u64)>,
 }
 
-/// An entry of the log with a mutation.
+/// A log entry with a mutation.
 #[derive(Clone, Copy, Debug)]
 pub struct Logged<'a> {
     pub index: u64,
     pub at: Moment,
     pub request: &'a Request,
-    /// The shard that a claim was given, where an answer says so.
+    /// The shard that a claim was granted, if a response reports it.
     pub claimed: Option<&'a str>,
     /// Whether claims rotate through the shards. If set, the model predicts which shard a claim gets.
     pub by_turns: Option<bool>,
@@ -73,7 +74,7 @@ pub struct Logged<'a> {
 /// The state needed to undo an entry.
 #[derive(Clone, Debug)]
 pub enum Before {
-    /// The shard that it names or is given, with the number of the next child.
+    /// The target or granted shard, and the number of the next child.
     Shard(Id, Shard, u64),
     /// The whole run, if there was one.
     Run(Option<Box<Run>>),
@@ -85,18 +86,18 @@ impl Service {
         Service { quotas, ..Service::default() }
     }
 
-    /// Every run, with the names of its tenant and its own.
+    /// Every run, with its tenant's name and its own.
     pub fn runs(&self) -> impl Iterator<Item = ([&Id; 2], &Run)> {
         self.tenants.iter().flat_map(|(tenant, of)| of.runs.iter().map(move |(run, of)| ([tenant, run], of)))
     }
 
-    /// Every shard, with the names of its tenant, its run and its own.
+    /// Every shard, with its tenant's name, its run's and its own.
     pub fn shards(&self) -> impl Iterator<Item = ([&Id; 3], &Shard)> {
         self.runs()
             .flat_map(|([tenant, run], of)| of.shards.iter().map(move |(name, shard)| ([tenant, run, name], shard)))
     }
 
-    /// What an entry is about to change.
+    /// Saves the state that an entry is about to change.
     pub fn before(&self, logged: &Logged<'_>) -> Before {
         let run = self.run(&logged.request.tenant, &logged.request.run);
         let named = logged.request.ask.shard().map(|shard| &shard[..]).or(logged.claimed);
@@ -107,14 +108,14 @@ impl Service {
     }
 
     /// Undoes the last entry, unless it was a deletion.
-    pub fn take_back(&mut self, logged: &Logged<'_>, before: Before) {
+    pub fn undo(&mut self, logged: &Logged<'_>, before: Before) {
         let Some(tenant) = self.tenants.get_mut(&logged.request.tenant) else { return };
         let run = tenant.runs.remove(&logged.request.run);
         let after = run.as_ref().map_or(0, |run| run.shards.len() as u64);
         let run = match (before, run) {
             (Before::Run(run), _) => run.map(|run| *run),
             (Before::Shard(name, shard, children), Some(mut run)) => {
-                run.take_back(&logged.request.op_id, name, shard, children);
+                run.undo(&logged.request.op_id, name, shard, children);
                 Some(run)
             }
             (Before::Shard(..), None) => None,
@@ -147,7 +148,7 @@ impl Service {
     }
 
     /// Applies a mutation whose outcome is [`Due::New`].
-    pub fn carry_out(&mut self, logged: &Logged<'_>) -> Answer {
+    pub fn execute(&mut self, logged: &Logged<'_>) -> Answer {
         let request = logged.request;
         let tenant = self.tenants.entry(request.tenant.clone()).or_default();
         if request.ask == Ask::DeleteRun {
@@ -162,7 +163,7 @@ impl Service {
             return Answer::Run(view);
         };
         let before = run.shards.len();
-        let answer = run.carry_out(&entry, request);
+        let answer = run.execute(&entry, request);
         tenant.shards += (run.shards.len() - before) as u64;
         answer
     }
@@ -189,7 +190,7 @@ impl Tenant {
     }
 
     fn due_deletion(&self, request: &Request) -> Due {
-        // First of all: a run of the same name may have been made since.
+        // Check this first, because a run with the same name may have been created since.
         if let Some((first, at)) = self.deletions.iter().find(|(first, _)| first.op_id == request.op_id) {
             let same = first == request;
             return if same { Due::Repeated(Answer::Deleted, *at) } else { Due::Refused(vec!["op-id-conflict"]) };

@@ -1,4 +1,4 @@
-//! What is asked of the service, and what it answers.
+//! The model's requests and responses.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ pub type Id = Arc<str>;
 /// A key, token or metadata. Keys are ordered by their bytes.
 pub type Bytes = Arc<[u8]>;
 
-/// The keys from `start` up to, but not including, `end`. An empty one is open.
+/// The keys from `start` up to, but not including, `end`. An empty bound is unlimited.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Range {
     pub start: Bytes,
@@ -22,7 +22,7 @@ pub struct Cursor {
     pub token: Bytes,
 }
 
-/// What every write under a lease carries.
+/// Identifies a lease. Every write under the lease includes it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Held {
     pub shard: Id,
@@ -38,7 +38,7 @@ pub struct Root {
     pub metadata: Bytes,
 }
 
-/// One mutation. A repetition is equal to the first one.
+/// A mutation request. A retry is equal to the original.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub tenant: Id,
@@ -47,7 +47,7 @@ pub struct Request {
     pub ask: Ask,
 }
 
-/// What a mutation asks for.
+/// The operation of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Ask {
     CreateRun { metadata: Bytes },
@@ -65,7 +65,7 @@ pub enum Ask {
     Write(Held, Write),
 }
 
-/// What a holder does under its lease.
+/// An operation under a lease.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Write {
     Renew { lease_ms: u64 },
@@ -77,26 +77,26 @@ pub enum Write {
     SplitResidual { at: Bytes },
 }
 
-/// Where a run or a shard stands.
+/// The status of a run or a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Status {
-    /// Of runs.
+    /// Runs only.
     Open,
     Active,
-    /// Of shards.
+    /// Shards only.
     Parked,
     Done,
-    /// Of shards.
+    /// Shards only.
     Split,
-    /// Of runs.
+    /// Runs only.
     Failed,
     Cancelled,
 }
 
-/// The outcome of a mutation that took place.
+/// The result of a successful mutation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The run as it is left.
+    /// The run after the mutation.
     Run(RunView),
     Deleted,
     Granted(Grant),
@@ -126,7 +126,7 @@ pub struct Grant {
     pub shard: Id,
     pub worker: Id,
     pub fence: u64,
-    /// In milliseconds of the lease clock, as all times here.
+    /// In milliseconds on the lease clock, like all times in the model.
     pub granted: u64,
     pub deadline: u64,
     pub range: Range,
@@ -134,14 +134,14 @@ pub struct Grant {
     pub metadata: Bytes,
 }
 
-/// A shard that a split made.
+/// A shard created by a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Part {
     pub shard: Id,
     pub range: Range,
 }
 
-/// Why a mutation is refused: the reason of the error table, in lower case with dashes.
+/// Why a mutation is rejected: a reason from the error table, in lower case with dashes.
 pub type Refusal = &'static str;
 
 impl Range {
@@ -162,7 +162,7 @@ impl Status {
     /// In the order of [`RunView::counts`].
     pub const OF_SHARDS: [Status; 5] = [Status::Active, Status::Parked, Status::Done, Status::Split, Status::Cancelled];
 
-    /// Whether it ended for ever.
+    /// Whether this status is final.
     pub fn is_over(self) -> bool {
         !matches!(self, Status::Open | Status::Active | Status::Parked)
     }
@@ -181,7 +181,7 @@ impl Status {
 }
 
 impl Ask {
-    /// What it is called in histories.
+    /// Its name in histories.
     pub fn name(&self) -> &'static str {
         match self {
             Ask::CreateRun { .. } => "create-run",
@@ -208,7 +208,7 @@ impl Ask {
         }
     }
 
-    /// The shard that it names, if it names one.
+    /// The target shard, if it has one.
     pub fn shard(&self) -> Option<&Id> {
         match self {
             Ask::Acquire { shard, .. } | Ask::Unpark { shard } | Ask::Skip { shard } => Some(shard),

@@ -1,4 +1,4 @@
-//! One run: its shards, what became of its op ids, and the order in which a mutation is decided.
+//! The model of a run: its shards, its op log, and the order of checks.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
@@ -8,7 +8,7 @@ use super::request::{
 use super::shape::ROOTS;
 use super::shard::{Moment, Shard};
 
-/// Limits of a shard's op log: the number of answers, and their bytes of ranges and cursors.
+/// Limits of a shard's op log: the number of responses, and their bytes of ranges and cursors.
 pub(crate) const ANSWERS: usize = 64;
 pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 
@@ -17,25 +17,26 @@ pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 pub(super) struct Entry<'a> {
     pub(super) index: u64,
     pub(super) at: Moment,
-    /// The shard that a claim was given. Any that is free will do: which one comes first depends on the cluster's level.
+    /// The shard that a claim was granted. Any free shard is accepted, because the order depends on the cluster's
+    /// level.
     pub(super) claimed: Option<&'a str>,
     /// Whether a claim takes the least recently granted shard instead of the first by range. `None`: unknown.
     pub(super) by_turns: Option<bool>,
-    /// The fence with which new shards begin.
+    /// The initial fence of new shards.
     pub(super) floor: u64,
     /// How many more shards the tenant may have.
     pub(super) room: u64,
 }
 
-/// What an op id did.
+/// An entry of the op log.
 #[derive(Clone, Debug)]
-struct Known {
+struct OpLogEntry {
     request: Request,
     answer: Answer,
     index: u64,
 }
 
-/// The answers of a shard that can be forgotten, oldest first, with what each weighs.
+/// A shard's evictable responses, oldest first, each with its size.
 #[derive(Clone, Debug, Default)]
 struct Ring {
     answers: VecDeque<(Id, usize)>,
@@ -50,9 +51,9 @@ pub struct Run {
     pub limit: Option<u64>,
     roots: u64,
     children: u64,
-    known: HashMap<Id, Known>,
+    known: HashMap<Id, OpLogEntry>,
     rings: HashMap<Id, Ring>,
-    /// Grants since claims go by turns, and the number of each shard's last one.
+    /// The number of grants since level 1, and the number of each shard's last grant.
     grants: u64,
     turns: HashMap<Id, u64>,
 }
@@ -60,11 +61,11 @@ pub struct Run {
 /// The outcome that a mutation must have.
 #[derive(Clone, Debug)]
 pub enum Due {
-    /// It is refused for one of these reasons: which of several comes first is not promised.
+    /// It is rejected for one of these reasons. Their order is unspecified.
     Refused(Vec<Refusal>),
-    /// It gets the answer of that entry again.
+    /// It gets the original response from that entry.
     Repeated(Answer, u64),
-    /// It takes place.
+    /// It takes effect.
     New,
 }
 
@@ -102,7 +103,7 @@ impl Run {
         run
     }
 
-    /// The run as answers report it.
+    /// The run as responses report it.
     pub(super) fn view(&self) -> RunView {
         let count = |status| self.shards.values().filter(|shard| shard.status == status).count() as u64;
         RunView { status: self.status, roots: self.roots, counts: Status::OF_SHARDS.map(count) }
@@ -121,8 +122,8 @@ impl Run {
         self.children
     }
 
-    /// Forgets the last operation, which was on this shard.
-    pub(super) fn take_back(&mut self, op_id: &str, name: Id, shard: Shard, children: u64) {
+    /// Undoes the last operation, which was on this shard.
+    pub(super) fn undo(&mut self, op_id: &str, name: Id, shard: Shard, children: u64) {
         self.known.remove(op_id);
         if let Some(ring) =
             self.rings.get_mut(&name).filter(|ring| ring.answers.back().is_some_and(|(id, _)| **id == *op_id))
@@ -174,7 +175,7 @@ impl Run {
     }
 
     /// Applies a mutation whose outcome is [`Due::New`].
-    pub(super) fn carry_out(&mut self, entry: &Entry<'_>, request: &Request) -> Answer {
+    pub(super) fn execute(&mut self, entry: &Entry<'_>, request: &Request) -> Answer {
         let answer = match &request.ask {
             Ask::Acquire { shard, worker, lease_ms } => self.grant(entry, shard, worker, *lease_ms),
             Ask::Claim { worker, lease_ms } => {
@@ -197,7 +198,7 @@ impl Run {
     }
 
     fn remember(&mut self, request: &Request, answer: &Answer, index: u64) {
-        let known = Known { request: request.clone(), answer: answer.clone(), index };
+        let known = OpLogEntry { request: request.clone(), answer: answer.clone(), index };
         self.known.insert(request.op_id.clone(), known);
         let owner = match (&request.ask, answer) {
             (_, Answer::Granted(grant)) => Some(&grant.shard),
@@ -261,7 +262,7 @@ impl Run {
             return Answer::Renewed { granted: entry.at.now, deadline: lease.deadline };
         }
         let replaced = shard.status == Status::Split;
-        // The first child goes on where its parent was.
+        // The first child inherits its parent's cursor.
         let (mut cursor, metadata) = (shard.cursor.clone().filter(|_| replaced), shard.metadata.clone());
         let mut parts =
             ranges.into_iter().map(|range| self.add_child(entry, &held.shard, range, cursor.take(), &metadata));
@@ -306,7 +307,7 @@ impl Run {
         Answer::Run(self.view())
     }
 
-    /// All shards of an open run are roots, and no two of them own one key.
+    /// Checks a registration. All shards of an open run are roots, and they must not overlap.
     fn refuses_roots(&self, entry: &Entry<'_>, ask: &Ask) -> Vec<Refusal> {
         let Ask::Register { shards: roots, .. } = ask else { return Vec::new() };
         let many = self.roots as usize + roots.len() > ROOTS || roots.len() as u64 > entry.room;
@@ -321,7 +322,7 @@ impl Run {
 }
 
 impl Status {
-    /// Why a run of this status refuses a mutation, whatever its shards say.
+    /// The reason why a run with this status rejects a mutation, regardless of its shards.
     pub(crate) fn refuses(self, ask: &Ask) -> Option<Refusal> {
         match ask {
             Ask::CreateRun { .. } => Some("run-exists"),
@@ -333,7 +334,7 @@ impl Status {
         }
     }
 
-    /// The status in which a mutation leaves a run.
+    /// A run's status after a mutation.
     pub(crate) fn after(self, ask: &Ask) -> Status {
         match ask {
             Ask::Register { start: true, .. } | Ask::StartRun => Status::Active,
@@ -346,7 +347,7 @@ impl Status {
 }
 
 impl Ask {
-    /// Whether the op log can evict its answer. Completions, skips and splits are never evicted.
+    /// Whether the op log can evict its response. Completions, skips and splits are never evicted.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         match self {
             Ask::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
@@ -365,7 +366,7 @@ fn refuses_own(entry: &Entry<'_>, shard: &Shard, write: &Write) -> Vec<Refusal> 
     refused
 }
 
-/// Bytes of range and cursor that a remembered answer holds.
+/// The size of the range and cursor in a stored response.
 fn weight(answer: &Answer) -> usize {
     let Answer::Granted(grant) = answer else { return 0 };
     let cursor = grant.cursor.as_ref().map_or(0, |cursor| cursor.key.len() + cursor.token.len());

@@ -6,15 +6,15 @@ const KEY: usize = 4_096;
 const TOKEN: usize = 65_536;
 const METADATA: usize = 16_384;
 const REASON: usize = 1_024;
-/// Roots of a run.
+/// The maximum number of roots in a run.
 pub(super) const ROOTS: usize = 10_000;
 /// A split has 256 children at most.
 const CUTS: usize = 255;
-/// Milliseconds, to one day.
+/// Valid lease lengths in milliseconds, up to one day.
 const LEASE: std::ops::RangeInclusive<u64> = 100..=86_400_000;
 
-const BAD: Refusal = "invalid-argument";
-const MUCH: Refusal = "limit-exceeded";
+const INVALID: Refusal = "invalid-argument";
+const TOO_LARGE: Refusal = "limit-exceeded";
 
 impl Ask {
     /// All reasons why it is malformed. The service may report any of them. The syntax of names is not checked.
@@ -53,11 +53,11 @@ struct Faults(Vec<Refusal>);
 
 impl Faults {
     fn bad(&mut self, is_bad: bool) {
-        self.0.extend(is_bad.then_some(BAD));
+        self.0.extend(is_bad.then_some(INVALID));
     }
 
     fn size(&mut self, size: usize, most: usize) {
-        self.0.extend((size > most).then_some(MUCH));
+        self.0.extend((size > most).then_some(TOO_LARGE));
     }
 
     fn key(&mut self, key: &[u8]) {
@@ -71,7 +71,7 @@ impl Faults {
     }
 
     fn root(&mut self, Root { shard, range, metadata }: &Root) {
-        // That is how the children of splits are named.
+        // The tilde is reserved for the children of splits.
         self.bad(shard.contains('~'));
         self.size(range.start.len(), KEY);
         self.size(range.end.len(), KEY);

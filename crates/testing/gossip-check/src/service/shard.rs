@@ -1,4 +1,4 @@
-//! One shard: who may hold it, what a holder may do, and where its cursor goes.
+//! The model of a shard: its lease, its cursor and the writes that it accepts.
 
 use super::request::{Bytes, Cursor, Held, Id, Range, Refusal, Status, Write};
 
@@ -7,7 +7,7 @@ pub struct Shard {
     pub range: Range,
     pub status: Status,
     pub fence: u64,
-    /// The lease on record, which stays when it has run out.
+    /// The recorded lease, which may have expired.
     pub lease: Option<Lease>,
     pub cursor: Option<Cursor>,
     pub metadata: Bytes,
@@ -24,13 +24,13 @@ pub struct Lease {
     pub latest: u64,
 }
 
-/// The moment of an entry.
+/// The time of an entry on the lease clock.
 #[derive(Clone, Copy, Debug)]
 pub struct Moment {
     pub now: u64,
-    /// The latest that it may have been, where only bounds are known. Otherwise `now`.
+    /// An upper bound, if the exact time is unknown. Otherwise equal to `now`.
     pub latest: u64,
-    /// Whether a lease with an uncertain deadline counts as live. Callers choose what fits the answer.
+    /// Whether a lease with an uncertain deadline counts as live. Callers choose whichever explains the response.
     pub assume_live: bool,
 }
 
@@ -39,12 +39,12 @@ impl Shard {
         Shard { range, status: Status::Active, fence, lease: None, cursor: None, metadata, skipped: false }
     }
 
-    /// The lease that is live. One that was given up is on record no more.
+    /// The live lease, if there is one.
     pub fn live(&self, at: Moment) -> Option<&Lease> {
         self.lease.as_ref().filter(|lease| at.now < lease.deadline || (at.now < lease.latest && at.assume_live))
     }
 
-    fn set_aside(&self) -> Option<Refusal> {
+    fn rejects_by_status(&self) -> Option<Refusal> {
         match self.status {
             Status::Active => None,
             Status::Parked => Some("shard-parked"),
@@ -53,7 +53,7 @@ impl Shard {
     }
 
     pub(crate) fn refuses_grant(&self, at: Moment) -> Option<Refusal> {
-        self.set_aside().or_else(|| self.live(at).map(|_| "lease-held"))
+        self.rejects_by_status().or_else(|| self.live(at).map(|_| "lease-held"))
     }
 
     /// Unpark and skip both need a parked shard.
@@ -61,12 +61,12 @@ impl Shard {
         match self.status {
             Status::Parked => None,
             Status::Active => Some("shard-not-parked"),
-            _ => self.set_aside(),
+            _ => self.rejects_by_status(),
         }
     }
 
     pub(crate) fn refuses_write(&self, at: Moment, held: &Held) -> Option<Refusal> {
-        if let Some(why) = self.set_aside() {
+        if let Some(why) = self.rejects_by_status() {
             return Some(why);
         }
         if held.fence != self.fence {
@@ -78,14 +78,14 @@ impl Shard {
         }
     }
 
-    /// Why the cursor may not move there. Which of two reasons comes first is not promised.
+    /// The reasons to reject this cursor. Their order is unspecified.
     fn refuses_cursor(&self, cursor: &Cursor) -> Vec<Refusal> {
         let outside = (!self.range.owns(&cursor.key)).then_some("cursor-out-of-range");
         let back = self.cursor.as_ref().is_some_and(|old| cursor.key < old.key).then_some("cursor-regression");
         outside.into_iter().chain(back).collect()
     }
 
-    /// What a write checks by itself, once the lease allows it.
+    /// The reasons to reject a write's cursor or cuts, given a valid lease.
     pub(crate) fn refuses_content(&self, write: &Write) -> Vec<Refusal> {
         if let Some(cursor) = write.cursor() {
             return self.refuses_cursor(cursor);
@@ -95,12 +95,12 @@ impl Shard {
         if fits { Vec::new() } else { vec!["split-point-invalid"] }
     }
 
-    /// A cut leaves keys on both sides, and what is processed on the left.
+    /// A cut must leave keys on both sides, and all processed keys on the left.
     fn may_be_cut_at(&self, at: &[u8]) -> bool {
         self.range.is_cut_at(at) && self.cursor.as_ref().is_none_or(|cursor| *cursor.key < *at)
     }
 
-    /// Carries out a write. Gives the ranges of the shards that it makes.
+    /// Applies a write, and returns the ranges of the shards that it creates.
     pub(crate) fn write(&mut self, at: Moment, write: &Write) -> Vec<Range> {
         if let Some(cursor) = write.cursor() {
             self.cursor = Some(cursor.clone());
@@ -131,7 +131,7 @@ impl Shard {
         self.lease = Some(Lease { worker: worker.clone(), granted: at.now, deadline, latest });
     }
 
-    /// Moves the deadline, never back.
+    /// Extends the deadline. It never shortens a lease.
     fn renew(&mut self, at: Moment, lease_ms: u64) {
         let Some(lease) = &mut self.lease else { return };
         lease.granted = at.now;
@@ -139,7 +139,7 @@ impl Shard {
         lease.latest = lease.latest.max(at.latest.saturating_add(lease_ms));
     }
 
-    /// Gives the raised fence.
+    /// Returns the raised fence.
     pub(crate) fn unpark(&mut self) -> u64 {
         self.status = Status::Active;
         self.fence += 1;
@@ -156,7 +156,7 @@ impl Shard {
         (self.status, self.lease) = (status, None);
     }
 
-    /// Its run has failed or was cancelled.
+    /// Cancels the shard because its run failed or was cancelled.
     pub(crate) fn cancel(&mut self) {
         if !self.status.is_over() {
             self.leave(Status::Cancelled);
@@ -166,7 +166,7 @@ impl Shard {
 }
 
 impl Lease {
-    /// Narrows an uncertain deadline to the one in an answer.
+    /// Narrows an uncertain deadline to the one in a response.
     pub(crate) fn learn_deadline(&mut self, seen: u64) {
         self.deadline = seen.clamp(self.deadline, self.latest);
         self.latest = self.deadline;
@@ -174,7 +174,7 @@ impl Lease {
 }
 
 impl Write {
-    /// Where it splits the shard.
+    /// The keys at which it splits the shard.
     pub(crate) fn cuts(&self) -> &[Bytes] {
         match self {
             Write::SplitReplace { cuts } => cuts,
@@ -183,7 +183,7 @@ impl Write {
         }
     }
 
-    /// The cursor that it brings along.
+    /// Its new cursor, if it has one.
     pub(crate) fn cursor(&self) -> Option<&Cursor> {
         match self {
             Write::Checkpoint(cursor) | Write::Complete(Some(cursor)) => Some(cursor),

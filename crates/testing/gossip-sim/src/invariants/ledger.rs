@@ -1,7 +1,7 @@
-//! Applied prefixes are equal: the first node to apply an index writes it into the ledger and every other node, at whatever time and
-//! after whatever restarts, must apply the same command, with the same stamp, and get the same answer.
+//! Checks that all nodes apply the same entries. The first node to apply an index records it in the ledger. Every other
+//! node must apply the same command with the same stamp and get the same result, even after restarts.
 //!
-//! The ledger sees each node's applies through [`Watched`], a state machine around the real one.
+//! [`Watched`] wraps the real state machine, and reports each node's entries to the ledger.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,7 +20,7 @@ use super::model::Model;
 use super::{Checked, Rule, Violation, ensure};
 use crate::rng::mix;
 
-/// What became of one command.
+/// The result of a command.
 type Outcome = Result<Answer, Rejection>;
 
 #[derive(Debug)]
@@ -32,23 +32,23 @@ struct Record {
     answer: Outcome,
 }
 
-/// A mutation that took effect, whether or not its caller got the answer.
+/// A mutation that took effect, whether or not its caller got the response.
 #[derive(Debug)]
 pub struct Effect {
     /// Its run.
     pub run: RunId,
     /// Its op id.
     pub op_id: OpId,
-    /// The lease clock there.
+    /// The lease clock at its entry.
     pub stamp: Stamp,
-    /// The shard that it was given, if it asked for a lease.
+    /// The shard that it was granted, if any.
     pub granted: Option<ShardId>,
 }
 
-/// All that was applied anywhere.
+/// Every entry that any node has applied.
 #[derive(Debug)]
 pub struct Ledger {
-    /// By index; entries of the log that carry no command have none.
+    /// By log index. `None` for entries without a command.
     records: Vec<Option<Record>>,
     /// The newest index in it.
     newest: u64,
@@ -56,17 +56,17 @@ pub struct Ledger {
     effects: BTreeMap<u64, Effect>,
     model: Model,
     violation: Option<Violation>,
-    /// Applies checked, over all nodes.
+    /// The number of applied entries checked, over all nodes.
     applies: u64,
     /// How often a restored or final state was compared.
     compared: u64,
     /// Fingerprints of whole states, by the index that they had applied and the level at which they were written.
     digests: BTreeMap<(u64, Known), u64>,
-    /// Nothing is checked: the judge is on its own.
+    /// Disables the ledger's checks, to test the history checker alone.
     blind: bool,
 }
 
-/// A node's whole state is compared with the others' once in so many indexes, and at each snapshot.
+/// A node's whole state is compared with the others' at this interval of indexes, and at each snapshot.
 const DIGEST_EVERY: u64 = 16;
 
 impl Ledger {
@@ -85,7 +85,7 @@ impl Ledger {
         }
     }
 
-    /// The first violation that was found, once.
+    /// Takes the first violation that was found.
     pub fn take_violation(&mut self) -> Option<Violation> {
         self.violation.take()
     }
@@ -107,12 +107,12 @@ impl Ledger {
         highest.into_iter().map(lease).collect()
     }
 
-    /// Applies and whole states checked so far.
+    /// The numbers of applied entries and whole states checked so far.
     pub fn counts(&self) -> (u64, u64) {
         (self.applies, self.compared)
     }
 
-    /// Every mutation that took place, by its entry of the log. Kept for the history, so even where nothing is checked.
+    /// Every mutation that took effect, by log index. The history needs these, so even a `blind` ledger records them.
     pub fn effects(&self) -> &BTreeMap<u64, Effect> {
         &self.effects
     }
@@ -150,7 +150,7 @@ impl Ledger {
             return;
         }
         self.compared += 1;
-        // Counted beside the bytes: a snapshot that leaves something out looks the same everywhere.
+        // Include the op log's size, because a snapshot that omits data looks the same on every node.
         let digest = mix(fold(0, bytes) ^ state.totals().op_log_entries);
         let first = *self.digests.entry((index, state.level())).or_insert(digest);
         let checked = ensure(first == digest, Rule::AppliedPrefix, || {
@@ -170,7 +170,7 @@ impl Ledger {
     ) -> Checked {
         let known = index <= self.newest || previous != self.newest;
         ensure(!known, Rule::AppliedPrefix, || {
-            format!("index {index} is applied after {previous}, others went from {previous} on to {}", self.newest)
+            format!("index {index} is applied after {previous}, but the newest index in the ledger is {}", self.newest)
         })?;
         self.records.resize_with(index as usize + 1, || None);
         let record = Record { previous, stamp, command: command.clone(), answer: answer.clone() };
@@ -217,7 +217,7 @@ impl Record {
     }
 }
 
-/// The real state machine, watched.
+/// Wraps the real state machine, and reports to the ledger.
 #[derive(Debug)]
 pub struct Watched {
     state: State,
@@ -311,7 +311,7 @@ impl StateMachine for Watched {
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
-        let (index, state) = snapshot.split_first_chunk().ok_or_else(|| RestoreError("it is cut short".into()))?;
+        let (index, state) = snapshot.split_first_chunk().ok_or_else(|| RestoreError("it is truncated".into()))?;
         self.state.restore(state)?;
         self.applied = u64::from_le_bytes(*index);
         self.check();

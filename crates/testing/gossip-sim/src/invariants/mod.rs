@@ -1,25 +1,25 @@
-//! What must hold at every step, one file each.
+//! The invariants that the simulator checks at every step.
 //!
 //! | rule | statement | file |
 //! |---|---|---|
 //! | leader-per-term | at most one node leads in a term | `elections` |
 //! | log-matching | entries with the same index and term are equal, and so is what precedes them | `logs` |
-//! | applied-prefix | every node applies the same commands in the same order and answers them alike | `ledger` |
+//! | applied-prefix | every node applies the same commands in the same order and gets the same results | `ledger` |
 //! | lease-clock | stamps never fall | `model` |
-//! | S1 | no grant and no write goes past a live lease, a deadline, an owner or the run's limit | `model` |
-//! | S2 | each grant and unpark raises the fence, beyond a restore too; writes carry the current one | `model`, `world/succession` |
-//! | S3 | nothing succeeds on what has ended | `model` |
-//! | S4 | the leaves tile the roots | `model`, `State::check_invariants` |
-//! | S5 | one op id, one effect, one answer | `model` |
-//! | S6 | after the heal every shard comes to its end, every node serves; there is always something left to do before | `world/finish`, `world` |
+//! | S1 | no grant or write ignores a live lease, a deadline, the owner or the run's limit | `model` |
+//! | S2 | each grant and unpark raises the fence, even across a restore; writes carry the current one | `model`, `world/succession` |
+//! | S3 | no mutation succeeds on an ended run or shard | `model` |
+//! | S4 | the leaves cover the roots exactly | `model`, `State::check_invariants` |
+//! | S5 | one op id, one effect, one response | `model` |
+//! | S6 | after the heal every shard finishes and every node serves; the event queue never runs empty before that | `world/finish`, `world` |
 //! | S7 | cursors move forward, inside the range | `model` |
-//! | S9 | the pages that count have each file of a scan once | `world/workers/scan` |
-//! | state | the records are what the answers said, on every node; what is refused had to be, for this reason | `ledger`, `model` |
+//! | S9 | the committed pages contain each file of a scan once | `world/workers/scan` |
+//! | state | every node's records match the responses; every rejection has the right reason | `ledger`, `model` |
 //! | disk | a node whose disk is damaged never serves | `world/process` |
-//! | voters | a node that was added holds something before it votes | `world/operator` |
-//! | stopped | a node starts from a healthy disk, and its core never gives up | `world/process` |
+//! | voters | a new node has data before it votes | `world/operator` |
+//! | stopped | a node starts from a healthy disk, and its core never reports a fatal error | `world/process` |
 //! | panic | no assertion of the core fails | `run` |
-//! | history | the judge of `gossip-check` on what the workers saw (S1-S8, L) | `run` |
+//! | history | the checks of `gossip-check` on the workers' history (S1-S8, L) | `run` |
 
 mod elections;
 pub mod ledger;
@@ -39,7 +39,7 @@ pub enum Rule {
     LeaderPerTerm,
     /// Entries with the same index and term are equal.
     LogMatching,
-    /// All nodes apply the same.
+    /// All nodes apply the same commands.
     AppliedPrefix,
     /// Stamps never fall.
     LeaseClock,
@@ -59,17 +59,17 @@ pub enum Rule {
     S7,
     /// Scanned exactly once.
     S9,
-    /// The records are what the answers said.
+    /// The records match the responses.
     State,
     /// A node whose disk is damaged never serves.
     Disk,
     /// A new voter has data.
     Voters,
-    /// The core stopped for no reason that a fault gave it.
+    /// The core stopped although no injected fault required it.
     Stopped,
     /// The core panicked.
     Panic,
-    /// What the judge found in the history.
+    /// A violation that the history checker found.
     History(&'static str),
 }
 
@@ -99,12 +99,12 @@ impl Rule {
     }
 }
 
-/// A rule that was broken.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which.
+    /// The invariant.
     pub rule: Rule,
-    /// How.
+    /// A description.
     pub what: String,
 }
 
@@ -121,10 +121,10 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Whether a check found nothing.
+/// The result of a check.
 pub type Checked = Result<(), Violation>;
 
-/// Refuses with this rule unless `holds`.
+/// Reports a violation of `rule` unless `holds`.
 pub(crate) fn ensure(holds: bool, rule: Rule, what: impl FnOnce() -> String) -> Checked {
     if holds { Ok(()) } else { Err(Violation::new(rule, what())) }
 }

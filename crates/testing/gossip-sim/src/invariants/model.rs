@@ -1,4 +1,4 @@
-//! Runs each log entry through the judge's model, and compares the core's answer and records with it. For a refusal,
+//! Runs each log entry through the judge's model, and compares the core's response and records with it. For a rejection,
 //! only the reason is compared.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ type Outcome = Result<Answer, Rejection>;
 /// A lease: the names of its tenant, run and shard, and its fence.
 pub type Held = ([Id; 3], u64);
 
-/// All records as the model has them.
+/// The expected state.
 #[derive(Clone, Debug)]
 pub struct Model {
     service: Service,
@@ -28,7 +28,7 @@ pub struct Model {
     level: u32,
     /// Leases that were taken over after their deadline.
     taken_over: BTreeSet<Held>,
-    /// Op ids that may be forgotten, each with its run and shard and its number among the answers of that shard.
+    /// The evictable op ids, each with its run, its shard and its position among that shard's responses.
     answered: BTreeMap<OpId, (RunId, Id, usize)>,
     answers: BTreeMap<Id, usize>,
     asked_again: (u64, u64),
@@ -50,9 +50,10 @@ fn broken(Wrong { id, what }: Wrong, about: impl std::fmt::Debug) -> Violation {
     Violation::new(rule(id), format!("{about:?}: {what}"))
 }
 
-/// Whether the op log can evict its answer.
+/// Whether the op log can evict its response.
 fn is_forgettable(op: &Op) -> bool {
-    let stays = matches!(op, Op::Complete { .. } | Op::Skip { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
+    let stays =
+        matches!(op, Op::Complete { .. } | Op::Skip { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
     !stays && (op.shard().is_some() || matches!(op, Op::Claim { .. }))
 }
 
@@ -70,7 +71,7 @@ impl Model {
         }
     }
 
-    /// The next entries are of a cluster at this level.
+    /// Sets the cluster's level for the following entries.
     pub fn set_level(&mut self, level: u32) {
         self.level = level;
     }
@@ -91,7 +92,7 @@ impl Model {
         live.map(|(names, shard)| (names.map(Id::clone), shard.fence)).collect()
     }
 
-    /// Whether one of these has run out since, instead of being given up.
+    /// Whether any of these leases has since expired without being released.
     pub fn any_ran_out(&self, leases: &[Held]) -> bool {
         leases.iter().any(|held| {
             let ([tenant, run, name], fence) = held;
@@ -105,10 +106,10 @@ impl Model {
         Moment { now: self.now.0, latest: self.now.0, assume_live: false }
     }
 
-    /// Takes in the next entry of the log with its answer, and the entry in which it took place.
+    /// Checks and applies the next log entry. `effect` is the entry in which the mutation took effect.
     ///
     /// # Errors
-    /// The answer cannot be right.
+    /// The response differs from the model's.
     pub fn applied(&mut self, index: u64, stamp: Stamp, command: &Command, answer: &Outcome, effect: u64) -> Checked {
         ensure(self.now <= stamp, Rule::LeaseClock, || {
             format!("the lease clock went from {:?} to {stamp:?}", self.now)
@@ -160,10 +161,10 @@ impl Model {
         }
     }
 
-    /// Compares the records that `command`, which was just carried out, may have touched.
+    /// Compares the records that `command`, which was just applied, may have changed.
     ///
     /// # Errors
-    /// The first that differs.
+    /// The first difference.
     pub fn compare_touched(&self, command: &Command, answer: &Answer, state: &State) -> Checked {
         self.compare_touched_shards(command, answer, state)?;
         let run = self.service.run(command.tenant.as_str(), command.run.as_str());
@@ -192,7 +193,7 @@ impl Model {
     /// Compares all records.
     ///
     /// # Errors
-    /// The first that differs.
+    /// The first difference.
     pub fn compare_all(&self, state: &State) -> Checked {
         self.service.runs().try_for_each(|([tenant, run], of)| compare(tenant, run, of, state))
     }
@@ -209,11 +210,11 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
     let (mut after, mut seen) = (None, 0);
     loop {
         let Ok(View::Shards { shards, more }) = state.read(&query(after)) else {
-            return Err(named("it has no list of shards"));
+            return Err(named("its shards cannot be listed"));
         };
         for view in &shards {
             let known = run.shards.get(view.shard.as_str());
-            agree(known.ok_or_else(|| named(&format!("{view:?} was never made")))?, view)?;
+            agree(known.ok_or_else(|| named(&format!("{view:?} was never created")))?, view)?;
         }
         seen += shards.len();
         after = shards.last().map(|last| last.shard.clone());
@@ -221,7 +222,9 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
             break;
         }
     }
-    ensure(seen == run.shards.len(), Rule::S4, || format!("{name} has {seen} shards, {} were made", run.shards.len()))?;
+    ensure(seen == run.shards.len(), Rule::S4, || {
+        format!("{name} has {seen} shards, but {} were created", run.shards.len())
+    })?;
     compare_load(tenant, run_id, run, state)
 }
 
@@ -254,7 +257,7 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
 /// Checks the validation of a request before it enters the log.
 ///
 /// # Errors
-/// It lets a malformed request in, or refuses a good one, or for a fault that is not there.
+/// Validation accepted a malformed request, rejected a valid one, or gave the wrong reason.
 pub fn at_the_edge(command: &Command, refused: Option<&Rejection>) -> Checked {
     let due = convert::request(command).ask.malformed();
     let right = refused.map_or(due.is_empty(), |why| due.contains(&&*convert::in_history(why.reason())));

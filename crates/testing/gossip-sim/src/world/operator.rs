@@ -1,7 +1,7 @@
 //! The operator: replaces a node by a new one on the same machine, as an operator would after the loss of a disk.
 //!
-//! The old node is removed from the group; once that is committed its disk is wiped; then the machine joins under a new number and
-//! starts empty. One replacement at a time, and each step is asked for again until it has happened.
+//! The old node is removed from the group. Once that is committed, its disk is wiped, and the machine joins as an empty
+//! node with a new id. Only one replacement runs at a time, and each step is retried until it succeeds.
 
 use gossip_core::consensus::{Change, Group, NodeId};
 
@@ -11,16 +11,16 @@ use super::{Event, World, address};
 use crate::faults::Fault;
 use crate::invariants::{Rule, Violation, Watched};
 
-/// How often the operator looks.
-const LOOK: Nanos = 60 * MILLI;
-/// After applying this many more entries, a node has surely stored that the earlier ones are committed.
-const FIRM: u64 = 8;
+/// How often the operator checks the replacement's progress.
+const POLL_INTERVAL: Nanos = 60 * MILLI;
+/// After applying this many more entries, a node has certainly stored that the earlier ones are committed.
+const COMMIT_MARGIN: u64 = 8;
 
-/// A replacement under way.
+/// A replacement in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replacement {
     place: usize,
-    /// The number of the node that goes.
+    /// The id of the node that is removed.
     old: NodeId,
     stage: Stage,
 }
@@ -42,11 +42,11 @@ enum Stage {
 impl World {
     /// Replaces a node, but only if all others are healthy.
     pub(super) fn replace_if_safe(&mut self, place: usize) -> bool {
-        let others_well = (0..self.machines.len()).filter(|&other| other != place).all(|other| {
+        let others_healthy = (0..self.machines.len()).filter(|&other| other != place).all(|other| {
             let machine = &self.machines[other];
             machine.is_up() && !machine.retired && !machine.disk.is_damaged() && !machine.set_back
         });
-        if self.replacement.is_some() || !others_well || self.leader().is_none() {
+        if self.replacement.is_some() || !others_healthy || self.leader().is_none() {
             return false;
         }
         self.replace(place);
@@ -64,11 +64,11 @@ impl World {
         self.queue.after(MILLI, Event::Operator);
     }
 
-    /// Does the next step of the replacement, if the last one has happened.
+    /// Starts the next step of the replacement, if the previous one has finished.
     pub(super) fn operate(&mut self) {
         let Some(Replacement { place, old, stage }) = self.replacement else { return };
-        self.queue.after(LOOK, Event::Operator);
-        // What a node has applied is committed, whether it still leads or not.
+        self.queue.after(POLL_INTERVAL, Event::Operator);
+        // A node's applied entries are committed, even if it is no longer the leader.
         let Some(leader) = self.leader() else { return };
         let Some(process) = &self.machines[leader].process else { return };
         let name = self.machines[place].name.clone();
@@ -80,14 +80,14 @@ impl World {
             (Stage::Joins, None, _) => self.change(leader, Change::AddNode { address: address(&name), name }),
             (Stage::Joins, _, Some(member)) => self.join(place, member.id),
             (Stage::CatchesUp, _, Some(member)) if member.voter => {
-                self.settled_at = process.group.status().applied + FIRM;
+                self.settled_at = process.group.status().applied + COMMIT_MARGIN;
                 self.replacement = None;
                 self.reach.fault(Fault::Membership);
                 self.trace.line(self.queue.now(), || format!("n{} votes again", place + 1));
             }
-            // It cannot lead yet: asking for it anyway must be refused and do no harm.
+            // It cannot lead yet, so this transfer must be rejected without side effects.
             (Stage::CatchesUp, _, Some(_)) => self.change(leader, Change::TransferLeader { to: Some(name) }),
-            // A leader that lags behind shows what was before: look again.
+            // A deposed leader may report an old membership, so check again later.
             _ => {}
         }
     }

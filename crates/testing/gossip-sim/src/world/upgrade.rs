@@ -1,32 +1,32 @@
-//! The upgrade: each node is started from the next build while the load runs, one after the other, and one of them may go back first.
+//! A rolling upgrade under load. One node may be rolled back first.
 //!
-//! A build is what it knows: the level of its formats and rules ([`gossip_core::level`]).
+//! A build is represented by the highest [level](gossip_core::level) that it supports.
 
 use gossip_core::consensus::Input;
-use gossip_core::level::Level as Known;
+use gossip_core::level::Level as ClusterLevel;
 
 use super::queue::{MILLI, Nanos};
 use super::{Event, World};
 use crate::faults::options::Builds;
 use crate::rng::{Rng, Subject};
 
-/// From the end of the old process to the start of the new one.
-const CHANGE: Nanos = 150 * MILLI;
+/// The delay between stopping the old process and starting the new one.
+const RESTART_DELAY: Nanos = 150 * MILLI;
 
 impl Builds {
-    /// What every node knows at the beginning.
-    pub(super) fn first(self) -> Known {
-        if self == Builds::New { Known::NEWEST } else { Known::default() }
+    /// The level that every node supports at the start.
+    pub(super) fn first(self) -> ClusterLevel {
+        if self == Builds::New { ClusterLevel::NEWEST } else { ClusterLevel::default() }
     }
 
-    /// What every node knows at the end.
-    pub(super) fn last(self) -> Known {
-        if self == Builds::Old { Known::default() } else { Known::NEWEST }
+    /// The level that every node supports at the end.
+    pub(super) fn last(self) -> ClusterLevel {
+        if self == Builds::Old { ClusterLevel::default() } else { ClusterLevel::NEWEST }
     }
 }
 
 impl World {
-    /// Says when which machine gets another build.
+    /// Schedules each machine's change of build.
     pub(super) fn plan_upgrade(&mut self) {
         if self.options.builds != Builds::Upgraded {
             return;
@@ -34,11 +34,11 @@ impl World {
         let mut rng = Rng::stream(self.options.seed, Subject::Upgrade);
         let mut places: Vec<usize> = (0..self.machines.len()).collect();
         rng.shuffle(&mut places);
-        let mut steps: Vec<(usize, Known)> = places.iter().map(|&place| (place, Known::NEWEST)).collect();
+        let mut steps: Vec<(usize, ClusterLevel)> = places.iter().map(|&place| (place, ClusterLevel::NEWEST)).collect();
         if rng.chance(500_000) {
-            // While the others have the old build the level cannot have risen: the way back is open.
-            steps.insert(1, (places[0], Known::default()));
-            steps.push((places[0], Known::NEWEST));
+            // The level cannot rise while the others run the old build, so a rollback is possible.
+            steps.insert(1, (places[0], ClusterLevel::default()));
+            steps.push((places[0], ClusterLevel::NEWEST));
         }
         let gap = self.options.storm / (steps.len() as u64 + 1);
         for (step, (place, build)) in (0..).zip(steps) {
@@ -46,13 +46,13 @@ impl World {
         }
     }
 
-    /// Starts a node anew, from another build.
-    pub(super) fn install(&mut self, place: usize, build: Known) {
+    /// Restarts a node with another build.
+    pub(super) fn install(&mut self, place: usize, build: ClusterLevel) {
         // A machine that was replaced meanwhile has the newest one already, and keeps it.
         if self.finish.is_some() || self.replacement.is_some_and(|replacement| replacement.is_of(place)) {
             return;
         }
-        // Replacing the nodes with the old build lets the level rise, and then there is no way back.
+        // Replacing the nodes that run the old build lets the level rise, which rules out a rollback.
         let replaced = self.replacement.is_some() || self.places.len() > self.options.nodes + 1;
         if replaced && build < self.machines[place].build {
             return;
@@ -60,7 +60,7 @@ impl World {
         self.change_build(place, build);
     }
 
-    fn change_build(&mut self, place: usize, build: Known) {
+    fn change_build(&mut self, place: usize, build: ClusterLevel) {
         if self.machines[place].build == build {
             return;
         }
@@ -68,7 +68,7 @@ impl World {
         self.trace.line(self.queue.now(), || format!("n{} gets the build of level {build}", place + 1));
         if self.machines[place].process.is_some() {
             self.kill(place);
-            self.queue.after(CHANGE, Event::Start { place });
+            self.queue.after(RESTART_DELAY, Event::Start { place });
         }
     }
 

@@ -1,4 +1,4 @@
-//! What a worker does next: mostly honest work, now and then everything that it should not.
+//! Chooses a worker's next operation: usually valid work, and sometimes an invalid request.
 
 use gossip_core::coordination::limits::{
     MAX_CHILDREN, MAX_CURSOR_TOKEN, MAX_KEY, MAX_LEASE_MS, MAX_METADATA, MAX_REASON, MIN_LEASE_MS,
@@ -12,13 +12,13 @@ use crate::world::World;
 use crate::world::queue::{MILLI, Nanos};
 use crate::world::request::Ask;
 
-/// Leases that a worker holds at once.
-const HANDS: usize = 2;
-/// Operations, over all workers, after which an op id is not used again: well below those after which it may be forgotten.
+/// The maximum number of leases that a worker holds.
+const MAX_LEASES: usize = 2;
+/// An op id is not reused after this many operations by all workers. That is well before the op log can evict it.
 const FRESH: u64 = 40;
 
 impl World {
-    /// Draws the next operation. `None`: the worker rests.
+    /// Draws the next operation. Returns `None` if the worker idles.
     pub(super) fn choose(&mut self, place: usize) -> Option<Draft> {
         let now = self.queue.now();
         let worker = &mut self.workers[place];
@@ -29,7 +29,7 @@ impl World {
         if worker.scanner.is_some() {
             return self.scan(place);
         }
-        worker.give_up_old(now);
+        worker.drop_expired(now);
         if let Some(draft) = self.eviction(place).or_else(|| self.operator_request(place)) {
             return Some(draft);
         }
@@ -43,7 +43,7 @@ impl World {
         if std::mem::take(&mut worker.late_write) {
             return self.zombie_write(place);
         }
-        if worker.held.is_empty() || worker.rng.chance(200_000) && worker.held.len() < HANDS {
+        if worker.held.is_empty() || worker.rng.chance(200_000) && worker.held.len() < MAX_LEASES {
             return self.without_lease(place);
         }
         let at = worker.rng.index(worker.held.len());
@@ -60,10 +60,10 @@ impl World {
         }
         let op = self.workers[place].under_lease(&lease, self.options.lease_ms);
         let command = self.workers[place].command(&lease.run, op);
-        Some(self.odd_draft(place, command, 0))
+        Some(self.maybe_unchecked(place, command, 0))
     }
 
-    fn odd_draft(&mut self, place: usize, command: Command, wait: Nanos) -> Draft {
+    fn maybe_unchecked(&mut self, place: usize, command: Command, wait: Nanos) -> Draft {
         let mut draft = Draft::submit(command, wait);
         if let Ask::Submit { unchecked, .. } = &mut draft.ask {
             *unchecked = self.workers[place].rng.chance(300_000);
@@ -103,7 +103,7 @@ impl World {
                 Some(self.read(place, Query::Shard { run, shard }))
             }
             7 => {
-                // That of a shard may be a throwaway one, or gone.
+                // A shard's run may be a throwaway run, or deleted.
                 let other = target.filter(|_| worker.rng.chance(400_000)).map(|(run, _)| run);
                 Some(self.read(place, Query::Run { run: other.unwrap_or(run) }))
             }
@@ -118,7 +118,7 @@ impl World {
                 let command = worker.command(&run, op);
                 // Malformed commands are not recorded, because a history cannot express all of them.
                 let unrecorded = command.check().is_err();
-                Some(Draft { unrecorded, ..self.odd_draft(place, command, 0) })
+                Some(Draft { unrecorded, ..self.maybe_unchecked(place, command, 0) })
             }
             10 => {
                 let command = worker.command(&run, Op::CompleteRun);
@@ -141,7 +141,7 @@ impl World {
         if !worker.rng.chance(200_000) {
             return None;
         }
-        let reason = "the operator says so".to_owned();
+        let reason = "ended by the operator".to_owned();
         let op = if worker.rng.chance(500_000) { Op::FailRun { reason } } else { Op::CancelRun { reason } };
         let command = worker.command(run, op);
         Some(Draft::submit(command, 0))
@@ -156,7 +156,7 @@ impl World {
         Draft::query(ask_of(query), stale, at)
     }
 
-    /// Writes under a lease that has been given up, lost, or is not believed in any more.
+    /// Writes under a lease that was released, lost or has expired.
     fn zombie_write(&mut self, place: usize) -> Option<Draft> {
         let worker = &mut self.workers[place];
         let past: Vec<Lease> = worker.past.iter().cloned().collect();
@@ -169,23 +169,23 @@ impl World {
 }
 
 impl Worker {
-    /// Stops believing in leases whose time has come.
-    fn give_up_old(&mut self, now: Nanos) {
+    /// Drops the leases that have expired on the worker's clock.
+    fn drop_expired(&mut self, now: Nanos) {
         let own = self.clock.read(now);
         let over: Vec<LeaseRef> =
             self.held.iter().filter(|lease| lease.believed_until <= own).map(|lease| lease.token.clone()).collect();
         over.iter().for_each(|token| self.drop_lease(token));
     }
 
-    /// Something that is done under a lease.
+    /// A random operation under a lease.
     fn under_lease(&mut self, held: &Lease, lengths: (u64, u64)) -> Op {
         let lease = held.token.clone();
         let lease_ms = self.rng.within(lengths.0, lengths.1);
         match self.rng.weighted(&[34, 16, 12, 8, 3, 6, 8, 3, 3, 3]) {
-            0 => Op::Checkpoint { lease, cursor: self.ahead(held) },
+            0 => Op::Checkpoint { lease, cursor: self.next_cursor(held) },
             1 => Op::Renew { lease, lease_ms },
             2 => {
-                let cursor = self.rng.chance(600_000).then(|| self.ahead(held));
+                let cursor = self.rng.chance(600_000).then(|| self.next_cursor(held));
                 Op::Complete { lease, cursor }
             }
             3 => Op::Release { lease },
@@ -198,32 +198,32 @@ impl Worker {
                 let at = self.cuts(held).swap_remove(0);
                 Op::SplitResidual { lease, at }
             }
-            7 => Op::Checkpoint { lease, cursor: self.astray(held) },
+            7 => Op::Checkpoint { lease, cursor: self.invalid_cursor(held) },
             8 => {
-                let at = self.astray(held).key;
+                let at = self.invalid_cursor(held).key;
                 Op::SplitResidual { lease, at }
             }
             _ => {
-                let stranger = LeaseRef { worker: self.stranger(), ..lease };
-                Op::Checkpoint { lease: stranger, cursor: self.ahead(held) }
+                let other_worker = LeaseRef { worker: self.other_worker(), ..lease };
+                Op::Checkpoint { lease: other_worker, cursor: self.next_cursor(held) }
             }
         }
     }
 
-    fn stranger(&mut self) -> gossip_core::coordination::WorkerId {
+    fn other_worker(&mut self) -> gossip_core::coordination::WorkerId {
         let place = if self.place == 0 { 1 } else { 0 };
         gossip_core::coordination::WorkerId::parse("worker", &format!("w{place}")).expect("a good name")
     }
 
-    /// The keys that are left behind the cursor.
+    /// The keys that remain after the cursor.
     pub(super) fn rest(&self, held: &Lease) -> (u32, u32) {
         let (start, end) = span(&held.range);
         let done = held.cursor.as_ref().map(|cursor| span(&Range::new(cursor.key.clone(), [])).0);
         (done.unwrap_or(start), end)
     }
 
-    /// A step forward, small more often than large.
-    fn ahead(&mut self, held: &Lease) -> Cursor {
+    /// A later cursor, usually close to the current one.
+    fn next_cursor(&mut self, held: &Lease) -> Cursor {
         let (from, end) = self.rest(held);
         let left = u64::from(end.saturating_sub(from));
         let step = if self.rng.chance(700_000) { left / 16 } else { left };
@@ -231,8 +231,8 @@ impl Worker {
         Cursor { key: key(at), token: vec![at as u8] }
     }
 
-    /// A key behind the cursor or outside the range.
-    fn astray(&mut self, held: &Lease) -> Cursor {
+    /// A key before the cursor or outside the range.
+    fn invalid_cursor(&mut self, held: &Lease) -> Cursor {
         let (start, end) = span(&held.range);
         let (done, _) = self.rest(held);
         let last = (1 << 24) - 1;
@@ -244,7 +244,7 @@ impl Worker {
         Cursor { key: key(at), token: Vec::new() }
     }
 
-    /// One to three cuts behind the cursor.
+    /// One to three cuts beyond the cursor.
     fn cuts(&mut self, held: &Lease) -> Vec<Box<[u8]>> {
         let (from, end) = self.rest(held);
         let count = self.rng.within(1, 3);
@@ -262,7 +262,7 @@ impl Worker {
         sent.get(at).map(|sent| (*sent).clone())
     }
 
-    /// Resends a recent command, which must get its first answer again.
+    /// Resends a recent command, which must get its original response again.
     fn replay(&mut self, after: u64) -> Option<Draft> {
         let Sent { command, first, .. } = self.fresh(after, false)?;
         let mut draft = Draft::submit(command, 0);
@@ -270,7 +270,7 @@ impl Worker {
         Some(draft)
     }
 
-    /// Sends something else under an op id that was used.
+    /// Sends a different request with a used op id.
     fn reuse_op_id(&mut self, after: u64) -> Option<Draft> {
         let Sent { mut command, .. } = self.fresh(after, true)?;
         match &mut command.op {
@@ -311,7 +311,7 @@ impl Worker {
                 Op::SplitReplace { lease, cuts: if self.rng.chance(300_000) { Vec::new() } else { keys.collect() } }
             }
             10 => Op::CreateRun { metadata: long(MAX_METADATA) },
-            _ => Op::RegisterShards { shards: script::odd_roots(&mut self.rng), start: false },
+            _ => Op::RegisterShards { shards: script::invalid_roots(&mut self.rng), start: false },
         }
     }
 }

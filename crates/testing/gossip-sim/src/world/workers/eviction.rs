@@ -1,4 +1,4 @@
-//! A worker that writes to one shard until the op log must have forgotten, and then sends its oldest commands once more.
+//! A worker that writes to one shard until the op log must evict entries, and then resends its oldest commands.
 //!
 //! In recorded runs it resends only writes that cannot take effect twice. In side runs it resends everything, right at
 //! both limits of the op log.
@@ -16,13 +16,13 @@ use crate::rng::Rng;
 use crate::world::World;
 use crate::world::queue::MILLI;
 
-/// Steps that it takes on top of those of others.
+/// Its extra steps, compared with other workers.
 pub(super) const STEPS: u32 = 170;
-/// Attempts at a lease before it gives up: others may be faster, or the run may be over.
-const PATIENCE: u32 = 12;
-/// Long enough to write so often.
+/// The maximum number of attempts to get a lease. Other workers may be faster, or the run may have ended.
+const MAX_ATTEMPTS: u32 = 12;
+/// Long enough for all its writes.
 const LEASE_MS: u64 = 10_000;
-/// Leases that it takes one after the other where large cursors are to fill the op log: four fit.
+/// The number of successive leases with large cursors. The op log has room for four.
 const LARGE: usize = 8;
 /// Slack for unanswered writes of other workers, which a judge cannot count exactly.
 const SLACK: usize = 16;
@@ -33,9 +33,9 @@ pub(super) struct Eviction {
     kind: EvictionBy,
     /// The shard, once it has one.
     target: Option<(RunId, ShardId)>,
-    founded: bool,
+    created: bool,
     tried: u32,
-    /// Its commands that were answered, in order, with the time of their first sending.
+    /// Its successful commands, in order, with the time of their first sending.
     wrote: Vec<(Command, Time)>,
     /// Which of them it will send again.
     late: Option<VecDeque<usize>>,
@@ -43,10 +43,10 @@ pub(super) struct Eviction {
 
 impl Eviction {
     pub(super) fn new(kind: EvictionBy) -> Self {
-        Eviction { kind, target: None, founded: kind == EvictionBy::Recorded, tried: 0, wrote: Vec::new(), late: None }
+        Eviction { kind, target: None, created: kind == EvictionBy::Recorded, tried: 0, wrote: Vec::new(), late: None }
     }
 
-    /// Takes note of an answer.
+    /// Records a response.
     pub(super) fn heard(&mut self, command: &Command, answer: &Answer, first: Time) {
         let shard = match answer {
             Answer::Granted(grant) => Some(&grant.shard),
@@ -63,7 +63,7 @@ impl Eviction {
         if self.kind == EvictionBy::Bytes { 3 * LARGE } else { OP_LOG_PER_SHARD + SLACK }
     }
 
-    /// Chooses what comes again.
+    /// Chooses the commands to resend.
     fn plan(&self, rng: &mut Rng) -> VecDeque<usize> {
         let count = self.wrote.len();
         let edge = count - OP_LOG_PER_SHARD.min(count);
@@ -77,7 +77,7 @@ impl Eviction {
                 };
                 [some(new, rng), some(old, rng)].concat().into()
             }
-            // The newest first: what is carried out anew pushes more out of the log.
+            // Resend the newest first, because a command that takes effect again evicts another entry.
             EvictionBy::Number => {
                 [edge + 1, edge, edge.saturating_sub(1), 1, 0].into_iter().filter(|&at| at < count).collect()
             }
@@ -92,24 +92,24 @@ impl Eviction {
 }
 
 impl World {
-    /// The next operation of a worker that evicts. `None`: it is done with that.
+    /// The next operation of an evicting worker, or `None` once it has finished.
     pub(super) fn eviction(&mut self, place: usize) -> Option<Draft> {
         let mut eviction = self.workers[place].eviction.take()?;
-        let draft = self.go_on_evicting(place, &mut eviction);
+        let draft = self.continue_eviction(place, &mut eviction);
         if draft.is_some() {
             self.workers[place].eviction = Some(eviction);
         }
         draft
     }
 
-    fn go_on_evicting(&mut self, place: usize, eviction: &mut Eviction) -> Option<Draft> {
+    fn continue_eviction(&mut self, place: usize, eviction: &mut Eviction) -> Option<Draft> {
         let worker = &mut self.workers[place];
-        // It hurries, so that it finishes in time.
+        // Use short delays, so that it finishes in time.
         worker.rest = Some(worker.rng.within(0, 3 * MILLI));
-        if !std::mem::replace(&mut eviction.founded, true) {
-            let (founding, target) = script::lone_shard(&mut worker.rng, &worker.name);
+        if !std::mem::replace(&mut eviction.created, true) {
+            let (creation, target) = script::single_shard_run(&mut worker.rng, &worker.name);
             eviction.target = Some(target);
-            worker.intents = founding;
+            worker.intents = creation;
             return worker.intents.pop_front().map(|command| Draft::submit(command, 0));
         }
         if eviction.wrote.len() >= eviction.goal() || eviction.late.is_some() {
@@ -135,15 +135,15 @@ impl World {
         };
         let command = worker.command(&run, op);
         let wait = if eviction.target.is_none() { 200 * MILLI } else { 0 };
-        (eviction.tried <= PATIENCE).then(|| Draft::submit(command, wait))
+        (eviction.tried <= MAX_ATTEMPTS).then(|| Draft::submit(command, wait))
     }
 }
 
 impl Worker {
-    /// What it does under its lease.
+    /// Its next operation under the lease.
     fn eviction_op(&mut self, eviction: &Eviction, held: &Lease) -> Op {
         let lease = held.token.clone();
-        let next = self.nudge(held);
+        let next = self.smallest_advance(held);
         match (eviction.kind, eviction.wrote.last().map(|(command, _)| &command.op)) {
             (EvictionBy::Bytes, Some(Op::Acquire { .. })) => {
                 let cursor = Cursor { key: next.key, token: vec![7; MAX_CURSOR_TOKEN - 1024] };
@@ -156,7 +156,7 @@ impl Worker {
     }
 
     /// The smallest step forward.
-    fn nudge(&self, held: &Lease) -> Cursor {
+    fn smallest_advance(&self, held: &Lease) -> Cursor {
         let (from, end) = self.rest(held);
         Cursor { key: key((from + 1).min(end.saturating_sub(1)).max(from)), token: Vec::new() }
     }

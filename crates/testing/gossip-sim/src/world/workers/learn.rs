@@ -1,4 +1,4 @@
-//! What workers learn from answers.
+//! Updates the workers' state from responses.
 
 use std::time::Duration;
 
@@ -13,11 +13,11 @@ use crate::reach::Event as Rare;
 use crate::world::World;
 use crate::world::queue::{MILLI, Nanos};
 
-/// Leases that a worker remembers after their end.
+/// The number of ended leases that a worker remembers.
 const PAST: usize = 6;
-/// Commands that a worker remembers.
+/// The number of commands that a worker remembers.
 const SENT: usize = 8;
-/// Shards that all know of.
+/// The maximum number of shards in the directory.
 const KNOWN: usize = 64;
 
 /// The runs and shards that all workers know.
@@ -57,20 +57,20 @@ pub(super) fn key(number: u32) -> Key {
     number.to_be_bytes()[1..].into()
 }
 
-/// The numbers of the keys in a range: first, and first past the end.
+/// A range's bounds as numbers.
 pub(super) fn span(range: &Range) -> (u32, u32) {
     let number = |key: &[u8]| key.iter().take(3).fold(0u32, |n, &byte| n << 8 | u32::from(byte));
     let end = if range.end.is_empty() { 1 << 24 } else { number(&range.end) };
     (number(&range.start), end)
 }
 
-/// A holder gives up a part of its lease early, for clocks whose rates differ.
+/// How long a holder relies on a lease: its length minus the drift margin.
 fn believed(lease_ms: u64) -> Duration {
     Duration::from_nanos(lease_ms * (1_000_000 - gossip_check::DRIFT_MARGIN_PPM))
 }
 
 impl Worker {
-    /// A write under a lease was refused, or got lost.
+    /// Handles a write under a lease that was rejected or lost.
     pub(super) fn lost(&mut self, command: &Command, failure: Failure, definite: bool) {
         let Some(token) = command.op.lease() else { return };
         let over = ["FENCE_MISMATCH", "LEASE_EXPIRED", "NOT_OWNER", "SHARD_TERMINAL", "SHARD_PARKED", "RUN_ENDED"];
@@ -82,10 +82,10 @@ impl Worker {
 
     /// Retries a failed creation of a run, or the workers would have nothing to do. The retry costs no step, because a
     /// cluster without a leader would soon use them all up.
-    pub(super) fn found_again(&mut self, command: &Command, failure: Failure) {
-        let founding = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
+    pub(super) fn retry_creation(&mut self, command: &Command, failure: Failure) {
+        let creation = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
         let there = ["RUN_EXISTS", "RUN_NOT_OPEN", "RUN_ENDED", "OP_ID_CONFLICT"].contains(&failure.reason);
-        if founding && !there && command.run.as_str().starts_with(['r', 'y']) {
+        if creation && !there && command.run.as_str().starts_with(['r', 'y']) {
             self.intents.push_front(command.clone());
             self.steps = self.steps.saturating_add(1);
             self.rest = Some(self.rng.within(5, 60) * MILLI);
@@ -106,7 +106,7 @@ impl Worker {
         if !Worker::is_repeatable(command) {
             return;
         }
-        // A replay leaves the answer where it is in the op log: as old as it was.
+        // A replay does not refresh its entry in the op log, so keep its original age.
         let known = self.sent.iter().position(|sent| sent.command.op_id == command.op_id);
         let operation = known.and_then(|at| self.sent.remove(at)).map_or(operation, |sent| sent.operation);
         self.sent.push_back(Sent { command: command.clone(), first, operation, succeeded });
@@ -124,7 +124,7 @@ impl World {
     /// Handles a success. Returns the real time until which the worker believes in the granted lease.
     pub(super) fn learn(&mut self, place: usize, command: &Command, answer: &Answer, first: Time) -> Nanos {
         if self.workers[place].scanner.is_some() && !is_recorded_run(&command.run) {
-            // A scan's shards are for scanners alone.
+            // Only scanners use a scan's shards.
             return 0;
         }
         let now = self.queue.now();

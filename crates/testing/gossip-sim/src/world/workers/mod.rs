@@ -1,7 +1,7 @@
 //! The workers: clients that take leases, do the work under them, and misbehave in every way that a client may.
 //!
-//! One worker has one operation under way. It asks the node that it takes for the leader, follows hints, tries again under the same
-//! op id after an answer was lost, and calls an operation indefinite once any of its attempts was.
+//! A worker has one operation in progress at a time. It sends it to the presumed leader, follows redirects, and retries
+//! with the same op id after a lost response. An operation is indefinite if any of its attempts was.
 
 mod choice;
 mod eviction;
@@ -41,9 +41,9 @@ use recorded::{is_recorded, recorded};
 use scan::Scanner;
 pub(super) use scan::{Folder, scanners};
 
-/// A grant that takes longer at the first attempt came out of the line of waiters.
-const PROMPT: Duration = Duration::from_millis(40);
-/// Attempts at one operation.
+/// A first attempt that takes longer than this to be granted must have been queued.
+const QUEUED_AFTER: Duration = Duration::from_millis(40);
+/// The maximum number of attempts for an operation.
 const TRIES: u32 = 5;
 
 /// A lease as its holder knows it.
@@ -67,33 +67,33 @@ pub(super) struct Worker {
     rng: Rng,
     steps: u32,
     held: Vec<Lease>,
-    /// Leases that it has given up, lost, or does not believe in any more.
+    /// Leases that it has released, lost or let expire.
     past: VecDeque<Lease>,
     /// Recent commands, each with the time and the operation count when it was first sent.
     sent: VecDeque<Sent>,
-    /// What it will do first.
+    /// Commands to send before any random ones.
     intents: VecDeque<Command>,
-    /// The node that it takes for the leader.
+    /// The presumed leader.
     guess: usize,
     call: Option<Call>,
-    /// A stale read: where, and how far that node had applied.
+    /// The node and applied index of its last stale read.
     stale: Option<(usize, u64)>,
-    /// What comes to it while it is stopped. `None`: it runs.
+    /// The events that arrived while it was paused. `None` if it is running.
     pub(super) stopped: Option<Vec<Late>>,
     has_steps: bool,
-    /// How long it rests before its next step, if that is not drawn.
+    /// A fixed delay before its next step, which overrides the random one.
     rest: Option<Nanos>,
-    /// It comes back from a rest past its deadline and is about to write.
+    /// Whether it has slept past its deadline and is about to write.
     late_write: bool,
     eviction: Option<Eviction>,
     scanner: Option<Scanner>,
-    /// Steps taken.
+    /// The number of steps taken.
     taken: u32,
-    /// Its own clock when it was stopped.
+    /// Its clock when it was paused.
     stopped_at: Time,
 }
 
-/// What a worker finds when it goes on.
+/// An event that a paused worker handles when it resumes.
 #[derive(Debug)]
 pub(super) enum Late {
     Step,
@@ -113,7 +113,7 @@ struct Sent {
 #[derive(Debug)]
 pub(super) struct Draft {
     ask: Ask,
-    /// The node to ask, if it matters which.
+    /// The node to send it to, if that matters.
     at: Option<usize>,
     /// For a replay, when its op id was first sent.
     first: Option<Time>,
@@ -122,7 +122,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// One of the operator's questions.
+    /// A read by the operator.
     pub(super) fn new(ask: Ask, at: Option<usize>) -> Self {
         Draft { ask, at, first: None, unrecorded: true }
     }
@@ -136,7 +136,7 @@ impl Draft {
     }
 }
 
-/// An operation under way.
+/// An operation in progress.
 #[derive(Debug)]
 struct Call {
     f: &'static str,
@@ -160,7 +160,7 @@ impl Worker {
         let rate = options.draw_rate(&mut rng, Fault::WorkerRate);
         let reading = rng.below(1 << 42);
         let name = format!("w{place}");
-        // The last one, if any: a run with fewer workers is a run without.
+        // Only the last worker evicts, so shrinking the number of workers removes it.
         let eviction = options.eviction.filter(|_| place + 1 == options.workers).map(Eviction::new);
         let extra = if eviction.is_some() { eviction::STEPS } else { 0 };
         let mut worker = Worker {
@@ -172,7 +172,7 @@ impl Worker {
             held: Vec::new(),
             past: VecDeque::new(),
             sent: VecDeque::new(),
-            intents: script::founding(options, place, &mut rng),
+            intents: script::creation(options, place, &mut rng),
             guess: rng.index(options.nodes),
             call: None,
             stale: None,
@@ -211,15 +211,15 @@ impl Worker {
         self.held.iter().rev().map(|lease| &lease.token).find(|token| token.shard == *shard).cloned()
     }
 
-    /// Stops it, as a pause of its machine does.
+    /// Pauses the worker.
     pub(super) fn stop(&mut self, now: Nanos) {
         if self.stopped.is_none() {
             (self.stopped, self.stopped_at) = (Some(Vec::new()), self.clock.read(now));
         }
     }
 
-    /// Whether a lease that it believed in when it was stopped has run out since.
-    fn outslept(&self, now: Nanos) -> bool {
+    /// Whether one of its leases expired during the pause.
+    fn expired_during_pause(&self, now: Nanos) -> bool {
         let slept = self.stopped_at..self.clock.read(now);
         self.held.iter().any(|lease| slept.contains(&lease.believed_until))
     }
@@ -260,7 +260,7 @@ impl World {
         worker.steps = worker.steps.saturating_sub(1);
         let step = (place, worker.taken);
         worker.taken += 1;
-        // A stream for each step: one that is left out does not move what the others draw.
+        // Each step has its own random stream, so omitting one does not change the others.
         worker.rng = Rng::stream(self.options.seed, Subject::Step(place as u32, step.1));
         match self.choose(place).filter(|_| !self.skipped.contains(&step)) {
             Some(draft) => {
@@ -290,7 +290,7 @@ impl World {
     }
 
     /// The next step, for workers and for the operator after the heal.
-    fn go_on(&mut self, place: usize) {
+    fn schedule_next(&mut self, place: usize) {
         if place == self.options.workers {
             self.queue.after(0, Event::Finish);
         } else {
@@ -316,7 +316,7 @@ impl World {
         self.attempt(place, 0);
     }
 
-    /// Sends the operation under way, once more or for the first time.
+    /// Sends or resends the current operation.
     fn attempt(&mut self, place: usize, delay: Nanos) {
         let caller = self.next_attempt(place);
         let worker = &mut self.workers[place];
@@ -324,9 +324,9 @@ impl World {
         call.attempt = caller.attempt;
         call.tries += 1;
         let wait = if let Ask::Submit { wait, .. } = &call.ask { *wait } else { 0 };
-        // Some do not wait as long as they said they would.
-        let hasty = wait > 0 && worker.rng.chance(100_000);
-        let patience = if hasty { wait / 2 } else { wait + worker.rng.within(300, 900) * MILLI };
+        // Some clients time out before their requested wait is over.
+        let times_out_early = wait > 0 && worker.rng.chance(100_000);
+        let timeout = if times_out_early { wait / 2 } else { wait + worker.rng.within(300, 900) * MILLI };
         let (asked, ask) = (call.asked, call.ask.clone());
         let doubled = matches!(ask, Ask::Submit { .. }) && worker.rng.chance(20_000);
         if doubled {
@@ -334,10 +334,10 @@ impl World {
             call.indefinite = true;
             let late = worker.rng.within(0, 400) * MILLI;
             let no_caller = Caller { party: place, attempt: 0 };
-            self.send(asked, no_caller, ask.clone(), patience, delay + late);
+            self.send(asked, no_caller, ask.clone(), timeout, delay + late);
         }
-        self.send(asked, caller, ask, patience, delay);
-        self.queue.after(delay + patience, Event::Patience { caller });
+        self.send(asked, caller, ask, timeout, delay);
+        self.queue.after(delay + timeout, Event::Patience { caller });
     }
 
     pub(super) fn out_of_patience(&mut self, caller: Caller) {
@@ -365,7 +365,7 @@ impl World {
         }
     }
 
-    /// After a failure: asks elsewhere, or gives up.
+    /// Retries at another node after a failure, or gives up.
     fn try_again(&mut self, place: usize, failure: Failure) {
         let nodes = self.machines.len();
         let hint = failure.leader.and_then(|id| self.places.get(id as usize).copied());
@@ -409,19 +409,19 @@ impl World {
             if failure.reason == "RUN_NOT_ENDED" && call.value.is_some() {
                 self.reach.event(Rare::DeletionRefused);
             }
-            // An unrecorded command is never resent, because the judge could not check the answer.
+            // An unrecorded command is never resent, because the judge could not check the response.
             let hidden = call.value.is_none() && is_recorded(&call.ask);
             if !hidden {
-                worker.found_again(command, failure);
+                worker.retry_creation(command, failure);
             }
-            worker.leave_unsure(command, true);
+            worker.abandon_if_uncertain(command, true);
             worker.lost(command, failure, definite);
             if !definite && !hidden {
                 worker.remember(command, call.first, self.operations, false);
             }
         }
         self.heard(place, Err(failure));
-        self.go_on(place);
+        self.schedule_next(place);
     }
 
     fn succeed(&mut self, place: usize, reply: Reply) {
@@ -430,7 +430,7 @@ impl World {
         let Call { f, first, asked, tries, indefinite, .. } = call;
         if let (Ask::Submit { wait: 1.., .. }, Reply::Applied(Ok(Answer::Granted(_)), _), 1) =
             (&call.ask, &reply, tries)
-            && self.workers[place].clock.read(now) - first > PROMPT
+            && self.workers[place].clock.read(now) - first > QUEUED_AFTER
         {
             self.reach.event(Rare::WaitGranted);
         }
@@ -439,7 +439,7 @@ impl World {
         match (&call.ask, reply) {
             (Ask::Submit { command, .. }, Reply::Applied(Ok(answer), at)) => {
                 self.trace.line(now, || format!("{name} ok {f} {answer:?}"));
-                self.workers[place].leave_unsure(command, indefinite);
+                self.workers[place].abandon_if_uncertain(command, indefinite);
                 let believed = self.learn(place, command, &answer, first);
                 if let Some(value) = call.value {
                     let process = self.workers[place].process;
@@ -453,12 +453,12 @@ impl World {
             }
             _ => {}
         }
-        self.go_on(place);
+        self.schedule_next(place);
     }
 
     pub(super) fn resume_worker(&mut self, place: usize) {
         let Some(late) = self.workers[place].stopped.take() else { return };
-        if self.workers[place].outslept(self.queue.now()) {
+        if self.workers[place].expired_during_pause(self.queue.now()) {
             self.reach.fault(Fault::PauseWorker);
         }
         for event in late {
@@ -479,7 +479,7 @@ fn describe(ask: &Ask) -> String {
     }
 }
 
-/// The lease that a grant gives.
+/// The lease from a grant.
 fn lease_of(run: &RunId, shard: &ShardId, worker: &WorkerId, fence: Fence) -> (RunId, LeaseRef) {
     (run.clone(), LeaseRef { shard: shard.clone(), worker: worker.clone(), fence })
 }

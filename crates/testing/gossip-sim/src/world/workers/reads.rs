@@ -1,7 +1,7 @@
 //! Handles and records the results of reads.
 //!
-//! A read of a run asks for its status first and for its shards then, and is one operation of the history: where it shows an ended
-//! run, its shards have ended too.
+//! A read of a run gets its status and then its shards, and is recorded as one operation. In that order, an ended run's
+//! shards must have ended too.
 
 use gossip_core::coordination::limits::MAX_PAGE;
 use gossip_core::coordination::{Query, RunId, RunStatus, View};
@@ -24,10 +24,10 @@ impl World {
         }
         if let (Query::Run { run }, View::Run(summary), Some(_)) = (&query.query, view, &call.value) {
             let run = run.clone();
-            return self.read_on(place, call, run, stale, (summary.status, applied));
+            return self.read_run_shards(place, call, run, stale, (summary.status, applied));
         }
         self.record_read(place, call, applied, view);
-        self.go_on(place);
+        self.schedule_next(place);
     }
 
     fn seen_fresh(&mut self, place: usize, call: &Call, applied: u64, view: &View) {
@@ -44,8 +44,8 @@ impl World {
         }
     }
 
-    /// Goes on with the shards of a run whose status is read.
-    fn read_on(&mut self, place: usize, call: Call, run: RunId, stale: bool, status: (RunStatus, u64)) {
+    /// Reads a run's shards after its status.
+    fn read_run_shards(&mut self, place: usize, call: Call, run: RunId, stale: bool, status: (RunStatus, u64)) {
         let query = ask_of(Query::Shards { run, after: None, status: None, omit_metadata: false, limit: MAX_PAGE });
         let ask = Ask::Query { query, stale };
         self.workers[place].call = Some(Call { ask, status: Some(status), tries: 0, ..call });
@@ -61,7 +61,7 @@ impl World {
                 self.history.ok(now, process, call.f, answer);
                 self.history.at(Some(history::log(history::Position::Read(applied))));
             }
-            // Pages are read at different moments, so their shards together need not tile the range.
+            // Pages are read at different moments, so their shards together need not cover the range exactly.
             (View::Shards { more: true, .. }, Some(_)) => {
                 self.history.failed(now, process, call.f, sent, "LIMIT_EXCEEDED", true);
             }

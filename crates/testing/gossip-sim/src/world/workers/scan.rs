@@ -115,8 +115,8 @@ impl Worker {
     /// Makes it a scanner.
     pub(super) fn scans(&mut self) {
         if self.place == 0 {
-            let (founding, _) = super::script::lone_shard(&mut self.rng, &self.name);
-            self.intents.extend(founding);
+            let (creation, _) = super::script::single_shard_run(&mut self.rng, &self.name);
+            self.intents.extend(creation);
         }
         (self.steps, self.has_steps, self.scanner) = (0, false, Some(Scanner::default()));
     }

@@ -1,4 +1,4 @@
-//! Commands that are planned ahead: the founding of runs, and the lives of side runs, which try everything that a run refuses.
+//! Scripted commands: the creation of runs, and side runs that trigger every rejection of a run.
 
 use std::collections::VecDeque;
 
@@ -19,8 +19,8 @@ fn spec(name: &str, range: Range) -> ShardSpec {
     ShardSpec { shard, range, metadata: Vec::new() }
 }
 
-/// The runs that this worker founds.
-pub(super) fn founding(options: &Options, place: usize, rng: &mut Rng) -> VecDeque<Command> {
+/// The commands that create this worker's runs.
+pub(super) fn creation(options: &Options, place: usize, rng: &mut Rng) -> VecDeque<Command> {
     let mut commands = VecDeque::new();
     for number in (0..options.runs).filter(|number| number % options.workers == place) {
         let run = run_name(number);
@@ -31,7 +31,7 @@ pub(super) fn founding(options: &Options, place: usize, rng: &mut Rng) -> VecDeq
     commands
 }
 
-/// What makes these the shards of a run and starts it: all at once, or in two steps with the start by itself.
+/// The operations that register these shards and start the run, in one call or in several.
 pub(super) fn registration(rng: &mut Rng, mut shards: Vec<ShardSpec>) -> Vec<Op> {
     if !rng.chance(300_000) {
         return vec![Op::RegisterShards { shards, start: true }];
@@ -41,7 +41,7 @@ pub(super) fn registration(rng: &mut Rng, mut shards: Vec<ShardSpec>) -> Vec<Op>
     lists.map(|shards| Op::RegisterShards { shards, start: false }).chain([Op::StartRun]).collect()
 }
 
-/// Roots that tile the keys from minus to plus infinity, now and then with gaps.
+/// Roots that cover the whole key space, sometimes with gaps.
 pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
     let count = rng.within(1, most);
     let cut = |place: u64| {
@@ -52,8 +52,8 @@ pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
     if kept.is_empty() { vec![spec(&format!("{run}-0"), Range::new([], []))] } else { kept }
 }
 
-/// The founding of a side run with one shard, for one worker alone.
-pub(super) fn lone_shard(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Command>, (RunId, ShardId)) {
+/// The commands that create a side run with one shard, for one worker.
+pub(super) fn single_shard_run(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Command>, (RunId, ShardId)) {
     let run = RunId::parse("run", &format!("y{worker}")).expect("a good name");
     let only = spec(&format!("{run}-a"), Range::new([], []));
     let shard = only.shard.clone();
@@ -61,7 +61,7 @@ pub(super) fn lone_shard(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Command>
     (ops.into_iter().map(|op| command(rng, &run, op)).collect(), (run, shard))
 }
 
-/// The life of a side run, as far as the worker takes it.
+/// The commands of a side run, which may stop early.
 pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDeque<Command> {
     let run = RunId::parse("run", &format!("x{worker}-{number}")).expect("a good name");
     let half = key(1 << 23);
@@ -116,7 +116,7 @@ pub(super) fn no_shard() -> ShardId {
 }
 
 /// An invalid list of roots: empty, or with a malformed one.
-pub(super) fn odd_roots(rng: &mut Rng) -> Vec<ShardSpec> {
+pub(super) fn invalid_roots(rng: &mut Rng) -> Vec<ShardSpec> {
     let good = spec("odd-0", Range::new(key(1), key(2)));
     let odd = match rng.below(5) {
         0 => return Vec::new(),

@@ -14,32 +14,32 @@ use crate::rng::Rng;
 
 /// The prefix of their names.
 pub(super) const INITIAL: char = 'd';
-/// Throwaway runs at a time: with all others they stay below the quota of their tenant.
+/// The maximum number of throwaway runs at a time, which keeps the tenant below its quota.
 pub(super) const MOST: usize = 6;
 
 /// The length of its leases.
 const LEASE_MS: u64 = 500;
 
-/// The name of the throwaway run that a worker founds in one of its steps.
+/// The name of the throwaway run that a worker creates in one of its steps.
 pub(super) fn run_name(worker: &WorkerId, step: u32) -> RunId {
     RunId::parse("run", &format!("{INITIAL}{worker}-{step}")).expect("a good name")
 }
 
-/// The life of a throwaway run.
+/// The commands of a throwaway run, from creation to deletion.
 pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Command> {
     let shards = roots(rng, run, 2);
     let acquire =
         |at: usize| Op::Acquire { shard: shards[at].shard.clone(), worker: worker.clone(), lease_ms: LEASE_MS };
-    let reason = || "it was meant to be brief".to_owned();
+    let reason = || "throwaway run".to_owned();
     let mut ops = vec![Op::CreateRun { metadata: Vec::new() }];
     ops.extend(registration(rng, shards.clone()));
-    let founding = ops.len();
+    let creation = ops.len();
     if rng.chance(500_000) {
         ops.push(Op::DeleteRun);
     }
     match rng.below(4) {
         0 | 1 => {
-            // Each grant is followed by the end of its shard: see `finish_shard`.
+            // `finish_shard` completes each shard after its grant.
             ops.extend((0..shards.len()).map(acquire));
             ops.push(Op::CompleteRun);
         }
@@ -52,32 +52,32 @@ pub(super) fn life(rng: &mut Rng, worker: &WorkerId, run: &RunId) -> VecDeque<Co
     }
     let mut life: VecDeque<Command> = ops.into_iter().map(|op| command(rng, run, op)).collect();
     if rng.chance(300_000) {
-        // Sent once more when it was answered.
-        let at = rng.index(founding);
+        // Repeat one command after its response.
+        let at = rng.index(creation);
         life.insert(at + 1, life[at].clone());
     }
     life
 }
 
-fn is_founding(command: &Command) -> bool {
-    let founds = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
-    command.run.as_str().starts_with(INITIAL) && founds
+fn is_creation(command: &Command) -> bool {
+    let creates = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
+    command.run.as_str().starts_with(INITIAL) && creates
 }
 
 impl Worker {
     /// Abandons a throwaway run if its creation failed or a copy may still arrive.
-    pub(super) fn leave_unsure(&mut self, command: &Command, unsure: bool) {
-        if unsure && is_founding(command) {
+    pub(super) fn abandon_if_uncertain(&mut self, command: &Command, unsure: bool) {
+        if unsure && is_creation(command) {
             self.intents.retain(|next| next.run != command.run);
         }
     }
 
-    /// Whether this may be sent once more when its time is over.
+    /// Whether a command can safely be resent later.
     pub(super) fn is_repeatable(command: &Command) -> bool {
-        !is_founding(command)
+        !is_creation(command)
     }
 
-    /// Ends a shard that was granted in the course of a throwaway run's life, if the run is to be completed.
+    /// Queues the completion of a granted shard, if its throwaway run is to be completed.
     pub(super) fn finish_shard(&mut self, run: &RunId, lease: &LeaseRef) {
         let next = self.intents.front().filter(|next| next.run == *run);
         if next.is_some_and(|next| matches!(next.op, Op::Acquire { .. } | Op::CompleteRun)) {
