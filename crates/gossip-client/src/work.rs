@@ -13,6 +13,7 @@ use std::time::Duration;
 use gossip_proto::errors::Again;
 use tokio::time::sleep;
 
+use crate::backlog::Backlog;
 use crate::client::Client;
 use crate::error::Error;
 use crate::guard::{Finish, LeaseGuard, LeaseOptions, Lost};
@@ -94,7 +95,7 @@ impl Client {
     }
 }
 
-/// What became of a shard.
+/// How the work on a shard ended.
 enum End {
     Completed,
     Parked,
@@ -138,6 +139,44 @@ impl Shard {
         self.guard.checkpoint(client.op_id(), Cursor::at(key.as_ref())).await.map(|_| ())
     }
 
+    /// Calls `each` with those of `keys` that this shard still needs, in order, and checkpoints after each one. Meanwhile, idle
+    /// workers take over keys that are not started yet. If the run's limit is lowered, it releases the shard between two keys.
+    ///
+    /// `keys` is the whole run's list, and must be the same on every worker.
+    ///
+    /// # Errors
+    /// `keys` is not sorted by bytes or has duplicates, `each` failed, or the lease is lost.
+    pub async fn for_each<'a, K, F, W>(&self, keys: &'a [K], mut each: F) -> Result<(), Failure>
+    where
+        K: AsRef<[u8]>,
+        F: FnMut(&'a K) -> W,
+        W: Future<Output = Result<(), Failure>>,
+    {
+        if !keys.is_sorted_by(|a, b| a.as_ref() < b.as_ref()) {
+            return Err("the keys must be sorted by bytes, without duplicates".into());
+        }
+        let (from, to) = self.todo();
+        let start = keys.partition_point(|key| !RangeBounds::<[u8]>::contains(&(from, Bound::Unbounded), key.as_ref()));
+        let end = keys.partition_point(|key| RangeBounds::<[u8]>::contains(&(Bound::Unbounded, to), key.as_ref()));
+        let backlog = Backlog::new(start as u64..end as u64, 1);
+        let process = async {
+            while let Some(batch) = backlog.take().await? {
+                if backlog.is_over_limit() {
+                    return Ok(self.release().await?);
+                }
+                let key = &keys[batch.start as usize];
+                each(key).await?;
+                self.checkpoint(key).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            outcome = process => outcome,
+            error = backlog.share(&self.guard, |at| keys[at as usize].as_ref().to_vec()) => Err(error.into()),
+        }
+    }
+
     /// Releases the shard, and gives other workers a second to claim it.
     ///
     /// # Errors
@@ -159,33 +198,33 @@ impl Shard {
     {
         let guard = &self.guard;
         let outcome = tokio::select! {
-            outcome = caught(async { each(self.clone()).await }) => outcome,
-            () = taken(guard) => return Ok(End::Left),
+            outcome = catch_panic(async { each(self.clone()).await }) => outcome,
+            () = lease_lost(guard) => return Ok(End::Left),
         };
         let (finish, end) = match outcome {
-            // It is lost, or `each` itself gave it back or ended it.
+            // The lease is lost, or `each` itself ended it.
             _ if guard.check().is_err() => return Ok(End::Left),
             Ok(()) => (Finish::Complete, End::Completed),
-            Err(failure) if is_passing(&*failure) => {
-                // If this fails too, the lease runs out by itself.
+            Err(failure) if is_transient(&*failure) => {
+                // If this fails too, the lease expires.
                 let _ = self.release().await;
                 return Ok(End::Left);
             }
-            Err(failure) => (Finish::Park(in_full(&*failure)), End::Parked),
+            Err(failure) => (Finish::Park(with_causes(&*failure)), End::Parked),
         };
         Ok(if guard.finish(finish).await? { end } else { End::Left })
     }
 }
 
 /// Resolves when the lease is lost, unless the holder ended it itself.
-async fn taken(guard: &LeaseGuard) {
+async fn lease_lost(guard: &LeaseGuard) {
     if guard.lost().await == Lost::Finished {
         pending::<()>().await;
     }
 }
 
 /// Runs the work and turns a panic into an error.
-async fn caught(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+async fn catch_panic(work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let mut work = pin!(work);
     let step = |cx: &mut Context<'_>| {
         catch_unwind(AssertUnwindSafe(|| work.as_mut().poll(cx)))
@@ -196,17 +235,16 @@ async fn caught(work: impl Future<Output = Result<(), Failure>>) -> Result<(), F
 
 fn panic_message(panic: &(dyn Any + Send)) -> Failure {
     let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-    format!("panicked: {}", text.unwrap_or("without a word")).into()
+    format!("panicked: {}", text.unwrap_or("no message")).into()
 }
 
-/// Whether a call of this client failed for a reason that says nothing about the shard.
-fn is_passing(failure: &(dyn std::error::Error + 'static)) -> bool {
+/// Whether the cause is a transient client error, which is not the shard's fault.
+fn is_transient(failure: &(dyn std::error::Error + 'static)) -> bool {
     let causes = successors(Some(failure), |error| error.source());
     causes.filter_map(|error| error.downcast_ref::<Error>()).any(|error| error.again() != Again::No)
 }
 
-/// The error with its causes.
-fn in_full(failure: &(dyn std::error::Error + 'static)) -> String {
+fn with_causes(failure: &(dyn std::error::Error + 'static)) -> String {
     let mut text = failure.to_string();
     for cause in successors(failure.source(), |error| error.source()).map(ToString::to_string) {
         // Some errors repeat their causes.

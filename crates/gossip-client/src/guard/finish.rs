@@ -1,4 +1,4 @@
-//! The end of the work on a shard.
+//! Completes or parks a shard.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub enum Finish {
 /// The service rejects longer reasons.
 const LONGEST_REASON: usize = 1_024;
 
-/// Between two tries.
+/// The retry delay.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl LeaseGuard {

@@ -28,11 +28,11 @@ impl GiveBack {
 
     /// Releases the lease in a background task. If the runtime shuts down first, it drops the task and `drop` takes over.
     pub(super) fn on(self, runtime: &Handle) {
-        runtime.spawn(self.ask());
+        runtime.spawn(self.release());
     }
 
-    async fn ask(mut self) {
-        // Where this fails, the lease runs out by itself.
+    async fn release(mut self) {
+        // If this fails, the lease expires.
         let _ = self.client.release(self.op, &self.run, &self.lease).await;
         self.answered = true;
     }
@@ -47,17 +47,17 @@ impl Drop for GiveBack {
             return;
         }
         let begun = Instant::now();
-        // The old connections went with the runtime.
+        // The old connections were closed with the runtime.
         let client = self.client.afresh(Options { deadline: left, ..self.client.options().clone() });
         let (op, run, lease) = (self.op, std::mem::take(&mut self.run), self.lease.clone());
         let (answered, answer) = mpsc::channel();
-        let asking = thread::Builder::new().name("gossip-release".into()).spawn(move || {
+        let thread = thread::Builder::new().name("gossip-release".into()).spawn(move || {
             if let Ok(runtime) = Builder::new_current_thread().enable_all().build() {
                 let _ = runtime.block_on(client.release(op, &run, &lease));
             }
             let _ = answered.send(());
         });
-        if asking.is_ok() {
+        if thread.is_ok() {
             let _ = answer.recv_timeout(left);
         }
         self.client.pool().waited(begun.elapsed());

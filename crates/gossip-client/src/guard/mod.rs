@@ -5,6 +5,7 @@ mod finish;
 mod give_back;
 mod keeper;
 mod next;
+mod split;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use tokio::task::AbortHandle;
 
 pub use belief::Lost;
 pub use finish::Finish;
+pub use split::Demand;
 
 use crate::client::Client;
 use crate::error::Error;
@@ -23,7 +25,7 @@ use crate::reason::Reason;
 use crate::types::{Child, Cursor, Grant, LeaseRef, Range};
 use belief::Belief;
 use give_back::GiveBack;
-use keeper::{Pace, keep};
+use keeper::{Timing, keep};
 
 /// The guard knew that the lease was lost, and sent nothing.
 pub const LEASE_LOST: &str = "LEASE_LOST";
@@ -54,8 +56,8 @@ impl LeaseOptions {
         LeaseOptions { lease, ..LeaseOptions::default() }
     }
 
-    fn pace(&self) -> Pace {
-        Pace { every: self.every.unwrap_or(self.lease / 3), notice: self.notice.unwrap_or(self.lease / 10) }
+    fn timing(&self) -> Timing {
+        Timing { every: self.every.unwrap_or(self.lease / 3), notice: self.notice.unwrap_or(self.lease / 10) }
     }
 }
 
@@ -110,7 +112,7 @@ impl LeaseGuard {
     /// # Errors
     /// As for [`Client::renew`].
     pub async fn keep(client: &Client, run: &str, grant: Grant, options: LeaseOptions) -> Result<LeaseGuard, Error> {
-        let pace = options.pace();
+        let timing = options.timing();
         let belief = Arc::new(Belief::new(client.options().clock.clone(), grant.believed_until));
         if grant.believed_until.since(client.now()) < options.lease * 2 / 3 {
             let renewed = client.renew(client.op_id(), run, &grant.lease, options.lease).await;
@@ -122,18 +124,21 @@ impl LeaseGuard {
                 }
             }
         }
-        let renewing = renewer(client, pace.every);
-        let (run, lease) = (run.to_string(), grant.lease.clone());
+        let renewing = renewer(client, timing.every);
+        let run = run.to_string();
+        let lease = grant.lease.clone();
         let renew = {
             let run = run.clone();
             move |now| {
-                let (client, run, lease) = (renewing.clone(), run.clone(), lease.clone());
+                let client = renewing.clone();
+                let run = run.clone();
+                let lease = lease.clone();
                 let op = OpId::rising(now);
                 async move { Ok(client.renew(op, &run, &lease, options.lease).await?.believed_until) }
             }
         };
-        let due = client.now().after(pace.every);
-        let keeper = tokio::spawn(keep(belief.clone(), pace, due, renew)).abort_handle();
+        let due = client.now().after(timing.every);
+        let keeper = tokio::spawn(keep(belief.clone(), timing, due, renew)).abort_handle();
         Ok(LeaseGuard { client: client.clone(), run, grant, belief, keeper, runtime: Handle::current() })
     }
 
@@ -257,7 +262,7 @@ impl LeaseGuard {
     fn writable(&self) -> Result<(), Error> {
         match self.check() {
             Err(lost @ (Lost::Unconfirmed | Lost::Finished)) => Err(Error::own(LEASE_LOST, true, lost.to_string())),
-            // The service answers from its record: it replays what was done under this op id, or refuses.
+            // The service replays the response for this op id, or rejects the write.
             Ok(()) | Err(Lost::Refused(_)) => Ok(()),
         }
     }
@@ -310,7 +315,7 @@ impl Drop for LeaseGuard {
     }
 }
 
-/// A client that gives a renewal up when the next one is due.
+/// A client whose renewals time out when the next one is due.
 fn renewer(client: &Client, every: Duration) -> Client {
     let Options { deadline, attempt, .. } = *client.options();
     client.with_times(deadline.min(every), attempt.min(every / 2))

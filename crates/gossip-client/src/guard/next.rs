@@ -1,4 +1,4 @@
-//! From one shard of a run to the next, until the run has ended.
+//! Claims the next shard of a run, and completes the run after the last one.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use crate::reason::Reason;
 use crate::types::Consistency;
 
 /// How long a claim queues before we check the run again. The worker that should complete the run may have died.
-const IN_LINE: Duration = Duration::from_secs(20);
+const QUEUE_TIME: Duration = Duration::from_secs(20);
 
 /// How long to wait for an unresponsive cluster.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(10 * 60);
 
-/// Between two tries in an outage.
+/// The retry delay during an outage.
 const PAUSE: Duration = Duration::from_secs(1);
 
 impl LeaseGuard {
@@ -47,14 +47,14 @@ impl LeaseGuard {
             let error = match claimed {
                 Ok(Some(guard)) => return Ok(Some(guard)),
                 Ok(None) => {
-                    (outage, wait, op) = (None, IN_LINE, client.op_id());
+                    (outage, wait, op) = (None, QUEUE_TIME, client.op_id());
                     continue;
                 }
                 Err(error) => error,
             };
             match error.kind() {
                 Reason::RunEnded => return Ok(None),
-                // It was granted in an outage, and has run out since.
+                // The lease was granted during an outage, and has expired since.
                 _ if error.is_lease_lost() && error.kind() != Reason::RunNotFound => op = client.op_id(),
                 // Credentials that worked before may be about to be renewed.
                 Reason::Unauthenticated
@@ -64,7 +64,7 @@ impl LeaseGuard {
                     sleep(PAUSE).await;
                 }
                 _ if error.again() == Again::No => return Err(error),
-                // The same op id: if the claim took place after all, its answer comes again.
+                // Keep the op id: if the claim took effect, the retry gets its response.
                 _ if outage.get_or_insert_with(Instant::now).elapsed() < LONGEST_OUTAGE => sleep(PAUSE).await,
                 _ => return Err(error),
             }

@@ -7,7 +7,7 @@ use crate::rules::Rules;
 use crate::scan::{Limit, Progress, Remaining, Scan};
 use crate::source::{KeyRange, Source, SourceError};
 use crate::store::PageStore;
-use gossip_client::{Client, Consistency, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId, ShardStatus};
+use gossip_client::{Client, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId};
 use std::ops::Bound;
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
@@ -38,6 +38,12 @@ enum Stop {
 impl From<ClusterError> for Stop {
     fn from(error: ClusterError) -> Self {
         Self::Failed(error)
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        if error.is_lease_lost() || error.reason == LEASE_LOST { Self::LeaseLost } else { Self::Failed(error.into()) }
     }
 }
 
@@ -168,17 +174,7 @@ impl ShardScan<'_> {
 
     /// Splits off half of the remaining work if no shard is free, so that the next worker finds some.
     fn split_if_needed(&mut self) -> Result<(), Stop> {
-        let listed = self.runtime.block_on(self.client.list_shards(
-            self.guard.run(),
-            Some(ShardStatus::Active),
-            None,
-            0,
-            Consistency::Stale,
-        ));
-        // Splitting is optional, so the scan continues without a response.
-        let Ok(listed) = listed else { return Ok(()) };
-        let held = |deadline: u64| deadline > listed.lease_clock_ms;
-        if listed.value.items.iter().any(|shard| !shard.lease.as_ref().is_some_and(|lease| held(lease.deadline_ms))) {
+        if !self.runtime.block_on(self.guard.demand()).split {
             return Ok(());
         }
         // Held until the outcome is known, so that no thread starts an entry that is given away.
@@ -186,10 +182,10 @@ impl ShardScan<'_> {
         let Some(cut) = self.source.split_point(self.rules, &remaining).filter(|cut| remaining.contains(cut)) else {
             return Ok(());
         };
-        match self.retry(|op| self.guard.split_residual(op, cut.0.clone())) {
-            Ok(_) => remaining.end = Some(cut),
-            Err(Stop::Failed(ClusterError::Service(error))) if error.definite => {}
-            Err(stop) => return Err(stop),
+        match self.runtime.block_on(self.guard.split_off(cut.0.clone())) {
+            Ok(true) => remaining.end = Some(cut),
+            Ok(false) => {}
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
@@ -203,10 +199,9 @@ impl ShardScan<'_> {
         loop {
             match self.runtime.block_on(request(op)) {
                 Ok(response) => return Ok(response),
-                Err(error) if error.is_lease_lost() || error.reason == LEASE_LOST => return Err(Stop::LeaseLost),
                 // The loop ends at the latest when the lease expires.
                 Err(error) if error.is_passing() => std::thread::sleep(RETRY_DELAY),
-                Err(error) => return Err(Stop::Failed(error.into())),
+                Err(error) => return Err(error.into()),
             }
         }
     }

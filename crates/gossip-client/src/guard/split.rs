@@ -1,0 +1,95 @@
+//! Gives part of a shard to idle workers.
+//!
+//! Only its holder can split a shard. So holders keep one shard of the run free: when none is, each splits off part of its
+//! remaining work. An idle worker claims that part at once, and the next split follows.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::{LEASE_LOST, LeaseGuard};
+use crate::error::Error;
+use crate::types::{Consistency, ShardStatus};
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+
+/// Each lease of a run adds this much to the polling interval. All holders together then send about 200 reads a second.
+const POLL_PER_LEASE: Duration = Duration::from_millis(5);
+const MIN_POLL: Duration = Duration::from_millis(50);
+const MAX_POLL: Duration = Duration::from_secs(5);
+
+/// What the other workers of a run need from the holder of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Demand {
+    /// No shard is free. Give part of the remaining work away with [`LeaseGuard::split_off`].
+    pub split: bool,
+    /// The run has more leases than its limit allows. Release the shard after the current item.
+    pub release: bool,
+    /// When to check again.
+    pub poll_after: Duration,
+}
+
+impl LeaseGuard {
+    /// Checks whether this holder should split or release its shard. Both are optional, so a failed read demands nothing.
+    pub async fn demand(&self) -> Demand {
+        self.read_demand().await.unwrap_or(Demand { split: false, release: false, poll_after: RETRY_DELAY })
+    }
+
+    async fn read_demand(&self) -> Result<Demand, Error> {
+        let load = self.client.run_load(&self.run, Consistency::Stale).await?.value;
+        let leased = match load.leased {
+            Some(leased) => leased,
+            None => self.count_leases().await?,
+        };
+        let release = load.limit.is_some_and(|limit| leased > u64::from(limit));
+        let poll_after = POLL_PER_LEASE.saturating_mul(u32::try_from(leased).unwrap_or(u32::MAX));
+        Ok(Demand {
+            split: !release && leased >= load.run.counts.active,
+            release,
+            poll_after: poll_after.clamp(MIN_POLL, MAX_POLL),
+        })
+    }
+
+    /// For a node that is too old to count leases. It stops at the first page with a free shard.
+    async fn count_leases(&self) -> Result<u64, Error> {
+        let mut leased = 0;
+        let mut after = None;
+        loop {
+            let status = Some(ShardStatus::Active);
+            let read = self.client.list_shards(&self.run, status, after.as_deref(), 0, Consistency::Stale).await?;
+            let leases = read.value.items.iter().filter_map(|shard| shard.lease.as_ref());
+            let live = leases.filter(|lease| lease.deadline_ms > read.lease_clock_ms).count();
+            leased += live as u64;
+            after = read.value.next;
+            if after.is_none() || live < read.value.items.len() {
+                return Ok(leased);
+            }
+        }
+    }
+
+    /// Moves the keys from `at` onwards to a new shard, and retries until the outcome is known. Returns `false` if the service
+    /// rejects the split, for example at the tenant's shard quota. Do not start work on those keys until it returns.
+    ///
+    /// # Errors
+    /// The lease is lost, or the outcome is still unknown. Stop working on the shard.
+    pub async fn split_off(&self, at: Vec<u8>) -> Result<bool, Error> {
+        let op = self.client.op_id();
+        let mut definite = true;
+        loop {
+            let error = match self.split_residual(op, at.clone()).await {
+                Ok(_) => return Ok(true),
+                Err(error) => error,
+            };
+            definite &= error.definite;
+            if error.is_lease_lost() || error.reason == LEASE_LOST {
+                return Err(error);
+            }
+            if !error.is_passing() {
+                return if definite { Ok(false) } else { Err(error) };
+            }
+            // The loop ends at the latest when the lease expires.
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}
