@@ -104,14 +104,24 @@ pub struct Running {
     pub items: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailedOn {
+    pub worker: String,
     pub process: u64,
     /// How many commands had succeeded in that process.
     pub successes: u64,
 }
 
 impl ShardState {
+    /// Keeps the state within the size of a token.
+    pub const MAX_FAILED_ON: usize = 32;
+
+    pub fn add_failed_on(&mut self, entry: FailedOn) {
+        self.failed_on.retain(|other| other.process != entry.process);
+        self.failed_on.push(entry);
+        self.failed_on.drain(..self.failed_on.len().saturating_sub(Self::MAX_FAILED_ON));
+    }
+
     /// Decodes a cursor's token. Any other token is an empty state.
     pub fn decode(token: &[u8]) -> ShardState {
         serde_json::from_slice(token).unwrap_or_default()

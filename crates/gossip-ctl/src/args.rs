@@ -1,17 +1,21 @@
 //! The command line of `gossipctl`.
 
-use std::ffi::OsString;
+mod job;
+
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use gossip_client::ShardStatus;
+use gossip_client::{Consistency, ShardStatus};
 use gossip_common::{DEFAULT_ENDPOINT, ELECTION_TIMEOUT_MS};
 
-use super::parse::{self, Key};
+use super::parse::{self, Key, Limit, ShardArg};
+use job::WORK_HELP;
+pub use job::{JobInput, Selection, Work};
 
 const AFTER_HELP: &str = "\
-Keys are given as text, or as hexadecimal digits after 0x. A range START..END excludes END; both are optional.
+Keys are given as text, or as hexadecimal digits after 0x. They are compared as bytes, so 9 is after 10.
+A range START..END excludes END; both are optional.
 Times are written as 500ms, 30s, 5m, 1h.
 
 Exit codes:
@@ -20,39 +24,25 @@ Exit codes:
   2    unknown: it may have taken effect; repeat the command with the printed --op-id
   3    no answer: no node could be reached, or none answered a read
   4    `check` found the machines too slow
-  254  the command line is wrong
+  5    `wait` or `work`: the run failed or was cancelled, or only failed items remain
+  6    `work`: too many items in a row failed on this machine
+  254  the command line or the input is invalid
   255  gossipctl itself failed, for example writing its output
   129, 130, 131, 143  `work` was stopped by SIGHUP, SIGINT, SIGQUIT, SIGTERM
 
 Examples:
   export GOSSIP_ENDPOINTS=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
   gossipctl status
+  find photos -type f | gossipctl run create thumbs --lines -
+  gossipctl work thumbs -j 8 -- convert {} {}.png
+  gossipctl wait thumbs
+
+With your own shards and leases:
   gossipctl run create crawl
   gossipctl shard register crawl a:..m b:m.. --start
   gossipctl claim crawl --worker host-a --lease 30s
   gossipctl checkpoint crawl a --worker host-a --fence 1 --key dog
-  gossipctl --json shard list crawl --status active
-  gossipctl work crawl -- ./scan.sh";
-
-const WORK_HELP: &str = "\
-The command gets these environment variables:
-  GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER, GOSSIP_FENCE
-  GOSSIP_START, GOSSIP_END   the shard's range, excluding END; empty: no bound
-  GOSSIP_CURSOR              the last key that is processed already; empty: none
-Keys are in hexadecimal. GOSSIP_START_TEXT, GOSSIP_END_TEXT and GOSSIP_CURSOR_TEXT have them as text, if possible.
-
-It saves progress by writing lines to file descriptor 3:
-  echo \"checkpoint KEY\" >&3           KEY is text
-  echo \"checkpoint-hex DIGITS\" >&3    DIGITS are hexadecimal, as in GOSSIP_START
-
-Exit code 0 completes the shard. 75 gives it back. Anything else parks it, with the last line of stderr as the reason.
-The command and its children are killed before another worker can get the shard.
-gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number.
-
-A worker in three lines, for keys that are the names of files:
-  ls corpus | gossipctl todo | while IFS= read -r file; do
-    grep -H AKIA \"corpus/$file\"; echo \"checkpoint $file\" >&3
-  done";
+  gossipctl --json shard list crawl --status active";
 
 /// Inspect and manage a gossip-rs cluster.
 #[derive(Debug, Parser)]
@@ -111,6 +101,12 @@ pub struct Global {
     pub op_id: Option<u128>,
 }
 
+impl Global {
+    pub fn consistency(&self) -> Consistency {
+        if self.stale || self.at_least.is_some() { Consistency::Stale } else { Consistency::Linearizable }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Show each endpoint's role and progress
@@ -141,14 +137,15 @@ pub enum Command {
     Lease(LeaseCommand),
     /// Print a run's changes until it ends
     Watch { run: String },
-    /// Run a command on each free shard until the run ends
+    /// Run a command for each item of a job, or for each shard of any other run
     #[command(after_help = WORK_HELP)]
     Work(Work),
+    /// Show a run's progress until it ends; exit 0 only if everything is done or skipped
+    Wait { run: String },
     /// Inside `work`: print the keys from stdin that the shard still needs, sorted
     Todo,
 }
 
-/// A measurement.
 #[derive(Args, Debug)]
 pub struct Check {
     /// How long to apply load
@@ -159,22 +156,6 @@ pub struct Check {
     pub election_timeout_ms: u64,
 }
 
-/// A command as a worker.
-#[derive(Args, Debug)]
-pub struct Work {
-    pub run: String,
-    /// The worker id [default: host name and process id]
-    #[arg(long, env = "GOSSIP_WORKER")]
-    pub worker: Option<String>,
-    /// The lease's length; it is renewed while the command runs
-    #[arg(long, value_name = "TIME", value_parser = parse::long_lease, default_value = "30s")]
-    pub lease: Duration,
-    /// What to run for each shard
-    #[arg(last = true, required = true)]
-    pub command: Vec<OsString>,
-}
-
-/// Certificates, in files.
 #[derive(Debug, Subcommand)]
 pub enum CertsCommand {
     /// Create a CA, valid for ten years. Distribute ca.crt, and keep ca.key private
@@ -182,7 +163,7 @@ pub enum CertsCommand {
         #[command(flatten)]
         directory: CertsDir,
     },
-    /// Make or renew the certificates of nodes: NAME.crt and NAME.key
+    /// Create or renew the certificates of nodes: NAME.crt and NAME.key
     Node {
         /// Each node's --id; `*` matches any node
         #[arg(required = true, value_name = "NAME")]
@@ -190,7 +171,7 @@ pub enum CertsCommand {
         #[command(flatten)]
         issue: IssueArgs,
     },
-    /// Make or renew a client's certificate, for example worker-search.crt and worker-search.key
+    /// Create or renew a client's certificate, for example worker-search.crt and worker-search.key
     Client {
         /// operator, or with a tenant operator/T, worker/T, reader/T; `*` is every tenant
         #[arg(required = true, value_name = "ROLE")]
@@ -224,7 +205,7 @@ pub struct IssueArgs {
     pub name: Option<String>,
 }
 
-/// Mutations of the members.
+/// Membership changes.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Transfer leadership
@@ -287,7 +268,7 @@ pub enum LeaseCommand {
         #[arg(long, value_parser = parse::key)]
         token: Option<Key>,
     },
-    /// Give a lease back
+    /// Release a lease
     Release {
         #[command(flatten)]
         held: Held,
@@ -332,19 +313,41 @@ pub enum LeaseCommand {
 pub enum RunCommand {
     #[command(flatten)]
     Call(RunCall),
+    #[command(flatten)]
+    Job(JobCommand),
     /// Print a run's changes until it ends
     Watch { run: String },
 }
 
-/// The commands that make a single call.
+/// The commands that count items in a job, and shards in any other run.
+#[derive(Debug, Subcommand)]
+pub enum JobCommand {
+    /// Show how much of a run is done
+    Progress { run: String },
+    /// List the items that were set aside, or the parked shards
+    Failed {
+        run: String,
+        /// List the skipped ones instead
+        #[arg(long)]
+        skipped: bool,
+    },
+    /// Let workers try failed items again
+    Retry(Selection),
+    /// Give up on failed items, so that the run can end as done
+    Skip(Selection),
+}
+
+/// The commands that send a single request.
 #[derive(Debug, Subcommand)]
 pub enum RunCall {
-    /// Create a run
+    /// Create a run, or create and start a job
     Create {
         run: String,
         /// Any text to store with the run
         #[arg(long, default_value = "")]
         metadata: String,
+        #[command(flatten)]
+        input: JobInput,
     },
     /// List the tenant's runs
     List,
@@ -352,8 +355,13 @@ pub enum RunCall {
     Get { run: String },
     /// Start a run, so that workers can acquire its shards
     Start { run: String },
-    /// Show how much of a run is done
-    Progress { run: String },
+    /// Limit how many commands or leases a run has at once
+    Limit {
+        run: String,
+        /// A number; 0 pauses the run, and `none` removes the limit
+        #[arg(value_parser = parse::limit)]
+        limit: Limit,
+    },
     /// End a run as done; refused while a shard is active or parked
     Complete { run: String },
     /// End a run as failed and fence its workers
@@ -386,9 +394,9 @@ pub enum ShardCommand {
     /// Add root shards to an open run, all or none
     Register {
         run: String,
-        /// For example `a:..m b:m..`; write NAME=START..END if the name has a colon
+        /// For example `a:..m b:m..`; write NAME=START..END if the name has a colon or a key has `=`
         #[arg(required = true, value_name = "NAME:START..END", value_parser = parse::shard)]
-        shards: Vec<gossip_client::ShardSpec>,
+        shards: Vec<ShardArg>,
         /// Start the run in the same step
         #[arg(long)]
         start: bool,
@@ -422,7 +430,7 @@ pub struct Held {
     pub fence: u64,
 }
 
-/// Where a shard is in its life.
+/// A shard's status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Status {
     Active,

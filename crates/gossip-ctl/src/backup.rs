@@ -13,7 +13,7 @@ use super::{Failure, print, show};
 
 /// Writes a backup to `file`, or to `out` where that is `-`.
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
-    let unwritable = |e: std::io::Error| Failure::Own(format!("cannot write {}: {e}", file.display()));
+    let unwritable = |e: std::io::Error| Failure::Internal(format!("cannot write {}: {e}", file.display()));
     // Create the file first, so that a wrong path costs the cluster nothing.
     let mut target = if file == Path::new("-") { None } else { Some(AtomicFile::create(file).map_err(unwritable)?) };
     let consistency = if global.stale { Consistency::Stale } else { Consistency::Linearizable };
@@ -26,7 +26,7 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
             None => out.write_all(&piece)?,
         }
     }
-    let head = check.end().map_err(|problem| Failure::Own(format!("the backup is incomplete: {problem}")))?;
+    let head = check.end().map_err(|problem| Failure::Internal(format!("the backup is incomplete: {problem}")))?;
     let Some(target) = target else { return Ok(out.flush()?) };
     target.keep().map_err(unwritable)?;
     let text = format!("{}: {head}", file.display());

@@ -1,49 +1,45 @@
-//! Commands as calls.
+//! Sends the requests of the simple commands.
 
-use gossip_client::{
-    Client, ClusterView, Consistency, Cursor, Error, LeaseRef, NodeStatus, OpId, Page, Read, with_place,
-};
+use gossip_client::{Client, ClusterView, Consistency, Cursor, Error, LeaseRef, NodeStatus, OpId, Read, with_place};
 use serde_json::json;
 
 use super::args::{ClusterCommand, Global, Held, LeaseCommand, NewLease, RunCall, ShardCommand};
-use super::members;
 use super::outcome::{Failed, mutation, read, under};
+use super::parse::Limit;
 use super::show::{self, Report};
+use super::{members, pages, ranges};
 
-/// As many as the service gives at once.
-const PAGE: u32 = 1_000;
+/// Each endpoint with its node's response.
+pub(super) type Responses<T> = Vec<(String, Result<T, Error>)>;
 
-/// What each endpoint's own node answered.
-pub(super) type Answers<T> = Vec<(String, Result<T, Error>)>;
-
-pub(super) async fn statuses(client: &Client) -> Answers<NodeStatus> {
+pub(super) async fn statuses(client: &Client) -> Responses<NodeStatus> {
     each(client, |node| async move { node.status().await }).await
 }
 
-pub(super) async fn views(client: &Client) -> Answers<ClusterView> {
+pub(super) async fn views(client: &Client) -> Responses<ClusterView> {
     each(client, |node| async move { node.view().await }).await
 }
 
-/// Asks every endpoint's own node, all at the same time.
-async fn each<T, F>(client: &Client, ask: impl Fn(Client) -> F) -> Answers<T>
+/// Sends a request to every endpoint concurrently, without redirects.
+async fn each<T, F>(client: &Client, request: impl Fn(Client) -> F) -> Responses<T>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, Error>> + Send + 'static,
 {
-    let mut asked = Vec::new();
+    let mut pending = Vec::new();
     for endpoint in client.endpoints() {
-        asked.push((endpoint.clone(), tokio::spawn(ask(client.pinned(endpoint)))));
+        pending.push((endpoint.clone(), tokio::spawn(request(client.pinned(endpoint)))));
     }
-    let mut answers = Vec::new();
-    for (endpoint, answer) in asked {
-        if let Ok(answer) = answer.await {
-            answers.push((endpoint, answer));
+    let mut responses = Vec::new();
+    for (endpoint, response) in pending {
+        if let Ok(response) = response.await {
+            responses.push((endpoint, response));
         }
     }
-    answers
+    responses
 }
 
-/// One command that is no stream and concerns no single node.
+/// A command with one response from the cluster as a whole.
 pub(super) enum Call {
     Cluster(ClusterCommand),
     Run(RunCall),
@@ -53,27 +49,26 @@ pub(super) enum Call {
 }
 
 pub(super) async fn call(client: &Client, global: &Global, op: OpId, call: Call) -> Result<Report, Failed> {
-    let stale = global.stale || global.at_least.is_some();
-    let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
     let client = client.at_least(global.at_least.unwrap_or_default());
-    let (report, place) = with_place(carry_out(&client, consistency, op, call)).await;
+    let (report, place) = with_place(execute(&client, global.consistency(), op, call)).await;
     let mut report = report?;
     if let Some(place) = place {
-        // Where it took place is the same whenever the first answer is given again.
+        // The effect index stays the same when a response is replayed.
         let index = if place.effect_index > 0 { place.effect_index } else { place.index };
         show::add(&mut report.json, json!({ "index": index }));
     }
     Ok(report)
 }
 
-async fn carry_out(client: &Client, consistency: Consistency, op: OpId, call: Call) -> Result<Report, Failed> {
+async fn execute(client: &Client, consistency: Consistency, op: OpId, call: Call) -> Result<Report, Failed> {
     match call {
         Call::Cluster(command) => members::change(client, op, command).await,
         Call::Run(command) => run(client, consistency, op, command).await,
         Call::Shard(command) => shard(client, consistency, op, command).await,
         Call::Tenants => {
-            let page = async |after: Option<String>| client.list_tenants(after.as_deref(), PAGE, consistency).await;
-            Ok(show::tenants(&all(page).await?))
+            let page =
+                async |after: Option<String>| client.list_tenants(after.as_deref(), pages::SIZE, consistency).await;
+            Ok(show::tenants(&pages::all(page).await.map_err(read)?))
         }
         Call::Lease(command) => lease(client, op, command).await.map(|report| under(op, report)).map_err(mutation),
     }
@@ -81,7 +76,7 @@ async fn carry_out(client: &Client, consistency: Consistency, op: OpId, call: Ca
 
 async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCall) -> Result<Report, Failed> {
     let changed = match command {
-        RunCall::Create { run, metadata } => client.create_run(op, &run, metadata.into_bytes()).await,
+        RunCall::Create { run, metadata, .. } => client.create_run(op, &run, metadata.into_bytes()).await,
         RunCall::Start { run } => client.start_run(op, &run).await,
         RunCall::Complete { run } => client.complete_run(op, &run).await,
         RunCall::Fail { run, reason } => client.fail_run(op, &run, &reason).await,
@@ -91,16 +86,21 @@ async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCa
             return Ok(under(op, show::done(format!("{run} is deleted"), json!({ "run": run }))));
         }
         RunCall::List => {
-            let page = async |after: Option<String>| client.list_runs(after.as_deref(), PAGE, consistency).await;
-            return Ok(show::runs(&all(page).await?));
+            let page = async |after: Option<String>| client.list_runs(after.as_deref(), pages::SIZE, consistency).await;
+            return Ok(show::runs(&pages::all(page).await.map_err(read)?));
         }
         RunCall::Get { run } => {
             let run = client.get_run(&run, consistency).await.map_err(read)?;
             return Ok(show::run(&run.value));
         }
-        RunCall::Progress { run } => {
-            let run = client.get_run(&run, consistency).await.map_err(read)?;
-            return Ok(show::progress(&run.value));
+        RunCall::Limit { run, limit: Limit(limit) } => {
+            client.set_run_limit(op, &run, limit).await.map_err(mutation)?;
+            let text = match limit {
+                None => format!("{run} has no limit"),
+                Some(0) => format!("{run} is paused; running commands will finish"),
+                Some(limit) => format!("{run} is limited to {limit} at once"),
+            };
+            return Ok(under(op, show::done(text, json!({ "run": run, "limit": limit }))));
         }
     };
     Ok(under(op, show::run(&changed.map_err(mutation)?)))
@@ -111,9 +111,9 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
         ShardCommand::List { run, status } => {
             let status = status.map(Into::into);
             let page = async |after: Option<String>| {
-                client.list_progress(&run, status, after.as_deref(), PAGE, consistency).await
+                client.list_progress(&run, status, after.as_deref(), pages::SIZE, consistency).await
             };
-            let shards = all(page).await?;
+            let shards = pages::all(page).await.map_err(read)?;
             Ok(show::shards(&shards, clock(client, &shards).await))
         }
         ShardCommand::Get { run, shard } => {
@@ -121,13 +121,15 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
             Ok(show::shard(&shard, clock(client, &shard).await))
         }
         ShardCommand::Register { run, shards, start } => {
-            let run = client.register_shards(op, &run, shards, start).await.map_err(mutation)?;
+            let specs = shards.iter().map(|shard| shard.spec.clone()).collect();
+            let run = client.register_shards(op, &run, specs, start).await;
+            let run = run.map_err(|error| mutation(ranges::explain(error, &shards)))?;
             Ok(under(op, show::run(&run)))
         }
     }
 }
 
-/// What the lease clock shows. In a read it stands still while nothing is written, so that an expired lease would look live.
+/// The current lease clock. The clock of a read advances only with writes, so an expired lease could look live by it.
 async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
     // The status has no log position, and must not erase that of the read.
     let now = with_place(client.status()).await.0.map_or(0, |node| node.lease_clock_now_ms);
@@ -183,18 +185,4 @@ async fn lease(client: &Client, op: OpId, command: LeaseCommand) -> Result<Repor
 
 fn shard_report(shard: &str, what: &str) -> Report {
     show::done(format!("{shard} {what}"), json!({ "shard": shard }))
-}
-
-/// All pages. Each is a read of its own: what changes meanwhile may show in one and not in another.
-async fn all<T>(page: impl AsyncFn(Option<String>) -> Result<Read<Page<T>>, Error>) -> Result<Read<Vec<T>>, Failed> {
-    let mut all = Vec::new();
-    let mut after: Option<String> = None;
-    loop {
-        let Read { value, applied, lease_clock_ms, stale } = page(after).await.map_err(read)?;
-        all.extend(value.items);
-        after = value.next;
-        if after.is_none() {
-            return Ok(Read { value: all, applied, lease_clock_ms, stale });
-        }
-    }
 }

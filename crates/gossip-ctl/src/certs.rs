@@ -34,7 +34,7 @@ pub(super) fn certs(global: &Global, command: &CertsCommand, out: &mut dyn Write
         CertsCommand::Init { directory } => init(&directory.dir)?,
         CertsCommand::Node { names, issue: life } => {
             for name in names.iter().filter(|name| *name != "*") {
-                names::check_node(name).map_err(|e| Failure::Line(format!("NAME: {e}")))?;
+                names::check_node(name).map_err(|e| Failure::Usage(format!("NAME: {e}")))?;
             }
             let each = names.iter().map(|name| vec![format!("node/{name}")]);
             issue(life, each)?
@@ -49,11 +49,11 @@ pub(super) fn certs(global: &Global, command: &CertsCommand, out: &mut dyn Write
 }
 
 fn check_role(role: &str) -> Result<(), Failure> {
-    Role::parse_client(role).map(drop).map_err(|e| Failure::Line(format!("ROLE: {e}")))
+    Role::parse_client(role).map(drop).map_err(|e| Failure::Usage(format!("ROLE: {e}")))
 }
 
-fn own(error: rcgen::Error) -> Failure {
-    Failure::Own(format!("cannot make a certificate: {error}"))
+fn generation_failed(error: rcgen::Error) -> Failure {
+    Failure::Internal(format!("cannot create a certificate: {error}"))
 }
 
 /// The parameters that all certificates share.
@@ -61,7 +61,8 @@ fn params(name: &str, days: u32) -> Result<CertificateParams, Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let now = i64::try_from(now).unwrap_or(i64::MAX / 2);
     let at = |seconds: i64| {
-        let time = ASN1Time::from_timestamp(seconds).map_err(|e| Failure::Own(format!("the clock is wrong: {e}")))?;
+        let time =
+            ASN1Time::from_timestamp(seconds).map_err(|e| Failure::Internal(format!("the clock is wrong: {e}")))?;
         Ok::<_, Failure>(time.to_datetime())
     };
     let mut params = CertificateParams::default();
@@ -78,17 +79,17 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     if let Some(there) = [&key_file, &cert_file].into_iter().find(|file| file.exists()) {
         let problem =
             "already exists. A new CA would invalidate every certificate of the old one: choose another --dir";
-        return Err(Failure::Own(format!("{} {problem}", there.display())));
+        return Err(Failure::Internal(format!("{} {problem}", there.display())));
     }
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(own)?;
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_failed)?;
     let mut params = params("", CA_DAYS)?;
     // Each CA gets its own name, so that the old and new ones stay distinct during a rotation.
-    let mark: String = params.key_identifier(&key).iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+    let mark = hex::encode(&params.key_identifier(&key)[..4]);
     params.distinguished_name.push(DnType::CommonName, format!("gossip-rs CA {mark}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let cert = params.self_signed(&key).map_err(own)?;
-    fs::create_dir_all(dir).map_err(|e| Failure::Own(format!("--dir: cannot make {}: {e}", dir.display())))?;
+    let cert = params.self_signed(&key).map_err(generation_failed)?;
+    fs::create_dir_all(dir).map_err(|e| Failure::Internal(format!("--dir: cannot create {}: {e}", dir.display())))?;
     write_pair((&cert_file, &cert.pem()), (&key_file, &key.serialize_pem()))?;
     let files = vec![cert_file.display().to_string(), key_file.display().to_string()];
     let text = format!("{}: give it to every node and client\n{}: keep it private", files[0], files[1]);
@@ -133,7 +134,7 @@ impl Request {
         if is_renewal {
             return Ok(());
         }
-        Err(Failure::Own(format!(
+        Err(Failure::Internal(format!(
             "{} exists, and does not belong to a certificate for {}: choose another --name, or remove it",
             existing.display(),
             self.roles.join(", ")
@@ -142,7 +143,7 @@ impl Request {
 }
 
 fn file_error(file: &Path, problem: impl std::fmt::Display) -> Failure {
-    Failure::Own(format!("{}: {problem}", file.display()))
+    Failure::Internal(format!("{}: {problem}", file.display()))
 }
 
 fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
@@ -185,23 +186,23 @@ fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Re
         request.check_overwrite()?;
         if requests.iter().any(|other| other.key_file == request.key_file && other.roles != request.roles) {
             let problem = "two certificates would use this file: create them separately, with --name";
-            return Err(Failure::Line(format!("{}: {problem}", request.key_file.display())));
+            return Err(Failure::Usage(format!("{}: {problem}", request.key_file.display())));
         }
     }
     let mut files = Vec::new();
     for request in &requests {
         let mut params = params(&request.roles[0], args.days)?;
         for uri in request.uris() {
-            params.subject_alt_names.push(SanType::URI(uri.try_into().map_err(own)?));
+            params.subject_alt_names.push(SanType::URI(uri.try_into().map_err(generation_failed)?));
         }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if request.roles[0].starts_with("node/") {
-            params.subject_alt_names.push(SanType::DnsName(gossip_tls::NODE.try_into().map_err(own)?));
+            params.subject_alt_names.push(SanType::DnsName(gossip_tls::NODE.try_into().map_err(generation_failed)?));
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(own)?;
-        let cert = params.signed_by(&key, &ca).map_err(own)?;
+        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_failed)?;
+        let cert = params.signed_by(&key, &ca).map_err(generation_failed)?;
         write_pair((&request.cert_file, &cert.pem()), (&request.key_file, &key.serialize_pem()))?;
         files.extend([&request.cert_file, &request.key_file].map(|file| file.display().to_string()));
     }
@@ -217,7 +218,7 @@ fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) 
             new.write_all(text.as_bytes())?;
             new.keep()
         });
-        written.map_err(|e| Failure::Own(format!("cannot write {}: {e}", file.display())))?;
+        written.map_err(|e| Failure::Internal(format!("cannot write {}: {e}", file.display())))?;
     }
     Ok(())
 }

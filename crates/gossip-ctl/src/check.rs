@@ -1,7 +1,7 @@
 //! `gossipctl check`: whether the machines of a cluster are fast enough for it.
 //!
-//! Followers elect another leader when the one they have is silent for the election time-out. So a machine is too slow if a write takes that long
-//! under load, or if the leader changes while nothing is wrong.
+//! Followers start an election when they hear nothing from the leader for the election timeout. So a machine is too slow if a write
+//! takes that long under load, or if the leader changes without a fault.
 
 use std::time::{Duration, Instant};
 
@@ -14,63 +14,62 @@ use super::args::Check;
 use super::call::statuses;
 use super::show::Report;
 
-/// As many as a small fleet has.
+/// The size of a small fleet.
 const WORKERS: usize = 16;
 /// Longer than any write. Workers never renew: they take a new lease after a fixed number of checkpoints.
 const LEASE: Duration = Duration::from_secs(60);
 const CHECKPOINTS: u64 = 8;
 
-/// What was measured.
 #[derive(Debug)]
-struct Figures {
+struct Measurements {
     seconds: f64,
-    /// Of each write, in ascending order.
-    took: Vec<Duration>,
-    /// How often a leader was elected meanwhile.
+    /// The latency of each write, in ascending order.
+    latencies: Vec<Duration>,
+    /// Elections during the measurement.
     elections: u64,
 }
 
-impl Figures {
-    fn within(&self, share: f64) -> Duration {
-        let last = self.took.len().saturating_sub(1);
-        self.took.get((last as f64 * share) as usize).copied().unwrap_or_default()
+impl Measurements {
+    fn percentile(&self, share: f64) -> Duration {
+        let last = self.latencies.len().saturating_sub(1);
+        self.latencies.get((last as f64 * share) as usize).copied().unwrap_or_default()
     }
 
-    /// What is wrong with these machines.
     fn verdict(&self, election: Duration) -> Result<String, String> {
-        let (slowest, limit) = (self.within(1.0), election.as_millis());
+        let slowest = self.percentile(1.0);
+        let limit = election.as_millis();
         if self.elections > 0 {
             let times = if self.elections == 1 { "once".to_owned() } else { format!("{} times", self.elections) };
             return Err(format!("too slow: the leader changed {times}"));
         }
         if slowest >= election {
-            return Err(format!("too slow: a write took longer than the election time-out, {limit} ms"));
+            return Err(format!("too slow: a write took longer than the election timeout, {limit} ms"));
         }
         let share = slowest.as_secs_f64() / election.as_secs_f64() * 100.0;
-        Ok(format!("fast enough: the slowest write took {share:.0} % of the election time-out, {limit} ms"))
+        Ok(format!("fast enough: the slowest write took {share:.0} % of the election timeout, {limit} ms"))
     }
 
     fn report(&self, election: Duration) -> (Report, bool) {
         let verdict = self.verdict(election);
         let is_fast = verdict.is_ok();
-        let ms = |share| self.within(share).as_secs_f64() * 1000.0;
-        let (half, most, all) = (ms(0.5), ms(0.99), ms(1.0));
-        let a_second = self.took.len() as f64 / self.seconds;
+        let ms = |share| self.percentile(share).as_secs_f64() * 1000.0;
+        let [half, most, all] = [0.5, 0.99, 1.0].map(ms);
+        let a_second = self.latencies.len() as f64 / self.seconds;
         let json = json!({
-            "fast_enough": is_fast, "writes": self.took.len(), "writes_per_second": a_second, "elections": self.elections,
+            "fast_enough": is_fast, "writes": self.latencies.len(), "writes_per_second": a_second, "elections": self.elections,
             "p50_ms": half, "p99_ms": most, "slowest_ms": all, "election_timeout_ms": election.as_millis() as u64,
         });
         let verdict = verdict.unwrap_or_else(|why| why);
         let text = format!(
             "{} writes by {WORKERS} workers, {a_second:.0} a second\nhalf took up to {half:.1} ms, 99 % up to {most:.1} ms, the slowest {all:.1} ms\n\
              if the nodes set --election-timeout-ms, pass the same value here\n{verdict}",
-            self.took.len()
+            self.latencies.len()
         );
         (Report { json, text }, is_fast)
     }
 }
 
-/// Puts load on the cluster in a run of its own, which is removed afterwards. Answers what to print, and whether the machines are fast enough.
+/// Applies load in a temporary run. Also returns whether the machines are fast enough.
 pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, bool), Error> {
     let run = format!("check-{}", client.op_id());
     client.create_run(client.op_id(), &run, Vec::new()).await?;
@@ -82,19 +81,21 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
     let silent: Vec<_> =
         statuses(client).await.into_iter().filter_map(|(endpoint, node)| node.is_err().then_some(endpoint)).collect();
     if !silent.is_empty() {
-        report.text = format!("not tested, no answer from: {}\n{}", silent.join(", "), report.text);
+        report.text = format!("not tested, no response from: {}\n{}", silent.join(", "), report.text);
     }
     report.json["not_tested"] = json!(silent);
     Ok((report, is_fast))
 }
 
-async fn measure(client: &Client, run: &str, time: Duration) -> Result<Figures, Error> {
+async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measurements, Error> {
     // Each shard has the keys that begin with its name.
     let name = |number: usize| format!("{number:02}");
     let shard = |number| ShardSpec::new(name(number), name(number), name(number + 1));
     client.register_shards(client.op_id(), run, (0..WORKERS).map(shard).collect(), true).await?;
-    let (term, begun) = (term(client).await, Instant::now());
-    let (mut workers, (stop, stopped)) = (JoinSet::new(), watch::channel(false));
+    let term = term(client).await;
+    let begun = Instant::now();
+    let mut workers = JoinSet::new();
+    let (stop, stopped) = watch::channel(false);
     tokio::spawn(async move {
         // Ctrl-C ends the load early, so that the run is still removed.
         tokio::select! {
@@ -115,7 +116,7 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Figures, 
     }
     let seconds = begun.elapsed().as_secs_f64();
     took.sort_unstable();
-    Ok(Figures { seconds, took, elections: self::term(client).await.saturating_sub(term) })
+    Ok(Measurements { seconds, latencies: took, elections: self::term(client).await.saturating_sub(term) })
 }
 
 /// The newest term that any node knows: each election raises it.
@@ -123,14 +124,15 @@ async fn term(client: &Client) -> u64 {
     statuses(client).await.into_iter().filter_map(|(_, node)| Some(node.ok()?.term)).max().unwrap_or_default()
 }
 
-/// One lease after the other until the time is over. Answers how long each write took.
+/// Acquires, checkpoints and releases until it is stopped. Returns the latency of each write.
 async fn work(
     client: Client,
     run: String,
     shard: String,
     stopped: watch::Receiver<bool>,
 ) -> Result<Vec<Duration>, Error> {
-    let (mut took, mut written) = (Vec::new(), 0_u64);
+    let mut took = Vec::new();
+    let mut written = 0_u64;
     let mut note = |sent: Instant| took.push(sent.elapsed());
     while !*stopped.borrow() {
         let sent = Instant::now();
@@ -157,11 +159,12 @@ mod tests {
     #[test]
     fn a_slow_write_and_an_election_are_each_too_slow() {
         let ms = Duration::from_millis;
-        let figures = |slowest, elections| Figures { seconds: 1.0, took: vec![ms(1), ms(2), ms(slowest)], elections };
+        let figures =
+            |slowest, elections| Measurements { seconds: 1.0, latencies: vec![ms(1), ms(2), ms(slowest)], elections };
         let is_fast = |slowest, elections| figures(slowest, elections).report(ms(200)).1;
         assert_eq!([is_fast(199, 0), is_fast(200, 0), is_fast(3, 1)], [true, false, false]);
         let (report, _) = figures(50, 0).report(ms(200));
-        assert!(report.text.ends_with("fast enough: the slowest write took 25 % of the election time-out, 200 ms"));
+        assert!(report.text.ends_with("fast enough: the slowest write took 25 % of the election timeout, 200 ms"));
         assert_eq!(report.json["writes_per_second"], 3.0);
     }
 }

@@ -1,6 +1,5 @@
 //! Parses and prints durations, keys and shard specifications.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use gossip_client::{Range, ShardSpec};
@@ -8,6 +7,17 @@ use gossip_client::{Range, ShardSpec};
 /// Bytes of a key; clap would take a bare `Vec` for a list of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key(pub Vec<u8>);
+
+/// A run's limit. clap would take a bare `Option` for an optional argument.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limit(pub Option<u32>);
+
+/// A shard to register, with the argument that describes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShardArg {
+    pub text: String,
+    pub spec: ShardSpec,
+}
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|e| format!("{e}; write for example 500ms, 30s, 5m"))
@@ -19,7 +29,7 @@ pub(super) fn some_time(text: &str) -> Result<Duration, String> {
     if time.is_zero() { Err("must be more than zero; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }
 }
 
-/// A lease under which a command can be started, and ended in time.
+/// A lease that is long enough to start a command and to stop it in time.
 pub(super) fn long_lease(text: &str) -> Result<Duration, String> {
     let lease = duration(text)?;
     if lease < Duration::from_secs(1) { Err("at least 1s".into()) } else { Ok(lease) }
@@ -47,24 +57,30 @@ fn bytes(text: &str) -> Result<Vec<u8>, String> {
 }
 
 pub(super) fn hexadecimal(digits: &str) -> Result<Vec<u8>, String> {
-    let wrong = || "expected an even number of hexadecimal digits".to_string();
-    if !digits.len().is_multiple_of(2) || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(wrong());
-    }
-    let pairs = (0..digits.len()).step_by(2);
-    pairs.map(|at| u8::from_str_radix(&digits[at..at + 2], 16).map_err(|_| wrong())).collect()
+    hex::decode(digits).map_err(|_| "expected an even number of hexadecimal digits".into())
 }
 
-/// The key as [`key`] reads it: text if that is unmistakable, otherwise hexadecimal digits.
+pub(super) fn limit(text: &str) -> Result<Limit, String> {
+    let number = || text.parse().map_err(|_| "expected a number or `none`".to_string());
+    Ok(Limit(if text == "none" { None } else { Some(number()?) }))
+}
+
+/// The key as [`key`] reads it: text if that is unambiguous, otherwise hexadecimal digits.
 pub(super) fn show_key(key: &[u8]) -> String {
     let plain = |text: &&str| text.chars().all(|c| !c.is_control() && !c.is_whitespace());
     let text = std::str::from_utf8(key).ok().filter(plain);
     match text.filter(|text| !text.starts_with("0x") && !text.contains("..")) {
         Some(text) => text.to_string(),
-        None => key.iter().fold("0x".to_string(), |mut hex, byte| {
-            let _ = write!(hex, "{byte:02x}");
-            hex
-        }),
+        None => format!("0x{}", hex::encode(key)),
+    }
+}
+
+/// The key for people: like [`show_key`], but text with spaces is quoted instead of hexadecimal.
+pub(super) fn readable_key(key: &[u8]) -> String {
+    let shown = show_key(key);
+    match std::str::from_utf8(key) {
+        Ok(text) if text != shown && !text.starts_with("0x") && !text.contains(char::is_control) => format!("'{text}'"),
+        _ => shown,
     }
 }
 
@@ -74,14 +90,14 @@ pub(super) fn show_range(range: &Range) -> String {
 }
 
 /// `NAME:START..END`, or with `=` for a name that has a colon.
-pub(super) fn shard(text: &str) -> Result<ShardSpec, String> {
+pub(super) fn shard(text: &str) -> Result<ShardArg, String> {
     const FORM: &str = "expected NAME:START..END, for example a:..m";
     let (head, end) = text.split_once("..").ok_or(FORM)?;
     let (name, start) = head.split_once('=').or_else(|| head.split_once(':')).ok_or(FORM)?;
     if name.is_empty() {
         return Err(FORM.into());
     }
-    Ok(ShardSpec::new(name, bytes(start)?, bytes(end)?))
+    Ok(ShardArg { text: text.into(), spec: ShardSpec::new(name, bytes(start)?, bytes(end)?) })
 }
 
 #[cfg(test)]
@@ -89,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_time_is_refused_where_something_must_happen_in_it() {
+    fn zero_is_rejected_as_a_timeout() {
         assert_eq!(duration("0s"), Ok(Duration::ZERO));
         assert!(some_time("0s").unwrap_err().contains("more than zero"));
         assert_eq!(some_time("500ms"), Ok(Duration::from_millis(500)));
@@ -106,17 +122,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shown_can_be_given_back() {
+    fn a_printed_key_parses_to_the_same_bytes() {
         for bytes in [&b"dog"[..], b"", b"0xdog", b"a b", b"a..b", b"\x00\xff", "schl\u{fc}ssel".as_bytes(), b"\n"] {
             let text = show_key(bytes);
             assert_eq!(key(&text), Ok(Key(bytes.to_vec())), "{text}");
         }
         assert_eq!(show_key(b"dog"), "dog");
+        assert_eq!([&b"dog"[..], b"a b", b"a\n"].map(readable_key), ["dog", "'a b'", "0x610a"]);
         assert_eq!(show_range(&Range::new("", "m")), "..m");
     }
 
     #[test]
     fn shards_are_name_and_range() {
+        let shard = |text| shard(text).map(|shard| shard.spec);
         assert_eq!(shard("a:..m"), Ok(ShardSpec::new("a", "", "m")));
         assert_eq!(shard("b:m.."), Ok(ShardSpec::new("b", "m", "")));
         assert_eq!(shard("all:.."), Ok(ShardSpec::new("all", "", "")));
@@ -128,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn op_ids_and_times_say_what_is_expected() {
+    fn errors_name_the_expected_form() {
         assert_eq!(op_id("000000000000000000000000000000ff"), Ok(255));
         for wrong in ["ff", "+00000000000000000000000000000ff", ""] {
             assert!(op_id(wrong).unwrap_err().contains("32 hexadecimal digits"), "{wrong}");

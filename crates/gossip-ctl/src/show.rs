@@ -7,21 +7,21 @@ use gossip_client::{
 };
 use serde_json::{Map, Value, json};
 
-use super::parse::{show_key, show_range};
+use super::parse::{readable_key, show_key, show_range};
 
 mod members;
 
 pub(super) use members::views;
 
-/// One answer in both forms.
+/// A result in both formats.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     pub json: Value,
-    /// Without the last line's end.
+    /// Without a final line break.
     pub text: String,
 }
 
-/// Columns as wide as their widest cell, two spaces apart; none for an empty list.
+/// Aligns the columns, two spaces apart.
 pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |column: usize| {
         let cells = rows.iter().map(|row| row[column].chars().count());
@@ -38,14 +38,18 @@ pub(super) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
 }
 
 /// One line for each field that is not empty.
-fn facts(pairs: &[(&str, String)]) -> String {
+fn fields(pairs: &[(&str, String)]) -> String {
     let pairs: Vec<_> = pairs.iter().filter(|(_, value)| !value.is_empty()).collect();
     let width = pairs.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let lines: Vec<String> = pairs.iter().map(|(name, value)| format!("{name:<width$}  {value}")).collect();
     lines.join("\n")
 }
 
-/// A mutation without more to say.
+/// Escapes control characters, so that users' text cannot start a line or command the terminal.
+pub(super) fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
+}
+
 pub(super) fn done(text: String, json: Value) -> Report {
     Report { json, text }
 }
@@ -89,7 +93,7 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
     };
     let json = nodes.iter().map(|(endpoint, status)| match status {
         Ok(status) => status_json(endpoint, status),
-        Err(error) => silent_json(endpoint, error),
+        Err(error) => no_response_json(endpoint, error),
     });
     let rows: Vec<_> = nodes.iter().map(row).collect();
     Report { json: json!({ "nodes": json.collect::<Vec<_>>() }), text: table(&HEAD, &rows) }
@@ -103,8 +107,7 @@ fn level(status: &NodeStatus) -> String {
     }
 }
 
-/// An endpoint whose node did not answer.
-fn silent_json(endpoint: &str, error: &gossip_client::Error) -> Value {
+fn no_response_json(endpoint: &str, error: &gossip_client::Error) -> Value {
     let details = json!({ "reason": error.reason, "definite": error.definite, "message": error.message });
     json!({ "endpoint": endpoint, "error": details })
 }
@@ -123,17 +126,17 @@ fn status_json(endpoint: &str, status: &NodeStatus) -> Value {
 
 pub(super) fn run(run: &RunInfo) -> Report {
     let counts = run.counts;
-    let text = facts(&[
+    let text = fields(&[
         ("run", run.run.clone()),
         ("status", run.status.to_string()),
-        ("reason", run.reason.clone()),
+        ("reason", printable(&run.reason)),
         ("roots", run.roots.to_string()),
         ("active", counts.active.to_string()),
         ("parked", counts.parked.to_string()),
         ("done", counts.done.to_string()),
         ("split", counts.split.to_string()),
         ("cancelled", counts.cancelled.to_string()),
-        ("metadata", show_key(&run.metadata)),
+        ("metadata", readable_key(&run.metadata)),
     ]);
     Report { json: run_json(run), text }
 }
@@ -155,7 +158,7 @@ pub(super) fn runs(read: &Read<Vec<RunInfo>>) -> Report {
         let counts = run.counts;
         let numbers = [counts.active, counts.parked, counts.done, counts.split, counts.cancelled];
         let names = [run.run.clone(), run.status.to_string()];
-        names.into_iter().chain(numbers.map(|n| n.to_string())).chain([run.reason.clone()]).collect()
+        names.into_iter().chain(numbers.map(|n| n.to_string())).chain([printable(&run.reason)]).collect()
     };
     let rows: Vec<Vec<String>> = read.value.iter().map(row).collect();
     let head = ["RUN", "STATUS", "ACTIVE", "PARKED", "DONE", "SPLIT", "CANCELLED", "REASON"];
@@ -168,7 +171,7 @@ pub(super) fn change(run: &RunInfo) -> Report {
     Report { json: run_json(run), ..progress(run) }
 }
 
-/// Split shards live on in their children, so they do not count.
+/// Split shards do not count, because their children replace them.
 pub(super) fn progress(run: &RunInfo) -> Report {
     let counts = run.counts;
     let all = counts.active + counts.parked + counts.done + counts.cancelled;
@@ -183,7 +186,7 @@ pub(super) fn progress(run: &RunInfo) -> Report {
     Report { json, text: format!("{} {}: {done}{}", run.run, run.status, rest.collect::<String>()) }
 }
 
-/// `clock` is the lease clock against which leases are live.
+/// `clock` is the current lease clock.
 pub(super) fn shards(read: &Read<Vec<ShardProgress>>, clock: u64) -> Report {
     let row = |progress: &ShardProgress| {
         let shard = &progress.shard;
@@ -193,9 +196,9 @@ pub(super) fn shards(read: &Read<Vec<ShardProgress>>, clock: u64) -> Report {
             show_range(&shard.range),
             shard.fence.to_string(),
             lease(shard, clock),
-            shard.cursor.as_ref().map_or_else(|| "-".into(), |cursor| show_key(&cursor.key)),
+            shard.cursor.as_ref().map_or_else(|| "-".into(), |cursor| readable_key(&cursor.key)),
             moved(progress, clock),
-            shard.reason.clone(),
+            printable(&shard.reason),
         ]
     };
     let rows: Vec<_> = read.value.iter().map(row).collect();
@@ -232,10 +235,10 @@ pub(super) fn tenants(read: &Read<Vec<Tenant>>) -> Report {
 pub(super) fn shard(read: &Read<ShardProgress>, clock: u64) -> Report {
     let shard = &read.value.shard;
     let (key, token) = cursor_texts(shard.cursor.as_ref());
-    let text = facts(&[
+    let text = fields(&[
         ("shard", shard.shard.clone()),
         ("status", shard.status.to_string()),
-        ("reason", shard.reason.clone()),
+        ("reason", printable(&shard.reason)),
         ("range", show_range(&shard.range)),
         ("parent", shard.parent.clone().unwrap_or_default()),
         ("fence", shard.fence.to_string()),
@@ -267,7 +270,7 @@ fn shard_json(progress: &ShardProgress, clock: u64) -> Value {
 
 pub(super) fn grant(grant: &Grant) -> Report {
     let (key, token) = cursor_texts(grant.cursor.as_ref());
-    let text = facts(&[
+    let text = fields(&[
         ("shard", grant.lease.shard.clone()),
         ("worker", grant.lease.worker.clone()),
         ("fence", grant.lease.fence.to_string()),
@@ -333,7 +336,7 @@ fn range_json(range: &Range) -> Value {
 pub(super) fn cursor(cursor: &Cursor) -> Report {
     Report {
         json: json!({ "cursor": cursor_json(Some(cursor)) }),
-        text: format!("cursor at {}", show_key(&cursor.key)),
+        text: format!("cursor at {}", readable_key(&cursor.key)),
     }
 }
 
@@ -342,7 +345,7 @@ fn cursor_json(cursor: Option<&Cursor>) -> Value {
 }
 
 fn cursor_texts(cursor: Option<&Cursor>) -> (String, String) {
-    cursor.map(|c| (show_key(&c.key), show_key(&c.token))).unwrap_or_default()
+    cursor.map(|c| (readable_key(&c.key), readable_key(&c.token))).unwrap_or_default()
 }
 
 fn lease(shard: &ShardInfo, clock: u64) -> String {
@@ -359,7 +362,7 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() { "-".into() } else { text.into() }
 }
 
-/// To a tenth of a second below a minute, to a second above.
+/// Rounds down to a tenth of a second below a minute, and to a second above.
 fn time(ms: u64) -> String {
     let unit = if ms < 60_000 { 100 } else { 1_000 };
     humantime::format_duration(Duration::from_millis(ms / unit * unit)).to_string()

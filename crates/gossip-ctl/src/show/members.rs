@@ -3,7 +3,7 @@
 use gossip_client::{ClusterView, Error, Health, Member};
 use serde_json::{Value, json};
 
-use super::{Report, or_dash, silent_json, table};
+use super::{Report, no_response_json, or_dash, table};
 
 const HEAD: [&str; 13] = [
     "NODE",
@@ -29,13 +29,13 @@ pub(crate) fn views(views: &[(String, Result<ClusterView, Error>)]) -> Report {
     });
     let json = views.iter().map(|(endpoint, view)| match view {
         Ok(view) => view_json(endpoint, view),
-        Err(error) => silent_json(endpoint, error),
+        Err(error) => no_response_json(endpoint, error),
     });
     let json = json!({ "views": json.collect::<Vec<_>>() });
     Report { json, text: text.collect::<Vec<_>>().join("\n\n") }
 }
 
-/// Members first, then those that are none.
+/// Members first, then other known nodes.
 fn all(view: &ClusterView) -> impl Iterator<Item = (&Member, &'static str)> {
     let members = view.members.iter().map(|member| (member, if member.voter { "voter" } else { "learner" }));
     members.chain(view.others.iter().map(|other| (other, "no member")))
@@ -45,7 +45,7 @@ fn rows(view: &ClusterView) -> Vec<Vec<String>> {
     let row = |(member, kind): (&Member, &str)| {
         let fact = |key: &str| or_dash(member.facts.get(key).map_or("", String::as_str));
         let (leader, term) = leader(view, member);
-        // Where the node itself says that it is: that is where gossip is sent.
+        // Prefer the address that the node advertises, because gossip is sent there.
         let address = Some(&member.gossip_address).filter(|address| !address.is_empty()).unwrap_or(&member.address);
         vec![
             or_dash(&member.node),
@@ -66,7 +66,7 @@ fn rows(view: &ClusterView) -> Vec<Vec<String>> {
     all(view).map(row).collect()
 }
 
-/// Whom a node takes for the leader, by name if the view knows it, and in which term.
+/// The leader and term that a node reports. The leader is given by name if the view knows it.
 fn leader(view: &ClusterView, member: &Member) -> (String, String) {
     let Some((id, term)) = member.facts.get("leader").and_then(|hint| hint.split_once('@')) else {
         return (String::new(), String::new());
@@ -116,10 +116,11 @@ mod tests {
     }
 
     #[test]
-    fn each_answering_node_has_a_block_and_strangers_are_marked() {
+    fn each_responding_node_has_a_block_and_non_members_are_marked() {
         let leads = member(1, Health::Alive, &[("role", "leader"), ("leader", "1@4"), ("live-leases", "3")]);
-        let (dead, stranger) = (member(2, Health::Dead, &[("leader", "")]), member(9, Health::Left, &[]));
-        let view = ClusterView { members: vec![leads, dead], node: "n1".into(), node_id: 1, others: vec![stranger] };
+        let dead = member(2, Health::Dead, &[("leader", "")]);
+        let outsider = member(9, Health::Left, &[]);
+        let view = ClusterView { members: vec![leads, dead], node: "n1".into(), node_id: 1, others: vec![outsider] };
         let down = gossip_client::Client::lazy(vec![], gossip_client::Options::default()).unwrap_err();
         let report = views(&[("a:1".into(), Ok(view)), ("a:2".into(), Err(down.clone()))]);
         let lines: Vec<Vec<&str>> = report.text.lines().map(|line| line.split_whitespace().collect()).collect();

@@ -41,7 +41,7 @@ fn a_shard_shows_its_lease_against_the_lease_clock() {
 }
 
 #[test]
-fn json_has_null_for_infinity_and_keys_that_can_be_given_back() {
+fn json_has_null_for_infinity_and_keys_that_parse_again() {
     let json = shard(&at(a_shard(), 9), 6_950).json;
     assert_eq!((&json["start"], &json["end"]), (&Value::Null, &json!("m")));
     assert_eq!(json["cursor"], json!({ "key": "dog", "token": "0x0001" }));
@@ -51,14 +51,14 @@ fn json_has_null_for_infinity_and_keys_that_can_be_given_back() {
 }
 
 #[test]
-fn one_thing_is_shown_line_by_line_without_what_is_empty() {
+fn one_shard_is_shown_without_its_empty_fields() {
     let text = shard(&at(a_shard(), 9), 6_950).text;
     assert!(text.starts_with("shard   a\nstatus  active\nrange   ..m\nfence   3\n"), "{text}");
     assert!(!text.contains("reason") && !text.contains("metadata"));
 }
 
 #[test]
-fn progress_does_not_count_what_was_split() {
+fn progress_does_not_count_split_shards() {
     let counts = gossip_client::Counts { active: 2, parked: 1, done: 3, split: 5, cancelled: 0 };
     let info = RunInfo {
         run: "crawl".into(),
@@ -77,13 +77,13 @@ fn progress_does_not_count_what_was_split() {
 }
 
 #[test]
-fn sizes_and_times_are_for_people() {
+fn sizes_and_times_are_readable() {
     assert_eq!((bytes(512), bytes(1_536), bytes(5 << 30)), ("512 B".into(), "1.5 KiB".into(), "5.0 GiB".into()));
     assert_eq!((time(24_090), time(24_150), time(90_700)), ("24s".into(), "24s 100ms".into(), "1m 30s".into()));
 }
 
 #[test]
-fn a_node_that_does_not_answer_has_a_row_too() {
+fn a_node_that_does_not_respond_has_a_row_too() {
     let up = NodeStatus { node: "n1".into(), role: Role::Leader.into(), ready: true, ..NodeStatus::default() };
     let down = gossip_client::Client::lazy(vec![], gossip_client::Options::default()).unwrap_err();
     let report = statuses(&[("a:1".into(), Ok(up)), ("b:2".into(), Err(down.clone()))]);

@@ -1,40 +1,40 @@
-//! What a command finds in its environment.
+//! The environment variables of a command.
 
-use std::fmt::Write as _;
+use std::ffi::OsString;
 
 use gossip_client::LeaseGuard;
 
-/// The names for keys; each has a second one for the key as text.
+/// Keys in hexadecimal. Each has a second variable, ending in `_TEXT`, with the key as text.
 pub(super) const START: &str = "GOSSIP_START";
 pub(super) const END: &str = "GOSSIP_END";
 pub(super) const CURSOR: &str = "GOSSIP_CURSOR";
 
-/// Name and value; without a value the name must not be there.
-pub(super) fn of(guard: &LeaseGuard) -> Vec<(String, Option<String>)> {
-    let (lease, range) = (guard.lease(), guard.range());
-    let cursor = guard.grant().cursor.as_ref().map(|cursor| &cursor.key[..]).unwrap_or_default();
-    let names = [
-        ("GOSSIP_RUN", guard.run().to_string()),
-        ("GOSSIP_SHARD", lease.shard.clone()),
-        ("GOSSIP_WORKER", lease.worker.clone()),
-        ("GOSSIP_FENCE", lease.fence.to_string()),
+/// A variable without a value must be unset.
+pub(super) type Variables = Vec<(String, Option<OsString>)>;
+
+pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {
+    let lease = guard.lease();
+    let variables = [
+        ("GOSSIP_RUN", Some(guard.run().to_string())),
+        ("GOSSIP_SHARD", Some(lease.shard.clone())),
+        ("GOSSIP_WORKER", Some(lease.worker.clone())),
+        ("GOSSIP_FENCE", fence.map(|fence| fence.to_string())),
     ];
-    let names = names.into_iter().map(|(name, value)| (name.to_string(), Some(value)));
-    let keys = [(START, &range.start[..]), (END, &range.end[..]), (CURSOR, cursor)];
-    let keys = keys.into_iter().flat_map(|(name, key)| {
-        [(name.to_string(), Some(hexadecimal(key))), (format!("{name}_TEXT"), text(key).map(str::to_string))]
-    });
-    names.chain(keys).collect()
+    variables.into_iter().map(|(name, value)| (name.to_string(), value.map(OsString::from))).collect()
 }
 
-fn hexadecimal(key: &[u8]) -> String {
-    key.iter().fold(String::new(), |mut digits, byte| {
-        let _ = write!(digits, "{byte:02x}");
-        digits
-    })
+/// `cursor` is empty if the command must start at the beginning of the range.
+pub(super) fn of_shard(guard: &LeaseGuard, cursor: &[u8]) -> Variables {
+    let range = guard.range();
+    let mut variables = of_lease(guard, Some(guard.lease().fence));
+    for (name, key) in [(START, &range.start[..]), (END, &range.end[..]), (CURSOR, cursor)] {
+        variables.push((name.to_string(), Some(hex::encode(key).into())));
+        variables.push((format!("{name}_TEXT"), text(key).map(OsString::from)));
+    }
+    variables
 }
 
-/// A key that a script can handle as text.
+/// The key as text, if a script can handle it.
 fn text(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key).ok().filter(|text| !text.contains(char::is_control))
 }
@@ -44,9 +44,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_digits_and_where_they_can_be_text() {
-        assert_eq!((&hexadecimal(b"m\x00")[..], text(b"m\x00")), ("6d00", None));
-        assert_eq!((&hexadecimal("ä b".as_bytes())[..], text("ä b".as_bytes())), ("c3a42062", Some("ä b")));
-        assert_eq!((&hexadecimal(b"")[..], text(b""), text(b"\xff")), ("", Some(""), None));
+    fn keys_are_hexadecimal_and_also_text_if_possible() {
+        assert_eq!((&hex::encode(b"m\x00")[..], text(b"m\x00")), ("6d00", None));
+        assert_eq!((&hex::encode("ä b")[..], text("ä b".as_bytes())), ("c3a42062", Some("ä b")));
+        assert_eq!((&hex::encode(b"")[..], text(b""), text(b"\xff")), ("", Some(""), None));
     }
 }

@@ -1,60 +1,89 @@
-//! What `gossipctl work` and its supervisor say to each other: one JSON value a line.
+//! The protocol between `gossipctl work` and a supervisor: one JSON value per line, over a socket.
 
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::net::UnixStream as StdStream;
+use std::time::Duration;
+
+use gossip_common::job::Cause;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
+use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-/// To the supervisor. The end of the stream means that `gossipctl` is gone.
+/// When a command must end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Order {
-    /// The lease may be believed until this moment, in nanoseconds of the clock of leases. Nothing of the command may run then.
+pub(super) struct Deadline {
+    /// The time until which the lease can be relied on, in nanoseconds of the client's clock.
+    pub(super) until: u64,
+    /// The command gets SIGTERM this long before, and SIGKILL after four fifths of this time.
+    pub(super) notice: Duration,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Invocation {
+    pub(super) command: Vec<OsString>,
+    /// A variable without a value is removed.
+    pub(super) variables: Vec<(String, Option<OsString>)>,
+}
+
+/// A message to the supervisor. The end of the stream means that `gossipctl` has exited.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Run the command for an item of a job.
+    Run(Invocation, Deadline),
+    /// A new [`Deadline::until`].
     Until(u64),
-    /// Pass this signal on.
+    /// Forward this signal.
     Signal(i32),
 }
 
-/// From the supervisor.
+/// A message from the supervisor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum News {
-    /// The command runs. This is the number of its process group.
-    Started(i32),
+pub(super) enum Event {
     /// The command has processed everything up to this key.
     Checkpoint(Vec<u8>),
-    /// A line that says something else.
+    /// A line on file descriptor 3 that is not a checkpoint.
     Unreadable(String),
-    /// The command could not be started.
-    NotStarted(String),
-    /// Nothing of the command runs any more.
+    /// The command could not be started. `is_permanent` means that no other arguments would help.
+    NotStarted { message: String, is_permanent: bool },
+    /// The command and all its descendants have exited.
     Ended {
-        /// `None`: a signal ended it.
-        code: Option<i32>,
-        /// The last line of its standard error, or how it ended if there is none.
-        reason: String,
-        /// It was ended because its time was over.
+        cause: Cause,
+        /// For a shard's command, the last line of its stderr.
+        last_line: Option<String>,
+        /// It was stopped because of its deadline.
         expired: bool,
     },
 }
 
-pub(super) fn incoming(stream: OwnedReadHalf) -> Incoming {
-    Incoming(BufReader::new(stream).lines())
+pub(super) fn open(socket: StdStream) -> io::Result<(Receiver, Sender)> {
+    socket.set_nonblocking(true)?;
+    let (reader, writer) = UnixStream::from_std(socket)?.into_split();
+    Ok((Receiver(BufReader::new(reader).lines()), Sender(writer)))
 }
 
 #[derive(Debug)]
-pub(super) struct Incoming(Lines<BufReader<OwnedReadHalf>>);
+pub(super) struct Receiver(Lines<BufReader<OwnedReadHalf>>);
 
-impl Incoming {
-    /// The next message; `None` when the other side is gone. Cancel-safe.
+impl Receiver {
+    /// The next message, or `None` when the other process has exited. Cancel-safe.
     pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Option<T> {
         let line = self.0.next_line().await.ok()??;
         serde_json::from_str(&line).ok()
     }
 }
 
-/// Ignores write errors. We notice that the other process is gone when its own stream ends.
-pub(super) async fn send(stream: &mut OwnedWriteHalf, message: &impl Serialize) {
-    if let Ok(mut line) = serde_json::to_string(message) {
-        line.push('\n');
-        let _ = stream.write_all(line.as_bytes()).await;
+#[derive(Debug)]
+pub(super) struct Sender(OwnedWriteHalf);
+
+impl Sender {
+    /// Ignores write errors. The receiver notices when the other process has exited.
+    pub(super) async fn send(&mut self, message: &impl Serialize) {
+        if let Ok(mut line) = serde_json::to_string(message) {
+            line.push('\n');
+            let _ = self.0.write_all(line.as_bytes()).await;
+        }
     }
 }

@@ -1,148 +1,97 @@
-//! `gossipctl work`: any command as a worker.
+//! `gossipctl work`: any command as a worker. `job` runs it for each item of a job, and `shards` for each shard of any other run.
 //!
 //! Two gossipctl processes run each command. This one talks to the cluster and sends the lease deadline to the *supervisor*,
 //! which starts the command. The supervisor kills the command and its descendants before that deadline, or as soon as this
 //! process dies. So no failure here can leave a command running after its lease.
 
-mod command;
+mod control;
 mod environment;
-mod last_line;
+mod job;
+mod last_lines;
 mod messages;
-pub(super) mod supervisor;
+mod process_tree;
+mod shard_command;
+mod shard_supervisor;
+mod shards;
+mod shutdown;
+mod supervisor;
 pub(super) mod todo;
+mod worker;
 
-use std::convert::Infallible;
-use std::io;
-use std::process;
+use std::ffi::OsString;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, Finish, LeaseGuard, LeaseOptions, RunInfo};
-use gossip_common::logs;
-use serde_json::json;
+use gossip_client::{Client, Consistency, RunInfo, RunStatus};
 use tokio::time::sleep;
 
-use super::Failure;
-use super::args::{Global, Work};
-use super::show::{self, Report};
-use command::{Ended, Signals};
+use crate::args::Work;
+use crate::failure::Failure;
+use crate::show;
+use shutdown::Shutdown;
+use worker::Worker;
 
-/// The exit code that releases the shard: `EX_TEMPFAIL` in `sysexits.h`.
-const TRY_LATER: i32 = 75;
+const POLL: Duration = Duration::from_millis(250);
 
-/// After a shard was given back, so that another worker can take it before this one does again.
-const AFTER_RELEASE: Duration = Duration::from_secs(1);
+pub(super) async fn work(client: Client, json: bool, args: Work) -> Result<(), Failure> {
+    let shutdown = Shutdown::new().map_err(supervisor::failed)?;
+    let worker = Worker::new(client, json, args, shutdown);
+    tokio::spawn(warn_of_ignored_input());
+    let work = async {
+        let Some(run) = worker.shutdown.unless_stopping(started_run(&worker)).await else { return Ok(()) };
+        match crate::job::of(&run?)? {
+            Some(job) => job::work(&worker, job).await,
+            None => shards::work(&worker).await,
+        }
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        () = worker.shutdown.timeout(worker.args.grace) => Ok(()),
+    };
+    worker.shutdown.signal().map_or(outcome, |signal| Err(Failure::Stopped(signal)))
+}
 
-/// A command gets its stop signal this long before the lease may be lost, or a fifth of the lease if that is less.
-const LONGEST_NOTICE: Duration = Duration::from_millis(1_500);
-
-/// After this long without a shard, the worker prints what it is waiting for.
-const SILENT_WAIT: Duration = Duration::from_secs(3);
-
-pub(super) async fn work(client: &Client, global: &Global, work: Work) -> Result<(), Failure> {
-    let mut signals = Signals::new().map_err(own)?;
-    let worker = work.worker.filter(|name| !name.is_empty()).unwrap_or_else(whoami);
-    let notice = (work.lease / 5).min(LONGEST_NOTICE);
-    let options = LeaseOptions { notice: Some(notice), ..LeaseOptions::lease(work.lease) };
+/// Waits for the start, because workers may come up while shards are still being registered.
+async fn started_run(worker: &Worker) -> Result<RunInfo, Failure> {
+    let read = async || worker.client.get_run(worker.run(), Consistency::Linearizable).await.map(|read| read.value);
     // Report a wrong address or name immediately. Later outages are retried.
-    tokio::select! {
-        biased;
-        signal = signals.next() => return Err(Failure::Stopped(signal)),
-        run = client.get_run(&work.run, Consistency::Linearizable) => drop(run?),
+    let mut run = read().await?;
+    if run.status == RunStatus::Open {
+        worker.log(&show::done(format!("waiting for {} to start", run.run), show::progress(&run).json));
     }
-    loop {
-        let claimed = tokio::select! {
-            biased;
-            signal = signals.next() => return Err(Failure::Stopped(signal)),
-            claimed = LeaseGuard::next(client, &work.run, &worker, options) => claimed?,
-            never = explain_waiting(client, global, &work.run) => match never {},
-        };
-        let Some(guard) = claimed else { return Ok(()) };
-        let ended = command::run(&guard, notice, client, &work.command, &mut signals).await.map_err(own)?;
-        let shard = &guard.lease().shard;
-        match ended {
-            Ended::Left => {
-                log_outcome(global, shard, "left", "the lease could not be kept; another worker will continue")
-            }
-            Ended::Stopped(signal) => {
-                give_back(global, &guard).await;
-                return Err(Failure::Stopped(signal));
-            }
-            Ended::NotStarted(why) => {
-                give_back(global, &guard).await;
-                return Err(Failure::Line(why));
-            }
-            Ended::With { code: Some(TRY_LATER), .. } => {
-                give_back(global, &guard).await;
-                sleep(AFTER_RELEASE).await;
-            }
-            Ended::With { code: Some(0), .. } => {
-                let done = guard.finish(Finish::Complete).await?;
-                log_outcome(global, shard, if done { "completed" } else { "lost" }, "");
-            }
-            Ended::With { reason, .. } => {
-                let parked = guard.finish(Finish::Park(reason.clone())).await?;
-                log_outcome(global, shard, if parked { "parked" } else { "lost" }, &reason);
-            }
+    while run.status == RunStatus::Open {
+        sleep(POLL).await;
+        match read().await {
+            Err(error) if error.is_passing() => {}
+            outcome => run = outcome?,
         }
     }
+    Ok(run)
 }
 
-fn own(error: io::Error) -> Failure {
-    Failure::Own(format!("cannot run a command: {error}"))
-}
-
-/// Where this fails, the lease runs out by itself.
-async fn give_back(global: &Global, guard: &LeaseGuard) {
-    let outcome = guard.give_back().await;
-    let why = outcome.err().map(|error| error.to_string()).unwrap_or_default();
-    log_outcome(global, &guard.lease().shard, "released", &why);
-}
-
-/// One line on stderr: stdout is the command's.
-fn log_outcome(global: &Global, shard: &str, end: &str, why: &str) {
-    let colon = if why.is_empty() { "" } else { ": " };
-    let json = json!({ "shard": shard, "end": end, "reason": why });
-    write(global, &show::done(format!("{shard} {end}{colon}{why}"), json));
-}
-
-fn write(global: &Global, report: &Report) {
-    let text = if global.json { report.json.to_string() } else { format!("gossipctl: {}", report.text) };
-    // A reader that has gone or hangs is no reason to stop the work.
-    logs::say(&text);
-}
-
-/// Explains why the worker is idle: the remaining shards are leased or parked.
-async fn explain_waiting(client: &Client, global: &Global, run: &str) -> Infallible {
-    let mut last_printed = String::new();
-    loop {
-        sleep(SILENT_WAIT).await;
-        let report = match client.get_run(run, Consistency::Stale).await {
-            Ok(run) => with_way_out(show::progress(&run.value), &run.value),
-            Err(error) => show::done(error.to_string(), show::error(&error, None)),
-        };
-        if report.text != last_printed {
-            let text = format!("waiting for a shard; {}", report.text);
-            last_printed = report.text;
-            write(global, &Report { text, json: report.json });
+/// Users of xargs expect a piped list to be processed. This does not consume the input.
+async fn warn_of_ignored_input() {
+    if io::stdin().is_terminal() {
+        return;
+    }
+    // This fails for a device such as /dev/null.
+    while let Ok(waiting) = rustix::io::ioctl_fionread(io::stdin()) {
+        if waiting > 0 {
+            return worker::warn(
+                "`work` ignores its stdin. To process a list, use `gossipctl run create RUN --lines -`",
+            );
         }
+        sleep(POLL).await;
     }
 }
 
-/// Adds a hint on how to unpark shards.
-fn with_way_out(report: Report, run: &RunInfo) -> Report {
-    if run.counts.parked == 0 {
-        return report;
+/// Runs a command line that `gossipctl work` made for one of its own processes. Returns `None` for any other line.
+pub(super) fn run_internal(line: &[OsString]) -> Option<io::Result<()>> {
+    let (word, rest) = line.get(1..)?.split_first()?;
+    match word.to_str()? {
+        shard_supervisor::SUPERVISE => Some(shard_supervisor::supervise(rest)),
+        shard_supervisor::EXEC => Some(Err(shard_supervisor::exec_command(rest))),
+        job::supervisor::SUPERVISE => Some(job::supervisor::supervise()),
+        _ => None,
     }
-    let hint = format!(
-        "`gossipctl shard list {} --status parked` lists them, and `gossipctl unpark` reactivates them",
-        run.run
-    );
-    Report { text: format!("{}. {hint}", report.text), ..report }
-}
-
-/// A name for a worker that was given none.
-fn whoami() -> String {
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let host = if host.trim().is_empty() { "worker" } else { host.trim() };
-    format!("{host}/{}", process::id())
 }

@@ -1,4 +1,4 @@
-//! `gossipctl todo`: a shard's own keys out of all.
+//! `gossipctl todo`: filters a list of keys down to those that the shard still needs.
 
 use std::io::{self, BufRead, BufWriter, Write};
 use std::ops::{Bound, RangeBounds};
@@ -10,9 +10,8 @@ use super::environment::{CURSOR, END, START};
 /// Prints the lines of `input` that the shard in the environment still has to process, each once, in the order of the keys.
 pub(in super::super) fn todo(input: impl BufRead, out: &mut dyn Write) -> Result<(), Failure> {
     let [start, end, cursor] = [START, END, CURSOR].map(key);
-    let (start, end, cursor) = (start?, end?, cursor?);
     let mut out = BufWriter::new(out);
-    for line in mine(input, &start, &end, &cursor)? {
+    for line in needed(input, &start?, &end?, &cursor?)? {
         out.write_all(&line)?;
         out.write_all(b"\n")?;
     }
@@ -21,16 +20,17 @@ pub(in super::super) fn todo(input: impl BufRead, out: &mut dyn Write) -> Result
 
 fn key(name: &str) -> Result<Vec<u8>, Failure> {
     let wrong = |why: String| {
-        Failure::Line(format!("{name}: {why}; `gossipctl todo` is for commands that `gossipctl work` starts"))
+        Failure::Usage(format!("{name}: {why}; `gossipctl todo` is for commands that `gossipctl work` starts"))
     };
     let digits = std::env::var(name).map_err(|error| wrong(error.to_string()))?;
     parse::hexadecimal(&digits).map_err(wrong)
 }
 
-fn mine(mut input: impl BufRead, start: &[u8], end: &[u8], cursor: &[u8]) -> io::Result<Vec<Vec<u8>>> {
+fn needed(mut input: impl BufRead, start: &[u8], end: &[u8], cursor: &[u8]) -> io::Result<Vec<Vec<u8>>> {
     let from = if cursor.is_empty() { Bound::Included(start) } else { Bound::Excluded(cursor) };
     let range = (from, if end.is_empty() { Bound::Unbounded } else { Bound::Excluded(end) });
-    let (mut lines, mut line) = (Vec::new(), Vec::new());
+    let mut lines = Vec::new();
+    let mut line = Vec::new();
     while input.read_until(b'\n', &mut line)? > 0 {
         let key = line.strip_suffix(b"\n").unwrap_or(&line);
         // No key is empty.
@@ -46,17 +46,17 @@ fn mine(mut input: impl BufRead, start: &[u8], end: &[u8], cursor: &[u8]) -> io:
 
 #[cfg(test)]
 mod tests {
-    fn mine(text: &str, [start, end, cursor]: [&str; 3]) -> String {
-        let lines = super::mine(text.as_bytes(), start.as_bytes(), end.as_bytes(), cursor.as_bytes()).unwrap();
+    fn needed(text: &str, [start, end, cursor]: [&str; 3]) -> String {
+        let lines = super::needed(text.as_bytes(), start.as_bytes(), end.as_bytes(), cursor.as_bytes()).unwrap();
         lines.iter().map(|line| String::from_utf8_lossy(line)).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
     fn it_prints_what_is_in_the_range_and_after_the_cursor_in_order() {
         let all = "m\nb\nB\nä\n10\n9\n\nb\na b";
-        assert_eq!(mine(all, ["", "", ""]), "10 9 B a b b m ä");
-        assert_eq!(mine(all, ["b", "", ""]), "b m ä", "the start belongs to the shard");
-        assert_eq!(mine(all, ["", "m", ""]), "10 9 B a b b", "the end does not");
-        assert_eq!(mine(all, ["b", "", "b"]), "m ä", "nor does what is processed");
+        assert_eq!(needed(all, ["", "", ""]), "10 9 B a b b m ä");
+        assert_eq!(needed(all, ["b", "", ""]), "b m ä", "the start belongs to the shard");
+        assert_eq!(needed(all, ["", "m", ""]), "10 9 B a b b", "the end does not");
+        assert_eq!(needed(all, ["b", "", "b"]), "m ä", "nor does what is processed");
     }
 }

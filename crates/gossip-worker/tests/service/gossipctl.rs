@@ -1,5 +1,8 @@
 //! `gossipctl` as scripts use it: its command line, its exit codes, and its answers from a real node.
 
+mod fixture;
+mod job_failures;
+mod jobs;
 mod work;
 
 use std::io::{BufRead, BufReader};
@@ -235,11 +238,11 @@ fn a_check_says_whether_the_machines_are_fast_enough_and_leaves_nothing_behind()
     assert_eq!((&figures["not_tested"], &partly["not_tested"]), (&json!([]), &json!(["127.0.0.1:1"])));
     let mut long = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
     let long = long.args(["--endpoints", &node.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
-    work::until("the load", || {
+    fixture::until("the load", || {
         let runs = node.json("run list");
         runs["runs"][0]["run"].as_str().is_some_and(|run| node.ctl(&format!("shard get {run} 00")).out.contains("00/"))
     });
-    work::signal(&long, nix::sys::signal::Signal::SIGINT);
+    fixture::signal(&long, nix::sys::signal::Signal::SIGINT);
     assert!(!long.wait_with_output().unwrap().stdout.is_empty(), "no report after Ctrl-C");
     assert_eq!(node.json("run list")["runs"], json!([]));
 }

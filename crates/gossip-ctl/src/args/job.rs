@@ -1,0 +1,104 @@
+//! The flags that create a job and run workers.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, value_parser};
+
+use crate::parse;
+
+pub(super) const WORK_HELP: &str = "\
+In a job (`run create --lines`, `--ids`, `--dates` or `--uuids`), the command runs once per item or batch:
+  {}            the item; with --batch, one argument per item. It is appended if there is no placeholder
+  {from} {to}   the batch's range of ids, dates or UUIDs, excluding {to}
+
+  gossipctl work thumbs -j 8 -- convert {} {}.png
+  gossipctl work users -j 8 --batch 5000 -- ./fill.py {from} {to}
+
+No shell is involved. Every item runs at least once, and again if its worker dies before the next checkpoint.
+The command gets GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER and GOSSIP_FENCE, and GOSSIP_ITEM, GOSSIP_FROM and
+GOSSIP_TO where they apply. `work` exits with 0 only if every item of the job is done or skipped.
+
+In a run with shards from `shard register`, the command runs once per shard, and {} is not replaced. It also gets:
+  GOSSIP_START, GOSSIP_END   the shard's range, excluding END; empty: no bound
+  GOSSIP_CURSOR              the last processed key; empty: none
+These keys are in hexadecimal. GOSSIP_START_TEXT, GOSSIP_END_TEXT and GOSSIP_CURSOR_TEXT have them as text, if possible.
+
+It saves progress by writing keys to file descriptor 3, in ascending byte order:
+  echo \"checkpoint KEY\" >&3           KEY is text
+  echo \"checkpoint-hex DIGITS\" >&3    DIGITS are hexadecimal, as in GOSSIP_START
+
+Exit code 0 completes the shard. 75 releases it. Anything else parks it, with the last line of stderr as the reason.
+
+In both cases, the command and its children are killed before another worker can get the shard.
+gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number.";
+
+#[derive(Args, Debug)]
+pub struct Work {
+    pub run: String,
+    /// The worker id [default: host name and process id]
+    #[arg(long, env = "GOSSIP_WORKER")]
+    pub worker: Option<String>,
+    /// The lease's length; it is renewed while the command runs
+    #[arg(long, value_name = "TIME", value_parser = parse::long_lease, default_value = "30s")]
+    pub lease: Duration,
+    /// How many commands to run at once
+    #[arg(short, long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1_024))]
+    pub jobs: u16,
+    /// Jobs only: items per command. A batch that keeps failing is halved until the failing item is found [default: 1]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+    pub batch: Option<u64>,
+    /// Jobs only: how often to try an item before it is set aside [default: 3]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=1_000))]
+    pub tries: Option<u32>,
+    /// Jobs only: exit after this many items fail in a row; 0 never exits [default: 8, or 100 after a success]
+    #[arg(long, value_name = "N")]
+    pub max_failures: Option<u32>,
+    /// Fail a command that neither finishes nor saves a checkpoint for this long
+    #[arg(long, value_name = "TIME", value_parser = parse::some_time)]
+    pub stall: Option<Duration>,
+    /// How long a command may take to exit after a signal or a stall, before it is killed
+    #[arg(long, value_name = "TIME", value_parser = parse::duration, default_value = "10s")]
+    pub grace: Duration,
+    /// Plant a bug
+    #[cfg(feature = "mutants")]
+    #[arg(long, value_parser = ["job-split-skips-item"])]
+    pub mutant: Option<String>,
+    /// The command to run
+    #[arg(last = true, required = true)]
+    pub command: Vec<OsString>,
+}
+
+/// The items of a job. Any one of these flags creates, partitions and starts the run. The command is safe to repeat.
+#[derive(Args, Debug)]
+#[group(multiple = false)]
+pub struct JobInput {
+    /// Start a job with one item per line of FILE, or of stdin for `-`. NUL separators work too
+    #[arg(long, value_name = "FILE")]
+    pub lines: Option<PathBuf>,
+    /// Start a job over these integers, excluding TO
+    #[arg(long, value_name = "FROM..TO", allow_hyphen_values = true)]
+    pub ids: Option<String>,
+    /// Start a job over these days (YYYY-MM-DD), excluding TO
+    #[arg(long, value_name = "FROM..TO")]
+    pub dates: Option<String>,
+    /// Start a job over all UUIDs, cut into N equal ranges [default: 4096]
+    #[arg(long, value_name = "N", num_args = 0..=1, require_equals = true, default_missing_value = "4096", value_parser = value_parser!(u64).range(1..))]
+    pub uuids: Option<u64>,
+}
+
+impl JobInput {
+    pub fn is_given(&self) -> bool {
+        self.lines.is_some() || self.ids.is_some() || self.dates.is_some() || self.uuids.is_some()
+    }
+}
+
+/// Failed items or parked shards of a run.
+#[derive(Args, Debug)]
+pub struct Selection {
+    pub run: String,
+    /// Items or shards, as `run failed` shows them [default: all]
+    #[arg(value_name = "ITEM")]
+    pub items: Vec<String>,
+}

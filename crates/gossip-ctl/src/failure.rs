@@ -1,0 +1,138 @@
+//! Why a command fails, and the exit code and message for each cause.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+
+use gossip_client::{DEADLINE, Error, OpId, TRANSPORT, UNREACHABLE};
+use nix::sys::signal::Signal;
+
+use crate::show;
+
+/// The exit codes, as `--help` lists them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum Exit {
+    Done = 0,
+    /// The request was rejected, and changed nothing.
+    Refused = 1,
+    /// The request may have taken effect.
+    Unknown = 2,
+    /// No node responded, and nothing was changed.
+    NoAnswer = 3,
+    /// `check` found the machines too slow.
+    TooSlow = 4,
+    /// The run failed or was cancelled, or only failed items remain.
+    Incomplete = 5,
+    /// Too many items in a row failed on this worker.
+    WorkerFailing = 6,
+    /// `work` was stopped by a signal: 128 plus its number, as in a shell.
+    Hangup = 129,
+    Interrupt = 130,
+    Quit = 131,
+    Terminated = 143,
+    /// The command line is invalid.
+    Usage = 254,
+    /// gossipctl itself failed.
+    Broken = 255,
+}
+
+impl Exit {
+    fn of(error: &Error) -> Exit {
+        match &error.reason[..] {
+            _ if !error.definite => Exit::Unknown,
+            UNREACHABLE | DEADLINE | TRANSPORT => Exit::NoAnswer,
+            _ => Exit::Refused,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum Failure {
+    Call {
+        error: Box<Error>,
+        /// Set for a mutation.
+        op: Option<OpId>,
+    },
+    /// Some nodes did not respond. The other responses were printed.
+    Partial,
+    /// The machines are too slow. The measurements were printed.
+    TooSlow,
+    Output(io::Error),
+    /// The command line, the input or the environment is invalid.
+    Usage(String),
+    /// gossipctl itself failed.
+    Internal(String),
+    Incomplete(String),
+    WorkerFailing(String),
+    Stopped(Signal),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Failure::Call { error: error.into(), op: None }
+    }
+}
+
+impl From<io::Error> for Failure {
+    fn from(error: io::Error) -> Self {
+        Failure::Output(error)
+    }
+}
+
+impl Failure {
+    /// gossipctl rejects a request itself, with one of the service's reasons.
+    pub(crate) fn rejected(reason: &str, message: String) -> Failure {
+        local_error(reason, true, &message).into()
+    }
+
+    /// Prints the failure, and returns its exit code.
+    pub(crate) fn report(&self, json: bool, err: &mut dyn Write) -> Exit {
+        // No node sends these reasons.
+        let mut local = |reason: &str, message: &str, exit: Exit| {
+            let text = if json {
+                show::error(&local_error(reason, exit != Exit::Broken, message), None).to_string()
+            } else {
+                format!("gossipctl: {message}")
+            };
+            print_error(err, &format!("{text}\n"), exit)
+        };
+        match self {
+            Failure::Partial => Exit::NoAnswer,
+            Failure::TooSlow => Exit::TooSlow,
+            // The reader has closed the pipe, as `| head` does.
+            Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
+            Failure::Output(error) => local("BROKEN", &format!("cannot write the output: {error}"), Exit::Broken),
+            Failure::Usage(message) => local("USAGE", message, Exit::Usage),
+            Failure::Internal(message) => local("BROKEN", message, Exit::Broken),
+            Failure::Incomplete(message) => local("INCOMPLETE", message, Exit::Incomplete),
+            Failure::WorkerFailing(message) => local("WORKER_FAILING", message, Exit::WorkerFailing),
+            Failure::Stopped(Signal::SIGHUP) => Exit::Hangup,
+            Failure::Stopped(Signal::SIGINT) => Exit::Interrupt,
+            Failure::Stopped(Signal::SIGQUIT) => Exit::Quit,
+            Failure::Stopped(_) => Exit::Terminated,
+            Failure::Call { error, op } => {
+                let exit = Exit::of(error);
+                let op = op.filter(|_| exit == Exit::Unknown).map(|op| op.to_string());
+                let text = match &op {
+                    _ if json => show::error(error, op).to_string(),
+                    Some(op) => {
+                        format!("gossipctl: {error}\nTo learn the outcome, repeat the command with --op-id {op}")
+                    }
+                    None => format!("gossipctl: {error}"),
+                };
+                print_error(err, &format!("{text}\n"), exit)
+            }
+        }
+    }
+}
+
+fn local_error(reason: &str, definite: bool, message: &str) -> Error {
+    let message = message.trim_end().into();
+    Error { reason: reason.into(), definite, retry_after: None, metadata: BTreeMap::new(), message }
+}
+
+pub(crate) fn print_error(err: &mut dyn Write, text: &str, exit: Exit) -> Exit {
+    // If stderr is unwritable, the exit code still reports the failure.
+    let _ = err.write_all(text.as_bytes());
+    exit
+}

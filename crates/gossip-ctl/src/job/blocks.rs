@@ -1,0 +1,115 @@
+//! Stores a list in the cluster. Each root shard's metadata is a block: its items, NUL-terminated and compressed with zlib.
+//!
+//! A block starts with the position of its first item, because a shard that was split off does not know its root's range.
+
+use std::io::{Read, Write};
+use std::ops::Range;
+
+use flate2::Compression;
+use flate2::read::ZlibDecoder;
+use flate2::write::ZlibEncoder;
+
+/// The service's limits for a shard's metadata and for the roots of a run.
+const MAX_BLOCK_BYTES: usize = 16 * 1024;
+const MAX_BLOCKS: usize = 10_000;
+
+/// Bounds the memory and time that a worker needs to open a block.
+const MAX_UNCOMPRESSED: usize = 256 * 1024;
+
+#[derive(Debug)]
+pub(super) struct Packed {
+    pub(super) positions: Range<u64>,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// Cuts NUL-terminated items into blocks.
+pub(super) fn pack(mut items: &[u8]) -> Result<Vec<Packed>, String> {
+    let mut blocks: Vec<Packed> = Vec::new();
+    let mut target = 4 * MAX_BLOCK_BYTES;
+    while !items.is_empty() {
+        if blocks.len() == MAX_BLOCKS {
+            let limit = (MAX_BLOCKS * MAX_BLOCK_BYTES) >> 20;
+            return Err(format!("the compressed list is above the limit of {limit} MiB; split it into several jobs"));
+        }
+        let first = blocks.last().map_or(0, |block| block.positions.end);
+        let (chunk, rest) = items.split_at(whole_items(items, target));
+        let bytes = compress(first, chunk);
+        // Aim slightly below the limit, so that the next chunk rarely needs a second try.
+        target = (chunk.len() * (MAX_BLOCK_BYTES * 15 / 16) / bytes.len()).min(MAX_UNCOMPRESSED);
+        if bytes.len() <= MAX_BLOCK_BYTES {
+            let count = chunk.iter().filter(|byte| **byte == 0).count() as u64;
+            blocks.push(Packed { positions: first..first + count, bytes });
+            items = rest;
+        }
+    }
+    Ok(blocks)
+}
+
+/// The length of as many items as fit into `target` bytes, and of at least one.
+fn whole_items(items: &[u8], target: usize) -> usize {
+    let last = items[..target.min(items.len())].iter().rposition(|byte| *byte == 0);
+    last.or_else(|| items.iter().position(|byte| *byte == 0)).map_or(items.len(), |at| at + 1)
+}
+
+fn compress(first: u64, chunk: &[u8]) -> Vec<u8> {
+    let mut encoder = ZlibEncoder::new(first.to_be_bytes().to_vec(), Compression::new(3));
+    encoder.write_all(chunk).and_then(|()| encoder.finish()).expect("writing to a vector cannot fail")
+}
+
+/// The items of one block.
+#[derive(Debug)]
+pub(crate) struct Block {
+    first: u64,
+    items: Vec<Vec<u8>>,
+}
+
+impl Block {
+    /// Returns `None` unless this is a valid block that has all the items at `positions`.
+    pub(crate) fn unpack(metadata: &[u8], positions: &Range<u64>) -> Option<Block> {
+        let (first, compressed) = metadata.split_first_chunk()?;
+        let first = u64::from_be_bytes(*first);
+        let mut bytes = Vec::new();
+        ZlibDecoder::new(compressed).take(MAX_UNCOMPRESSED as u64 + 1).read_to_end(&mut bytes).ok()?;
+        let items: Vec<_> = bytes.strip_suffix(b"\0")?.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect();
+        let is_complete = first <= positions.start && positions.end.saturating_sub(first) <= items.len() as u64;
+        is_complete.then_some(Block { first, items })
+    }
+
+    pub(crate) fn item(&self, position: u64) -> &[u8] {
+        &self.items[(position - self.first) as usize]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::job::list::MAX_ITEM_BYTES;
+
+    #[test]
+    fn every_item_is_in_one_block_however_well_it_compresses() {
+        let mut random = fastrand::Rng::with_seed(2);
+        let mut item = |number: usize| match number % 1_000 {
+            0..3 => (0..MAX_ITEM_BYTES).map(|_| random.u8(1..)).collect(),
+            3..30 => vec![b'x'; MAX_ITEM_BYTES],
+            _ => format!("photos/{number}.jpg").into_bytes(),
+        };
+        let items: Vec<Vec<u8>> = (0..2_500).map(&mut item).collect();
+        let mut next = 0;
+        for packed in pack(&[items.join(&0), vec![0]].concat()).unwrap() {
+            assert!(packed.positions.start == next && packed.bytes.len() <= MAX_BLOCK_BYTES);
+            let block = Block::unpack(&packed.bytes, &packed.positions).unwrap();
+            next = packed.positions.end;
+            assert!(packed.positions.into_iter().all(|at| block.item(at) == items[at as usize]));
+        }
+        assert_eq!(next, 2_500);
+    }
+
+    #[test]
+    fn a_damaged_or_foreign_block_is_not_used() {
+        let bytes = compress(5, b"a\0b\0");
+        assert!(Block::unpack(&bytes, &(5..7)).is_some());
+        assert!(Block::unpack(&bytes, &(4..7)).is_none() && Block::unpack(&bytes, &(5..8)).is_none());
+        assert!(Block::unpack(&bytes[..bytes.len() - 7], &(5..7)).is_none());
+        assert!(Block::unpack(b"", &(0..1)).is_none());
+    }
+}

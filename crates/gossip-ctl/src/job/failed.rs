@@ -1,0 +1,138 @@
+//! `run failed`, `run retry` and `run skip`: the items of a job that were set aside, or the parked shards of any other run.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use gossip_client::{Client, Consistency, Error, RunStatus, ShardInfo, ShardStatus};
+use gossip_common::job::{Cause, ItemFailure, Job};
+use serde_json::{Value, json};
+
+use super::count;
+use crate::args::Selection;
+use crate::failure::Failure;
+use crate::show::{self, Report, printable};
+
+/// Requests in flight, so that thousands of items do not take one round trip each.
+const CONCURRENCY: usize = 32;
+
+struct Entry {
+    shard: ShardInfo,
+    /// `None` if the shard was parked by hand or by another kind of worker.
+    failure: Option<ItemFailure>,
+    /// How many items it stands for; 1 outside a job.
+    items: u64,
+}
+
+impl Entry {
+    fn new(job: Option<&Job>, shard: ShardInfo) -> Entry {
+        let remaining = job.and_then(|job| super::remaining(job, &shard));
+        Entry {
+            failure: job.and_then(|_| super::state(shard.cursor.as_ref()).failure),
+            items: remaining.map_or(1, |items| items.end.saturating_sub(items.start)),
+            shard,
+        }
+    }
+
+    fn name(&self) -> &str {
+        self.failure.as_ref().map_or(&self.shard.shard, |failure| &failure.item)
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        name == self.name() || name == printable(self.name()) || name == self.shard.shard
+    }
+
+    fn row(&self) -> Vec<String> {
+        let cells = match &self.failure {
+            Some(ItemFailure { worker, tries, cause, stderr, .. }) => {
+                [worker.clone(), tries.to_string(), cause.to_string(), stderr.join(" | ")]
+            }
+            None => ["-".into(), "-".into(), "parked".into(), self.shard.reason.clone()],
+        };
+        [self.name()].into_iter().chain(cells.iter().map(String::as_str)).map(printable).collect()
+    }
+
+    fn json(&self) -> Value {
+        let failure = self.failure.as_ref();
+        let cause = failure.map(|failure| &failure.cause);
+        json!({
+            "item": self.name(), "items": self.items, "shard": self.shard.shard, "reason": self.shard.reason,
+            "worker": failure.map(|failure| &failure.worker), "tries": failure.map(|failure| failure.tries),
+            "cause": cause.map(Cause::to_string), "stderr": failure.map(|failure| &failure.stderr),
+            "exit_code": if let Some(Cause::ExitCode(code)) = cause { Some(code) } else { None },
+            "signal": if let Some(Cause::Signal(name)) = cause { Some(name) } else { None },
+        })
+    }
+}
+
+/// Also returns the noun for what the entries count.
+async fn entries(
+    client: &Client,
+    run: &str,
+    skipped: bool,
+    consistency: Consistency,
+) -> Result<(Vec<Entry>, &'static str), Failure> {
+    let info = client.get_run(run, consistency).await?.value;
+    let job = super::of(&info)?;
+    let status = match info.status {
+        _ if skipped => ShardStatus::Done,
+        // Ending the run has cancelled its parked shards.
+        RunStatus::Failed | RunStatus::Cancelled => ShardStatus::Cancelled,
+        _ => ShardStatus::Parked,
+    };
+    let shards = super::shards(client, run, Some(status), consistency).await?.value;
+    let shards = shards.into_iter().filter(|summary| summary.skipped == skipped);
+    let mut entries: Vec<_> = shards.map(|summary| Entry::new(job.as_ref(), summary.shard)).collect();
+    entries.retain(|entry| status != ShardStatus::Cancelled || entry.failure.is_some());
+    entries.sort_by(|a, b| a.shard.range.cmp(&b.shard.range));
+    Ok((entries, if job.is_some() { "item" } else { "shard" }))
+}
+
+pub(crate) async fn list(
+    client: &Client,
+    run: &str,
+    skipped: bool,
+    consistency: Consistency,
+) -> Result<Report, Failure> {
+    let (entries, noun) = entries(client, run, skipped, consistency).await?;
+    let rows: Vec<_> = entries.iter().map(Entry::row).collect();
+    Ok(Report {
+        json: json!({ "run": run, "failed": entries.iter().map(Entry::json).collect::<Vec<_>>() }),
+        text: show::table(&[&noun.to_uppercase(), "WORKER", "TRIES", "RESULT", "STDERR"], &rows),
+    })
+}
+
+pub(crate) async fn retry(client: &Client, selection: &Selection) -> Result<Report, Failure> {
+    let run = &selection.run;
+    let unpark = async |shard: &str| client.unpark(client.op_id(), run, shard).await.map(drop);
+    let (items, noun) = for_each_selected(client, selection, unpark).await?;
+    let hint = if items == 0 { "" } else { "; start `gossipctl work` if no worker is running" };
+    Ok(show::done(format!("{run}: {} to retry{hint}", count(items, noun)), json!({ "run": run, "retried": items })))
+}
+
+pub(crate) async fn skip(client: &Client, selection: &Selection) -> Result<Report, Failure> {
+    let run = &selection.run;
+    let skip = async |shard: &str| client.skip(client.op_id(), run, shard).await;
+    let (items, noun) = for_each_selected(client, selection, skip).await?;
+    // The workers may have exited, so nobody else would end the run. This is rejected while work remains.
+    if let Err(error) = client.complete_run(client.op_id(), run).await
+        && error.is_passing()
+    {
+        return Err(error.into());
+    }
+    Ok(show::done(format!("{run}: {} skipped", count(items, noun)), json!({ "run": run, "skipped": items })))
+}
+
+/// Changes nothing if a name matches no entry. Returns how many items it changed.
+async fn for_each_selected(
+    client: &Client,
+    selection: &Selection,
+    change: impl AsyncFn(&str) -> Result<(), Error>,
+) -> Result<(u64, &'static str), Failure> {
+    let Selection { run, items: names } = selection;
+    let (mut entries, noun) = entries(client, run, false, Consistency::Linearizable).await?;
+    if let Some(unknown) = names.iter().find(|name| !entries.iter().any(|entry| entry.is_named(name))) {
+        return Err(Failure::rejected("SHARD_NOT_PARKED", format!("{unknown:?} is not a failed {noun} of {run}")));
+    }
+    entries.retain(|entry| names.is_empty() || names.iter().any(|name| entry.is_named(name)));
+    let changes = stream::iter(&entries).map(|entry| change(&entry.shard.shard));
+    changes.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+    Ok((entries.iter().map(|entry| entry.items).sum(), noun))
+}

@@ -1,0 +1,143 @@
+//! Reads a job's list of items, as `find`, editors and PowerShell write it.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use super::grouped;
+
+const MAX_ITEMS: u64 = 10_000_000;
+const MAX_BYTES: u64 = 512 << 20;
+
+/// An item must fit into one shard's metadata, even if it does not compress.
+pub(super) const MAX_ITEM_BYTES: usize = 16_000;
+
+const BOM: &[u8] = b"\xef\xbb\xbf";
+
+/// Reads the file, or stdin for `-`. Returns the items, each followed by a NUL.
+pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
+    let is_stdin = path == Path::new("-");
+    let name = if is_stdin { "stdin".into() } else { path.display().to_string() };
+    let mut bytes = Vec::new();
+    let mut read = |input: &mut dyn Read| input.take(MAX_BYTES + 1).read_to_end(&mut bytes);
+    let length = if is_stdin { read(&mut io::stdin()) } else { File::open(path).and_then(|mut file| read(&mut file)) };
+    if length.map_err(|error| format!("cannot read {name}: {error}"))? as u64 > MAX_BYTES {
+        return Err(format!("{name} is larger than the limit of {} MiB; split it into several jobs", MAX_BYTES >> 20));
+    }
+    parse(bytes).map_err(|error| format!("{name}: {error}"))
+}
+
+fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    let bytes = from_utf16(bytes)?;
+    let separator = separator(&bytes)?;
+    let mut items = Vec::with_capacity(bytes.len() + 1);
+    let mut count = 0;
+    for (index, line) in bytes.split(|byte| *byte == separator).enumerate() {
+        let Some(item) = item(line, separator) else { continue };
+        if item.len() > MAX_ITEM_BYTES {
+            let limit = grouped(MAX_ITEM_BYTES as u64);
+            return Err(format!("line {} is longer than the limit of {limit} bytes", index + 1));
+        }
+        count += 1;
+        if count > MAX_ITEMS {
+            return Err(format!("more than the limit of {} items; split it into several jobs", grouped(MAX_ITEMS)));
+        }
+        items.extend_from_slice(item);
+        items.push(0);
+    }
+    // An empty list usually means that the command before the pipe failed.
+    if items.is_empty() { Err("the list is empty".into()) } else { Ok(items) }
+}
+
+/// Returns `None` for a blank line. Between NULs, spaces and line breaks belong to the item.
+fn item(line: &[u8], separator: u8) -> Option<&[u8]> {
+    // Concatenated files may each start with a byte order mark.
+    let mut line = line.strip_prefix(BOM).unwrap_or(line);
+    if separator == 0 {
+        return (!matches!(line, b"" | b"\n" | b"\r\n")).then_some(line);
+    }
+    while let [rest @ .., b'\r'] = line {
+        line = rest;
+    }
+    (!line.trim_ascii().is_empty()).then_some(line)
+}
+
+fn separator(bytes: &[u8]) -> Result<u8, String> {
+    let Some(last_nul) = bytes.iter().rposition(|byte| *byte == 0) else {
+        return Ok(if bytes.contains(&b'\n') { b'\n' } else { b'\r' });
+    };
+    let has_nuls_from = |start: usize| bytes.iter().skip(start).step_by(2).take(1_000).all(|byte| *byte == 0);
+    if bytes.contains(&b'\n') && (has_nuls_from(0) || has_nuls_from(1)) {
+        return Err("it looks like UTF-16 without a byte order mark; save it as UTF-8".into());
+    }
+    let last = &bytes[last_nul + 1..];
+    if item(last, 0).is_some() && bytes.contains(&b'\n') {
+        return Err("it has both line breaks and NULs; end every item with one of the two".into());
+    }
+    Ok(0)
+}
+
+fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    let unit = match bytes[..] {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return Ok(bytes),
+    };
+    let (pairs, rest) = bytes[2..].as_chunks();
+    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
+    let text = text.ok().filter(|_| rest.is_empty() && pairs.first() != Some(&[0, 0]));
+    text.map(String::into_bytes).ok_or_else(|| "it is not valid UTF-16; save it as UTF-8".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn common_encodings_and_separators_give_the_same_items() {
+        for bytes in [
+            &b"a b\n-c"[..],
+            b"\xef\xbb\xbfa b\r\n\r\n \t\r\n\xef\xbb\xbf-c\r\r\n",
+            b"a b\r-c\r",
+            b"a b\0\0-c\0\n",
+            b"a b\0-c",
+            b"\xff\xfea\0 \0b\0\r\0\n\0-\0c\0",
+            b"\xfe\xff\0a\0 \0b\0\n\0-\0c",
+        ] {
+            assert_eq!(parse(bytes.to_vec()).as_deref(), Ok(&b"a b\0-c\0"[..]), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn items_are_not_changed() {
+        assert_eq!(parse(b" a \nm\xfcller\n a \n".to_vec()).unwrap(), b" a \0m\xfcller\0 a \0");
+        assert_eq!(parse(b"one\ntwo\r\0 \0".to_vec()).unwrap(), b"one\ntwo\r\0 \0");
+    }
+
+    #[test]
+    fn doubtful_input_is_rejected_with_its_cause() {
+        let long = [&b"a\n"[..], &[b'x'; MAX_ITEM_BYTES + 1]].concat();
+        for (bytes, cause) in [
+            (&b"\n \r\n"[..], "empty"),
+            (b"a\0\n\0b\0\n\0", "UTF-16"),
+            (b"\xff\xfe\0\0a\0\0\0", "UTF-16"),
+            (b"one\ntw\0o\nthree\n", "both"),
+            (&long, "line 2"),
+        ] {
+            assert!(parse(bytes.to_vec()).unwrap_err().contains(cause), "{cause}");
+        }
+    }
+
+    #[test]
+    fn random_input_never_gives_an_empty_item() {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..20_000 {
+            let pieces = [&b"a"[..], b"\n", b"\r", b"\0", b" ", BOM, b"\xff\xfe", b"\xfe\xff", b"\xd8"];
+            let bytes: Vec<u8> = (0..random.usize(..8)).flat_map(|_| pieces[random.usize(..9)].to_vec()).collect();
+            if let Ok(items) = parse(bytes.clone()) {
+                let mut items = items.strip_suffix(b"\0").unwrap().split(|byte| *byte == 0);
+                assert!(items.all(|item| !item.is_empty()), "{bytes:?}");
+            }
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Jobs: runs over a list or a range whose loop belongs to `gossipctl`. `gossip_common::job` defines how they are stored.
+
+pub(crate) mod blocks;
+pub(crate) mod create;
+pub(crate) mod failed;
+mod list;
+pub(crate) mod progress;
+pub(crate) mod sequence;
+pub(crate) mod wait;
+
+use std::ops::Range;
+
+use gossip_client::{Client, Consistency, Cursor, Error, RunInfo, ShardInfo, ShardStatus, ShardSummary};
+use gossip_common::job::{Job, ShardState};
+
+use crate::failure::Failure;
+
+/// The run's job, or `None` if its shards were registered by hand.
+pub(crate) fn of(run: &RunInfo) -> Result<Option<Job>, Failure> {
+    Job::decode(&run.metadata).map_err(|error| Failure::Internal(format!("{}: {error}", run.run)))
+}
+
+/// The positions of the items that a shard has not processed.
+pub(crate) fn remaining(job: &Job, shard: &ShardInfo) -> Option<Range<u64>> {
+    job.remaining(&shard.range.start, &shard.range.end, shard.cursor.as_ref().map(|cursor| &cursor.key[..]))
+}
+
+pub(crate) fn state(cursor: Option<&Cursor>) -> ShardState {
+    cursor.map(|cursor| ShardState::decode(&cursor.token)).unwrap_or_default()
+}
+
+/// Lists shards without their metadata. Each page is a separate read.
+pub(crate) async fn shards(
+    client: &Client,
+    run: &str,
+    status: Option<ShardStatus>,
+    consistency: Consistency,
+) -> Result<gossip_client::Read<Vec<ShardSummary>>, Error> {
+    let page = async |after: Option<String>| {
+        client.list_summaries(run, status, after.as_deref(), crate::pages::SIZE, consistency).await
+    };
+    crate::pages::all(page).await
+}
+
+/// A number with thousands separators.
+pub(crate) fn grouped(number: u64) -> String {
+    match number {
+        0..1_000 => number.to_string(),
+        _ => format!("{},{:03}", grouped(number / 1_000), number % 1_000),
+    }
+}
+
+/// For example `1 item` or `1,500 items`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
+}

@@ -1,0 +1,161 @@
+//! How much of a run is done: in items for a job, and otherwise in shards.
+
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, RunInfo, RunLoad, RunStatus, ShardStatus};
+use gossip_common::job::Job;
+use serde_json::json;
+
+use super::{count, grouped};
+use crate::failure::Failure;
+use crate::show::{self, Report};
+
+#[derive(Debug)]
+pub(crate) struct Progress {
+    pub(super) load: RunLoad,
+    is_job: bool,
+    total: u64,
+    pub(super) done: u64,
+    failed: u64,
+    skipped: u64,
+    /// Free, leased or cancelled.
+    left: u64,
+}
+
+impl Progress {
+    pub(crate) async fn read(client: &Client, run: &str, consistency: Consistency) -> Result<Progress, Failure> {
+        let load = client.run_load(run, consistency).await?.value;
+        let counts = load.run.counts;
+        let mut progress = Progress {
+            is_job: false,
+            total: counts.active + counts.parked + counts.done + counts.cancelled,
+            done: counts.done.saturating_sub(load.skipped),
+            failed: counts.parked,
+            skipped: load.skipped,
+            left: counts.active + counts.cancelled,
+            load,
+        };
+        if let Some(job) = super::of(&progress.load.run)? {
+            progress.count_items(client, &job, consistency).await?;
+        }
+        Ok(progress)
+    }
+
+    async fn count_items(&mut self, client: &Client, job: &Job, consistency: Consistency) -> Result<(), Failure> {
+        self.is_job = true;
+        self.total = job.items;
+        self.done = 0;
+        self.failed = 0;
+        self.skipped = 0;
+        for summary in super::shards(client, &self.load.run.run, None, consistency).await?.value {
+            let shard = &summary.shard;
+            let all = job.remaining(&shard.range.start, &shard.range.end, None);
+            let Some((all, remaining)) = all.zip(super::remaining(job, shard)) else { continue };
+            let processed = remaining.start.saturating_sub(all.start);
+            let unprocessed = remaining.end.saturating_sub(remaining.start);
+            match shard.status {
+                ShardStatus::Split => continue,
+                ShardStatus::Done if summary.skipped => self.skipped += unprocessed,
+                ShardStatus::Done => self.done += unprocessed,
+                ShardStatus::Parked => self.failed += unprocessed,
+                ShardStatus::Active | ShardStatus::Cancelled => {}
+            }
+            self.done += processed;
+        }
+        self.left = self.total.saturating_sub(self.done + self.failed + self.skipped);
+        Ok(())
+    }
+
+    /// `rate` is in items or shards a second.
+    pub(crate) fn report(&self, rate: Option<f64>) -> Report {
+        let run = &self.load.run;
+        let time_left = rate.and_then(|rate| Duration::try_from_secs_f64(self.left as f64 / rate).ok());
+        let unit = if self.is_job { "" } else { " shards" };
+        let mut parts = vec![format!("{} of {}{unit}", grouped(self.done), grouped(self.total))];
+        parts.extend(rate.filter(|rate| *rate > 0.0).map(speed));
+        parts.extend(time_left.filter(|_| self.left > 0).map(|time| format!("{} left", rounded(time))));
+        for (number, label) in [(self.failed, "failed"), (self.skipped, "skipped")] {
+            parts.extend((number > 0).then(|| format!("{} {label}", grouped(number))));
+        }
+        match (run.status, self.load.limit) {
+            (RunStatus::Open, _) => parts.push("not started".into()),
+            (RunStatus::Active, Some(0)) => parts.push("paused".into()),
+            (RunStatus::Active, _) if self.left == 0 => {}
+            (RunStatus::Active, _) => parts.extend(self.load.leased.map(|leased| count(leased, "worker"))),
+            (RunStatus::Failed, _) => parts.push("the run failed".into()),
+            (status, _) => parts.push(status.to_string()),
+        }
+        let mut json = show::progress(run).json;
+        show::add(
+            &mut json,
+            json!({ "skipped": self.load.skipped, "leased": self.load.leased, "limit": self.load.limit }),
+        );
+        show::add(&mut json, json!({ "per_second": rate, "seconds_left": time_left.map(|time| time.as_secs()) }));
+        if self.is_job {
+            let percent = u128::from(self.done + self.skipped) * 100 / u128::from(self.total.max(1));
+            let items = json!({
+                "total": self.total, "done": self.done, "failed": self.failed, "skipped": self.skipped, "left": self.left,
+            });
+            show::add(&mut json, json!({ "items": items, "percent": percent as u64 }));
+        }
+        Report { json, text: format!("{}: {}", run.run, parts.join(", ")) }
+    }
+
+    /// The output of `run progress`.
+    pub(crate) fn summary(&self) -> Report {
+        let report = self.report(None);
+        if self.is_job { report } else { Report { text: show::progress(&self.load.run).text, ..report } }
+    }
+
+    /// Returns `None` while the run can make progress. Succeeds only if everything is done or skipped.
+    pub(crate) fn outcome(&self) -> Option<Result<(), Failure>> {
+        let RunInfo { run, status, counts, reason, .. } = &self.load.run;
+        let incomplete = |message: String| Some(Err(Failure::Incomplete(message)));
+        let unit = if self.is_job { "item" } else { "shard" };
+        match status {
+            RunStatus::Open => None,
+            RunStatus::Active if counts.active > 0 => None,
+            RunStatus::Failed | RunStatus::Cancelled => {
+                let ending = if *status == RunStatus::Failed { "failed" } else { "was cancelled" };
+                let colon = if reason.is_empty() { "" } else { ": " };
+                incomplete(format!("{run} {ending}{colon}{}", show::printable(reason)))
+            }
+            _ if counts.parked > 0 => incomplete(format!(
+                "{} failed. `gossipctl run failed {run}` shows why; continue with `run retry` or `run skip`",
+                count(self.failed.max(counts.parked), unit)
+            )),
+            // For example, someone started the run before `run create` had stored the whole list.
+            _ if self.left > 0 => incomplete(format!("{run} has no shard for {}", count(self.left, unit))),
+            _ => Some(Ok(())),
+        }
+    }
+}
+
+fn speed(rate: f64) -> String {
+    let (number, unit) = match rate {
+        1.0.. => (rate, "a second"),
+        _ if rate * 60.0 >= 1.0 => (rate * 60.0, "a minute"),
+        _ => (rate * 3_600.0, "an hour"),
+    };
+    if number < 10.0 { format!("{number:.1} {unit}") } else { format!("{} {unit}", grouped(number.round() as u64)) }
+}
+
+fn rounded(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ 0..120 => format!("{} s", seconds.max(1)),
+        seconds @ 120..7_200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", grouped(seconds / 3_600)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rates_and_times_use_a_fitting_unit() {
+        let speeds = [1_410.4, 2.04, 0.5, 0.001].map(speed);
+        assert_eq!(speeds, ["1,410 a second", "2.0 a second", "30 a minute", "3.6 an hour"]);
+        assert_eq!([0, 46, 600, 36_000].map(Duration::from_secs).map(rounded), ["1 s", "46 s", "10 min", "10 h"]);
+    }
+}

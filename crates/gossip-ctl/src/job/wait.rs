@@ -1,0 +1,112 @@
+//! `gossipctl wait`: prints a run's progress until its outcome is known.
+
+use std::collections::VecDeque;
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use gossip_client::{Client, Consistency, RunStatus};
+use tokio::time::sleep;
+
+use super::progress::Progress;
+use crate::failure::Failure;
+
+const POLL: Duration = Duration::from_millis(250);
+
+/// The time between two lines in a log or a pipe.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// As long as workers retry.
+const MAX_OUTAGE: Duration = Duration::from_secs(10 * 60);
+
+/// The rate is measured over this many changes.
+const SAMPLES: usize = 100;
+
+pub(crate) async fn wait(client: &Client, run: &str, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
+    let mut printer = Printer { out, is_live: !json && io::stdout().is_terminal(), last: None };
+    let mut rate = Rate::default();
+    // A wrong address is reported immediately. Later outages are retried.
+    let mut progress = Progress::read(client, run, Consistency::Linearizable).await?;
+    loop {
+        let outcome = progress.outcome();
+        let rate = rate.update(Instant::now(), progress.done);
+        let report = progress.report(rate.filter(|_| outcome.is_none()));
+        // The exit code must not depend on whether anyone reads the progress.
+        let _ = printer.print(if json { report.json.to_string() } else { report.text }, outcome.is_some());
+        if let Some(outcome) = outcome {
+            if outcome.is_ok() && progress.load.run.status == RunStatus::Active {
+                // The last worker may have died. A reader may not do this, and the work is done either way.
+                let _ = client.complete_run(client.op_id(), run).await;
+            }
+            return outcome;
+        }
+        let started = Instant::now();
+        progress = read_with_retries(client, run).await?;
+        if progress.outcome().is_none() {
+            // Listing a large job takes a while. Leave the node most of its time.
+            sleep((started.elapsed() * 5).clamp(POLL, LOG_INTERVAL)).await;
+        }
+    }
+}
+
+pub(crate) async fn read_with_retries(client: &Client, run: &str) -> Result<Progress, Failure> {
+    let started = Instant::now();
+    loop {
+        match Progress::read(client, run, Consistency::Linearizable).await {
+            Err(Failure::Call { error, .. }) if error.is_passing() && started.elapsed() < MAX_OUTAGE => {
+                sleep(POLL).await
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+struct Printer<'a> {
+    out: &'a mut dyn Write,
+    /// On a terminal, each line replaces the previous one.
+    is_live: bool,
+    last: Option<(Instant, String)>,
+}
+
+impl Printer<'_> {
+    fn print(&mut self, line: String, is_final: bool) -> io::Result<()> {
+        let is_due = self.last.as_ref().is_none_or(|(at, last)| *last != line && at.elapsed() >= LOG_INTERVAL);
+        if self.is_live {
+            write!(self.out, "\r\x1b[K{line}{}", if is_final { "\n" } else { "" })?;
+        } else if is_due || is_final {
+            writeln!(self.out, "{line}")?;
+            self.last = Some((Instant::now(), line));
+        }
+        self.out.flush()
+    }
+}
+
+#[derive(Default)]
+struct Rate(VecDeque<(Instant, u64)>);
+
+impl Rate {
+    /// Returns the recent progress per second, once there is any.
+    fn update(&mut self, now: Instant, done: u64) -> Option<f64> {
+        if self.0.back().is_none_or(|(_, last)| *last != done) {
+            self.0.push_back((now, done));
+        }
+        if self.0.len() > SAMPLES {
+            self.0.pop_front();
+        }
+        let (since, first) = *self.0.front()?;
+        let seconds = now.duration_since(since).as_secs_f64();
+        (done > first && seconds >= 1.0).then(|| (done - first) as f64 / seconds)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rate_ignores_earlier_work_and_falls_when_progress_stops() {
+        let start = Instant::now();
+        let mut rate = Rate::default();
+        let mut at = |seconds, done| rate.update(start + Duration::from_secs(seconds), done);
+        assert_eq!([at(0, 900), at(1, 900), at(2, 920), at(10, 920)], [None, None, Some(10.0), Some(2.0)]);
+    }
+}

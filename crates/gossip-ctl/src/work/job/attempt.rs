@@ -1,0 +1,193 @@
+//! Runs a batch with retries, and narrows a failure down to one item.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::time::Duration;
+
+use gossip_common::job::{Cause, ItemFailure};
+use serde_json::json;
+use tokio::time::{Instant, sleep_until};
+
+use super::context::Context;
+use super::health::is_same_failure;
+use super::items::Items;
+use super::lease::{Abort, ShardLease, output_failed};
+use super::runner::{Finished, Runner, Status};
+use crate::failure::Failure;
+use crate::show::{self, printable};
+use crate::work::worker::backoff;
+use crate::work::{environment, supervisor};
+
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+
+/// How a batch ended. All items before the given position are done.
+#[derive(Debug)]
+pub(super) enum BatchResult {
+    Done,
+    /// The worker is stopping, or the lease may be lost.
+    Interrupted(u64),
+    /// This item has used all its tries.
+    Failed(u64, ItemFailure),
+    /// This item failed without evidence that the machine works.
+    Deferred(u64, ItemFailure),
+}
+
+enum Attempt {
+    Succeeded,
+    Failed(Cause, Vec<String>),
+    Interrupted,
+}
+
+pub(super) struct BatchRun<'a, 'b> {
+    pub(super) cx: &'a Context<'a>,
+    pub(super) items: &'a Items,
+    pub(super) lease: &'b mut ShardLease<'a>,
+    pub(super) runner: &'b mut Runner,
+    /// The caller holds [`Context::running`] exclusively.
+    pub(super) is_exclusive: bool,
+}
+
+impl BatchRun<'_, '_> {
+    pub(super) async fn run(&mut self, batch: Range<u64>) -> Result<BatchResult, Abort> {
+        // The next part to run is on top. Only the whole batch and single items are retried.
+        let mut parts = vec![batch.clone()];
+        while let Some(part) = parts.pop() {
+            let length = part.end - part.start;
+            let result = match length {
+                1 => self.run_item(part.start).await?,
+                _ => self.run_several(&part, if part == batch { self.cx.tries } else { 1 }).await?,
+            };
+            match result {
+                BatchResult::Done => {}
+                BatchResult::Failed(..) if length > 1 => {
+                    let middle = part.start + length / 2;
+                    parts.extend([middle..part.end, part.start..middle]);
+                }
+                result => return Ok(result),
+            }
+        }
+        Ok(BatchResult::Done)
+    }
+
+    async fn run_several(&mut self, part: &Range<u64>, limit: u32) -> Result<BatchResult, Abort> {
+        let mut tries = 0;
+        loop {
+            tries += 1;
+            let failure = match self.attempt(part).await? {
+                Attempt::Succeeded => return Ok(BatchResult::Done),
+                Attempt::Interrupted => return Ok(BatchResult::Interrupted(part.start)),
+                Attempt::Failed(cause, stderr) => self.failure(part, tries, cause, stderr),
+            };
+            if tries >= limit {
+                return Ok(BatchResult::Failed(part.start, failure));
+            }
+            self.back_off(part, tries).await?;
+        }
+    }
+
+    /// The module `health` explains when an item is deferred.
+    async fn run_item(&mut self, position: u64) -> Result<BatchResult, Abort> {
+        let cx = self.cx;
+        let item = position..position + 1;
+        let history = self.lease.history_of(position);
+        let was_deferred_here = history.failed_on.iter().any(|failed| failed.process == cx.process);
+        // Tries on a machine that never had a success do not count.
+        let counts = was_deferred_here || history.failed_on.last().is_some_and(|failed| failed.successes > 0);
+        let mut tries = history.failure.as_ref().filter(|_| counts).map_or(0, |failure| failure.tries);
+        if let Some(failure) = history.failure.as_ref().filter(|_| was_deferred_here && tries >= cx.tries) {
+            return Ok(BatchResult::Failed(position, failure.clone()));
+        }
+        let mut successes_at_failure = None;
+        loop {
+            tries += 1;
+            let failure = match self.attempt(&item).await? {
+                Attempt::Succeeded => return Ok(BatchResult::Done),
+                Attempt::Interrupted => return Ok(BatchResult::Interrupted(position)),
+                Attempt::Failed(cause, stderr) => self.failure(&item, tries, cause, stderr),
+            };
+            let successes = cx.health.successes();
+            let has_evidence = match &history.failure {
+                _ if was_deferred_here || successes > *successes_at_failure.get_or_insert(successes) => true,
+                // It was set aside before, and `run retry` has brought it back.
+                Some(earlier) if history.failed_on.is_empty() => is_same_failure(earlier, &failure),
+                // It has failed on another machine too.
+                Some(_) => successes > 0,
+                None => false,
+            };
+            if has_evidence && tries >= cx.tries {
+                return Ok(BatchResult::Failed(position, failure));
+            }
+            let saved_tries = u32::from(cx.health.saves_last_try(cx.worker.args.jobs));
+            if !has_evidence && tries + saved_tries >= cx.tries {
+                return Ok(BatchResult::Deferred(position, failure));
+            }
+            self.back_off(&item, tries).await?;
+        }
+    }
+
+    fn failure(&self, part: &Range<u64>, tries: u32, cause: Cause, stderr: Vec<String>) -> ItemFailure {
+        let item = self.items.name(part);
+        let text = format!("{}: {cause}, try {tries}", printable(&item));
+        let json = json!({ "item": item, "end": "failed", "reason": cause.to_string(), "tries": tries });
+        self.cx.worker.log(&show::done(text, json));
+        ItemFailure { item, worker: self.cx.worker.name.clone(), tries, cause, stderr }
+    }
+
+    async fn back_off(&mut self, part: &Range<u64>, tries: u32) -> Result<(), Abort> {
+        if self.lease.checkpoint_due(part).is_some() {
+            self.lease.save_running(part).await?;
+        }
+        self.cx.worker.shutdown.sleep(backoff(FIRST_BACKOFF, tries)).await;
+        Ok(())
+    }
+
+    /// Runs the command once, and writes its output.
+    async fn attempt(&mut self, part: &Range<u64>) -> Result<Attempt, Abort> {
+        let cx = self.cx;
+        let shared = if self.is_exclusive { None } else { Some(cx.running.read().await) };
+        if self.lease.checkpoint_due(part).is_some_and(|due| due <= Instant::now()) {
+            self.lease.save_running(part).await?;
+        }
+        if cx.worker.shutdown.is_stopping() || self.lease.guard.check().is_err() {
+            return Ok(Attempt::Interrupted);
+        }
+        let (finished, saved) = self.run_and_checkpoint(part).await;
+        drop(shared);
+        let Finished { status, stdout, mut stderr } =
+            finished.map_err(|error| Abort::Fatal(supervisor::failed(error)))?;
+        let attempt = match status {
+            Status::Succeeded => Attempt::Succeeded,
+            Status::Interrupted => Attempt::Interrupted,
+            Status::Failed(cause) => Attempt::Failed(cause, stderr.last_lines()),
+            Status::CannotStart(message) if cx.template.has_variable_program() => {
+                Attempt::Failed(Cause::NotStarted(message), Vec::new())
+            }
+            Status::CannotStart(message) => {
+                self.lease.stop_at(part.start).await?;
+                return Err(Abort::Fatal(Failure::Usage(message)));
+            }
+        };
+        let has_succeeded = matches!(attempt, Attempt::Succeeded);
+        if let Err(error) = cx.output.write(stdout, stderr, has_succeeded).await {
+            self.lease.stop_at(part.start).await?;
+            return Err(output_failed(error));
+        }
+        if has_succeeded {
+            cx.health.record_success();
+        }
+        saved.map(|()| attempt)
+    }
+
+    /// If the command outlasts the checkpoint interval, the items before it are saved while it runs.
+    async fn run_and_checkpoint(&mut self, part: &Range<u64>) -> (std::io::Result<Finished>, Result<(), Abort>) {
+        let guard = self.lease.guard;
+        let invocation = self.cx.template.expand(self.items, part, environment::of_lease(guard, self.lease.fence));
+        let mut run = pin!(self.runner.run(self.cx.worker, guard, invocation));
+        let Some(due) = self.lease.checkpoint_due(part) else { return (run.await, Ok(())) };
+        tokio::select! {
+            biased;
+            finished = &mut run => (finished, Ok(())),
+            () = sleep_until(due) => tokio::join!(run, self.lease.save_running(part)),
+        }
+    }
+}

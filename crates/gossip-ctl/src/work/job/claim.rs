@@ -1,0 +1,68 @@
+//! Chooses a job worker's next shard.
+
+use gossip_client::{Consistency, Error, LeaseGuard, ShardStatus, ShardSummary};
+use gossip_common::job::ShardState;
+
+use super::context::Context;
+use crate::job;
+
+/// After this many deferred items in a row, the worker continues at a random position.
+const PROBE_AFTER: u32 = 2;
+
+/// `ready` is a deferred shard to take first. Returns `None` when the run has ended or the worker is stopping.
+pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Option<LeaseGuard>, Error> {
+    let preferred = async {
+        match ready.or_else(|| cx.health.take_ready()) {
+            Some(shard) => cx.worker.try_acquire(&shard).await,
+            None if cx.health.streak() >= PROBE_AFTER => probe(cx).await,
+            None => None,
+        }
+    };
+    match cx.worker.shutdown.unless_stopping(preferred).await {
+        Some(Some(guard)) => Ok(Some(guard)),
+        _ => cx.worker.claim().await,
+    }
+}
+
+/// Takes a free shard that starts at a random item. Bad items are often adjacent, so failures elsewhere say more about the machine.
+async fn probe(cx: &Context<'_>) -> Option<LeaseGuard> {
+    let (free, _) = active_shards(cx).await?;
+    let untried =
+        free.iter().map(|free| &free.shard).filter(|shard| job::state(shard.cursor.as_ref()).failure.is_none());
+    let untried: Vec<_> = untried.filter_map(|shard| Some((shard, job::remaining(&cx.job, shard)?))).collect();
+    let total: u64 = untried.iter().map(|(_, items)| items.end.saturating_sub(items.start)).sum();
+    let mut offset = fastrand::u64(..total.max(1));
+    let (shard, items) = untried.into_iter().find(|(_, items)| {
+        let rest = offset.checked_sub(items.end.saturating_sub(items.start));
+        offset = rest.unwrap_or(offset);
+        rest.is_none()
+    })?;
+    let guard = cx.worker.try_acquire(&shard.shard).await?;
+    let offset = offset / cx.batch * cx.batch;
+    if offset == 0 {
+        return Some(guard);
+    }
+    let child = guard.split_residual(cx.worker.client.op_id(), cx.job.key(items.start + offset)).await;
+    let _ = guard.release().await;
+    cx.worker.try_acquire(&child.ok()?.shard).await
+}
+
+/// Whether a worker that has not tried this item holds a lease. Also true if that is unknown.
+pub(super) async fn has_untried_peer(cx: &Context<'_>, state: &ShardState) -> bool {
+    if state.failed_on.len() >= ShardState::MAX_FAILED_ON {
+        return false;
+    }
+    let Some((_, leased)) = active_shards(cx).await else { return true };
+    let mut holders = leased.iter().filter_map(|leased| leased.shard.lease.as_ref());
+    holders.any(|lease| state.failed_on.iter().all(|failed| failed.worker != lease.worker))
+}
+
+/// The free and the leased shards.
+async fn active_shards(cx: &Context<'_>) -> Option<(Vec<ShardSummary>, Vec<ShardSummary>)> {
+    let status = Some(ShardStatus::Active);
+    let read = job::shards(&cx.worker.client, cx.worker.run(), status, Consistency::Linearizable).await.ok()?;
+    let is_free = |summary: &ShardSummary| {
+        summary.shard.lease.as_ref().is_none_or(|lease| lease.deadline_ms <= read.lease_clock_ms)
+    };
+    Some(read.value.into_iter().partition(is_free))
+}

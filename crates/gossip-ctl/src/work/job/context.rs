@@ -1,0 +1,57 @@
+//! The state that all parallel loops of a job worker share.
+
+use gossip_common::job::Job;
+use tokio::sync::RwLock;
+
+use super::health::Health;
+use super::output::Output;
+use super::template::Template;
+use crate::failure::Failure;
+use crate::job::sequence::Sequence;
+use crate::work::supervisor;
+use crate::work::worker::Worker;
+
+const DEFAULT_TRIES: u32 = 3;
+
+#[derive(Debug)]
+pub(super) struct Context<'a> {
+    pub(super) worker: &'a Worker,
+    pub(super) job: Job,
+    /// `None` for a list.
+    pub(super) sequence: Option<Sequence>,
+    pub(super) template: Template,
+    pub(super) batch: u64,
+    pub(super) tries: u32,
+    /// Identifies this process. Worker names may be reused after a crash.
+    pub(super) process: u64,
+    pub(super) output: Output,
+    pub(super) health: Health,
+    /// Commands share this lock. An item that is suspected of killing its worker holds it exclusively.
+    pub(super) running: RwLock<()>,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn new(worker: &'a Worker, job: Job) -> Result<Self, Failure> {
+        let batch = worker.args.batch.unwrap_or(1);
+        Ok(Context {
+            worker,
+            sequence: Sequence::of(&job).map_err(Failure::Internal)?,
+            template: Template::new(&worker.args.command, job.kind, batch).map_err(Failure::Usage)?,
+            job,
+            batch,
+            tries: worker.args.tries.unwrap_or(DEFAULT_TRIES),
+            // The low bits of an op id are random.
+            process: worker.client.op_id().get() as u64,
+            output: Output::new().map_err(supervisor::failed)?,
+            health: Health::default(),
+            running: RwLock::new(()),
+        })
+    }
+
+    /// The key at which a shard is split for an idle worker.
+    pub(super) fn split_key(&self, position: u64) -> Vec<u8> {
+        #[cfg(feature = "mutants")]
+        let position = position + u64::from(self.worker.args.mutant.is_some());
+        self.job.key(position)
+    }
+}

@@ -1,0 +1,88 @@
+//! Tells a bad item from a broken machine.
+//!
+//! A worker sets an item aside only with evidence that its machine works: a command has succeeded here since the item first
+//! failed. Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it. Too many
+//! deferred items in a row stop this worker. If no other worker is active, nobody can give evidence, and the item is set aside.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+use gossip_common::job::ItemFailure;
+
+/// Deferred items in a row that stop a worker, before and after its first success. Bad items often come in groups, so a machine
+/// that has worked gets a higher limit.
+const LIMIT_BEFORE_SUCCESS: u32 = 8;
+const LIMIT_AFTER_SUCCESS: u32 = 100;
+
+/// How long a deferred item stays free for other workers.
+const OFFER_TIME: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    successes: Cell<u64>,
+    /// Items that were deferred since the last success.
+    streak: Cell<u32>,
+    /// The shards of deferred items, oldest first, each with the number of successes at that time.
+    deferred: RefCell<VecDeque<(String, u64)>>,
+    /// Since when each deferred shard has been offered to other workers.
+    offered: RefCell<BTreeMap<String, Instant>>,
+}
+
+impl Health {
+    pub(super) fn successes(&self) -> u64 {
+        self.successes.get()
+    }
+
+    pub(super) fn streak(&self) -> u32 {
+        self.streak.get()
+    }
+
+    pub(super) fn record_success(&self) {
+        self.successes.set(self.successes.get() + 1);
+        self.streak.set(0);
+    }
+
+    pub(super) fn record_deferral(&self, shard: &str) {
+        self.streak.set(self.streak.get().saturating_add(1));
+        self.deferred.borrow_mut().push_back((shard.into(), self.successes()));
+        self.restart_offer(shard);
+    }
+
+    /// Whether to defer an item before its last try, so that a second opinion stays within `--tries`. During a longer streak, items
+    /// get all their tries, because they may all need them.
+    pub(super) fn saves_last_try(&self, parallel_commands: u16) -> bool {
+        self.successes() > 0 && self.streak() < u32::from(parallel_commands)
+    }
+
+    /// `limit` is `--max-failures`.
+    pub(super) fn is_failing(&self, limit: Option<u32>) -> bool {
+        let limit = limit.unwrap_or(if self.successes() == 0 { LIMIT_BEFORE_SUCCESS } else { LIMIT_AFTER_SUCCESS });
+        limit > 0 && self.streak() >= limit
+    }
+
+    /// Takes a deferred shard that can be decided now, because a command has succeeded since.
+    pub(super) fn take_ready(&self) -> Option<String> {
+        let mut deferred = self.deferred.borrow_mut();
+        deferred.front().filter(|(_, successes)| *successes < self.successes())?;
+        let (shard, _) = deferred.pop_front()?;
+        self.offered.borrow_mut().remove(&shard);
+        Some(shard)
+    }
+
+    pub(super) fn restart_offer(&self, shard: &str) {
+        self.offered.borrow_mut().insert(shard.into(), Instant::now());
+    }
+
+    /// How much longer other workers may take this shard.
+    pub(super) fn offer_left(&self, shard: &str) -> Duration {
+        self.offered.borrow().get(shard).map_or(Duration::ZERO, |since| OFFER_TIME.saturating_sub(since.elapsed()))
+    }
+}
+
+/// Whether an item fails as it did when it was set aside. Digits are ignored, because messages have times and process ids.
+pub(super) fn is_same_failure(earlier: &ItemFailure, now: &ItemFailure) -> bool {
+    let message =
+        |failure: &ItemFailure| failure.stderr.last().map(|line| line.replace(|c: char| c.is_ascii_digit(), ""));
+    earlier.cause == now.cause && message(earlier) == message(now)
+}

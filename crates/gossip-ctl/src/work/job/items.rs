@@ -1,0 +1,38 @@
+//! The values of a shard's items.
+
+use std::ffi::OsString;
+use std::ops::Range;
+use std::os::unix::ffi::OsStringExt;
+
+use crate::job::blocks::Block;
+use crate::job::sequence::Sequence;
+
+/// Keeps a failure's record within a cursor's token, even if JSON escapes every character.
+const MAX_NAME: usize = 4_096;
+
+#[derive(Debug)]
+pub(super) enum Items {
+    Lines(Block),
+    Sequence(Sequence),
+}
+
+impl Items {
+    pub(super) fn value(&self, position: u64) -> OsString {
+        match self {
+            Items::Lines(block) => OsString::from_vec(block.item(position).to_vec()),
+            Items::Sequence(sequence) => sequence.value(position).into(),
+        }
+    }
+
+    /// How messages and `run failed` show these items.
+    pub(super) fn name(&self, positions: &Range<u64>) -> String {
+        let text = |position| self.value(position).to_string_lossy().chars().take(MAX_NAME).collect::<String>();
+        match (self, positions.end - positions.start) {
+            (Items::Lines(_) | Items::Sequence(Sequence::Ids { .. } | Sequence::Dates { .. }), 1) => {
+                text(positions.start)
+            }
+            (Items::Lines(_), count) => format!("{} and {} more", text(positions.start), count - 1),
+            (Items::Sequence(_), _) => format!("{}..{}", text(positions.start), text(positions.end)),
+        }
+    }
+}

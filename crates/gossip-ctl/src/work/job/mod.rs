@@ -1,0 +1,105 @@
+//! The worker loop for a job: one command per item or batch, with retries, checkpoints and automatic splits.
+
+mod attempt;
+mod claim;
+mod context;
+mod health;
+mod items;
+mod lease;
+mod output;
+mod runner;
+mod shard;
+mod shell;
+pub(super) mod supervisor;
+mod template;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use gossip_client::{Consistency, Lost, RunStatus};
+use gossip_common::job::Job;
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::worker::Worker;
+use crate::failure::Failure;
+use crate::job::wait::read_with_retries;
+use crate::show;
+use context::Context;
+use lease::Abort;
+use runner::Runner;
+use shard::Next;
+
+const END_POLL: Duration = Duration::from_millis(250);
+
+/// Succeeds only if every item of the job is done or skipped.
+pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
+    let cx = Context::new(worker, job)?;
+    let slot = async || {
+        let mut runner = Runner::default();
+        let outcome = process_shards(&cx, &mut runner).await;
+        runner.finish().await.map_err(super::supervisor::failed).and(outcome)
+    };
+    tokio::select! {
+        outcome = worker.in_parallel(slot) => outcome?,
+        never = stop_when_only_failures_remain(worker) => match never {},
+    }
+    if worker.shutdown.signal().is_some() {
+        return Ok(());
+    }
+    let progress = read_with_retries(&worker.client, worker.run()).await?;
+    worker.log(&progress.report(None));
+    let retried =
+        || Err(Failure::Incomplete("failed items were retried while this worker stopped; start it again".into()));
+    progress.outcome().unwrap_or_else(retried)
+}
+
+async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Failure> {
+    let mut ready = None;
+    while let Some(guard) = claim::next(cx, ready.take()).await? {
+        let next = shard::process(cx, &guard, runner).await;
+        // Even a lease that the guard has given up may still be live. If the release fails, the lease expires.
+        if guard.check() != Err(Lost::Finished) {
+            let _ = guard.give_back().await;
+        }
+        match next {
+            Ok(Next::Claim) => {}
+            Ok(Next::Acquire(shard)) => ready = Some(shard),
+            Ok(Next::Wait(time)) => cx.worker.shutdown.sleep(time).await,
+            Err(Abort::Fatal(failure)) => return Err(failure),
+            Err(Abort::LeaseLost) => {
+                let shard = &guard.lease().shard;
+                let text = format!("lost the lease on {shard}; its next holder continues from the last checkpoint");
+                cx.worker.log(&show::done(text, json!({ "shard": shard, "end": "lost", "reason": "" })));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A claim would wait forever for parked shards. This also reports a pause.
+async fn stop_when_only_failures_remain(worker: &Worker) -> Infallible {
+    let mut was_paused = false;
+    let mut consistency = Consistency::Stale;
+    loop {
+        let Ok(read) = worker.client.run_load(worker.run(), consistency).await else {
+            sleep(END_POLL).await;
+            continue;
+        };
+        let load = read.value;
+        let is_paused = load.limit == Some(0);
+        if is_paused && !was_paused {
+            let text = format!("{0} is paused; `gossipctl run limit {0} none` continues it", worker.run());
+            worker.log(&show::done(text, show::progress(&load.run).json));
+        }
+        was_paused = is_paused;
+        let is_stuck =
+            load.run.status == RunStatus::Active && load.run.counts.active == 0 && load.run.counts.parked > 0;
+        // A stale read may predate `run retry`, so a linearizable one confirms it.
+        if is_stuck && consistency == Consistency::Linearizable {
+            worker.shutdown.drain();
+        }
+        consistency = if is_stuck { Consistency::Linearizable } else { Consistency::Stale };
+        sleep(END_POLL).await;
+    }
+}

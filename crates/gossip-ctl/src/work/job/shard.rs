@@ -1,0 +1,159 @@
+//! Processes one leased shard of a job.
+
+use std::future::pending;
+use std::ops::Range;
+use std::time::Duration;
+
+use gossip_client::{Backlog, Finish, LeaseGuard};
+use gossip_common::job::{Cause, FailedOn, ItemFailure, ShardState};
+use serde_json::json;
+
+use super::attempt::{BatchResult, BatchRun};
+use super::claim;
+use super::context::Context;
+use super::items::Items;
+use super::lease::{Abort, ShardLease};
+use super::runner::Runner;
+use crate::failure::Failure;
+use crate::job::blocks::Block;
+use crate::job::{self, count};
+use crate::show::{self, printable};
+
+/// After this many crashes, an item runs alone in its worker. So an item that only ran beside the culprit is never set aside.
+const EXCLUSIVE_AFTER: u32 = 2;
+
+const SPLIT_TIME: Duration = Duration::from_millis(250);
+
+/// What the loop does after it has released the shard.
+#[derive(Debug)]
+pub(super) enum Next {
+    Claim,
+    /// Take this deferred shard.
+    Acquire(String),
+    /// Leave the shard to other workers for this long.
+    Wait(Duration),
+}
+
+pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut Runner) -> Result<Next, Abort> {
+    let Some((positions, items)) = open(cx, guard) else {
+        let reason = "its range, cursor or metadata was changed by hand, and is not part of this job";
+        guard.finish(Finish::Park(reason.into())).await?;
+        return Ok(Next::Claim);
+    };
+    let mut history = job::state(guard.grant().cursor.as_ref());
+    // If this process held the shard last, it only lost its lease.
+    let crashed = history.running.take().filter(|running| running.process != cx.process);
+    history.crashes = history.crashes.saturating_add(u32::from(crashed.is_some()));
+    let mut lease = ShardLease::new(cx, guard, positions.start, history);
+    let crashes = lease.history.crashes;
+    if let Some(running) = crashed.filter(|_| crashes >= cx.tries.max(EXCLUSIVE_AFTER + 1)) {
+        let batch = positions.start..positions.start.saturating_add(running.items.max(1)).min(positions.end);
+        let item = items.name(&batch);
+        let failure =
+            ItemFailure { item, worker: running.worker, tries: crashes, cause: Cause::WorkerDied, stderr: Vec::new() };
+        return set_aside(cx, &lease, &batch, failure).await;
+    }
+    if let Some(time) = offer_time(cx, guard, &lease.history).await {
+        return Ok(Next::Wait(time));
+    }
+
+    let is_exclusive = crashes >= EXCLUSIVE_AFTER;
+    let _exclusive = if is_exclusive { Some(cx.running.write().await) } else { None };
+    let backlog = Backlog::new(positions, cx.batch);
+    let mut run = BatchRun { cx, items: &items, lease: &mut lease, runner, is_exclusive };
+    let share = async {
+        backlog.share(guard, |position| cx.split_key(position)).await;
+        // The command must end before the lease is given up. The next batch or checkpoint reports the error.
+        pending().await
+    };
+    let (result, next) = tokio::select! {
+        biased;
+        ended = run_batches(&mut run, &backlog) => ended?,
+        never = share => never,
+    };
+    match result {
+        BatchResult::Done => lease.complete().await.map(|()| next),
+        BatchResult::Interrupted(position) => lease.stop_at(position).await.map(|()| next),
+        BatchResult::Failed(position, failure) => set_aside(cx, &lease, &(position..position + 1), failure).await,
+        BatchResult::Deferred(position, failure) => defer(cx, &lease, position, failure).await,
+    }
+}
+
+fn open(cx: &Context<'_>, guard: &LeaseGuard) -> Option<(Range<u64>, Items)> {
+    let grant = guard.grant();
+    let cursor = grant.cursor.as_ref().map(|cursor| &cursor.key[..]);
+    let positions = cx.job.remaining(&grant.range.start, &grant.range.end, cursor).filter(|items| !items.is_empty())?;
+    let items = match cx.sequence {
+        Some(sequence) => Items::Sequence(sequence),
+        None => Items::Lines(Block::unpack(&grant.metadata, &positions)?),
+    };
+    Some((positions, items))
+}
+
+/// If this worker has deferred the item and still lacks evidence, returns how long to leave it to others.
+async fn offer_time(cx: &Context<'_>, guard: &LeaseGuard, history: &ShardState) -> Option<Duration> {
+    let shard = &guard.lease().shard;
+    history
+        .failed_on
+        .iter()
+        .find(|failed| failed.process == cx.process && failed.successes == cx.health.successes())?;
+    if cx.health.offer_left(shard).is_zero() && claim::has_untried_peer(cx, history).await {
+        // While this shard is not free, busy workers may split theirs, which gives this worker other items.
+        cx.worker.shutdown.sleep(SPLIT_TIME).await;
+        cx.health.restart_offer(shard);
+    }
+    Some(cx.health.offer_left(shard)).filter(|time| !time.is_zero())
+}
+
+async fn run_batches(run: &mut BatchRun<'_, '_>, backlog: &Backlog) -> Result<(BatchResult, Next), Abort> {
+    let mut is_first = true;
+    while let Some(batch) = backlog.take().await? {
+        if !is_first {
+            let ready = run.cx.health.take_ready();
+            if ready.is_some() || run.is_exclusive || backlog.is_over_limit() {
+                return Ok((BatchResult::Interrupted(batch.start), ready.map_or(Next::Claim, Next::Acquire)));
+            }
+        }
+        is_first = false;
+        match run.run(batch).await? {
+            BatchResult::Done => {}
+            result => return Ok((result, Next::Claim)),
+        }
+    }
+    Ok((BatchResult::Done, Next::Claim))
+}
+
+async fn set_aside(
+    cx: &Context<'_>,
+    lease: &ShardLease<'_>,
+    items: &Range<u64>,
+    failure: ItemFailure,
+) -> Result<Next, Abort> {
+    let reason = printable(&failure.to_string());
+    let json = json!({ "item": failure.item, "end": "parked", "reason": reason });
+    lease.isolate(items, &ShardState { failure: Some(failure), ..ShardState::default() }).await?;
+    lease.finish(Finish::Park(reason.clone())).await?;
+    cx.worker.log(&show::done(format!("set aside {reason}"), json));
+    Ok(Next::Claim)
+}
+
+async fn defer(cx: &Context<'_>, lease: &ShardLease<'_>, position: u64, failure: ItemFailure) -> Result<Next, Abort> {
+    let last_failure = printable(&failure.to_string());
+    let mut state = lease.history_of(position);
+    state.failure = Some(failure);
+    state.add_failed_on(FailedOn {
+        worker: cx.worker.name.clone(),
+        process: cx.process,
+        successes: cx.health.successes(),
+    });
+    lease.isolate(&(position..position + 1), &state).await?;
+    cx.health.record_deferral(&lease.guard.lease().shard);
+    if !cx.health.is_failing(cx.worker.args.max_failures) {
+        return Ok(Next::Claim);
+    }
+    Err(Abort::Fatal(Failure::WorkerFailing(format!(
+        "{} failed in a row, so this worker stops and leaves them to others. The last was {last_failure}\n\
+         If the items are at fault and not this machine, run it with --max-failures 0",
+        count(cx.health.streak().into(), "item"),
+    ))))
+}

@@ -1,0 +1,127 @@
+//! Runs the command once on a shard, and saves its checkpoints.
+
+use std::io;
+
+use gossip_client::{Cursor, LeaseGuard};
+use gossip_common::job::Cause;
+use tokio::sync::watch;
+
+use super::control::{Control, Interruption};
+use super::messages::Event;
+use super::supervisor::Supervisor;
+use super::worker::{Worker, warn};
+use super::{environment, shard_supervisor};
+use crate::parse::readable_key;
+
+/// The token of a cursor that must not be resumed from. The command does not process its keys in byte order, so keys before the
+/// cursor may be unprocessed.
+const UNORDERED: &[u8] = b"gossipctl:unordered";
+
+#[derive(Debug)]
+pub(super) enum Ended {
+    Exited {
+        cause: Cause,
+        last_line: Option<String>,
+    },
+    /// The lease may be lost, or the supervisor was killed.
+    Abandoned,
+    /// This process received a signal.
+    Stopped,
+    NotStarted(String),
+    /// It succeeded, but had resumed from a cursor that may have skipped keys.
+    MustRestart,
+}
+
+/// Also returns whether the cursor moved.
+pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ended, bool)> {
+    let granted = guard.grant().cursor.as_ref();
+    let is_unordered = granted.is_some_and(|cursor| cursor.token == UNORDERED);
+    let resumed = granted.filter(|_| !is_unordered).map(|cursor| &cursor.key[..]);
+    let mut control = Control::new(worker, guard);
+    let deadline = serde_json::to_string(&control.deadline())?;
+    let mut supervisor = Supervisor::start(&worker.client, |command| {
+        command.arg(shard_supervisor::SUPERVISE).arg(deadline).args(&worker.args.command);
+        for (name, value) in environment::of_shard(guard, resumed.unwrap_or_default()) {
+            match value {
+                Some(value) => command.env(name, value),
+                None => command.env_remove(name),
+            };
+        }
+    })?;
+
+    let (to_save, unsaved) = watch::channel(None);
+    let mut checkpoints = Checkpoints { guard, last: granted.map(|cursor| cursor.key.clone()), is_unordered, to_save };
+    let supervise = async {
+        let ended = loop {
+            tokio::select! {
+                request = control.next() => supervisor.requests.send(&request).await,
+                event = supervisor.events.next::<Event>() => match event {
+                    Some(Event::Checkpoint(key)) => {
+                        control.note_progress();
+                        checkpoints.push(key);
+                    }
+                    Some(Event::Unreadable(line)) => warn(&format!(
+                        "file descriptor 3: expected `checkpoint KEY`, got {line:?}"
+                    )),
+                    Some(Event::NotStarted { message, .. }) => break Ended::NotStarted(message),
+                    Some(Event::Ended { cause, last_line, expired }) => break match control.interruption() {
+                        Some(Interruption::Signal) => Ended::Stopped,
+                        Some(Interruption::Stalled) => Ended::Exited { cause: Cause::Stalled, last_line },
+                        None if expired => Ended::Abandoned,
+                        None if cause == Cause::ExitCode(0) && checkpoints.is_unordered && resumed.is_some() => {
+                            Ended::MustRestart
+                        }
+                        None => Ended::Exited { cause, last_line },
+                    },
+                    None => break Ended::Abandoned,
+                },
+            }
+        };
+        let has_moved = !checkpoints.is_unordered && checkpoints.last.as_deref() != resumed;
+        drop(checkpoints);
+        supervisor.finish().await.map(|()| (ended, has_moved))
+    };
+    tokio::join!(supervise, save(worker, guard, unsaved)).0
+}
+
+/// Checks a command's checkpoints before they are coalesced, which would hide their order.
+struct Checkpoints<'a> {
+    guard: &'a LeaseGuard,
+    last: Option<Vec<u8>>,
+    is_unordered: bool,
+    to_save: watch::Sender<Option<Cursor>>,
+}
+
+impl Checkpoints<'_> {
+    fn push(&mut self, key: Vec<u8>) {
+        let range = self.guard.range();
+        let problem = match &self.last {
+            _ if self.is_unordered => return,
+            _ if key < range.start || (!range.end.is_empty() && key >= range.end) => "CURSOR_OUT_OF_RANGE",
+            Some(last) if key < *last => "CURSOR_REGRESSION",
+            _ => {
+                self.to_save.send_replace(Some(Cursor::at(key.clone())));
+                self.last = Some(key);
+                return;
+            }
+        };
+        warn(&format!(
+            "{}: checkpoint {} was not saved: {problem}. Keys are compared as bytes, not as numbers. To skip no key, \
+             an interrupted command will now restart at the beginning of this shard",
+            self.guard.lease().shard,
+            readable_key(&key),
+        ));
+        self.is_unordered = true;
+        self.to_save.send_replace(self.last.clone().map(|key| Cursor { key, token: UNORDERED.to_vec() }));
+    }
+}
+
+/// Saves the newest cursor whenever the previous request has finished. Returns after the last one.
+async fn save(worker: &Worker, guard: &LeaseGuard, mut unsaved: watch::Receiver<Option<Cursor>>) {
+    while unsaved.changed().await.is_ok() {
+        let Some(cursor) = unsaved.borrow_and_update().clone() else { continue };
+        if let Err(error) = worker.checkpoint(guard, cursor).await {
+            warn(&format!("{}: a checkpoint was not saved: {error}", guard.lease().shard));
+        }
+    }
+}

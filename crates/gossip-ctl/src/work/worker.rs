@@ -1,0 +1,97 @@
+//! The settings and state that all parallel loops of one `gossipctl work` share.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use gossip_client::{Client, Cursor, Error, LeaseGuard, LeaseOptions};
+use gossip_common::logs;
+
+use super::shutdown::Shutdown;
+use crate::args::Work;
+use crate::failure::Failure;
+use crate::show::Report;
+
+/// A command gets SIGTERM this long before the lease may be lost, or a fifth of the lease if that is less.
+const MAX_NOTICE: Duration = Duration::from_millis(1_500);
+
+#[derive(Debug)]
+pub(super) struct Worker {
+    pub(super) client: Client,
+    pub(super) name: String,
+    pub(super) args: Work,
+    pub(super) shutdown: Shutdown,
+    json: bool,
+}
+
+impl Worker {
+    pub(super) fn new(client: Client, json: bool, args: Work, shutdown: Shutdown) -> Worker {
+        let name = args.worker.clone().filter(|name| !name.is_empty()).unwrap_or_else(default_name);
+        Worker { client, name, args, shutdown, json }
+    }
+
+    pub(super) fn run(&self) -> &str {
+        &self.args.run
+    }
+
+    pub(super) fn notice(&self) -> Duration {
+        (self.args.lease / 5).min(MAX_NOTICE)
+    }
+
+    fn lease_options(&self) -> LeaseOptions {
+        LeaseOptions { notice: Some(self.notice()), ..LeaseOptions::lease(self.args.lease) }
+    }
+
+    /// Waits for a free shard. Returns `None` when the run has ended or the worker is stopping.
+    pub(super) async fn claim(&self) -> Result<Option<LeaseGuard>, Error> {
+        let claim = LeaseGuard::next(&self.client, self.run(), &self.name, self.lease_options());
+        self.shutdown.unless_stopping(claim).await.unwrap_or(Ok(None))
+    }
+
+    /// Takes this shard if it is free.
+    pub(super) async fn try_acquire(&self, shard: &str) -> Option<LeaseGuard> {
+        LeaseGuard::acquire(&self.client, self.run(), shard, &self.name, self.lease_options()).await.ok()
+    }
+
+    /// Retries while the lease lasts. Returns `false` if the lease was lost first.
+    pub(super) async fn checkpoint(&self, guard: &LeaseGuard, cursor: Cursor) -> Result<bool, Error> {
+        let op = self.client.op_id();
+        loop {
+            match guard.checkpoint(op, cursor.clone()).await {
+                Ok(_) => return Ok(true),
+                Err(_) if guard.check().is_err() => return Ok(false),
+                Err(error) if error.is_passing() => tokio::time::sleep(Duration::from_millis(100)).await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Runs `--jobs` copies of a loop. When one ends, the others finish their current command and end too.
+    pub(super) async fn in_parallel(&self, work: impl AsyncFn() -> Result<(), Failure>) -> Result<(), Failure> {
+        let slot = async |_| {
+            let outcome = work().await;
+            self.shutdown.drain();
+            outcome
+        };
+        join_all((0..self.args.jobs).map(slot)).await.into_iter().collect()
+    }
+
+    /// Writes one line to stderr, because stdout belongs to the command. A blocked reader does not stop the work.
+    pub(super) fn log(&self, report: &Report) {
+        if self.json { logs::say(&report.json.to_string()) } else { warn(&report.text) }
+    }
+}
+
+pub(super) fn warn(text: &str) {
+    logs::say(&format!("gossipctl: {text}"));
+}
+
+/// The delay after this many failures in a row: `first`, doubled each time, up to 30 s.
+pub(super) fn backoff(first: Duration, failures: u32) -> Duration {
+    first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(Duration::from_secs(30))
+}
+
+fn default_name() -> String {
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let host = if host.trim().is_empty() { "worker" } else { host.trim() };
+    format!("{host}/{}", std::process::id())
+}

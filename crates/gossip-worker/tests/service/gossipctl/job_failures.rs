@@ -1,0 +1,118 @@
+//! Jobs with bad items and broken machines.
+
+use serde_json::{Value, json};
+
+use super::fixture::{Fixture, expect_exit, runs, until};
+
+fn failed(fixture: &Fixture, fields: &[&str]) -> Value {
+    let listed = fixture.node.json("run failed r");
+    let select = |item: &Value| fields.iter().map(|field| item[field].clone()).collect::<Value>();
+    listed["failed"].as_array().unwrap().iter().map(select).collect()
+}
+
+fn sorted_numbers(text: &str) -> Vec<u32> {
+    let mut numbers: Vec<u32> = text.lines().map(|line| line.parse().unwrap()).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+#[test]
+fn bad_items_are_set_aside_alone_and_can_be_retried_or_skipped() {
+    let fixture = Fixture::with_job("--ids 0..30");
+    let script = "echo $1; case $1 in
+        0) [ -e fixed ] || { echo >> tries; printf 'first\\nlast\\n' >&2; exit 3; } ;;
+        7) kill -9 $$ ;;
+    esac";
+    let (out, _) = expect_exit(5, fixture.worker("--worker w", script).output());
+    assert_eq!(sorted_numbers(&out), Vec::from_iter((1..30).filter(|item| *item != 7)));
+    assert_eq!(fixture.file("tries").lines().count(), 3);
+    assert_eq!(
+        failed(&fixture, &["item", "worker", "tries", "exit_code", "signal", "stderr"]),
+        json!([["0", "w", 3, 3, null, ["first", "last"]], ["7", "w", 3, null, "SIGKILL", []]])
+    );
+    assert_eq!(expect_exit(5, fixture.command("wait r").output()).0, "r: 28 of 30, 2 failed\n");
+
+    fixture.write("fixed", "");
+    assert_eq!(fixture.node.ctl("run skip r 7 8").code, 1, "8 has not failed, so nothing is skipped");
+    assert_eq!(fixture.node.json("run retry r")["retried"], json!(2));
+    assert_eq!(expect_exit(5, fixture.worker("--tries 1", script).output()).0, "0\n");
+    assert_eq!(fixture.node.json("run skip r 7")["skipped"], json!(1));
+    assert_eq!(expect_exit(0, fixture.command("wait r").output()).0, "r: 29 of 30, 1 skipped, done\n");
+    assert_eq!(fixture.node.json("run failed r --skipped")["failed"][0]["item"], json!("7"));
+}
+
+#[test]
+fn a_failing_batch_is_narrowed_down_to_its_bad_item() {
+    let fixture = Fixture::with_job("--ids 100..300");
+    let script = "[ $1 -gt 177 ] || [ $2 -le 177 ] && seq $1 $(($2 - 1))";
+    let (out, _) = expect_exit(5, fixture.worker("--batch 50 --tries 1", script).args(["{from}", "{to}"]).output());
+    assert_eq!(sorted_numbers(&out), Vec::from_iter((100..300).filter(|item| *item != 177)));
+    assert_eq!(failed(&fixture, &["item", "items"]), json!([["177", 1]]));
+}
+
+#[test]
+fn many_adjacent_bad_items_do_not_stop_a_working_machine() {
+    let fixture = Fixture::with_job("--ids 0..100");
+    let (out, _) = expect_exit(5, fixture.worker("-j 2 --tries 1", "[ $1 -ge 20 ] && echo $1").output());
+    assert_eq!(sorted_numbers(&out), Vec::from_iter(20..100));
+    assert_eq!(fixture.node.json("run progress r")["items"]["failed"], json!(20));
+}
+
+#[test]
+fn a_broken_machine_stops_and_uses_no_tries() {
+    let fixture = Fixture::with_job("--ids 0..16");
+    let (_, err) = expect_exit(6, fixture.worker("-j 4 --tries 2", "echo no module >&2; exit 1").output());
+    assert!(err.contains("items failed in a row"), "{err}");
+    assert_eq!(failed(&fixture, &["item"]), json!([]));
+    // Every item now needs both of its tries.
+    let (out, _) = expect_exit(0, fixture.worker("-j 4 --tries 2", "! mkdir $1 2>/dev/null && echo $1").output());
+    assert_eq!(sorted_numbers(&out), Vec::from_iter(0..16));
+}
+
+#[test]
+fn a_machine_that_breaks_leaves_its_items_to_another() {
+    let fixture = Fixture::with_job("--ids 0..6");
+    let script = "touch started; until [ -e go ]; do sleep 0.05; done";
+    let good = fixture.worker("--worker good", script).spawn().unwrap();
+    until("the good worker is busy", || fixture.folder.path().join("started").exists());
+    let script = "mkdir once || { echo $1 >> failed; exit 1; }";
+    let breaking = fixture.worker("--worker breaking --tries 1", script).spawn().unwrap();
+    until("an item has failed", || !fixture.file("failed").is_empty());
+    // Without the other worker, the item would be set aside after 2 s.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    fixture.write("go", "");
+    expect_exit(0, good.wait_with_output());
+    expect_exit(0, breaking.wait_with_output());
+}
+
+#[test]
+fn a_stalled_command_fails_even_if_it_then_exits_with_zero() {
+    let fixture = Fixture::with_job("--dates 2024-02-28..2024-03-02");
+    let script = "[ $1 != 2024-02-29 ] || { trap 'exit 0' TERM; sleep 600 & wait; }";
+    expect_exit(5, fixture.worker("--stall 3s --tries 1", script).output());
+    assert_eq!(failed(&fixture, &["item", "cause"]), json!([["2024-02-29", "stalled"]]));
+}
+
+#[test]
+fn an_item_that_kills_its_supervisor_leaves_no_process() {
+    let fixture = Fixture::with_job("--ids 0..2");
+    let script = "[ $1 = 1 ] || { setsid sleep 600 & echo $! >> pids; kill -9 $PPID; wait; }";
+    expect_exit(5, fixture.worker("--tries 1", script).output());
+    assert!(!runs(fixture.pids(1)[0]));
+    assert_eq!(failed(&fixture, &["item", "cause"]), json!([["0", "the worker died"]]));
+}
+
+#[test]
+fn an_item_that_kills_its_worker_is_set_aside_but_not_its_neighbours() {
+    let fixture = Fixture::with_job("--ids 0..6");
+    // Item 0 is running at each crash, unless one of the two runs alone.
+    let script =
+        "case $1 in 0) sleep 1.5 ;; 3) read -r _ _ _ worker _ < /proc/$PPID/stat; kill -9 $worker; sleep 60 ;; esac
+        echo $1 >> seen";
+    let mut exits = (0..12).map(|_| fixture.worker("-j 2 --lease 2s", script).output().unwrap().status.code());
+    assert_eq!(exits.find(Option::is_some), Some(Some(5)));
+    assert_eq!(failed(&fixture, &["item", "cause"]), json!([["3", "the worker died"]]));
+    let mut seen = sorted_numbers(&fixture.file("seen"));
+    seen.dedup();
+    assert_eq!(seen, [0, 1, 2, 4, 5]);
+}
