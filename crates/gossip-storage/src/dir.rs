@@ -22,11 +22,13 @@ pub struct Sizes {
     pub preallocation: usize,
     /// One part of a snapshot. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
     pub part: usize,
+    /// One piece of a snapshot that is sent to a peer.
+    pub piece: usize,
 }
 
 impl Default for Sizes {
     fn default() -> Self {
-        Sizes { segment: 4 << 20, preallocation: 256 << 10, part: 4 << 10 }
+        Sizes { segment: 4 << 20, preallocation: 256 << 10, part: 4 << 10, piece: 512 << 10 }
     }
 }
 

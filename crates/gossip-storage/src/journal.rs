@@ -180,6 +180,7 @@ impl Journal {
         let (segment, _) = dead.remove_entry();
         let path = self.path(segment);
         self.dir.backend.remove(&path).map_err(cannot("remove", &path))?;
+        tracing::debug!(segment, "removed a journal segment");
         self.dir.sync_dir(&self.folder)
     }
 

@@ -90,6 +90,11 @@ impl Snapshots {
         writer.finish(&[]).map(drop)
     }
 
+    /// The size of the pieces in which a snapshot is sent.
+    pub fn piece_size(&self) -> usize {
+        self.db.dir.sizes.piece
+    }
+
     /// The size and the data of the snapshot that this process encoded at `index`, in pieces of about `piece` bytes. If a newer snapshot
     /// replaces it, the result is `None` or the pieces end early.
     pub fn read(&self, index: u64, piece: usize) -> Option<(u64, impl Iterator<Item = Result<Vec<u8>, StoreError>>)> {

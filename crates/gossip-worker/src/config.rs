@@ -16,6 +16,7 @@ use gossip_core::mutants::Planted;
 use crate::address::listen_address;
 pub use crate::address::{check_address, check_node_name, same_address};
 use crate::auth::{Auth, AuthArgs};
+use crate::tuning::Tuning;
 
 const EXAMPLES: &str = "Examples:
   # One node in a temporary folder, to try things
@@ -157,6 +158,9 @@ pub struct NodeArgs {
     /// Connect to these peers through a test's proxy (needs --unsafe-testing)
     #[arg(long, env = "GOSSIP_PEER_VIA", value_name = "NAME=HOST:PORT,…", hide = true)]
     pub peer_via: Option<String>,
+    /// Override internal sizes and limits (needs --unsafe-testing)
+    #[arg(long, env = "GOSSIP_TUNING", value_name = "NAME=NUMBER,…", hide = true)]
+    pub tuning: Option<Tuning>,
     /// Plant this bug (needs --unsafe-testing)
     #[cfg(feature = "mutants")]
     #[arg(long, env = "GOSSIP_MUTANT", value_name = "NAME", value_parser = bugs(), hide = true)]
@@ -201,6 +205,8 @@ pub struct Settings {
     pub clock_control: Option<PathBuf>,
     /// The addresses of a test's proxies, by peer name.
     pub detours: BTreeMap<String, String>,
+    /// Internal sizes and limits.
+    pub tuning: Tuning,
     /// The planted bug.
     pub planted: Planted,
 }
@@ -290,6 +296,7 @@ impl NodeArgs {
             unsafe_testing: false,
             clock_control: None,
             peer_via: None,
+            tuning: None,
             #[cfg(feature = "mutants")]
             mutant: None,
         }
@@ -318,7 +325,11 @@ impl NodeArgs {
         if let Some(address) = &self.advertise {
             check_address("--advertise", address.trim())?;
         }
-        let testing = [("--clock-control", self.clock_control.is_some()), ("--peer-via", self.peer_via.is_some())];
+        let testing = [
+            ("--clock-control", self.clock_control.is_some()),
+            ("--peer-via", self.peer_via.is_some()),
+            ("--tuning", self.tuning.is_some()),
+        ];
         if let Some((flag, _)) = testing.iter().find(|(_, given)| *given && !self.unsafe_testing) {
             return Err(Invalid::new(*flag, "is for tests only: it needs --unsafe-testing"));
         }
@@ -352,6 +363,7 @@ impl NodeArgs {
         let planted = Planted::NONE;
         let auth = self.auth.build(&id, planted)?;
         let defaults = Config::default();
+        let tuning = self.tuning.unwrap_or_default();
         let election_ticks = u32::try_from(defaults.election_ticks).unwrap_or(10);
         Ok(Settings {
             id,
@@ -375,12 +387,15 @@ impl NodeArgs {
                 // reason.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),
                 raise_to: self.hold_level.map_or(Level::NEWEST, |level| Level(level).min(Level::NEWEST)),
+                max_message_bytes: tuning.message_bytes,
+                max_inflight_messages: tuning.inflight_messages,
                 ..defaults
             },
             quotas: Quotas { shards_per_tenant: self.shards_per_tenant, runs_per_tenant: self.runs_per_tenant },
             in_flight_bytes: self.in_flight_mib << 20,
             clock_control: self.clock_control,
             detours: self.peer_via.map(|via| pairs("--peer-via", &via)).transpose()?.unwrap_or_default(),
+            tuning,
             planted,
         })
     }

@@ -24,6 +24,7 @@ mod signals;
 pub mod store;
 pub mod telemetry;
 pub mod transport;
+pub mod tuning;
 
 pub use gossip_common::{logs, memory};
 

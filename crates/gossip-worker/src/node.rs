@@ -164,7 +164,8 @@ fn bind(listen: SocketAddr) -> Result<TcpSocket, Exit> {
 
 /// Opens the folder, and founds in it what was not founded yet.
 fn open(settings: &Settings, known: &Bootstrap) -> Result<Opened, Exit> {
-    let mut opened = Disk::open(&settings.data, known.identity.clone(), settings.planted)?;
+    let dir = gossip_storage::DataDir { sizes: settings.tuning.sizes, ..(&settings.data).into() };
+    let mut opened = Disk::open(dir, known.identity.clone(), settings.planted)?;
     if let Some(snapshot) = opened.recovered.snapshot.as_ref().filter(|snapshot| snapshot.index > 1) {
         tracing::info!(index = snapshot.index, bytes = snapshot.data.len(), "loading a snapshot");
     }
@@ -222,6 +223,7 @@ fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored:
             clock,
             planted: settings.planted,
             in_flight_bytes: settings.in_flight_bytes,
+            batch: settings.tuning.batch,
             send,
         },
     )

@@ -37,9 +37,6 @@ pub const MAX_MESSAGE: usize = 16 << 20;
 /// How many frames of cancelled calls a connection tolerates in total. Each may keep a few bytes in memory.
 pub const LATE_FRAMES: usize = 1 << 18;
 
-/// Bytes of one part of a snapshot on the wire.
-const PART: usize = 512 << 10;
-
 /// The size limit for a snapshot from a peer.
 const MAX_SNAPSHOT: u64 = 8 << 30;
 

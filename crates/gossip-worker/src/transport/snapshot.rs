@@ -5,8 +5,7 @@ use gossip_proto::v1::peer_message::Message as Frame;
 use raft::eraftpb::Message;
 use tokio::sync::mpsc::Sender;
 
-use super::codec::frame;
-use super::{PART, codec};
+use super::codec::{self, frame};
 use crate::driver::Handle;
 use crate::store::StoreError;
 
@@ -21,9 +20,10 @@ pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &
     let peer = message.to;
     let reporter = core.clone();
     let progress = move || reporter.snapshot_progressed(peer);
+    let piece = store.piece_size();
     let data = tokio::task::spawn_blocking(move || match snapshot.data.len() as u64 {
-        0 => store.read(index, PART).map_or(Ok(false), |(size, parts)| send_data(size, parts, &out, &progress)),
-        size => send_data(size, snapshot.data.chunks(PART).map(|part| Ok(part.to_vec())), &out, &progress),
+        0 => store.read(index, piece).map_or(Ok(false), |(size, parts)| send_data(size, parts, &out, &progress)),
+        size => send_data(size, snapshot.data.chunks(piece).map(|part| Ok(part.to_vec())), &out, &progress),
     });
     match data.await {
         Ok(Ok(true)) => sending.arrived = frames.send(frame(Frame::Raft(codec::encode(message)))).await.is_ok(),
@@ -41,12 +41,17 @@ fn send_data(
     progress: &dyn Fn(),
 ) -> Result<bool, StoreError> {
     let mut sent = 0;
+    let mut frames = 0;
     let parts = parts.map(|part| part.inspect(|part| sent += part.len() as u64).map(Frame::SnapshotPart));
     for next in std::iter::once(Ok(Frame::SnapshotBytes(size))).chain(parts) {
         if out.blocking_send(frame(next?)).is_err() {
             return Ok(false);
         }
+        frames += 1;
         progress();
+    }
+    if sent == size {
+        tracing::info!(bytes = size, pieces = frames - 1, "sent a snapshot");
     }
     Ok(sent == size)
 }

@@ -52,8 +52,12 @@ impl Disk {
     /// An empty disk of the machine in this place.
     pub fn new(options: &Options, place: usize, planted: Planted) -> Self {
         let mut rng = Rng::stream(options.seed, Subject::Sizes(place as u32));
-        let sizes =
-            Sizes { segment: 256 << rng.below(8), preallocation: 32 << rng.below(6), part: 512 << rng.below(4) };
+        let sizes = Sizes {
+            segment: 256 << rng.below(8),
+            preallocation: 32 << rng.below(6),
+            part: 512 << rng.below(4),
+            ..Sizes::default()
+        };
         Disk {
             fs: SimFs::default(),
             sizes,

@@ -13,6 +13,7 @@ use gossip_core::level::Level as Known;
 use gossip_core::mutants::Planted;
 use gossip_core::starts::Starts;
 use gossip_core::time::Time;
+use gossip_storage::Outbox;
 use raft::eraftpb::Message;
 
 use super::clock::Clock;
@@ -45,10 +46,7 @@ pub(super) struct Caller {
 #[derive(Debug)]
 pub(super) struct Process {
     pub(super) group: Group<Watched>,
-    /// The newest write that is durable.
-    pub(super) durable: u64,
-    /// Messages that wait for their write, in order.
-    pub(super) held: VecDeque<(u64, Box<Message>)>,
+    pub(super) outbox: Outbox<Box<Message>>,
     pub(super) calls: BTreeMap<Token, Caller>,
     /// What arrived while the process was stopped. `None`: it runs.
     pub(super) stopped: Option<Vec<Input<Watched>>>,

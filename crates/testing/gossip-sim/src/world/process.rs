@@ -50,8 +50,7 @@ impl World {
         let life = machine.life;
         machine.process = Some(Process {
             group,
-            durable: 0,
-            held: Default::default(),
+            outbox: Default::default(),
             calls: Default::default(),
             stopped: None,
             received: Default::default(),

@@ -58,10 +58,11 @@ impl World {
                     let (takes, life) = (MILLI << (self.queue.planned() % 10), self.machines[place].life);
                     self.queue.after(takes, Event::Encoded { place, life, frozen });
                 }
-                Output::Send { message, after } => match after {
-                    Some(Ticket(ticket)) if ticket > process.durable => process.held.push_back((ticket, message)),
-                    _ => self.transmit(place, message),
-                },
+                Output::Send { message, after } => {
+                    if let Some(message) = process.outbox.admit(message, after) {
+                        self.transmit(place, message);
+                    }
+                }
                 Output::Applied { token, answer, place: at } => {
                     self.respond(place, token, Reply::Applied(answer, Some(at)));
                 }
@@ -144,7 +145,7 @@ impl World {
     /// All writes up to this ticket count as durable.
     fn persisted(&mut self, place: usize, ticket: u64) {
         let Some(process) = &mut self.machines[place].process else { return };
-        process.durable = ticket;
+        process.outbox.set_durable(Ticket(ticket));
         self.release_held(place);
         self.input(place, Input::Persisted(Ticket(ticket)));
     }
@@ -155,10 +156,8 @@ impl World {
         if process.stopped.is_some() {
             return;
         }
-        let durable = process.durable;
-        let free = process.held.iter().take_while(|(after, _)| *after <= durable).count();
-        let free: Vec<(u64, Box<Message>)> = process.held.drain(..free).collect();
-        free.into_iter().for_each(|(_, message)| self.transmit(place, message));
+        let released: Vec<Box<Message>> = std::iter::from_fn(|| process.outbox.release()).collect();
+        released.into_iter().for_each(|message| self.transmit(place, message));
     }
 
     pub(super) fn place_of(&self, node: NodeId) -> Option<usize> {

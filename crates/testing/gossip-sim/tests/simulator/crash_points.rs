@@ -79,7 +79,7 @@ fn without_covered_entries(mut state: Recovered) -> Recovered {
 }
 
 fn dir(fs: &SimFs) -> DataDir {
-    let sizes = Sizes { segment: 300, preallocation: 128, part: 8 };
+    let sizes = Sizes { segment: 300, preallocation: 128, part: 8, ..Sizes::default() };
     DataDir { backend: Arc::new(fs.clone()), path: "/var/data".into(), sizes }
 }
 
