@@ -1,5 +1,8 @@
 //! Randomness: one SplitMix64 stream for each subject, so that what one subject draws never moves what another one sees.
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+
 /// What a stream of random numbers is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
@@ -72,25 +75,25 @@ impl Subject {
 
 /// SplitMix64: small, fast, and equal on every platform. Not for secrets.
 #[derive(Clone, Debug)]
-pub struct Rng(u64);
+pub struct Rng(SplitMix64);
 
-/// The finalizer of SplitMix64: spreads each bit of `z` over all bits of the result.
-pub const fn mix(z: u64) -> u64 {
-    let z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
+/// SplitMix64 adds this to its state before each output.
+const INCREMENT: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// Hashes `z` with the output function of SplitMix64.
+pub fn mix(z: u64) -> u64 {
+    SplitMix64::seed_from_u64(z.wrapping_sub(INCREMENT)).next_u64()
 }
 
 impl Rng {
     /// The stream of `subject` under `seed`.
     pub fn stream(seed: u64, subject: Subject) -> Rng {
-        Rng(mix(seed.wrapping_add(0x9e37_79b9_7f4a_7c15)) ^ subject.key())
+        Rng(SplitMix64::seed_from_u64(mix(seed.wrapping_add(INCREMENT)) ^ subject.key()))
     }
 
     /// 64 random bits.
     pub fn bits(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        mix(self.0)
+        self.0.next_u64()
     }
 
     /// 128 random bits.
@@ -155,6 +158,11 @@ mod tests {
         assert_ne!(first(1, Subject::Link(1, 2)), first(1, Subject::Link(2, 1)));
         assert_ne!(first(1, Subject::Link(1, 2)), first(2, Subject::Link(1, 2)));
         assert_ne!(first(1, Subject::Disk(1)), first(1, Subject::Node(1)));
+    }
+
+    #[test]
+    fn mix_is_the_output_function_of_splitmix64() {
+        assert_eq!(mix(INCREMENT.wrapping_add(1_234_567)), 6_457_827_717_110_365_317);
     }
 
     #[test]
