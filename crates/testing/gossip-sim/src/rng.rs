@@ -67,7 +67,7 @@ impl Subject {
             Subject::Delays => (16, 0, 0),
             Subject::SwarmDelays => (17, 0, 0),
             Subject::Sizes(n) => (18, n, 0),
-            Subject::Limits => (30, 0, 0),
+            Subject::Limits => (23, 0, 0),
         };
         mix(mix((u64::from(a) << 32) | u64::from(b)).wrapping_add(kind))
     }
