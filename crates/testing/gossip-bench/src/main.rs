@@ -17,6 +17,7 @@ mod scale;
 mod scan;
 mod services;
 mod simulation;
+mod status_page;
 mod throughput;
 #[cfg(feature = "peers")]
 mod zookeeper;
@@ -86,6 +87,8 @@ enum Part {
     Failover,
     /// A large state beside one of 10,000 shards
     Size,
+    /// The status page of a run with --shards shards
+    StatusPage,
 }
 
 fn main() -> ExitCode {
@@ -126,6 +129,9 @@ fn measure_all(options: &Options) -> Result<()> {
     }
     if wanted(Part::Size) {
         runtime.block_on(scale::print(options.shards as usize))?;
+    }
+    if wanted(Part::StatusPage) {
+        runtime.block_on(status_page::print(options.shards as usize, Duration::try_from_secs_f64(options.seconds)?))?;
     }
     Ok(())
 }
