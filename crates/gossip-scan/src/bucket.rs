@@ -4,10 +4,13 @@
 //! such a key could even address another host.
 
 mod access;
+mod credentials;
 mod error;
 mod listing;
 mod object;
+mod profile;
 mod request;
+mod runtime;
 mod sign;
 
 pub use access::Access;
@@ -15,29 +18,29 @@ pub use error::BucketError;
 pub use listing::{Entry, MAX_PAGE};
 pub use object::Object;
 
-use access::Profile;
-use request::{Method, Request, Timeouts, agent};
-use sign::Keys;
+use credentials::Credentials;
+use profile::Profile;
+use request::{Request, Timeouts, agent};
 use std::fmt;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
-use ureq::http::Uri;
+use std::sync::{Arc, OnceLock};
+use ureq::http::{Method, Uri};
 
 /// The limit on a response that is read into memory.
-const LARGEST: u64 = 1 << 30;
+const MAX_RESPONSE: u64 = 1 << 30;
 
 /// `s3://bucket/path`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub bucket: String,
-    /// Without slashes at its ends.
+    /// Has no leading or trailing slash.
     pub path: String,
 }
 
 impl Address {
-    /// None: this is the path of a file.
+    /// Returns `None` for a local path.
     pub fn parse(path: &Path) -> Option<Self> {
         let rest = path.to_str()?.strip_prefix("s3://")?;
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
@@ -74,9 +77,9 @@ struct Inner {
     redirected: OnceLock<Location>,
     agent: ureq::Agent,
     timeouts: Timeouts,
-    /// `None` until the keys are looked up. `Some(None)` means anonymous access.
-    keys: Mutex<Option<Option<Keys>>>,
-    /// Whether the store has answered yet.
+    context: reqsign_core::Context,
+    credentials: Credentials,
+    /// Whether the store has ever responded.
     reached: AtomicBool,
     /// Set once the whole bucket is unusable.
     failure: OnceLock<BucketError>,
@@ -92,7 +95,6 @@ impl fmt::Debug for Bucket {
 struct Location {
     /// The scheme and host.
     server: String,
-    host: String,
     /// The URL path before a key.
     root: String,
     region: String,
@@ -102,7 +104,7 @@ impl Location {
     fn new(name: &str, endpoint: Option<&str>, region: String) -> Result<Self, BucketError> {
         // AWS's wildcard certificate does not cover bucket names with dots.
         let own_host = endpoint.is_none() && !name.contains(['.', '_']);
-        let endpoint = endpoint.map_or_else(|| access::endpoint_of_aws(&region), str::to_owned);
+        let endpoint = endpoint.map_or_else(|| access::aws_endpoint("s3", &region), str::to_owned);
         let invalid = || {
             BucketError::Store(format!("--endpoint {endpoint}: must begin with http:// or https:// and name a host"))
         };
@@ -114,9 +116,12 @@ impl Location {
         let default_port = if scheme == "http" { ":80" } else { ":443" };
         let host = host.as_str().strip_suffix(default_port).unwrap_or(host.as_str());
         let path = uri.path().trim_end_matches('/');
-        let (host, root) =
-            if own_host { (format!("{name}.{host}"), "/".into()) } else { (host.into(), format!("{path}/{name}/")) };
-        Ok(Self { server: format!("{scheme}://{host}"), host, root, region })
+        let (host, root) = if own_host {
+            (format!("{name}.{host}"), "/".into())
+        } else {
+            (host.to_owned(), format!("{path}/{name}/"))
+        };
+        Ok(Self { server: format!("{scheme}://{host}"), root, region })
     }
 }
 
@@ -124,9 +129,9 @@ impl Location {
 #[derive(Clone, Copy, Debug)]
 pub enum Precondition<'a> {
     Always,
-    /// There is none yet.
+    /// Only if the object does not exist.
     New,
-    /// It has this tag.
+    /// Only if the object has this ETag.
     Is(&'a str),
 }
 
@@ -139,18 +144,20 @@ impl Bucket {
     fn with(name: &str, access: &Access, timeouts: Timeouts) -> Result<Self, BucketError> {
         let valid = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
         if name.is_empty() || !name.bytes().all(valid) {
-            return Err(BucketError::Store(format!("s3://{name}: {name:?} cannot be the name of a bucket")));
+            return Err(BucketError::Store(format!("s3://{name}: {name:?} is not a valid bucket name")));
         }
-        let profile = Profile::read()?;
-        let access = access.settled(&profile);
+        let profile = Profile::selected()?;
+        let access = access.resolve_with(&profile);
+        let agent = agent(&timeouts, &profile)?;
         Ok(Self(Arc::new(Inner {
             name: name.to_owned(),
             configured: Location::new(name, access.endpoint.as_deref(), access.region.unwrap_or_default())?,
             endpoint: access.endpoint,
             redirected: OnceLock::new(),
-            agent: agent(&timeouts, &profile)?,
+            context: runtime::context(&agent),
+            agent,
             timeouts,
-            keys: Mutex::new(None),
+            credentials: Credentials::default(),
             reached: AtomicBool::new(false),
             failure: OnceLock::new(),
         })))
@@ -169,33 +176,33 @@ impl Bucket {
         self.0.failure.get()
     }
 
-    /// An object's content and tag.
+    /// An object's content and ETag.
     pub fn get(&self, key: &str) -> Result<(Vec<u8>, String), BucketError> {
-        self.send(&Request::new(Method::Get, key), |response| {
+        self.send(&Request::new(Method::GET, key), |response| {
             let tag = header(&response, "etag").to_owned();
-            Ok((whole(response)?, tag))
+            Ok((read_body(response)?, tag))
         })
     }
 
     /// The first bytes of an object that is not empty.
     pub fn head(&self, key: &str, bytes: u64) -> Result<Vec<u8>, BucketError> {
         let headers = [("range", format!("bytes=0-{}", bytes.saturating_sub(1)))];
-        self.send(&Request { headers: &headers, ..Request::new(Method::Get, key) }, whole)
+        self.send(&Request { headers: &headers, ..Request::new(Method::GET, key) }, read_body)
     }
 
-    /// Writes an object and returns its tag. [`BucketError::Changed`]: the precondition failed.
+    /// Writes an object and returns its ETag, or [`BucketError::Changed`] if the precondition fails.
     pub fn put(&self, key: &str, content: &[u8], precondition: Precondition<'_>) -> Result<String, BucketError> {
         let headers = match precondition {
             Precondition::Always => vec![],
             Precondition::New => vec![("if-none-match", "*".to_owned())],
             Precondition::Is(tag) => vec![("if-match", tag.to_owned())],
         };
-        let request = Request { headers: &headers, body: content, ..Request::new(Method::Put, key) };
+        let request = Request { headers: &headers, body: content, ..Request::new(Method::PUT, key) };
         let put = self.send(&request, |response| Ok(header(&response, "etag").to_owned()));
         match put {
             // If the first response was lost, the retry conflicts with our own write.
             Err(BucketError::Changed) => match self.get(key) {
-                Ok((there, tag)) if there == content => Ok(tag),
+                Ok((stored, tag)) if stored == content => Ok(tag),
                 _ => Err(BucketError::Changed),
             },
             other => other,
@@ -203,7 +210,7 @@ impl Bucket {
     }
 
     pub fn delete(&self, key: &str) -> Result<(), BucketError> {
-        match self.send(&Request::new(Method::Delete, key), |_| Ok(())) {
+        match self.send(&Request::new(Method::DELETE, key), |_| Ok(())) {
             Err(BucketError::Missing) => Ok(()),
             other => other,
         }
@@ -222,9 +229,9 @@ fn header<'a>(response: &'a Response, name: &str) -> &'a str {
     response.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
-fn whole(response: Response) -> io::Result<Vec<u8>> {
+fn read_body(response: Response) -> io::Result<Vec<u8>> {
     let mut content = Vec::new();
-    response.into_body().into_with_config().limit(LARGEST).reader().read_to_end(&mut content)?;
+    response.into_body().into_with_config().limit(MAX_RESPONSE).reader().read_to_end(&mut content)?;
     Ok(content)
 }
 

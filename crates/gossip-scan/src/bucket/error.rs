@@ -1,10 +1,11 @@
 //! Turns a store's error responses into messages that say what to change.
 
-use super::request::{Failure, Method, Request};
-use super::sign::Keys;
+use super::credentials::Keys;
+use super::request::{Failure, Request};
 use super::{Response, header};
 use std::io::{self, Read};
 use std::time::{Duration, SystemTime};
+use ureq::http::Method;
 
 /// Errors are grouped by how a caller can react.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,15 +34,15 @@ impl From<BucketError> for io::Error {
 /// Classifies a missing or incomplete response.
 pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Failure {
     let message = match error {
-        ureq::Error::Timeout(_) => format!("{server} does not answer in time: check --endpoint and the network"),
-        ureq::Error::HostNotFound => format!("there is no host {server}: check --endpoint and the region"),
+        ureq::Error::Timeout(_) => format!("{server} timed out: check --endpoint and the network"),
+        ureq::Error::HostNotFound => format!("cannot resolve {server}: check --endpoint and the region"),
         error if error.to_string().contains("ertificate") => {
             let message =
-                format!("no TLS connection to {server}: {error}. AWS_CA_BUNDLE can name a file of certificates");
+                format!("the TLS connection to {server} failed: {error}. Set AWS_CA_BUNDLE to trust another CA");
             return Failure::Permanent(BucketError::Store(message));
         }
         ureq::Error::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-            let message = format!("{server} does not speak S3: {error}. Check --endpoint");
+            let message = format!("{server} is not an S3 service: {error}. Check --endpoint");
             return Failure::Permanent(BucketError::Store(message));
         }
         ureq::Error::Io(error) => format!("cannot reach {server}: {error}. Check --endpoint and the network"),
@@ -51,14 +52,14 @@ pub(super) fn unreachable(error: &ureq::Error, server: &str) -> Failure {
 }
 
 /// Stores reject signatures beyond this clock skew.
-const LARGEST_SKEW: Duration = Duration::from_secs(300);
+const MAX_SKEW: Duration = Duration::from_secs(300);
 
 pub(super) struct ErrorResponse {
     status: u16,
     code: String,
     message: String,
     region: String,
-    /// The store's clock less ours.
+    /// How far the store's clock is ahead of ours, or behind it (`Err`).
     ahead: Result<Duration, Duration>,
 }
 
@@ -69,7 +70,7 @@ impl ErrorResponse {
         let region = header(&response, "x-amz-bucket-region").to_owned();
         let status = response.status().as_u16();
         let mut body = Vec::new();
-        // What cannot be read explains nothing.
+        // If the body is unreadable, the status alone describes the error.
         _ = response.into_body().into_reader().take(64 << 10).read_to_end(&mut body);
         let text = String::from_utf8_lossy(&body);
         let document = roxmltree::Document::parse(&text).ok();
@@ -98,7 +99,7 @@ impl ErrorResponse {
     pub(super) fn explain(&self, request: &Request<'_>, region: &str, keys: Option<&Keys>) -> Failure {
         let Self { status, code, message, .. } = self;
         let store = |message: String| Failure::Permanent(BucketError::Store(message));
-        let from = keys.map_or("", |keys| keys.from.as_str());
+        let origin = keys.map_or("", |keys| keys.origin.as_str());
         let detail =
             [code.as_str(), message].iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(": ");
         let detail = if detail.is_empty() { format!("status {status}") } else { detail };
@@ -106,56 +107,52 @@ impl ErrorResponse {
             (_, "NoSuchBucket") => store("there is no such bucket: check its name, --endpoint and the region".into()),
             (404, _) if request.key.is_empty() => store(format!("the endpoint is not an S3 service ({detail}): check --endpoint")),
             (404, _) => Failure::Permanent(BucketError::Missing),
-            // Two writers at once; another content than before; or one that has become shorter.
+            // A concurrent write, a changed ETag, or an object that shrank.
             (409 | 412 | 416, _) => Failure::Permanent(BucketError::Changed),
             (_, "ExpiredToken" | "TokenRefreshRequired" | "ExpiredTokenException") => {
-                Failure::Expired(format!("the keys from {from} have expired: sign in again"))
+                Failure::Expired(format!("the credentials from {origin} have expired: sign in again"))
             }
             (500 | 502..=504 | 429, _) | (_, "RequestTimeout" | "SlowDown") => {
-                Failure::Transient(format!("the store is overloaded or broken ({detail}): try later, or with fewer threads (-j)"))
+                Failure::Transient(format!("the store is overloaded or failing ({detail}): try later, or with fewer threads (-j)"))
             }
             _ if self.other_region(region).is_some() => {
                 store(format!("the bucket is in region {0}, not {region}: set AWS_REGION={0}", self.region))
             }
-            (301 | 307, _) => store(format!("the bucket is elsewhere ({detail}): check --endpoint and the region")),
+            (301 | 307, _) => store(format!("the store redirected the request ({detail}): check --endpoint and the region")),
             (400 | 403, _) if self.skew().is_some() || code == "RequestTimeTooSkewed" => {
-                let apart = self.skew().map_or(String::new(), |(apart, side)| {
-                    format!(" {} {side}", humantime::format_duration(Duration::from_secs(apart.as_secs())))
+                let offset = self.skew().map_or("far from".into(), |(offset, side)| {
+                    format!("{} {side}", humantime::format_duration(Duration::from_secs(offset.as_secs())))
                 });
-                store(format!("this machine's clock is{} the store's: set the clock", or(&apart, " far from")))
+                store(format!("this machine's clock is {offset} the store's: set the clock"))
             }
-            (_, "InvalidAccessKeyId") => store(format!("the store does not know the key from {from}: check it")),
+            (_, "InvalidAccessKeyId") => store(format!("the store does not recognize the access key from {origin}: check it")),
             (_, "SignatureDoesNotMatch") => {
-                store(format!("the secret key from {from} does not belong to its access key: check both"))
+                store(format!("the secret key from {origin} does not match its access key: check both"))
             }
             (401 | 403, _) if keys.is_none() => store(
-                "the bucket is not public, and no keys were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
+                "the bucket is not public, and no credentials were found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
                     .into(),
             ),
             (403, "InvalidObjectState") => {
                 Failure::Permanent(BucketError::Object("is in an archive storage class: restore it first".into()))
             }
-            (401 | 403, _) if request.method != Method::Put && !request.key.is_empty() => {
+            (401 | 403, _) if request.method != Method::PUT && !request.key.is_empty() => {
                 Failure::Permanent(BucketError::Object("no permission".into()))
             }
             (401 | 403, _) => {
-                let right = if request.method == Method::Put { "write to it (s3:PutObject)" } else { "list it (s3:ListBucket)" };
-                store(format!("the keys from {from} do not give the right to {right}: ask for it, or take other keys"))
+                let action = if request.method == Method::PUT { "write to it (s3:PutObject)" } else { "list it (s3:ListBucket)" };
+                store(format!("the credentials from {origin} are not authorized to {action}"))
             }
-            _ if request.method == Method::Get && !request.key.is_empty() => Failure::Permanent(BucketError::Object(detail)),
-            _ => store(format!("the store refuses: {detail}")),
+            _ if request.method == Method::GET && !request.key.is_empty() => Failure::Permanent(BucketError::Object(detail)),
+            _ => store(format!("the store rejected the request: {detail}")),
         }
     }
 
     fn skew(&self) -> Option<(Duration, &'static str)> {
-        let (apart, side) = match self.ahead {
+        let (offset, side) = match self.ahead {
             Ok(ahead) => (ahead, "behind"),
             Err(behind) => (behind, "ahead of"),
         };
-        (apart > LARGEST_SKEW).then_some((apart, side))
+        (offset > MAX_SKEW).then_some((offset, side))
     }
-}
-
-fn or<'a>(text: &'a str, other: &'a str) -> &'a str {
-    if text.is_empty() { other } else { text }
 }

@@ -1,8 +1,9 @@
 //! Lists objects with ListObjectsV2.
 
-use super::request::{Method, Request};
-use super::{Bucket, BucketError, whole};
+use super::request::Request;
+use super::{Bucket, BucketError, read_body};
 use std::io;
+use ureq::http::Method;
 
 /// The most keys that a store returns in one response.
 pub const MAX_PAGE: usize = 1_000;
@@ -57,8 +58,9 @@ impl Bucket {
         let size = page_size.to_string();
         let mut query = vec![("encoding-type", "url"), ("list-type", "2"), ("max-keys", &size), ("prefix", prefix)];
         query.extend((!position.1.is_empty()).then_some((position.0, position.1.as_str())));
-        let request = Request { query: &query, ..Request::new(Method::Get, "") };
-        let Page { entries, is_truncated, token } = self.send(&request, |response| parse_page(&whole(response)?))?;
+        let request = Request { query: &query, ..Request::new(Method::GET, "") };
+        let Page { entries, is_truncated, token } =
+            self.send(&request, |response| parse_page(&read_body(response)?))?;
         if entries.iter().any(|entry| !entry.key.starts_with(prefix)) {
             return Err(self.fail("the store lists keys outside the requested prefix"));
         }
@@ -100,7 +102,7 @@ pub(super) fn parse_page(xml: &[u8]) -> io::Result<Page> {
     let document = roxmltree::Document::parse(text).map_err(|error| invalid(error.to_string()))?;
     let root = document.root_element();
     if root.tag_name().name() != "ListBucketResult" {
-        return Err(invalid(format!("it has a {:?}", root.tag_name().name())));
+        return Err(invalid(format!("the root element is {:?}", root.tag_name().name())));
     }
     // Stores use different namespaces.
     let child = |of: roxmltree::Node<'_, '_>, name: &str| {

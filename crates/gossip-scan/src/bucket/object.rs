@@ -1,14 +1,15 @@
 //! Reads an object in ranges, and resumes an interrupted download.
 
-use super::request::{Method, Request};
+use super::request::Request;
 use super::{Bucket, BucketError, Response, header};
 use std::io::{self, Read};
 use ureq::BodyReader;
+use ureq::http::Method;
 
 /// Bytes per request: few enough to arrive before a timeout.
 const PART: u64 = 16 << 20;
-/// How often a part may break off without a new byte.
-const MOST_BREAKS: u32 = 5;
+/// How many interruptions in a row are retried without progress.
+const MAX_INTERRUPTIONS: u32 = 5;
 
 pub struct Object {
     bucket: Bucket,
@@ -16,10 +17,10 @@ pub struct Object {
     /// The ETag of the first range. The others must have the same.
     tag: String,
     size: u64,
-    at: u64,
-    /// What is left of the part, and where it ends.
+    offset: u64,
+    /// The rest of the current range, and its end offset.
     part: Option<(BodyReader<'static>, u64)>,
-    breaks: u32,
+    interruptions: u32,
 }
 
 impl std::fmt::Debug for Object {
@@ -29,16 +30,16 @@ impl std::fmt::Debug for Object {
 }
 
 impl Bucket {
-    /// Begins to read an object that is not empty.
+    /// Opens an object that is not empty.
     pub fn read(&self, key: &str) -> Result<Object, BucketError> {
         let mut object = Object {
             bucket: self.clone(),
             key: key.to_owned(),
             tag: String::new(),
             size: u64::MAX,
-            at: 0,
+            offset: 0,
             part: None,
-            breaks: 0,
+            interruptions: 0,
         };
         object.next_part()?;
         Ok(object)
@@ -56,20 +57,21 @@ impl Object {
     }
 
     fn next_part(&mut self) -> Result<(), BucketError> {
-        let last = self.at.saturating_add(PART).min(self.size) - 1;
-        let mut headers = vec![("range", format!("bytes={}-{last}", self.at)), ("accept-encoding", "identity".into())];
+        let last = self.offset.saturating_add(PART).min(self.size) - 1;
+        let mut headers =
+            vec![("range", format!("bytes={}-{last}", self.offset)), ("accept-encoding", "identity".into())];
         if !self.tag.is_empty() {
             headers.push(("if-match", self.tag.clone()));
         }
-        let request = Request { headers: &headers, ..Request::new(Method::Get, &self.key) };
+        let request = Request { headers: &headers, ..Request::new(Method::GET, &self.key) };
         let response = self.bucket.send(&request, Ok)?;
         let (from, size) =
             range(&response).ok_or_else(|| BucketError::Object("the store did not report its size".into()))?;
         let tag = header(&response, "etag").to_owned();
-        if from != self.at {
+        if from != self.offset {
             return Err(BucketError::Object("the store returned the wrong byte range".into()));
         }
-        if self.at > 0 && (size != self.size || tag != self.tag) {
+        if self.offset > 0 && (size != self.size || tag != self.tag) {
             return Err(BucketError::Changed);
         }
         let end = if response.status() == 206 { (last + 1).min(size) } else { size };
@@ -79,10 +81,10 @@ impl Object {
     }
 }
 
-/// Where the answer begins in the object, and how large the object is.
+/// The response's offset in the object, and the object's size.
 fn range(response: &Response) -> Option<(u64, u64)> {
     if response.status() != 206 {
-        // A store may send all of it.
+        // A store may ignore the range and send the whole object.
         return Some((0, header(response, "content-length").parse().ok()?));
     }
     let (range, size) = header(response, "content-range").strip_prefix("bytes ")?.split_once('/')?;
@@ -91,28 +93,28 @@ fn range(response: &Response) -> Option<(u64, u64)> {
 
 impl Read for Object {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.at < self.size && !buffer.is_empty() {
+        while self.offset < self.size && !buffer.is_empty() {
             let Some((part, end)) = &mut self.part else {
                 self.next_part()?;
                 continue;
             };
-            let left = usize::try_from(*end - self.at).unwrap_or(usize::MAX).min(buffer.len());
+            let left = usize::try_from(*end - self.offset).unwrap_or(usize::MAX).min(buffer.len());
             match part.read(&mut buffer[..left]) {
                 Ok(read) if read > 0 => {
-                    self.at += read as u64;
-                    self.breaks = 0;
-                    if self.at == *end {
-                        // To the end of the answer, so that the connection can be used again.
+                    self.offset += read as u64;
+                    self.interruptions = 0;
+                    if self.offset == *end {
+                        // Reading to the end of the response lets the connection be reused.
                         _ = part.read(&mut [0]);
                         self.part = None;
                     }
                     return Ok(read);
                 }
-                _ if self.breaks < MOST_BREAKS => {
-                    self.breaks += 1;
+                _ if self.interruptions < MAX_INTERRUPTIONS => {
+                    self.interruptions += 1;
                     self.part = None;
                 }
-                Ok(_) => return Err(io::Error::other("every download of it was interrupted")),
+                Ok(_) => return Err(io::Error::other("the download was interrupted repeatedly")),
                 Err(error) => return Err(io::Error::other(format!("the download was interrupted: {error}"))),
             }
         }

@@ -1,25 +1,18 @@
 //! Sends a request, and retries it after transient failures.
 
-use super::access::{self, Profile, variable};
 use super::error::{ErrorResponse, unreachable};
-use super::sign::{Unsigned, encode_path, encode_query};
+use super::profile::{Profile, variable};
+use super::sign::{encode_path, encode_query, sign};
 use super::{Bucket, BucketError, Location, Response};
 use std::io;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
+use ureq::http::{self, Method};
 use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Method {
-    Get,
-    Put,
-    Delete,
-}
 
 pub(super) struct Request<'a> {
     pub(super) method: Method,
-    /// Empty: the bucket itself.
+    /// Empty for a request on the bucket itself.
     pub(super) key: &'a str,
     pub(super) query: &'a [(&'a str, &'a str)],
     pub(super) headers: &'a [(&'static str, String)],
@@ -56,9 +49,9 @@ impl Default for Timeouts {
     }
 }
 
-const SHORTEST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// Threads that scan a bucket have a connection each.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Each scanning thread needs a connection.
 const CONNECTIONS: usize = 64;
 
 pub(super) fn agent(timeouts: &Timeouts, profile: &Profile) -> Result<ureq::Agent, BucketError> {
@@ -78,7 +71,7 @@ pub(super) fn agent(timeouts: &Timeouts, profile: &Profile) -> Result<ureq::Agen
     use_ring();
     let agent = ureq::Agent::config_builder()
         .http_status_as_error(false)
-        // A redirect means that the bucket is elsewhere, where this signature does not hold.
+        // The signature would not be valid at the target of a redirect.
         .max_redirects(0)
         .max_redirects_will_error(false)
         .max_idle_connections(CONNECTIONS)
@@ -96,7 +89,7 @@ pub(super) fn agent(timeouts: &Timeouts, profile: &Profile) -> Result<ureq::Agen
 /// The library prefers a post-quantum provider, but that one takes minutes to build.
 #[allow(deprecated)]
 fn use_ring() {
-    // An error says that there is one already.
+    // An error means that a provider is already installed.
     _ = rustls::crypto::ring::default_provider().install_default();
 }
 
@@ -110,24 +103,24 @@ pub(super) enum Failure {
 }
 
 impl Bucket {
-    /// Retries until `take` accepts a response, the failure is permanent, or the retry time is over.
+    /// Retries until `read` accepts a response, the failure is permanent, or the retry time is over.
     pub(super) fn send<T>(
         &self,
         request: &Request<'_>,
-        take: impl Fn(Response) -> io::Result<T>,
+        read: impl Fn(Response) -> io::Result<T>,
     ) -> Result<T, BucketError> {
         let started = Instant::now();
-        let mut pause = SHORTEST_PAUSE;
+        let mut backoff = MIN_BACKOFF;
         let mut renewed = false;
         loop {
             if let Some(failure) = self.failure() {
                 return Err(failure.clone());
             }
-            let message = match self.send_once(request, &take) {
-                Ok(taken) => return Ok(taken),
+            let message = match self.send_once(request, &read) {
+                Ok(value) => return Ok(value),
                 Err(Failure::Expired(_)) if !renewed => {
                     renewed = true;
-                    *self.0.keys.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                    self.0.credentials.invalidate();
                     continue;
                 }
                 Err(Failure::Permanent(BucketError::Store(message)) | Failure::Expired(message)) => {
@@ -137,59 +130,52 @@ impl Bucket {
                 Err(Failure::Transient(message)) => message,
             };
             let Timeouts { unreached, object, outage, .. } = self.0.timeouts;
-            let waited = started.elapsed() + pause;
-            if waited > object && request.method == Method::Get && !request.key.is_empty() && self.is_responsive() {
+            let waited = started.elapsed() + backoff;
+            if waited > object && request.method == Method::GET && !request.key.is_empty() && self.is_responsive() {
                 return Err(BucketError::Object(message));
             }
             if waited > if self.0.reached.load(Relaxed) { outage } else { unreached } {
                 return Err(self.fail(&message));
             }
             // Jitter keeps throttled threads from retrying together.
-            std::thread::sleep(pause.mul_f64(rand::random_range(0.5..1.0)));
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            std::thread::sleep(backoff.mul_f64(rand::random_range(0.5..1.0)));
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Whether the store answers at all.
+    /// Whether the store responds to a listing request.
     fn is_responsive(&self) -> bool {
         let query = [("list-type", "2"), ("max-keys", "1")];
-        self.send_once(&Request { query: &query, ..Request::new(Method::Get, "") }, &|_| Ok(())).is_ok()
+        self.send_once(&Request { query: &query, ..Request::new(Method::GET, "") }, &|_| Ok(())).is_ok()
     }
 
-    fn send_once<T>(&self, request: &Request<'_>, take: &dyn Fn(Response) -> io::Result<T>) -> Result<T, Failure> {
+    fn send_once<T>(&self, request: &Request<'_>, read: &dyn Fn(Response) -> io::Result<T>) -> Result<T, Failure> {
         let inner = &self.0;
         let location = self.location();
         let unreachable = |error: ureq::Error| unreachable(&error, &location.server);
         let path = format!("{}{}", location.root, encode_path(request.key));
         let query = encode_query(request.query);
-        let method = match request.method {
-            Method::Get => "GET",
-            Method::Put => "PUT",
-            Method::Delete => "DELETE",
-        };
-        let keys = {
-            let mut keys = inner.keys.lock().unwrap_or_else(PoisonError::into_inner);
-            match &*keys {
-                Some(keys) => keys.clone(),
-                None => keys.insert(access::keys().map_err(Failure::Permanent)?).clone(),
-            }
-        };
-        let unsigned = Unsigned { method, host: &location.host, path: &path, query: &query, body: request.body };
-        let signed = keys.as_ref().map(|keys| unsigned.sign(keys, &location.region, SystemTime::now()));
-        let mark = if query.is_empty() { "" } else { "?" };
-        let mut builder =
-            ureq::http::Request::builder().method(method).uri(format!("{}{path}{mark}{query}", location.server));
-        for (name, value) in request.headers.iter().chain(signed.iter().flatten()) {
-            builder = builder.header(*name, value);
+        let separator = if query.is_empty() { "" } else { "?" };
+        let url = format!("{}{path}{separator}{query}", location.server);
+        let head = http::Request::builder().method(&request.method).uri(url).body(());
+        let (mut head, ()) = head.map_err(|error| unreachable(error.into()))?.into_parts();
+        let keys = inner.credentials.get(&inner.context)?;
+        if let Some(keys) = &keys {
+            sign(&inner.context, &mut head, request.body, keys, &location.region)?;
+        }
+        // These headers stay unsigned, because proxies may rewrite them.
+        for (name, value) in request.headers {
+            let value = value.parse().map_err(|error| unreachable(http::Error::from(error).into()))?;
+            head.headers.insert(*name, value);
         }
         let response = match request.method {
-            Method::Put => builder.body(request.body).map_err(Into::into).and_then(|builder| inner.agent.run(builder)),
-            _ => builder.body(()).map_err(Into::into).and_then(|builder| inner.agent.run(builder)),
+            Method::PUT => inner.agent.run(http::Request::from_parts(head, request.body)),
+            _ => inner.agent.run(http::Request::from_parts(head, ())),
         };
         let response = response.map_err(unreachable)?;
         inner.reached.store(true, Relaxed);
         if response.status().is_success() {
-            return take(response).map_err(|error| unreachable(error.into()));
+            return read(response).map_err(|error| unreachable(error.into()));
         }
         let error = ErrorResponse::read(response);
         if let Some(region) = error.other_region(&location.region)
@@ -198,8 +184,8 @@ impl Bucket {
             // Followed at most once, so that a source and its results can be in different regions.
             let moved = Location::new(&inner.name, inner.endpoint.as_deref(), region.to_owned());
             _ = inner.redirected.set(moved.map_err(Failure::Permanent)?);
-            return self.send_once(request, take);
+            return self.send_once(request, read);
         }
-        Err(error.explain(request, &inner.configured.region, keys.as_ref()))
+        Err(error.explain(request, &inner.configured.region, keys.as_deref()))
     }
 }

@@ -1,29 +1,24 @@
-//! Signature Version 4: how a store knows who asks.
+//! Encodes and signs requests with AWS Signature Version 4.
 
+use super::BucketError;
+use super::credentials::Keys;
+use super::request::Failure;
 use crate::item::hex;
-use hmac::{Hmac, Mac};
+use futures::executor::block_on;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use reqsign_aws_v4::{Credential, RequestSigner};
+use reqsign_core::{Context, SignRequest};
 use sha2::{Digest, Sha256};
-use std::time::SystemTime;
+use ureq::http::request::Parts;
 
-/// What is not escaped in a signed address.
+/// The characters that are percent-encoded in a signed URL.
 const VALUE: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const PATH: &AsciiSet = &VALUE.remove(b'/');
-
-#[derive(Clone)]
-pub(super) struct Keys {
-    pub(super) id: String,
-    pub(super) secret: String,
-    pub(super) token: Option<String>,
-    /// Where they are from, for messages.
-    pub(super) from: String,
-}
 
 pub(super) fn encode_path(path: &str) -> String {
     utf8_percent_encode(path, PATH).to_string()
 }
 
-/// The settings of a query in the order in which they are signed.
 pub(super) fn encode_query(query: &[(&str, &str)]) -> String {
     let encode = |text| utf8_percent_encode(text, VALUE);
     let mut pairs: Vec<String> =
@@ -32,70 +27,55 @@ pub(super) fn encode_query(query: &[(&str, &str)]) -> String {
     pairs.join("&")
 }
 
-/// What is signed of a question.
-pub(super) struct Unsigned<'a> {
-    pub(super) method: &'a str,
-    pub(super) host: &'a str,
-    /// Both encoded.
-    pub(super) path: &'a str,
-    pub(super) query: &'a str,
-    pub(super) body: &'a [u8],
-}
-
-impl Unsigned<'_> {
-    /// The headers by which the store knows who asks. They hold for some minutes.
-    pub(super) fn sign(&self, keys: &Keys, region: &str, now: SystemTime) -> Vec<(&'static str, String)> {
-        let second = humantime::format_rfc3339_seconds(now).to_string().replace(['-', ':'], "");
-        let day = &second[..8];
-        let body = hex(&Sha256::digest(self.body));
-        let mut headers = vec![("x-amz-content-sha256", body.clone()), ("x-amz-date", second.clone())];
-        headers.extend(keys.token.clone().map(|token| ("x-amz-security-token", token)));
-
-        let lines: String = headers.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-        let names: String = headers.iter().map(|(name, _)| format!(";{name}")).collect();
-        let Self { method, host, path, query, .. } = self;
-        let signed = format!("{method}\n{path}\n{query}\nhost:{host}\n{lines}\nhost{names}\n{body}");
-        let scope = format!("{day}/{region}/s3/aws4_request");
-        let text = format!("AWS4-HMAC-SHA256\n{second}\n{scope}\n{}", hex(&Sha256::digest(signed)));
-        let steps = [day, region, "s3", "aws4_request", &text];
-        let signature = steps.iter().fold(format!("AWS4{}", keys.secret).into_bytes(), |key, step| mac(&key, step));
-        let (id, signature) = (&keys.id, hex(&signature));
-        let authorization =
-            format!("AWS4-HMAC-SHA256 Credential={id}/{scope}, SignedHeaders=host{names}, Signature={signature}");
-        headers.push(("authorization", authorization));
-        headers
-    }
-}
-
-fn mac(key: &[u8], text: &str) -> Vec<u8> {
-    let Ok(mac) = Hmac::<Sha256>::new_from_slice(key) else { unreachable!("a key may have any length") };
-    mac.chain_update(text).finalize().into_bytes().to_vec()
+/// Adds the authentication headers. The signature covers the body, and the headers that `head` already has.
+pub(super) fn sign(context: &Context, head: &mut Parts, body: &[u8], keys: &Keys, region: &str) -> Result<(), Failure> {
+    // The store decides whether credentials have expired, because our clock may be wrong.
+    let credential = Credential { expires_in: None, ..keys.credential.clone() };
+    let mut add_headers = || {
+        head.headers.insert("x-amz-content-sha256", hex(&Sha256::digest(body)).parse()?);
+        block_on(RequestSigner::new("s3", region).sign_request(context, head, Some(&credential), None))
+    };
+    add_headers().map_err(|error| {
+        Failure::Permanent(BucketError::Store(format!(
+            "cannot sign with the credentials from {}: {error}",
+            keys.origin
+        )))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bucket::runtime::Crypto;
+    use reqsign_aws_core::signing::{SigV4SigningOptions, sign_request_parts};
+    use reqsign_aws_v4::{EMPTY_STRING_SHA256, PercentEncodingMode};
 
-    /// The example of a listing in the documentation of Signature Version 4.
+    /// The listing example in the Signature Version 4 documentation. Only the lower-level function accepts a time.
     #[test]
     fn the_documented_example_has_its_signature() {
-        let keys = Keys {
-            id: "AKIAIOSFODNN7EXAMPLE".into(),
-            secret: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY".into(),
-            token: None,
-            from: String::new(),
+        let credential = Credential {
+            access_key_id: "AKIAIOSFODNN7EXAMPLE".into(),
+            secret_access_key: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY".into(),
+            ..Credential::default()
         };
         let query = encode_query(&[("prefix", "J"), ("max-keys", "2")]);
-        let unsigned =
-            Unsigned { method: "GET", host: "examplebucket.s3.amazonaws.com", path: "/", query: &query, body: b"" };
-        let now = humantime::parse_rfc3339("2013-05-24T00:00:00Z").expect("a time");
-        let headers = unsigned.sign(&keys, "us-east-1", now);
-        let (_, last) = headers.last().expect("headers");
-        assert!(last.ends_with("Signature=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"), "{last}");
+        let request = ureq::http::Request::get(format!("https://examplebucket.s3.amazonaws.com/?{query}"));
+        let request = request.header("x-amz-content-sha256", EMPTY_STRING_SHA256).body(());
+        let (mut head, ()) = request.expect("a request").into_parts();
+        let options = SigV4SigningOptions {
+            service: "s3",
+            region: "us-east-1",
+            percent_encoding_mode: PercentEncodingMode::Single,
+            uses_s3_express_session_token: false,
+        };
+        let now = "2013-05-24T00:00:00Z".parse().expect("a time");
+        sign_request_parts(&Crypto, &mut head, &credential, None, now, options).expect("a signature");
+        let header = head.headers["authorization"].to_str().expect("text");
+        assert!(header.ends_with("=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7"), "{header}");
     }
 
     #[test]
-    fn keys_are_escaped_and_not_tidied_up() {
+    fn keys_are_escaped_but_not_normalized() {
         assert_eq!(encode_path("//a/../b c+ü%"), "//a/../b%20c%2B%C3%BC%25");
         assert_eq!(encode_query(&[("b", "/ "), ("a", "")]), "a=&b=%2F%20");
     }

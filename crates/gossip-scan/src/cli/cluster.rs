@@ -88,7 +88,7 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
     let (rules, _) = args.source.rules.read(folder)?;
     let mut access = args.source.access();
     if paths.iter().chain([&args.results]).any(|path| Address::parse(path).is_some()) {
-        access = access.here()?;
+        access = access.resolve()?;
     }
     // The results folder is created last, so that a failed start leaves nothing behind.
     let repositories = if args.source.history { pin(&paths, &args.source)? } else { Vec::new() };

@@ -1,7 +1,7 @@
-//! Buckets as a source and as a place for results, on a store with troubles.
+//! Buckets as sources and for results, with injected faults.
 
 use crate::node::Node;
-use crate::store::{Store, Troubles};
+use crate::store::{Faults, Store};
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -34,7 +34,7 @@ fn scan(folder: &Path, store: &Store, args: &[&str]) -> (i32, String, String) {
 #[test]
 fn ten_thousand_objects_give_the_report_of_ten_thousand_files() {
     let folder = folder();
-    let store = Store::start(Troubles { throttled: Some(97), cut: Some(101), ..Troubles::default() });
+    let store = Store::start(Faults { throttled: Some(97), cut: Some(101), ..Faults::default() });
     for number in 0..10_000u32 {
         // Names whose order differs from that of their folders, and that must be escaped.
         let name = match number % 5 {
@@ -50,10 +50,10 @@ fn ten_thousand_objects_give_the_report_of_ten_thousand_files() {
         store.put(&format!("corpus/{name}"), content);
     }
     let (_, files, _) = scan(folder.path(), &store, &["src", "--format", "jsonl"]);
-    let (code, objects, words) = scan(folder.path(), &store, &["s3://corpus", "--format", "jsonl"]);
-    assert_eq!((code, files.lines().count()), (1, 1_000), "{words}");
-    assert!(objects.replace("s3://corpus/", "src/") == files, "{words}");
-    assert!(words.contains("10,000 files"), "{words}");
+    let (code, objects, stderr) = scan(folder.path(), &store, &["s3://corpus", "--format", "jsonl"]);
+    assert_eq!((code, files.lines().count()), (1, 1_000), "{stderr}");
+    assert!(objects.replace("s3://corpus/", "src/") == files, "{stderr}");
+    assert!(stderr.contains("10,000 files"), "{stderr}");
     let part = ["-x", "*é*", "s3://corpus/a/", "--format", "jsonl"];
     let (_, part, _) = scan(folder.path(), &store, &part);
     let expected = files.lines().filter(|line| line.contains("\"src/a/") && !line.contains('é')).count();
@@ -63,8 +63,7 @@ fn ten_thousand_objects_give_the_report_of_ten_thousand_files() {
 #[test]
 fn a_store_with_another_listing_order_is_scanned_into_results_in_another_region() {
     let folder = folder();
-    let store =
-        Store::start(Troubles { lists_by_folder: true, results_region: Some("eu-west-1"), ..Troubles::default() });
+    let store = Store::start(Faults { lists_by_folder: true, results_region: Some("eu-west-1"), ..Faults::default() });
     let mut keys: Vec<String> = (0..10).map(|number| format!("report/{number}")).chain(["report.rs".into()]).collect();
     keys.iter().for_each(|key| store.put(&format!("corpus/{key}"), "tok_0123456789abcdef"));
     keys.sort();
@@ -76,42 +75,42 @@ fn a_store_with_another_listing_order_is_scanned_into_results_in_another_region(
 }
 
 #[test]
-fn a_large_object_comes_in_parts_though_the_connection_breaks() {
+fn a_large_download_resumes_after_disconnects() {
     let folder = folder();
-    let store = Store::start(Troubles { cut: Some(3), ..Troubles::default() });
+    let store = Store::start(Faults { cut: Some(3), ..Faults::default() });
     let mut content = "filler ".repeat(3 << 20).into_bytes();
-    let places = [0, (16 << 20) - 5, 20_000_000, content.len() - 20];
-    for (number, at) in places.iter().enumerate() {
+    let offsets = [0, (16 << 20) - 5, 20_000_000, content.len() - 20];
+    for (number, at) in offsets.iter().enumerate() {
         content[*at..at + 20].copy_from_slice(format!("tok_{number:016}").as_bytes());
     }
     store.put("corpus/large", content);
-    let (code, report, words) = scan(folder.path(), &store, &["s3://corpus/large", "--show-secrets"]);
-    assert_eq!((code, report.matches("secret: tok_").count()), (1, 4), "{report}{words}");
+    let (code, report, stderr) = scan(folder.path(), &store, &["s3://corpus/large", "--show-secrets"]);
+    assert_eq!((code, report.matches("secret: tok_").count()), (1, 4), "{report}{stderr}");
     assert!(report.contains("    s3://corpus/large:1:1\n"), "{report}");
 }
 
 #[test]
-fn what_vanishes_or_changes_while_it_is_read_is_named() {
+fn objects_that_vanish_or_change_are_reported_as_unscanned() {
     let folder = folder();
-    let troubles = Troubles { vanishes: Some("gone"), changes: Some("large"), ..Troubles::default() };
-    let store = Store::start(troubles);
+    let faults = Faults { vanishes: Some("gone"), changes: Some("large"), ..Faults::default() };
+    let store = Store::start(faults);
     store.put("corpus/gone", "tok_0123456789abcdef");
     store.put("corpus/large", "line\n".repeat(4 << 20));
     store.put("corpus/still there", "tok_0123456789abcdef");
-    let (code, report, words) = scan(folder.path(), &store, &["s3://corpus"]);
+    let (code, report, stderr) = scan(folder.path(), &store, &["s3://corpus"]);
     assert!(code == 2 && report.contains("s3://corpus/still there:1:1"), "{report}");
     for line in ["gone: vanished before it was read", "large: changed while it was read"] {
-        assert!(words.contains(&format!("not scanned: s3://corpus/{line}\n")), "{words}");
+        assert!(stderr.contains(&format!("not scanned: s3://corpus/{line}\n")), "{stderr}");
     }
 }
 
 #[test]
 fn each_error_is_one_line_that_says_what_to_change() {
     let folder = folder();
-    let store = Store::start(Troubles::default());
+    let store = Store::start(Faults::default());
     store.put("corpus/a/b", "clean");
     let refused = |refused: (u16, &'static str, &'static str, &'static str), hint: &str| {
-        store.trouble(Troubles { refused: Some(refused), ..Troubles::default() });
+        store.set_faults(Faults { refused: Some(refused), ..Faults::default() });
         expect(&scan(folder.path(), &store, &["s3://corpus"]), hint);
     };
     refused((403, "AccessDenied", "", ""), "s3:ListBucket");
@@ -124,7 +123,7 @@ fn each_error_is_one_line_that_says_what_to_change() {
         (403, "RequestTimeTooSkewed", "date: Fri, 24 May 2013 00:00:00 GMT\r\n", ""),
         "ahead of the store's: set the clock",
     );
-    store.trouble(Troubles::default());
+    store.set_faults(Faults::default());
     expect(&scan(folder.path(), &store, &["s3://corpsu"]), "no such bucket");
     expect(&scan(folder.path(), &store, &["s3://corpus/b"]), "there is nothing at s3://corpus/b");
     expect(&scan(folder.path(), &store, &["s3://corpus", "--gitignore"]), "--gitignore");
@@ -140,7 +139,7 @@ fn each_error_is_one_line_that_says_what_to_change() {
 #[test]
 fn many_machines_share_a_bucket() {
     let folder = folder();
-    let store = Store::start(Troubles { throttled: Some(211), ..Troubles::default() });
+    let store = Store::start(Faults { throttled: Some(211), ..Faults::default() });
     for number in 0..4_000 {
         let content = if number % 100 == 0 { format!("tok_{number:016}") } else { "filler ".repeat(300) };
         store.put(&format!("corpus/{}/{number:04}", number % 3), content);
@@ -153,7 +152,7 @@ fn many_machines_share_a_bucket() {
     };
     let start = ["start", "--run", "r", "--results", "s3://sec/audit", "s3://corpus"];
     assert!(on_cluster(&start).status().expect("it runs").success());
-    // The start has noted where the buckets are.
+    // `start` recorded the endpoint.
     let work = || {
         let mut work = on_cluster(&["work", "--run", "r", "--lease", "2", "-j", "1", "--max-rate", "1"]);
         work.env_remove("AWS_ENDPOINT_URL").stderr(Stdio::null()).spawn().expect("it runs")
@@ -161,7 +160,7 @@ fn many_machines_share_a_bucket() {
     let mut workers = [work(), work()];
     let pages = || store.names().iter().filter(|name| name.starts_with("sec/audit/r/pages/")).count();
     for turn in 0..4 {
-        // Who has just stored a page may not have committed it, and has others behind it.
+        // Kill a worker just after it stores a page, which it may not have committed yet.
         let before = pages();
         while pages() == before {
             let is_over = workers.iter_mut().all(|worker| worker.try_wait().expect("a child").is_some());
@@ -180,15 +179,15 @@ fn many_machines_share_a_bucket() {
     assert_eq!(text(&report.stdout), alone.replace("s3://corpus/", ""));
 }
 
-fn expect((code, report, words): &(i32, String, String), hint: &str) {
+fn expect((code, report, stderr): &(i32, String, String), hint: &str) {
     assert!(*code == 2 && report.is_empty(), "{hint}: {code} {report}");
-    assert!(words.contains(hint) && words.lines().count() == 1, "{hint}: {words}");
+    assert!(stderr.contains(hint) && stderr.lines().count() == 1, "{hint}: {stderr}");
 }
 
 #[test]
 fn keys_come_from_a_profile_or_from_a_program() {
     let folder = folder();
-    let store = Store::start(Troubles::default());
+    let store = Store::start(Faults::default());
     store.put("corpus/a", "tok_0123456789abcdef");
     let endpoint = store.endpoint();
     let with = |settings: &str| {
@@ -198,7 +197,7 @@ fn keys_come_from_a_profile_or_from_a_program() {
         for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ENDPOINT_URL"] {
             command.env_remove(name);
         }
-        // A role is taken on by the program of AWS. Here another one has its name.
+        // A script replaces the AWS CLI.
         let path = std::env::join_paths([folder.path(), Path::new("/usr/bin"), Path::new("/bin")]).expect("a path");
         let output = command.env("AWS_CONFIG_FILE", "config").env("AWS_PROFILE", "team").env("PATH", path).output();
         let output = output.expect("it runs");
@@ -208,22 +207,22 @@ fn keys_come_from_a_profile_or_from_a_program() {
     fs::write(&aws, "#!/bin/sh\n[ \"$AWS_EC2_METADATA_DISABLED $*\" = \"true configure export-credentials --format process --profile team\" ] &&\n\
                      echo '{\"Version\": 1, \"AccessKeyId\": \"somebody\", \"SecretAccessKey\": \"x\"}'\n").expect("a file");
     assert_eq!(with("aws_access_key_id = somebody\naws_secret_access_key = x").0, Some(1));
-    let (code, words) = with("sso_session = team");
-    assert!(code == Some(2) && words.contains("the program aws"), "{words}");
+    let (code, stderr) = with("sso_session = team");
+    assert!(code == Some(2) && stderr.contains("the program aws"), "{stderr}");
     assert!(Command::new("chmod").arg("+x").arg(&aws).status().expect("it runs").success());
     for settings in [
         "sso_session = team",
         "credential_process = sh -c 'AWS_EC2_METADATA_DISABLED=true ./aws configure export-credentials --format process --profile team'",
     ] {
-        let (code, words) = with(settings);
-        assert_eq!(code, Some(1), "{words}");
+        let (code, stderr) = with(settings);
+        assert_eq!(code, Some(1), "{stderr}");
     }
 }
 
 #[test]
-fn results_in_a_bucket_go_on_and_tell_what_is_new() {
+fn results_in_a_bucket_support_resuming_and_new_findings() {
     let folder = folder();
-    let store = Store::start(Troubles::default());
+    let store = Store::start(Faults::default());
     for number in 0..3_000 {
         let content = if number % 100 == 0 { format!("tok_{number:016}") } else { "filler ".repeat(1_000) };
         store.put(&format!("corpus/{number:04}"), content);
@@ -241,14 +240,14 @@ fn results_in_a_bucket_go_on_and_tell_what_is_new() {
         resumes += usize::from(store.names().iter().any(|name| name.starts_with("sec/audit/pages/")));
     }
     assert!(resumes > 0, "no scan was killed between two pages");
-    let (code, report, words) = scan(folder.path(), &store, &results);
-    assert!((code, &report) == (1, &expected), "{words}");
-    store.asked();
+    let (code, report, stderr) = scan(folder.path(), &store, &results);
+    assert!((code, &report) == (1, &expected), "{stderr}");
+    store.requests();
     store.put("corpus/0001", "tok_newnewnewnewnewn");
-    let (_, new, words) = scan(folder.path(), &store, &[&results[..], &["--new"]].concat());
-    assert!(new.lines().count() == 1 && new.contains("s3://corpus/0001"), "{new}{words}");
-    let asked = store.asked();
-    assert!(asked < 50, "{asked} requests for one new object");
+    let (_, new, stderr) = scan(folder.path(), &store, &[&results[..], &["--new"]].concat());
+    assert!(new.lines().count() == 1 && new.contains("s3://corpus/0001"), "{new}{stderr}");
+    let requests = store.requests();
+    assert!(requests < 50, "{requests} requests for one new object");
     let pages = store.names().into_iter().filter(|name| name.starts_with("sec/")).count();
     assert!(pages < 60, "{pages} files are left");
     assert!(scan(folder.path(), &store, &["src", "--results", "s3://corpus"]).0 == 2);

@@ -4,6 +4,7 @@ mod bucket;
 mod builtin;
 mod cli;
 mod cluster;
+mod credentials;
 mod encodings;
 mod engine;
 mod export;

@@ -1,4 +1,4 @@
-//! A store on this machine that speaks as much of S3 as a scan uses, with the troubles that real ones have.
+//! A loopback S3 server that implements what a scan uses, and injects faults.
 
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::collections::BTreeMap;
@@ -11,20 +11,20 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-/// What goes wrong. Numbers are of requests: every so many.
+/// The faults to inject. A number `n` selects every nth request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Troubles {
-    /// Asks for fewer questions.
+pub(crate) struct Faults {
+    /// Responds with `SlowDown`.
     pub(crate) throttled: Option<u64>,
-    /// Breaks off in the middle of an answer.
+    /// Closes the connection in the middle of a response.
     pub(crate) cut: Option<u64>,
-    /// Refuses everything: status, code, further headers, further elements.
+    /// Rejects every request with this status, code, extra headers and extra XML.
     pub(crate) refused: Option<(u16, &'static str, &'static str, &'static str)>,
-    /// Is listed, and gone when it is read.
+    /// A key that is listed, but missing when it is read.
     pub(crate) vanishes: Option<&'static str>,
-    /// Cannot be had, though others can.
+    /// A key for which every read fails.
     pub(crate) broken: Option<&'static str>,
-    /// Gets another content after its first part was read.
+    /// A key whose content changes after each read.
     pub(crate) changes: Option<&'static str>,
     /// Lists `a/b` before `a.c`, in short pages of which every second one is empty.
     pub(crate) lists_by_folder: bool,
@@ -36,8 +36,8 @@ pub(crate) struct Troubles {
 struct State {
     /// By `bucket/key`.
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
-    troubles: Mutex<Troubles>,
-    asked: AtomicU64,
+    faults: Mutex<Faults>,
+    requests: AtomicU64,
 }
 
 /// Has the buckets `corpus` and `sec`.
@@ -47,15 +47,15 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    pub(crate) fn start(troubles: Troubles) -> Self {
+    pub(crate) fn start(faults: Faults) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("a port");
-        let state = Arc::new(State { troubles: Mutex::new(troubles), ..State::default() });
+        let state = Arc::new(State { faults: Mutex::new(faults), ..State::default() });
         let shared = Arc::clone(&state);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
                 let state = Arc::clone(&shared);
-                // A client may leave in the middle of an answer.
+                // A client may disconnect in the middle of a response.
                 std::thread::spawn(move || _ = serve(&stream.expect("a connection"), &state));
             }
         });
@@ -70,20 +70,20 @@ impl Store {
         self.state.objects.lock().expect("a lock").keys().cloned().collect()
     }
 
-    pub(crate) fn trouble(&self, troubles: Troubles) {
-        *self.state.troubles.lock().expect("a lock") = troubles;
+    pub(crate) fn set_faults(&self, faults: Faults) {
+        *self.state.faults.lock().expect("a lock") = faults;
     }
 
     /// How many requests there were since the last call.
-    pub(crate) fn asked(&self) -> u64 {
-        self.state.asked.swap(0, Relaxed)
+    pub(crate) fn requests(&self) -> u64 {
+        self.state.requests.swap(0, Relaxed)
     }
 
     pub(crate) fn endpoint(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Tells a command where the store is, and nothing of what this machine has for other ones.
+    /// Points a command at this store, and hides this machine's AWS and proxy settings.
     pub(crate) fn configure(&self, command: &mut Command) {
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("AWS_") || name.to_lowercase().ends_with("_proxy"))
@@ -92,17 +92,18 @@ impl Store {
         }
         command.env("AWS_CONFIG_FILE", "/dev/null").env("AWS_SHARED_CREDENTIALS_FILE", "/dev/null");
         command.env("AWS_ENDPOINT_URL", self.endpoint());
+        command.env("AWS_EC2_METADATA_DISABLED", "true").env("AWS_EC2_METADATA_SERVICE_ENDPOINT", self.endpoint());
         command.env("AWS_ACCESS_KEY_ID", "somebody").env("AWS_SECRET_ACCESS_KEY", "something");
     }
 }
 
-struct Request {
+pub(crate) struct Request {
     method: String,
-    bucket: String,
-    key: String,
-    query: BTreeMap<String, String>,
-    headers: BTreeMap<String, String>,
-    body: Vec<u8>,
+    pub(crate) bucket: String,
+    pub(crate) key: String,
+    pub(crate) query: BTreeMap<String, String>,
+    pub(crate) headers: BTreeMap<String, String>,
+    pub(crate) body: Vec<u8>,
 }
 
 fn decode(text: &str) -> String {
@@ -110,7 +111,7 @@ fn decode(text: &str) -> String {
 }
 
 impl Request {
-    fn read(stream: &mut impl BufRead) -> io::Result<Option<Self>> {
+    pub(crate) fn read(stream: &mut impl BufRead) -> io::Result<Option<Self>> {
         let mut lines = Vec::new();
         loop {
             let mut line = String::new();
@@ -122,8 +123,8 @@ impl Request {
             }
             lines.push(line.trim().to_owned());
         }
-        let mut words = lines[0].split(' ').map(str::to_owned);
-        let (method, target) = (words.next().expect("a method"), words.next().expect("a target"));
+        let mut parts = lines[0].split(' ').map(str::to_owned);
+        let (method, target) = (parts.next().expect("a method"), parts.next().expect("a target"));
         let (path, query) = target.split_once('?').unwrap_or((&target, ""));
         let (bucket, key) = path[1..].split_once('/').unwrap_or((&path[1..], ""));
         let pair = |pair: &str| pair.split_once('=').map(|(name, value)| (decode(name), decode(value)));
@@ -136,13 +137,13 @@ impl Request {
     }
 }
 
-struct Answer {
+struct Response {
     status: u16,
     headers: String,
     body: Vec<u8>,
 }
 
-impl Answer {
+impl Response {
     fn new(status: u16, headers: String, body: impl Into<Vec<u8>>) -> Self {
         Self { status, headers, body: body.into() }
     }
@@ -153,29 +154,29 @@ impl Answer {
 }
 
 fn serve(stream: &TcpStream, state: &State) -> io::Result<()> {
-    // Else the second half of an answer waits 40 ms until the first has arrived.
+    // Otherwise Nagle's algorithm delays each body by 40 ms.
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream);
     while let Some(request) = Request::read(&mut reader)? {
-        let number = state.asked.fetch_add(1, Relaxed) + 1;
-        let troubles = state.troubles.lock().expect("a lock").clone();
+        let number = state.requests.fetch_add(1, Relaxed) + 1;
+        let faults = state.faults.lock().expect("a lock").clone();
         let hits = |every: Option<u64>| every.is_some_and(|every| number.is_multiple_of(every));
-        let answer = if let Some((status, code, headers, more)) = troubles.refused {
-            Answer::new(status, headers.into(), format!("<Error><Code>{code}</Code>{more}</Error>"))
-        } else if hits(troubles.throttled) {
-            Answer::error(503, "SlowDown")
+        let response = if let Some((status, code, headers, more)) = faults.refused {
+            Response::new(status, headers.into(), format!("<Error><Code>{code}</Code>{more}</Error>"))
+        } else if hits(faults.throttled) {
+            Response::error(503, "SlowDown")
         } else {
-            state.answer(&request, &troubles)
+            state.respond(&request, &faults)
         };
-        let length = answer.body.len();
-        let head = format!("HTTP/1.1 {} Word\r\n{}content-length: {length}\r\n\r\n", answer.status, answer.headers);
+        let length = response.body.len();
+        let head = format!("HTTP/1.1 {} Word\r\n{}content-length: {length}\r\n\r\n", response.status, response.headers);
         let mut stream = stream;
         stream.write_all(head.as_bytes())?;
-        if hits(troubles.cut) && length > 1 {
-            stream.write_all(&answer.body[..length / 2])?;
+        if hits(faults.cut) && length > 1 {
+            stream.write_all(&response.body[..length / 2])?;
             return stream.shutdown(std::net::Shutdown::Both);
         }
-        stream.write_all(&answer.body)?;
+        stream.write_all(&response.body)?;
     }
     Ok(())
 }
@@ -187,37 +188,40 @@ fn tag(content: &[u8]) -> String {
 }
 
 impl State {
-    fn answer(&self, request: &Request, troubles: &Troubles) -> Answer {
+    fn respond(&self, request: &Request, faults: &Faults) -> Response {
         let Request { method, bucket, key, headers, .. } = request;
-        if !headers.get("authorization").is_some_and(|value| value.starts_with("AWS4-HMAC-SHA256 Credential=somebody/"))
+        if !headers.get("authorization").is_some_and(|value| value.starts_with("AWS4-HMAC-SHA256 Credential=somebody"))
         {
-            return Answer::error(403, "AccessDenied");
+            return Response::error(403, "AccessDenied");
+        }
+        if headers.get("x-amz-security-token").is_some_and(|token| token == "expired") {
+            return Response::error(400, "ExpiredToken");
         }
         if !["corpus", "sec"].contains(&bucket.as_str()) {
-            return Answer::error(404, "NoSuchBucket");
+            return Response::error(404, "NoSuchBucket");
         }
-        if let Some(region) = troubles.results_region.filter(|_| bucket == "sec")
+        if let Some(region) = faults.results_region.filter(|_| bucket == "sec")
             && !headers["authorization"].contains(&format!("/{region}/s3/"))
         {
-            return Answer {
+            return Response {
                 headers: format!("x-amz-bucket-region: {region}\r\n"),
-                ..Answer::error(301, "PermanentRedirect")
+                ..Response::error(301, "PermanentRedirect")
             };
         }
         let mut objects = self.objects.lock().expect("a lock");
         let name = format!("{bucket}/{key}");
-        let there = objects.get(&name).map(|content| tag(content));
-        let wrong = headers.get("if-match").is_some_and(|wanted| there.as_ref() != Some(wanted))
-            || (headers.contains_key("if-none-match") && there.is_some());
+        let stored = objects.get(&name).map(|content| tag(content));
+        let wrong = headers.get("if-match").is_some_and(|wanted| stored.as_ref() != Some(wanted))
+            || (headers.contains_key("if-none-match") && stored.is_some());
         match method.as_str() {
-            "GET" if key.is_empty() && troubles.lists_by_folder => list_by_folder(&objects, bucket, &request.query),
+            "GET" if key.is_empty() && faults.lists_by_folder => list_by_folder(&objects, bucket, &request.query),
             "GET" if key.is_empty() => list(&objects, bucket, &request.query),
-            _ if wrong => Answer::error(412, "PreconditionFailed"),
-            "GET" if troubles.vanishes == Some(key) => Answer::error(404, "NoSuchKey"),
-            "GET" if troubles.broken == Some(key) => Answer::error(500, "InternalError"),
+            _ if wrong => Response::error(412, "PreconditionFailed"),
+            "GET" if faults.vanishes == Some(key) => Response::error(404, "NoSuchKey"),
+            "GET" if faults.broken == Some(key) => Response::error(500, "InternalError"),
             "GET" => {
-                let Some(content) = objects.get(&name).cloned() else { return Answer::error(404, "NoSuchKey") };
-                if troubles.changes == Some(key) {
+                let Some(content) = objects.get(&name).cloned() else { return Response::error(404, "NoSuchKey") };
+                if faults.changes == Some(key) {
                     objects.insert(name, content.iter().map(|byte| byte ^ 1).collect());
                 }
                 let range = headers.get("range").and_then(|range| range.strip_prefix("bytes=")?.split_once('-'));
@@ -226,48 +230,48 @@ impl State {
                 });
                 let end = content.len().min(to.saturating_add(1));
                 if from >= end {
-                    return Answer::error(416, "InvalidRange");
+                    return Response::error(416, "InvalidRange");
                 }
                 let head =
                     format!("etag: {}\r\ncontent-range: bytes {from}-{}/{}\r\n", tag(&content), end - 1, content.len());
-                Answer::new(206, head, &content[from..end])
+                Response::new(206, head, &content[from..end])
             }
             "PUT" => {
                 let head = format!("etag: {}\r\n", tag(&request.body));
                 objects.insert(name, request.body.clone());
-                Answer::new(200, head, "")
+                Response::new(200, head, "")
             }
             "DELETE" => {
                 objects.remove(&name);
-                Answer::new(204, String::new(), "")
+                Response::new(204, String::new(), "")
             }
-            _ => Answer::error(405, "MethodNotAllowed"),
+            _ => Response::error(405, "MethodNotAllowed"),
         }
     }
 }
 
-fn list(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<String, String>) -> Answer {
+fn list(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<String, String>) -> Response {
     let prefix = format!("{bucket}/{}", query.get("prefix").map_or("", String::as_str));
     let after = format!("{bucket}/{}", query.get("start-after").map_or("", String::as_str));
-    let most: usize = query["max-keys"].parse().expect("a number");
-    assert!(most <= 1_000 && query["list-type"] == "2");
+    let max_keys: usize = query["max-keys"].parse().expect("a number");
+    assert!(max_keys <= 1_000 && query["list-type"] == "2");
     let start = if after > prefix { Bound::Excluded(after) } else { Bound::Included(prefix.clone()) };
     let mut found = objects.range((start, Bound::Unbounded)).take_while(|(name, _)| name.starts_with(&prefix));
     let mut xml = String::from(
         "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><EncodingType>url</EncodingType>",
     );
-    for (name, content) in found.by_ref().take(most) {
-        // As the store of AWS does it.
+    for (name, content) in found.by_ref().take(max_keys) {
+        // AWS encodes a space as a plus sign.
         let key = utf8_percent_encode(&name[bucket.len() + 1..], NON_ALPHANUMERIC).to_string().replace("%20", "+");
         let (tag, size) = (tag(content).replace('"', "&quot;"), content.len());
         write!(xml, "<Contents><Key>{key}</Key><ETag>{tag}</ETag><Size>{size}</Size></Contents>").expect("memory");
     }
     write!(xml, "<IsTruncated>{}</IsTruncated></ListBucketResult>", found.next().is_some()).expect("memory");
-    Answer::new(200, String::new(), xml)
+    Response::new(200, String::new(), xml)
 }
 
 /// Can be continued only with its tokens, which count pages.
-fn list_by_folder(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<String, String>) -> Answer {
+fn list_by_folder(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<String, String>) -> Response {
     let objects =
         objects.iter().filter_map(|(name, content)| Some((name.strip_prefix(bucket)?.strip_prefix('/')?, content)));
     let mut objects: Vec<_> = objects.filter(|(key, _)| key.starts_with(&query["prefix"])).collect();
@@ -280,5 +284,5 @@ fn list_by_folder(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTr
     let more = page.div_ceil(2) * 3 < objects.len();
     write!(xml, "<IsTruncated>{more}</IsTruncated><NextContinuationToken>{}</NextContinuationToken>", page + 1)
         .expect("memory");
-    Answer::new(200, String::new(), xml + "</ListBucketResult>")
+    Response::new(200, String::new(), xml + "</ListBucketResult>")
 }
