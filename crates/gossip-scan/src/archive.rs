@@ -147,7 +147,7 @@ impl<R: Read> Read for Limited<'_, R> {
 
 fn spend(budget: &Cell<u64>, bytes: usize) -> io::Result<()> {
     let left = budget.get().checked_sub(bytes as u64);
-    budget.set(left.ok_or_else(|| io::Error::other("it unpacks to more than its size allows"))?);
+    budget.set(left.ok_or_else(|| io::Error::other("it expands beyond the limit for its size"))?);
     Ok(())
 }
 

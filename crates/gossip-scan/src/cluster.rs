@@ -82,7 +82,7 @@ pub enum ClusterError {
     #[error("{path} is empty here: is it mounted?", path = .0.display())]
     Empty(PathBuf),
     #[error("run {0:?} is not a scan")]
-    NoScan(String),
+    NotAScan(String),
     #[error("{0}")]
     TooNew(String),
     #[error("run {0:?}: the name must be a valid folder name")]
@@ -146,7 +146,7 @@ impl ScanSpec {
     /// Reads the spec of an existing run.
     pub async fn of(client: &Client, run: &str) -> Result<Self, ClusterError> {
         let info = client.get_run(run, Consistency::Linearizable).await?.value;
-        let spec: Self = serde_json::from_slice(&info.metadata).map_err(|_| ClusterError::NoScan(run.to_owned()))?;
+        let spec: Self = serde_json::from_slice(&info.metadata).map_err(|_| ClusterError::NotAScan(run.to_owned()))?;
         check_format(spec.format).map_err(ClusterError::TooNew)?;
         Ok(spec)
     }

@@ -17,7 +17,7 @@ fn main() -> ExitCode {
     match result {
         Ok(code) => code,
         Err(error) => {
-            // A reader that has seen enough, such as `head`, is no failure worth words.
+            // A closed pipe, as after `| head`, needs no message.
             let closed = |cause: &(dyn std::error::Error + 'static)| {
                 cause.downcast_ref::<std::io::Error>().is_some_and(|io| io.kind() == std::io::ErrorKind::BrokenPipe)
             };

@@ -1,36 +1,36 @@
-//! Work on all cores whose results come out in the order of the jobs.
+//! Runs jobs on several threads, and delivers their results in the order of the jobs.
 
 use std::collections::BTreeMap;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How far the fastest thread may be ahead of the slowest one: results that wait take memory.
-const MOST_AHEAD: u64 = 20_000;
+/// How many jobs the fastest thread may be ahead of the slowest. Buffered results use memory.
+const MAX_AHEAD: u64 = 20_000;
 
-/// So many results are worth waking the thread that takes them. Fewer wait for at most [`PAUSE`].
-const MANY: usize = 64;
-const PAUSE: Duration = Duration::from_millis(20);
+/// The consumer is woken once this many results are ready. Fewer wait for at most [`MAX_DELAY`].
+const WAKE_THRESHOLD: usize = 64;
+const MAX_DELAY: Duration = Duration::from_millis(20);
 
-/// A thread takes several jobs at once while they last no longer than this together: small files would have the threads wait for each other.
-const BATCH: Duration = Duration::from_millis(2);
-const MOST_AT_ONCE: usize = 32;
+/// A thread doubles its batch of jobs while a batch takes less than this. Batches reduce lock contention on small files.
+const BATCH_TIME: Duration = Duration::from_millis(2);
+const MAX_BATCH: usize = 32;
 
-struct Line<R> {
+struct Queue<R> {
     /// The job whose result comes next.
     next: u64,
     results: BTreeMap<u64, R>,
-    /// Threads that still work.
+    /// The number of running threads.
     busy: usize,
     stop: bool,
 }
 
-impl<R> Line<R> {
-    fn has_many(&self) -> bool {
-        self.results.len() >= MANY && self.results.contains_key(&self.next)
+impl<R> Queue<R> {
+    fn should_wake(&self) -> bool {
+        self.results.len() >= WAKE_THRESHOLD && self.results.contains_key(&self.next)
     }
 }
 
-/// Does each job on one of the threads and hands the results to `sink`, in order, on this one. Stops at the sink's first error.
+/// Runs the jobs on `threads` threads, and calls `sink` on the current thread, in order. Stops at its first error.
 pub(crate) fn in_order<J, R: Send, S, E>(
     jobs: impl Iterator<Item = J> + Send,
     threads: usize,
@@ -39,29 +39,31 @@ pub(crate) fn in_order<J, R: Send, S, E>(
     mut sink: impl FnMut(R) -> Result<(), E>,
 ) -> Result<(), E> {
     let jobs = Mutex::new(jobs.zip(0u64..));
-    let line = Mutex::new(Line { next: 0, results: BTreeMap::new(), busy: threads, stop: false });
-    let (came, room) = (Condvar::new(), Condvar::new());
+    let queue = Mutex::new(Queue { next: 0, results: BTreeMap::new(), busy: threads, stop: false });
+    let has_results = Condvar::new();
+    let has_space = Condvar::new();
     let worker = || {
-        // Says that this thread has ended, however it ends.
-        let _leave = Leave { line: &line, came: &came, room: &room };
-        let (mut state, mut at_once) = (start(), 1);
+        // Also records the exit of a thread that panics.
+        let _guard = ExitGuard { queue: &queue, has_results: &has_results, has_space: &has_space };
+        let mut state = start();
+        let mut batch_size = 1;
         loop {
-            let batch: Vec<(J, u64)> = lock(&jobs).by_ref().take(at_once).collect();
+            let batch: Vec<(J, u64)> = lock(&jobs).by_ref().take(batch_size).collect();
             let Some(&(_, first)) = batch.first() else { return };
-            let waits = |line: &mut Line<R>| !line.stop && first >= line.next + MOST_AHEAD;
-            if room.wait_while(lock(&line), waits).unwrap_or_else(PoisonError::into_inner).stop {
+            let waits = |queue: &mut Queue<R>| !queue.stop && first >= queue.next + MAX_AHEAD;
+            if has_space.wait_while(lock(&queue), waits).unwrap_or_else(PoisonError::into_inner).stop {
                 return;
             }
-            let begun = Instant::now();
+            let started = Instant::now();
             let results: Vec<(u64, R)> =
                 batch.into_iter().map(|(job, number)| (number, work(&mut state, job))).collect();
-            at_once = if begun.elapsed() < BATCH { (at_once * 2).min(MOST_AT_ONCE) } else { (at_once / 2).max(1) };
-            let mut waiting = lock(&line);
+            batch_size = if started.elapsed() < BATCH_TIME { (batch_size * 2).min(MAX_BATCH) } else { (batch_size / 2).max(1) };
+            let mut waiting = lock(&queue);
             waiting.results.extend(results);
-            let due = waiting.has_many();
+            let due = waiting.should_wake();
             drop(waiting);
             if due {
-                came.notify_one();
+                has_results.notify_one();
             }
         }
     };
@@ -70,9 +72,9 @@ pub(crate) fn in_order<J, R: Send, S, E>(
             scope.spawn(worker);
         }
         loop {
-            let waits = |line: &mut Line<R>| line.busy > 0 && !line.has_many();
+            let waits = |queue: &mut Queue<R>| queue.busy > 0 && !queue.should_wake();
             let (mut waiting, _) =
-                came.wait_timeout_while(lock(&line), PAUSE, waits).unwrap_or_else(PoisonError::into_inner);
+                has_results.wait_timeout_while(lock(&queue), MAX_DELAY, waits).unwrap_or_else(PoisonError::into_inner);
             let mut ready = Vec::new();
             while let Some(result) = {
                 let next = waiting.next;
@@ -89,11 +91,11 @@ pub(crate) fn in_order<J, R: Send, S, E>(
                 }
                 continue;
             }
-            room.notify_all();
+            has_space.notify_all();
             for result in ready {
                 if let Err(error) = sink(result) {
-                    lock(&line).stop = true;
-                    room.notify_all();
+                    lock(&queue).stop = true;
+                    has_space.notify_all();
                     return Err(error);
                 }
             }
@@ -101,26 +103,26 @@ pub(crate) fn in_order<J, R: Send, S, E>(
     })
 }
 
-/// A thread that panics ends the scope with a panic of its own, so what it left behind is never used.
+/// Poisoning can be ignored, because the scope propagates a thread's panic.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-struct Leave<'a, R> {
-    line: &'a Mutex<Line<R>>,
-    came: &'a Condvar,
-    room: &'a Condvar,
+struct ExitGuard<'a, R> {
+    queue: &'a Mutex<Queue<R>>,
+    has_results: &'a Condvar,
+    has_space: &'a Condvar,
 }
 
-impl<R> Drop for Leave<'_, R> {
+impl<R> Drop for ExitGuard<'_, R> {
     fn drop(&mut self) {
-        let mut line = lock(self.line);
-        line.busy -= 1;
-        // The result that this thread owes will never come: the others must not wait for it.
-        line.stop |= std::thread::panicking();
-        drop(line);
-        self.came.notify_one();
-        self.room.notify_all();
+        let mut queue = lock(self.queue);
+        queue.busy -= 1;
+        // The other threads must not wait for this thread's result.
+        queue.stop |= std::thread::panicking();
+        drop(queue);
+        self.has_results.notify_one();
+        self.has_space.notify_all();
     }
 }
 
@@ -129,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn results_come_in_order_and_an_error_stops_the_work() {
+    fn results_arrive_in_order_and_an_error_stops_the_work() {
         for threads in [1, 2, 8] {
             let mut seen = Vec::new();
             let work = |_: &mut (), job: u64| {

@@ -16,16 +16,16 @@ use std::ops::Bound;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// How long results may wait for their page to fill: what a crash can cost.
-const LONGEST_PAGE: Duration = Duration::from_secs(2);
-/// Finished runs that are kept: the newest, and the one to compare it with.
+/// A page is committed after this time even if it is not full. This limits the work that a crash loses.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(2);
+/// The number of finished runs to keep: the newest, and the one to compare it with.
 const KEPT: usize = 2;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ResultsError {
     #[error("{0}: {1}")]
     Io(String, io::Error),
-    #[error("{0} is not empty and holds no results of this program")]
+    #[error("{0} is not empty and holds no results of gossip-scan")]
     Foreign(String),
     #[error("{0} is in use by another scan")]
     InUse(String),
@@ -102,7 +102,7 @@ pub struct Results {
 const STATE: &str = "state.json";
 
 impl Results {
-    /// Opens results, or makes them.
+    /// Opens or creates the results.
     pub fn open(path: &Path, access: &Access) -> Result<Self, ResultsError> {
         let failed = |error| ResultsError::Io(path.display().to_string(), error);
         let place = Place::open(path, access).map_err(failed)?;
@@ -165,7 +165,7 @@ impl Results {
         Ok(self.items(superseded)?.map_while(Result::ok).chain(rest))
     }
 
-    /// What the newest finished run found, and what the one before it found if it had the same source.
+    /// The items of the newest finished run, and those of the previous run if it had the same source.
     pub fn newest(&self) -> Result<(Items, Items), StoreError> {
         let mut runs = self.state.finished.iter().rev();
         let newest = runs.next();
@@ -189,13 +189,13 @@ impl Results {
         let stored = sealed.store(|name, content| self.store.put(name, content)).map_err(failed)?;
         let mut state = self.state.clone();
         state.current = Some(Run { cursor: Some(stored.cursor().clone()), ..run.clone() });
-        // After an error it is unknown which state is there, so this process must end: the next one reads it.
+        // After an error the stored state is unknown, so this process must exit. The next one reads it again.
         self.save(state)?;
         stored.committed();
         Ok(())
     }
 
-    /// Ends the run: its results are final.
+    /// Finishes the run, and deletes the pages that are no longer needed.
     pub fn finish(&mut self) -> Result<(), ResultsError> {
         let mut finished = self.state.finished.clone();
         finished.extend(self.state.current.clone());
@@ -227,7 +227,7 @@ fn is_foreign(name: &str) -> bool {
     !["lock", "key", "pages"].contains(&name) && !name.starts_with(HALF)
 }
 
-/// The key by which secrets are compared. It is drawn once and never leaves the results.
+/// The key for hashing secrets. It is generated once, and stored only in the results.
 fn read_key(place: &Place) -> io::Result<SecretKey> {
     let (text, _) = match place.see("key")? {
         Some(seen) => seen,
@@ -256,13 +256,13 @@ impl<'a> Recorder<'a> {
 
     pub fn push(&mut self, item: Item) -> Result<(), ResultsError> {
         self.page.push(item).map_err(SealError::from)?;
-        if self.page.is_full() || self.since.elapsed() >= LONGEST_PAGE {
-            self.turn()?;
+        if self.page.is_full() || self.since.elapsed() >= COMMIT_INTERVAL {
+            self.flush()?;
         }
         Ok(())
     }
 
-    fn turn(&mut self) -> Result<(), ResultsError> {
+    fn flush(&mut self) -> Result<(), ResultsError> {
         self.results.commit(std::mem::take(&mut self.page))?;
         self.since = Instant::now();
         Ok(())
@@ -270,7 +270,7 @@ impl<'a> Recorder<'a> {
 
     /// Commits the last page and ends the run.
     pub fn finish(mut self) -> Result<(), ResultsError> {
-        self.turn()?;
+        self.flush()?;
         self.results.finish()
     }
 }

@@ -1,4 +1,4 @@
-//! Shows on a terminal how far a scan is.
+//! The progress bar.
 
 use gossip_scan::scan::Progress;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressState, ProgressStyle};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Redraws until it is dropped. Draws nothing where standard error is no terminal.
+/// Redraws until it is dropped. Draws nothing unless stderr is a terminal.
 #[derive(Debug)]
 pub(crate) struct Watch {
     bar: ProgressBar,
@@ -17,8 +17,8 @@ impl Watch {
     pub(crate) fn start(progress: &Arc<Progress>) -> Self {
         let bar = ProgressBar::new(0);
         let watched = Arc::clone(progress);
-        let at = move |_: &ProgressState, out: &mut dyn Write| _ = write_state(&watched, out);
-        let style = ProgressStyle::with_template("{state}").map(|style| style.with_key("state", at));
+        let state = move |_: &ProgressState, out: &mut dyn Write| _ = write_state(&watched, out);
+        let style = ProgressStyle::with_template("{state}").map(|style| style.with_key("state", state));
         if let Ok(style) = style {
             bar.set_style(style);
         }
@@ -30,7 +30,7 @@ impl Watch {
         !self.bar.is_hidden()
     }
 
-    /// Writes a line to standard error, above the bar where there is one.
+    /// Writes a line to stderr, above the bar if it is visible.
     pub(crate) fn print(&self, line: &str) {
         if self.is_seen() { self.bar.println(line) } else { eprintln!("{line}") }
     }
@@ -45,8 +45,9 @@ impl Drop for Watch {
 const WIDTH: u64 = 30;
 
 fn write_state(progress: &Progress, out: &mut dyn Write) -> fmt::Result {
-    let (files, total) = (progress.files.load(Relaxed), progress.total.load(Relaxed));
-    // Until all files are counted there is no end to measure against.
+    let files = progress.files.load(Relaxed);
+    let total = progress.total.load(Relaxed);
+    // The total is 0 until all files are counted.
     if let Some(full) = (files * WIDTH).checked_div(total) {
         let full = full.min(WIDTH) as usize;
         write!(
@@ -57,11 +58,12 @@ fn write_state(progress: &Progress, out: &mut dyn Write) -> fmt::Result {
             (files * 100 / total).min(100)
         )?;
     }
-    let (bytes, found) = (progress.bytes.load(Relaxed), progress.findings.load(Relaxed));
+    let bytes = progress.bytes.load(Relaxed);
+    let found = progress.findings.load(Relaxed);
     write!(out, "{}, {}, {} found", counted(files), HumanBytes(bytes), HumanCount(found))
 }
 
-/// How many files, in words.
+/// Formats a number of files, such as "1,200 files".
 pub(crate) fn counted(files: u64) -> String {
     format!("{} file{}", HumanCount(files), if files == 1 { "" } else { "s" })
 }

@@ -7,8 +7,8 @@ use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use std::io::{self, BufRead, BufReader, Read};
 
-/// What may be kept of a stream in memory, in KiB: more than `xz -9` asks for. zstd has a limit of the same size by itself.
-const MOST_KIB: u32 = 128 << 10;
+/// The xz decoder's memory limit, which is more than `xz -9` needs. The zstd decoder has the same limit built in.
+const MAX_MEMORY_KIB: u32 = 128 << 10;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Packing {
@@ -24,20 +24,20 @@ pub(super) fn unpack<'a>(packing: Packing, content: &'a mut dyn Read) -> Box<dyn
         Packing::Gzip => Box::new(MultiGzDecoder::new(content)),
         Packing::Zlib => Box::new(ZlibDecoder::new(content)),
         Packing::Bzip2 => Box::new(MultiBzDecoder::new(content)),
-        Packing::Xz => Box::new(XzReader::new_mem_limit(BufReader::new(content), true, MOST_KIB)),
+        Packing::Xz => Box::new(XzReader::new_mem_limit(BufReader::new(content), true, MAX_MEMORY_KIB)),
         Packing::Zstd => Box::new(Zstd { content: BufReader::new(content), frame: FrameDecoder::new() }),
     }
 }
 
-/// Reads frame after frame.
+/// Reads concatenated frames.
 struct Zstd<R: Read> {
     content: BufReader<R>,
     frame: FrameDecoder,
 }
 
 impl<R: Read> Zstd<R> {
-    /// Whether there is one more frame.
-    fn begin(&mut self) -> io::Result<bool> {
+    /// Starts the next frame. Returns whether there is one.
+    fn next_frame(&mut self) -> io::Result<bool> {
         while !self.content.fill_buf()?.is_empty() {
             match self.frame.reset(&mut self.content) {
                 Ok(()) => return Ok(true),
@@ -56,7 +56,7 @@ impl<R: Read> Read for Zstd<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.frame.can_collect() == 0 {
             if self.frame.is_finished() {
-                if !self.begin()? {
+                if !self.next_frame()? {
                     return Ok(0);
                 }
             } else {
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use crate::item::from_hex;
 
-    /// `text`, as the programs of these names pack it.
+    /// The word `text`, compressed by each program.
     const PACKED: [(Packing, &str); 4] = [
         (Packing::Gzip, "1f8b08000000000002032b49ad280100c7a78b3b04000000"),
         (Packing::Bzip2, "425a6839314159265359cb28d32d0000008180020004402000219819832c2ee48a70a1219651a65a"),
@@ -85,7 +85,7 @@ mod tests {
     ];
 
     #[test]
-    fn streams_one_after_the_other_are_one_text() {
+    fn concatenated_streams_are_read_as_one() {
         for (packing, packed) in PACKED {
             let packed = from_hex(packed).expect("hex");
             let read = |bytes: &[u8]| io::read_to_string(unpack(packing, &mut &bytes[..]));
@@ -93,7 +93,7 @@ mod tests {
             assert_eq!(read(&packed.repeat(3)).expect("three"), "texttexttext", "{packing:?}");
             assert!(read(&packed[..packed.len() - 9]).is_err(), "{packing:?}");
         }
-        // A frame of zstd with a note in it.
+        // A skippable zstd frame.
         let packed = [&b"\x50\x2a\x4d\x18\x04\0\0\0note"[..], &from_hex(PACKED[3].1).expect("hex")].concat();
         assert_eq!(io::read_to_string(unpack(Packing::Zstd, &mut &packed[..])).expect("one"), "text");
     }

@@ -56,14 +56,14 @@ impl ClusterArgs {
         Ok((runtime, client))
     }
 
-    /// What to type for another command on the same scan.
+    /// The command line of another subcommand for the same scan.
     fn command(&self, command: &str) -> String {
         let tenant = if self.tenant == "default" { String::new() } else { format!(" --tenant {}", self.tenant) };
         format!("gossip-scan {command} --cluster {}{tenant} --run {}", self.cluster.join(","), self.run)
     }
 
-    /// Names the run in an error: it is what was most likely mistyped.
-    fn named<T>(&self, result: Result<T, ClusterError>) -> anyhow::Result<T> {
+    /// Adds the run name to an error, because a typo in it is the most likely cause.
+    fn with_run_name<T>(&self, result: Result<T, ClusterError>) -> anyhow::Result<T> {
         result.with_context(|| format!("--run {}", self.run))
     }
 }
@@ -124,7 +124,7 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
     anyhow::ensure!(spec.target != Target::Source(spec.results.clone()), "--results must differ from the source");
     let ignore_list = folder.map(output::read_ignore_list).transpose()?.flatten().map(|(_, text)| text);
     let inputs = Inputs { rules: &rules, ignore_list: ignore_list.as_deref(), repositories: &repositories };
-    args.cluster.named(runtime.block_on(spec.start(&client, &args.cluster.run, &inputs)))?;
+    args.cluster.with_run_name(runtime.block_on(spec.start(&client, &args.cluster.run, &inputs)))?;
     eprintln!("Started. Now, on each machine: {}", args.cluster.command("work"));
     Ok(ExitCode::SUCCESS)
 }
@@ -188,7 +188,7 @@ pub(crate) fn work(args: &WorkArgs) -> anyhow::Result<ExitCode> {
     let (runtime, client) = args.cluster.connect()?;
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let worker = Worker {
-        // Two containers can share a host's name and a process number.
+        // Two containers can have the same hostname and process id.
         name: format!("{}-{}-{:08x}", host.trim(), std::process::id(), rand::random::<u32>()),
         threads: args.threads.map(NonZero::get),
         lease: Duration::from_secs(args.lease),
@@ -198,8 +198,9 @@ pub(crate) fn work(args: &WorkArgs) -> anyhow::Result<ExitCode> {
     let watch = Watch::start(&progress);
     let worked = cluster::work(runtime.handle(), &client, &args.cluster.run, &worker, &progress);
     drop(watch);
-    args.cluster.named(worked)?;
-    let (files, bytes) = (progress.files.load(Relaxed), progress.bytes.load(Relaxed));
+    args.cluster.with_run_name(worked)?;
+    let files = progress.files.load(Relaxed);
+    let bytes = progress.bytes.load(Relaxed);
     eprintln!("The scan has ended. This worker read {}, {}.", counted(files), HumanBytes(bytes));
     eprintln!("The report: {}", args.cluster.command("report"));
     Ok(ExitCode::SUCCESS)
@@ -225,7 +226,7 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     args.mutant.into_iter().for_each(gossip_scan::mutants::plant);
     let (runtime, client) = args.cluster.connect()?;
     let run = &args.cluster.run;
-    let spec = args.cluster.named(runtime.block_on(ScanSpec::of(&client, run)))?;
+    let spec = args.cluster.with_run_name(runtime.block_on(ScanSpec::of(&client, run)))?;
     let (progress, items) = runtime.block_on(cluster::read(&client, run, &spec))?;
     if args.files {
         return list_files(progress, items);

@@ -1,4 +1,4 @@
-//! What a run has found so far: the pages that the shards' cursors reach.
+//! Reads the results of a run so far: the pages that the shards' cursors reach.
 
 use super::{ClusterError, ScanSpec};
 use crate::item::{Item, Key};
@@ -8,7 +8,7 @@ use crate::store::StoreError;
 use gossip_client::{Client, Consistency, RunStatus};
 use std::collections::BTreeSet;
 
-/// How far a run is.
+/// A run's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunProgress {
     pub ended: bool,

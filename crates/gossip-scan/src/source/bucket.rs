@@ -168,8 +168,9 @@ fn halve(from: &str, next: impl Fn(&str) -> Option<String>) -> Option<String> {
     let first = next(from)?;
     let chars: Vec<char> = first.chars().collect();
     let beyond = |length: usize| next(&chars[..length].iter().chain([&LAST]).collect::<String>());
-    // All keys that are left begin with the same characters. The first one in which they differ:
-    let (mut low, mut high) = (0, chars.len());
+    // Finds the first position at which the remaining keys differ.
+    let mut low = 0;
+    let mut high = chars.len();
     while low < high {
         let middle = (low + high) / 2;
         if beyond(middle + 1).is_some() { high = middle } else { low = middle + 1 }
@@ -178,7 +179,7 @@ fn halve(from: &str, next: impl Fn(&str) -> Option<String>) -> Option<String> {
     let common: String = chars[..low].iter().collect();
     let at = |number: u32| format!("{common}{}", neighbour(number));
     let number = |key: &String| key.chars().nth(low).map_or(0, u32::from);
-    // The largest character there.
+    // Finds the largest character at that position.
     let mut last = number(&beyond(low + 1)?);
     let mut limit = if next(&format!("{common}\u{7f}")).is_some() { u32::from(LAST) } else { 0x7f };
     while last < limit {
@@ -200,25 +201,25 @@ mod tests {
     use std::collections::BTreeSet;
 
     fn halved(keys: &BTreeSet<String>, from: &str) -> (Option<String>, usize) {
-        let asked = Cell::new(0);
+        let requests = Cell::new(0);
         let next = |after: &str| {
-            asked.set(asked.get() + 1);
+            requests.set(requests.get() + 1);
             keys.range::<str, _>((Bound::Excluded(after), Bound::Unbounded)).next().cloned()
         };
-        (halve(from, next), asked.get())
+        (halve(from, next), requests.get())
     }
 
     proptest! {
         #[test]
-        fn a_cut_has_keys_on_both_sides(keys in prop::collection::btree_set("[a-c/\u{1}é\u{e000}]{1,6}", 0..20), from in "[a-c]{0,2}") {
+        fn a_split_point_has_keys_on_both_sides(keys in prop::collection::btree_set("[a-c/\u{1}é\u{e000}]{1,6}", 0..20), from in "[a-c]{0,2}") {
             let left: Vec<&String> = keys.iter().filter(|key| **key > from).collect();
-            let (cut, _) = halved(&keys, &from);
-            prop_assert_eq!(cut.is_some(), left.len() > 1, "{:?} of {:?}", cut, left);
-            prop_assert!(cut.is_none_or(|cut| left[1..].contains(&&cut)));
+            let (point, _) = halved(&keys, &from);
+            prop_assert_eq!(point.is_some(), left.len() > 1, "{:?} of {:?}", point, left);
+            prop_assert!(point.is_none_or(|point| left[1..].contains(&&point)));
         }
 
         #[test]
-        fn what_comes_before_a_key_is_before_it(key in "[\0a-c\u{e000}é]{1,4}", other in "[\0a-c\u{e000}é]{1,4}") {
+        fn no_other_key_sorts_between_a_key_and_its_predecessor(key in "[\0a-c\u{e000}é]{1,4}", other in "[\0a-c\u{e000}é]{1,4}") {
             prop_assert!(before(&key) < key);
             prop_assert!(other >= key || other <= before(&key) || other.starts_with(&before(&key)));
         }
@@ -227,7 +228,7 @@ mod tests {
     #[test]
     fn even_keys_are_split_in_the_middle_with_few_requests() {
         let keys: BTreeSet<String> = (0..100_000).map(|number| format!("logs/2026/host-{number:05}.log")).collect();
-        let (cut, asked) = halved(&keys, "logs/2026/host-00100.log");
-        assert_eq!((cut.as_deref(), asked < 25), (Some("logs/2026/host-50000.log"), true), "{asked}");
+        let (point, requests) = halved(&keys, "logs/2026/host-00100.log");
+        assert_eq!((point.as_deref(), requests < 25), (Some("logs/2026/host-50000.log"), true), "{requests}");
     }
 }

@@ -87,10 +87,10 @@ pub(super) struct Walk<'a> {
 
 #[derive(Debug, Default)]
 struct Folder {
-    /// Path below the root, with a slash at the end unless it is the root.
+    /// The path relative to the root: empty, or with a trailing slash.
     prefix: Vec<u8>,
     names: Vec<u8>,
-    /// Where in `names` each entry is, the next one last.
+    /// Each entry's range in `names`, in reverse order.
     entries: Vec<Entry>,
     gitignore: Option<Gitignore>,
     /// git ignores the folder, so only its tracked files are listed.
@@ -105,7 +105,7 @@ struct Entry {
 }
 
 impl<'a> Walk<'a> {
-    /// `from`: where the listing begins.
+    /// Starts the listing at `from`.
     pub(super) fn new(root: &'a Path, filter: &'a Filter, rules: &'a Rules, from: Bound<Key>) -> Self {
         Self { root, filter, rules, from, stack: Vec::new(), started: false }
     }
@@ -119,7 +119,7 @@ impl<'a> Walk<'a> {
         let mut best: Vec<Key> = Vec::new();
         for folder in &self.stack {
             let keys = left(folder);
-            // Outer folders have more below each name.
+            // An entry of an outer folder usually has more files below it.
             if keys.len() > best.len() && best.len() < 4 {
                 best = keys;
             }
@@ -192,7 +192,7 @@ impl<'a> Walk<'a> {
         verdict.is_some_and(|found| found.is_ignore())
     }
 
-    /// Whether all keys that begin like this folder's were listed before.
+    /// Whether all keys with this folder's prefix precede the start of the listing.
     fn is_passed(&self, key: &[u8], is_folder: bool) -> bool {
         let passed = match &self.from {
             Bound::Unbounded => return false,
@@ -209,11 +209,11 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// A folder that cannot be listed. None: it was reported before.
+    /// The item for a folder that cannot be listed, or `None` if it was already reported.
     fn unlisted(&self, skipped: Item) -> Option<Item> {
         match self.start() {
             Some(start) if *start == skipped.key && matches!(self.from, Bound::Excluded(_)) => None,
-            // Its first part was listed elsewhere, so it is named by where this listing begins.
+            // Another shard listed its first part, so the item's key is the start of this listing.
             Some(start) if *start > skipped.key => {
                 let folder = text::readable(&skipped.key.0).into_owned();
                 let reason = format!("what follows in {folder}: {}", skipped.skipped.unwrap_or_default());

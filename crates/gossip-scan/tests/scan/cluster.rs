@@ -1,4 +1,4 @@
-//! Workers of a shared scan, killed at any moment: the report has each file once and is the one of a single machine.
+//! A distributed scan reports each file once and equals a local scan, even if its workers are killed.
 
 use crate::node::Node;
 use crate::sandbox::{Sandbox, token};
@@ -24,7 +24,7 @@ fn output(folder: &Path, node: SocketAddr, args: &[&str]) -> Output {
     program(folder, node, args).output().expect("it runs")
 }
 
-/// Many names for one large file take time to scan, but no room.
+/// Hard links to one large file take time to scan, but no disk space.
 fn corpus(folder: &Path) -> BTreeSet<String> {
     fs::write(folder.join("rules.toml"), RULES).expect("a file");
     fs::write(folder.join("filler"), "some words that are no secret\n".repeat(30_000)).expect("a file");
@@ -65,7 +65,7 @@ fn killed_workers_lose_and_repeat_nothing() {
     assert!(workers.iter_mut().all(|worker| worker.wait().expect("a child").success()));
 
     let report = scan(&["report", "--run", "r", "--format", "jsonl"]);
-    // In the folder itself names are the same as in the shared report.
+    // A scan from inside the folder has the same paths as the distributed scan's report.
     let alone = program(&folder.join("src"), node, &["--format", "jsonl"])
         .env("GITLEAKS_CONFIG", folder.join("rules.toml"))
         .output();
@@ -85,7 +85,7 @@ fn killed_workers_lose_and_repeat_nothing() {
 }
 
 #[test]
-fn a_source_that_is_not_there_is_not_clean() {
+fn a_missing_source_is_not_reported_as_clean() {
     let temporary = tempfile::tempdir().expect("a folder");
     let folder = temporary.path();
     fs::write(folder.join("rules.toml"), RULES).expect("a file");

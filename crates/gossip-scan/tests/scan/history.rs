@@ -56,14 +56,14 @@ fn a_deleted_secret_is_found_once_with_its_first_commit() {
     let expected: Vec<_> = expected.iter().map(|(file, line)| (Some(file.as_str()), Some(*line))).collect();
     assert_eq!((code, places), (Some(1), expected));
     assert!(found[0]["Date"].as_str().is_some_and(|date| date.len() == 20 && date.ends_with('Z')));
-    // As gitleaks names it, whose paths begin in the repository.
+    // gitleaks' paths are relative to the repository.
     let known = format!("{}:a.txt:token:1\n", found[0]["Commit"].as_str().expect("a commit"));
     std::fs::write(folder.join(".gitleaksignore"), known).expect("a file");
     assert_eq!(scan(&["--history", "repository"]).1.lines().count(), 3);
     assert_eq!((found[0]["Author"].as_str(), found[0]["Commit"].as_str().map(str::len)), (Some("me"), Some(40)));
     assert_eq!(scan(&["repository/a.txt"]).0, Some(0));
 
-    // A folder within has its own files alone, under the names that they have there.
+    // A scan of a subfolder reports only its files, with paths relative to it.
     std::fs::remove_file(folder.join(".gitleaksignore")).expect("a file");
     std::fs::create_dir(repository.join("new")).expect("a folder");
     commit("new/c.txt", "tok_newnewnewnewnewn");
@@ -74,7 +74,7 @@ fn a_deleted_secret_is_found_once_with_its_first_commit() {
     };
     assert_eq!(files(&["--history", "repository/new"]), ["repository/new/c.txt"]);
 
-    // A folder that is no repository stands for all that lie in it, and two working folders of one repository are one.
+    // A parent folder selects all repositories below it. Two work trees of one repository are scanned once.
     let all = folder.join("all/of them");
     std::fs::create_dir_all(&all).expect("a folder");
     for more in [&["--bare"][..], &[]] {

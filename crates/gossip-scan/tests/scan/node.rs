@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A cluster of one node, which ends with the test.
+/// A single-node cluster that stops when it is dropped.
 pub(crate) struct Node(Child, pub(crate) SocketAddr);
 
 impl Node {

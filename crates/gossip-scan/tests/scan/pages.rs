@@ -1,5 +1,5 @@
-//! Any worker may lose its lease, stall or die between any two steps of a page's way, messages come late or twice, and files
-//! change meanwhile. Whatever happens, the committed pages hold each key exactly once.
+//! The committed pages hold each key exactly once, although workers lose leases, stall or die between any two steps,
+//! messages are delayed or duplicated, and files change.
 //!
 //! The shards and the store are models; the pages are the real ones. Planted bugs show that a mistake would be seen.
 
@@ -16,13 +16,13 @@ const KEYS: u32 = 24;
 enum Bug {
     /// The checkpoint is sent before the page is durable.
     CheckpointFirst,
-    /// The service takes checkpoints of old holders.
+    /// The service accepts checkpoints with a stale lease.
     NoFence,
-    /// The report reads every page that is there.
+    /// The report reads every stored page.
     ReadOrphans,
     /// The next holder starts one key late.
     SkipOne,
-    /// A page whose checkpoint was refused is handed in again under the next lease.
+    /// A page whose checkpoint was rejected is submitted again under the next lease.
     KeepRefused,
 }
 
@@ -84,7 +84,7 @@ impl World {
         }
     }
 
-    /// What the coordinator does with a checkpoint.
+    /// Applies a checkpoint as the coordinator does.
     fn checkpoint(&mut self, (shard, fence, cursor): Checkpoint) -> bool {
         let shard = &mut self.shards[shard];
         let at = number(&cursor.key);
@@ -136,7 +136,7 @@ impl World {
         Some(worker)
     }
 
-    /// Gives what lies to the right to a new shard.
+    /// Moves the end of the range to a new shard.
     fn split(&mut self, worker: &Worker, from: u32) {
         let to = self.shards[worker.shard].to;
         let at = self.random.random_range(from + 1..to);
@@ -144,7 +144,7 @@ impl World {
         self.shards.push(Shard { from: at, to, fence: 0, cursor: None, active: true });
     }
 
-    /// One step of a worker. None: it is free again, or dead.
+    /// Runs one step of a worker. Returns `None` once it is idle or dead.
     fn step(&mut self, mut worker: Worker, faults: bool) -> Option<Worker> {
         match worker.step {
             Step::Scan => return self.scan(worker),
@@ -165,7 +165,7 @@ impl World {
             Step::Commit(page, unstored) => {
                 let checkpoint = (worker.shard, worker.fence, page.cursor().clone());
                 if faults && self.random.random_bool(0.2) {
-                    // Stalls, or dies, with the request on its way.
+                    // Stalls, or dies, with the request in flight.
                     self.late.push(checkpoint);
                     return None;
                 }
@@ -186,7 +186,7 @@ impl World {
         Some(worker)
     }
 
-    /// Until all is done. Whether the report then has each key once.
+    /// Runs to completion. Returns whether the report has each key exactly once.
     fn run(mut self) -> bool {
         let mut workers: [Option<Worker>; 3] = [None, None, None];
         for turn in 0.. {
@@ -242,7 +242,7 @@ fn each_key_is_reported_once_whatever_fails() {
 }
 
 #[test]
-fn planted_bugs_are_seen() {
+fn planted_bugs_are_detected() {
     for bug in [Bug::CheckpointFirst, Bug::NoFence, Bug::ReadOrphans, Bug::SkipOne, Bug::KeepRefused] {
         let wrong = (0..300).filter(|seed| !World::new(*seed, Some(bug)).run()).count();
         assert!(wrong > 0, "{bug:?} was never seen");
@@ -250,7 +250,7 @@ fn planted_bugs_are_seen() {
 }
 
 #[test]
-fn a_page_takes_its_items_in_order_and_follows_the_one_before() {
+fn a_page_requires_ordered_items_after_the_previous_page() {
     let mut page = Page::new();
     page.push(Item::new(key(2))).expect("the first");
     assert!(page.push(Item::new(key(1))).is_err() && page.push(Item::new(key(2))).is_err());
@@ -259,7 +259,7 @@ fn a_page_takes_its_items_in_order_and_follows_the_one_before() {
 }
 
 #[test]
-fn a_damaged_page_is_refused() {
+fn a_damaged_page_is_rejected() {
     let mut page = Page::new();
     page.push(Item::new(key(1))).expect("the first");
     let page = page.seal("run", None).expect("in order").expect("not empty");

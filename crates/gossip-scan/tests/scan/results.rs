@@ -1,4 +1,4 @@
-//! A scan that keeps its results: killed at any moment, it goes on; run again, it reads what changed.
+//! A scan with stored results resumes after it is killed, and later scans read only what changed.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +19,7 @@ fn report(folder: &Path, args: &[&str]) -> (i32, String, String) {
     (output.status.code().expect("a code"), text(output.stdout), text(output.stderr))
 }
 
-/// Every fifth file has a token. The others are names of one file, whose last change is long enough ago to be trusted.
+/// Every fifth file has a token. The others are hard links to one file, which is old enough to have a version.
 fn corpus(files: usize, filler: usize) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("rules.toml"), RULES).expect("a file");
@@ -37,7 +37,7 @@ fn corpus(files: usize, filler: usize) -> tempfile::TempDir {
 }
 
 #[test]
-fn a_killed_scan_goes_on_and_reports_the_same() {
+fn a_killed_scan_resumes_and_gives_the_same_report() {
     let corpus = corpus(600, 100_000);
     let folder = corpus.path();
     let (code, expected, _) = report(folder, &["--format", "jsonl"]);
@@ -86,7 +86,7 @@ fn only_what_changed_is_read_and_reported_as_new() {
 }
 
 #[test]
-fn results_hold_no_secret_and_show_it_when_asked() {
+fn results_hold_no_secret_and_show_secrets_reads_the_source() {
     let corpus = corpus(5, 1);
     let folder = corpus.path();
     let (_, report_text, _) = report(folder, &["--results", "src/audit", "--show-secrets"]);
@@ -99,7 +99,7 @@ fn results_hold_no_secret_and_show_it_when_asked() {
 }
 
 #[test]
-fn a_folder_of_somebody_else_is_left_alone() {
+fn a_folder_with_other_files_is_not_used_for_results() {
     let corpus = corpus(1, 1);
     let folder = corpus.path();
     fs::create_dir(folder.join("mine")).expect("a folder");

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-/// How many repositories are asked for their refs concurrently.
+/// How many repositories have their refs read concurrently.
 const CONCURRENT_PINS: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
