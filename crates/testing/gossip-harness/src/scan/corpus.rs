@@ -1,4 +1,4 @@
-//! Files that grow from a seed, and the truth about them: where each secret is.
+//! Files that are generated from a seed, and the location of each secret in them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -7,16 +7,17 @@ use std::path::{Path, PathBuf};
 
 use gossip_check::history::{Map, Value};
 
+use super::repositories;
 use crate::rng::Stream;
 
-/// The only rule: nothing else in a corpus looks like this.
+/// The only rule. It matches nothing but the planted secrets.
 pub(super) const RULES: &str = "[[rules]]\nid = \"token\"\nregex = '''tok_[0-9a-z]{16}'''\nkeywords = [\"tok_\"]\n";
 
 const FILES: u64 = 400;
-const MOST_LINES: u64 = 1_000;
-/// So many secrets are drawn from, so that some are in several files.
+const MAX_LINES: u64 = 1_000;
+/// The number of distinct secrets. It is small, so that some occur in several files.
 const TOKENS: usize = 60;
-/// Files that change while they are scanned, in percent.
+/// The percentage of files that change during the scan.
 const CHANGING: u64 = 8;
 
 /// Folders whose order differs by name and by path: `a-b` and `a.b` come before `a/`, and `a0` after it.
@@ -24,49 +25,63 @@ const FOLDERS: [&str; 8] = ["a", "a-b", "a.b", "a0", "B", "b", "c d", "ö"];
 const WORDS: [&str; 12] =
     ["let", "größe", "=", "value", "return", "naïve", "//", "config", "0x1f", "the", "tok", "\"name\":"];
 
-/// What is below a folder.
+/// The input of one scan: a folder, or git repositories.
 #[derive(Debug)]
 pub(super) struct Corpus {
-    root: PathBuf,
-    /// Each file's versions, each with the places of its secrets.
-    truth: BTreeMap<String, Vec<Vec<String>>>,
-    /// New versions that are still to come.
-    changes: Vec<(String, String)>,
+    /// The arguments that name it in `gossip-scan start`.
+    pub(super) source: Vec<String>,
+    /// The versions of each file or commit, each with the locations of its secrets.
+    pub(super) truth: BTreeMap<String, Vec<Vec<String>>>,
+    /// The changes that have not been applied yet.
+    pub(super) changes: Vec<Change>,
+}
+
+/// A change to the source during the scan.
+#[derive(Debug)]
+pub(super) enum Change {
+    /// Replaces a file atomically, through a temporary file outside the source.
+    File { path: PathBuf, temporary: PathBuf, text: String },
+    /// Adds a commit with `git fast-import`.
+    Commit { repository: PathBuf, script: String },
 }
 
 impl Corpus {
-    /// Makes the corpus of this name below `root`, which must not be there.
-    pub(super) fn grow(seed: u64, name: &str, root: &Path) -> io::Result<Self> {
-        let mut dice = Stream::new(seed, &format!("corpus-{name}"));
-        let tokens: Vec<String> = (0..TOKENS).map(|_| token(&mut dice)).collect();
-        let mut corpus = Self { root: root.to_owned(), truth: BTreeMap::new(), changes: Vec::new() };
+    /// Creates a folder of files at `root`, which must not exist.
+    pub(super) fn generate(seed: u64, name: &str, root: &Path) -> io::Result<Self> {
+        let mut random = Stream::new(seed, &format!("corpus-{name}"));
+        let tokens = tokens(&mut random);
+        let mut corpus = Self { source: vec![root.display().to_string()], truth: BTreeMap::new(), changes: Vec::new() };
         for number in 0..FILES {
-            let folders = (0..dice.below(4)).map(|_| format!("{}/", dice.pick(&FOLDERS))).collect::<String>();
-            let path = format!("{folders}{}.{number}", dice.pick(&FOLDERS));
-            let (text, places) = content(&mut dice, &tokens);
+            let folders = (0..random.below(4)).map(|_| format!("{}/", random.pick(&FOLDERS))).collect::<String>();
+            let path = format!("{folders}{}.{number}", random.pick(&FOLDERS));
+            let (text, locations) = content(&mut random, &tokens);
             let file = root.join(&path);
             fs::create_dir_all(file.parent().unwrap_or(root))?;
-            fs::write(file, text)?;
-            let mut versions = vec![places];
-            if dice.chance(CHANGING) {
-                let (text, places) = content(&mut dice, &tokens);
-                corpus.changes.push((path.clone(), text));
-                versions.push(places);
+            fs::write(&file, text)?;
+            let mut versions = vec![locations];
+            if random.chance(CHANGING) {
+                let (text, locations) = content(&mut random, &tokens);
+                corpus.changes.push(Change::File { path: file, temporary: root.with_extension("new"), text });
+                versions.push(locations);
             }
             corpus.truth.insert(path, versions);
         }
         Ok(corpus)
     }
 
-    /// Gives one more file its new version, at one stroke.
+    /// Applies the next change, if any is left.
     pub(super) fn change(&mut self) -> io::Result<()> {
-        let Some((path, text)) = self.changes.pop() else { return Ok(()) };
-        let fresh = self.root.with_extension("fresh");
-        fs::write(&fresh, text)?;
-        fs::rename(fresh, self.root.join(path))
+        match self.changes.pop() {
+            Some(Change::File { path, temporary, text }) => {
+                fs::write(&temporary, text)?;
+                fs::rename(temporary, path)
+            }
+            Some(Change::Commit { repository, script }) => repositories::import(&repository, &script).map(drop),
+            None => Ok(()),
+        }
     }
 
-    /// As histories tell it.
+    /// The expected findings, in the form that histories record.
     pub(super) fn truth(&self) -> Value {
         let mut files = Map::new();
         for (path, versions) in &self.truth {
@@ -76,51 +91,56 @@ impl Corpus {
     }
 }
 
-fn token(dice: &mut Stream) -> String {
-    let letters = (0..16).map(|_| char::from(*dice.pick(b"0123456789abcdefghijklmnopqrstuvwxyz")));
+pub(super) fn tokens(random: &mut Stream) -> Vec<String> {
+    (0..TOKENS).map(|_| token(random)).collect()
+}
+
+fn token(random: &mut Stream) -> String {
+    let letters = (0..16).map(|_| char::from(*random.pick(b"0123456789abcdefghijklmnopqrstuvwxyz")));
     letters.fold("tok_".to_owned(), |token, letter| token + &letter.to_string())
 }
 
-/// A file's text, and the places of its secrets: rule, line and column.
-fn content(dice: &mut Stream, tokens: &[String]) -> (String, Vec<String>) {
-    let lines = dice.below(MOST_LINES);
+/// A file's text, and the locations of its secrets: rule, line and column.
+pub(super) fn content(random: &mut Stream, tokens: &[String]) -> (String, Vec<String>) {
+    let lines = random.below(MAX_LINES);
     let mut planted = BTreeSet::new();
-    if lines > 0 && dice.chance(30) {
-        for _ in 0..dice.between(1, 4) {
-            // The first and the last line have their own pitfalls.
-            planted.insert(match dice.below(4) {
+    if lines > 0 && random.chance(30) {
+        for _ in 0..random.between(1, 4) {
+            // The first and last lines are edge cases.
+            planted.insert(match random.below(4) {
                 0 => 0,
                 1 => lines - 1,
-                _ => dice.below(lines),
+                _ => random.below(lines),
             });
         }
     }
-    let (mut text, mut places) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut locations = Vec::new();
     for line in 0..lines {
-        let words = dice.between(1, 12);
-        let at = planted.contains(&line).then(|| dice.below(words));
+        let words = random.between(1, 12);
+        let at = planted.contains(&line).then(|| random.below(words));
         let mut column = 1;
         for word in 0..words {
             let word = if at == Some(word) {
-                places.push(format!("token {}:{column}", line + 1));
-                dice.pick(tokens).as_str()
+                locations.push(format!("token {}:{column}", line + 1));
+                random.pick(tokens).as_str()
             } else {
-                dice.pick(&WORDS)
+                random.pick(&WORDS)
             };
             text.push_str(word);
             column += word.chars().count();
-            if dice.chance(90) || at.is_some() {
+            if random.chance(90) || at.is_some() {
                 text.push(' ');
                 column += 1;
             }
         }
-        if line + 1 < lines || dice.chance(50) {
+        if line + 1 < lines || random.chance(50) {
             text.push('\n');
         } else {
             text.truncate(text.trim_end().len());
         }
     }
-    (text, places)
+    (text, locations)
 }
 
 #[cfg(test)]
@@ -128,18 +148,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_corpus_is_what_its_truth_says_and_depends_on_the_seed_alone() {
+    fn a_corpus_matches_its_truth_and_depends_only_on_the_seed() {
         let folder = tempfile::tempdir().unwrap();
-        let grow = |seed, place: &str| Corpus::grow(seed, "scan-0", &folder.path().join(place)).unwrap();
-        let (mut corpus, same, other) = (grow(7, "a"), grow(7, "b"), grow(8, "c"));
-        assert_eq!(corpus.truth, same.truth);
-        assert_ne!(corpus.truth, other.truth);
-        let (mut secrets, mut changed) = (0, 0);
+        let generate = |seed, name: &str| Corpus::generate(seed, "scan-0", &folder.path().join(name)).unwrap();
+        let mut corpus = generate(7, "a");
+        assert_eq!(corpus.truth, generate(7, "b").truth);
+        assert_ne!(corpus.truth, generate(8, "c").truth);
+        let mut secrets = 0;
+        let mut changed = 0;
         for version in 0..2 {
             for (path, versions) in &corpus.truth {
                 let text = fs::read_to_string(folder.path().join("a").join(path)).unwrap();
                 let found: Vec<String> =
-                    (1..).zip(text.split('\n')).flat_map(|(number, line)| places(number, line)).collect();
+                    (1..).zip(text.split('\n')).flat_map(|(number, line)| locations(number, line)).collect();
                 let expected = versions.get(version).unwrap_or(&versions[0]);
                 assert_eq!(&found, expected, "{path}");
                 secrets += found.len();
@@ -152,7 +173,7 @@ mod tests {
         assert!(secrets > 100 && changed > 5, "{secrets} {changed}");
     }
 
-    fn places(number: usize, line: &str) -> Vec<String> {
+    fn locations(number: usize, line: &str) -> Vec<String> {
         let starts = line.match_indices("tok_").map(|(at, _)| line[..at].chars().count() + 1);
         starts.map(|column| format!("token {number}:{column}")).collect()
     }

@@ -1,4 +1,4 @@
-//! What came of a scan: its report as users get it, and the pages that do not count.
+//! Reads a scan's report, and finds the pages that were stored but never committed.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -15,15 +15,16 @@ use serde_json::Value as Json;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use super::repositories::entry_name;
 use crate::cluster::Environment;
 
-/// A report takes no longer than this.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time limit for `start` and `report`.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs the scanner to its end. Answers what it wrote, if it ended with one of these codes.
+/// Runs the scanner and returns its output.
 ///
 /// # Errors
-/// What it said last, if it ended otherwise.
+/// Its last error message, if its exit code is not in `codes`.
 pub(super) async fn output(
     binary: &Path,
     environment: &Environment,
@@ -32,7 +33,7 @@ pub(super) async fn output(
 ) -> Result<String> {
     let mut command = Command::new(binary);
     command.args(arguments).envs(environment.iter().cloned()).stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(PATIENCE, command.output()).await.context("it does not come to its end")??;
+    let output = timeout(TIMEOUT, command.output()).await.context("the scanner timed out")??;
     if output.status.code().is_some_and(|code| codes.contains(&code)) {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
@@ -40,53 +41,64 @@ pub(super) async fn output(
     bail!("{}: {}", output.status, stderr.lines().next_back().unwrap_or_default())
 }
 
-/// The files that a scan went through, and what it found in them. `arguments`: those of `gossip-scan report`.
+/// The scanned files or commits, and the findings. `arguments` are those of `gossip-scan report`.
 pub(super) async fn report(
     binary: &Path,
     environment: &Environment,
     arguments: &[String],
 ) -> Result<(Vec<Value>, Vec<Value>)> {
-    let ask = async |more: &[&str], codes: &[i32]| {
+    let run = async |more: &[&str], codes: &[i32]| {
         let more = more.iter().map(|&word| word.to_owned());
         let arguments: Vec<String> = arguments.iter().cloned().chain(more).collect();
         output(binary, environment, &arguments, codes).await
     };
-    let scanned = files(&ask(&["--files"], &[0]).await?)?;
-    Ok((scanned, findings(&ask(&["--format", "jsonl"], &[0, 1]).await?)?))
+    let scanned = files(&run(&["--files"], &[0]).await?)?;
+    Ok((scanned, findings(&run(&["--format", "jsonl"], &[0, 1]).await?)?))
 }
 
-/// Pairs of file and place, from JSON lines.
+/// Parses JSON lines into pairs of a file or commit, and a location in it.
 fn findings(report: &str) -> Result<Vec<Value>> {
     let finding = |line: &str| {
         let finding: Json = serde_json::from_str(line)?;
-        let place = format!("{} {}:{}", text(&finding["RuleID"]), finding["StartLine"], finding["StartColumn"]);
-        Ok(Value::Vec(vec![text(&finding["File"]).into(), place.into()]))
+        let location = format!("{} {}:{}", text(&finding["RuleID"]), finding["StartLine"], finding["StartColumn"]);
+        let file = text(&finding["File"]);
+        let (entry, location) = match file.split_once(".git/") {
+            Some((repository, path)) => {
+                (entry_name(repository, &text(&finding["Commit"])), format!("{path} {location}"))
+            }
+            None => (file, location),
+        };
+        Ok(Value::Vec(vec![entry.into(), location.into()]))
     };
     report.lines().map(finding).collect()
 }
 
-/// The files that were scanned, from JSON lines.
+/// Parses JSON lines into the names of the scanned files or commits.
 fn files(list: &str) -> Result<Vec<Value>> {
-    list.lines().map(|line| Ok(text(&serde_json::from_str::<Json>(line)?["key"]).into())).collect()
+    let name = |key: String| match key.split_once('\0') {
+        Some((repository, commit)) => entry_name(repository, commit.rsplit(':').next().unwrap_or_default()),
+        None => key,
+    };
+    list.lines().map(|line| Ok(name(text(&serde_json::from_str::<Json>(line)?["key"])).into())).collect()
 }
 
 fn text(json: &Json) -> String {
     json.as_str().map_or_else(|| json.to_string(), str::to_owned)
 }
 
-/// The ending of a page's file.
+/// The file name extension of a page.
 const PAGE: &str = ".jsonl.gz";
 
-/// Pages that are stored and that no checkpoint of the run reaches: each was written under a lease that was lost before it counted.
+/// The stored pages that no checkpoint reaches. Their writers lost their leases before committing them.
 pub(super) async fn stranded(client: &Client, run: &str, pages: &Path) -> Result<Vec<String>> {
-    let mut counted = BTreeSet::new();
+    let mut committed = BTreeSet::new();
     let mut after = None;
     loop {
         let list = client.list_shards(run, None, after.as_deref(), 0, Consistency::Linearizable).await?.value;
         for cursor in list.items.into_iter().filter_map(|shard| shard.cursor) {
             let mut next = String::from_utf8(cursor.token).ok();
-            while let Some(page) = next.filter(|page| counted.insert(page.clone())) {
-                // One that is missing shows in the report.
+            while let Some(page) = next.filter(|page| committed.insert(page.clone())) {
+                // A missing page makes the report fail.
                 next = before(&pages.join(page + PAGE)).unwrap_or_default();
             }
         }
@@ -97,10 +109,10 @@ pub(super) async fn stranded(client: &Client, run: &str, pages: &Path) -> Result
     }
     let stored = fs::read_dir(pages)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let names = stored.filter_map(|file| file.strip_suffix(PAGE).map(str::to_owned));
-    Ok(names.filter(|name| !counted.contains(name)).collect())
+    Ok(names.filter(|name| !committed.contains(name)).collect())
 }
 
-/// The page with the results before those of this one.
+/// The name of the previous page in the chain.
 fn before(page: &Path) -> Result<Option<String>> {
     let mut line = String::new();
     BufReader::new(GzDecoder::new(File::open(page)?)).read_line(&mut line)?;
