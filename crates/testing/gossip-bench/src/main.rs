@@ -57,6 +57,8 @@ struct Options {
     /// A gitleaks.toml for all scanners; without it each has its own rules
     #[arg(long, value_name = "FILE")]
     rules: Option<PathBuf>,
+    #[command(flatten)]
+    scan: scan::ScanOptions,
     /// Shards of the large state; a million need 14 GiB
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(10_000..=10_000_000))]
     shards: u32,
@@ -111,7 +113,7 @@ fn measure_all(options: &Options) -> Result<()> {
         judge::print()?;
     }
     if wanted(Part::Scan) {
-        scan::print(options.corpus.as_deref(), options.rules.as_deref())?;
+        scan::print(options.corpus.as_deref(), options.rules.as_deref(), &options.scan)?;
     }
     if wanted(Part::Simulation) {
         simulation::print(options.seconds);

@@ -1,149 +1,169 @@
-//! The scanner beside its peers, on the sources of the crates that Cargo has unpacked on this machine: real text in many files.
+//! Compares the scanner with gitleaks, Betterleaks and Kingfisher. Peers that are not on the `PATH` are skipped.
 //!
-//! Processor time is what counts: it says what a core does, however busy the others are. Peers take part if they are on the `PATH`.
+//! CPU time is the main figure, because it changes little on a busy machine.
+
+mod inputs;
+mod measure;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use nix::sys::resource::{UsageWho, getrusage};
+use anyhow::{Context, Result};
 
-use crate::processes::{on_path, sibling};
+use self::inputs::Generator;
+use self::measure::Scanner;
+use crate::processes::sibling;
 
-/// Between two looks at how much memory a program has.
-const TICK: Duration = Duration::from_millis(10);
+const FORMATS: [&str; 7] = ["text", "json", "jsonl", "sarif", "html", "sqlite", "postgres"];
+const EDITS: usize = 1_000;
 
-/// A program, its arguments without the rules, and how it is told the rules.
-type Peer = (&'static str, &'static [&'static str], &'static str);
-
-/// Without decoding, which `gossip-scan` does and which takes them twice the time.
-const PEERS: &[Peer] = &[
-    ("gitleaks", &["dir", ".", "--no-banner", "--exit-code=0", "--max-decode-depth=0"], "--config"),
-    ("betterleaks", &["dir", ".", "--no-banner", "--exit-code=0", "--max-decode-depth=0"], "--config"),
-];
-
-/// What a program took.
-#[derive(Debug)]
-struct Took {
-    wall: f64,
-    processor: f64,
-    /// In MB.
-    memory: f64,
+#[derive(Debug, clap::Args)]
+pub(crate) struct ScanOptions {
+    /// The scanner benchmarks to run
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "files,staged,history,edits,findings")]
+    scans: Vec<Benchmark>,
+    /// The repository whose history is scanned
+    #[arg(long, value_name = "FOLDER", default_value = ".")]
+    repository: PathBuf,
+    /// An earlier gossip-scan, to compare scans of files with
+    #[arg(long, value_name = "FILE")]
+    earlier_scanner: Option<PathBuf>,
 }
 
-/// Prints the table. `rules`: a gitleaks.toml for all programs; without it each has its own.
-pub(crate) fn print(corpus: Option<&Path>, rules: Option<&Path>) -> Result<()> {
-    let corpus = match corpus {
-        Some(corpus) => corpus.to_owned(),
-        None => cargo_sources()?,
-    };
-    let rules = rules.map(|rules| rules.canonicalize().with_context(|| format!("cannot read {}", rules.display())));
-    let rules = rules.transpose()?;
-    let (files, bytes) = size(&corpus)?;
-    let megabytes = bytes as f64 / 1e6;
-    let which = if rules.is_some() { "the same rules for all" } else { "each with its own rules" };
-    println!("Searching {files} files, {megabytes:.0} MB, for secrets; {which}\n  {}", corpus.display());
-    println!("  {:24} {:>8} {:>8} {:>12} {:>10}", "program", "CPU s", "seconds", "MB/s a core", "memory MB");
-    let ours = sibling("gossip-scan")?;
-    let mut alone = None;
-    for threads in ["1", "2"] {
-        let mut command = Command::new(&ours);
-        command.args([".", "--threads", threads, "--rules"]).arg(rules.as_deref().unwrap_or(Path::new("builtin")));
-        // The first run brings the files into memory.
-        let took = if alone.is_none() {
-            run(&mut command, &corpus).and_then(|_| run(&mut command, &corpus))
-        } else {
-            run(&mut command, &corpus)
-        };
-        let took = took?;
-        row(&format!("gossip-scan -j {threads}"), megabytes, &took);
-        match &alone {
-            None => alone = Some(took),
-            Some(one) => println!("  two threads are {:.2}x as fast as one", one.wall / took.wall),
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum Benchmark {
+    /// The files of --corpus
+    Files,
+    /// A staged change to ten files, including start-up
+    Staged,
+    /// The history of --repository
+    History,
+    /// A history of 1,000 small edits to a large file
+    Edits,
+    /// Memory with a million findings, in each report format
+    Findings,
+}
+
+/// Prints one table for each benchmark. `rules` applies to the scan of files.
+pub(crate) fn print(corpus: Option<&Path>, rules: Option<&Path>, options: &ScanOptions) -> Result<()> {
+    let program = sibling("gossip-scan")?;
+    let ours = |arguments: &[&str]| Scanner::ours("gossip-scan", &program, arguments);
+    let history = [ours(&["--history"]), Scanner::gitleaks("gitleaks", &["git"]), Scanner::kingfisher(&[])];
+    for benchmark in &options.scans {
+        let temporary = tempfile::tempdir()?;
+        let folder = temporary.path();
+        match benchmark {
+            Benchmark::Files => files(&program, corpus, rules, options.earlier_scanner.as_deref())?,
+            Benchmark::Staged => {
+                Generator::new().staged_change(folder)?;
+                println!("Scanning a staged change to ten files; the median of 11 runs");
+                let gitleaks = Scanner::gitleaks("gitleaks", &["git", "--pre-commit", "--staged"]);
+                compare(&[ours(&["--staged"]), gitleaks], folder, true, 11)?;
+            }
+            Benchmark::History => {
+                println!("Scanning the history of {}", options.repository.display());
+                compare(&history, &options.repository, false, 1)?;
+            }
+            Benchmark::Edits => {
+                Generator::new().small_edits(folder, EDITS)?;
+                println!("Scanning a history of {EDITS} one-line edits to a file of 10,000 lines");
+                compare(&history, folder, true, 1)?;
+            }
+            Benchmark::Findings => {
+                Generator::new().million_secrets(folder)?;
+                println!("Reporting a million findings");
+                let scanners =
+                    FORMATS.map(|format| Scanner::ours(&format!("--format {format}"), &program, &["--format", format]));
+                compare(&scanners, folder, true, 1)?;
+            }
         }
     }
-    for (name, arguments, option) in PEERS {
-        let Some(program) = on_path(name) else {
-            println!("  {name:24} skipped (not installed)");
+    Ok(())
+}
+
+fn files(program: &Path, corpus: Option<&Path>, rules: Option<&Path>, earlier: Option<&Path>) -> Result<()> {
+    let corpus = corpus.map_or_else(cargo_sources, |corpus| Ok(corpus.to_owned()))?;
+    let absolute = |path: &Path| path.canonicalize().with_context(|| format!("cannot read {}", path.display()));
+    let mut scanners = vec![
+        Scanner::ours("gossip-scan -j 1", program, &[".", "--threads=1"]),
+        Scanner::ours("gossip-scan -j 2", program, &[".", "--threads=2"]),
+    ];
+    if let Some(earlier) = earlier {
+        scanners.push(Scanner::ours("earlier gossip-scan -j 1", &absolute(earlier)?, &[".", "--threads=1"]));
+    }
+    let option = rules.map(absolute).transpose()?;
+    let with_rules = |scanner: Scanner, flag: &str| match &option {
+        Some(rules) => scanner.with(&[Path::new(flag), rules]),
+        None => scanner,
+    };
+    scanners = scanners.into_iter().map(|scanner| with_rules(scanner, "--rules")).collect();
+    scanners.extend(["gitleaks", "betterleaks"].map(|name| with_rules(Scanner::gitleaks(name, &["dir"]), "--config")));
+    // Kingfisher has its own format for rules.
+    scanners.extend(rules.is_none().then(|| Scanner::kingfisher(&["--git-history=none"])));
+    let (files, bytes) = size(&corpus)?;
+    let which = if rules.is_some() { "the same rules for all" } else { "each with its own rules" };
+    println!("Scanning {files} files, {:.0} MB; {which}\n  {}", bytes as f64 / 1e6, corpus.display());
+    compare(&scanners, &corpus, false, 1)
+}
+
+/// Prints a row for each scanner, with its times as multiples of the first one's.
+fn compare(scanners: &[Scanner], folder: &Path, has_secrets: bool, runs: usize) -> Result<()> {
+    // Unmeasured runs fill the page cache, and Kingfisher's cache of compiled rules.
+    scanners[0].measure(folder, has_secrets, 1)?;
+    if scanners.iter().any(|scanner| scanner.name == "kingfisher") {
+        let small = tempfile::tempdir()?;
+        fs::write(small.path().join("file"), "text")?;
+        Scanner::kingfisher(&[]).measure(small.path(), false, 1)?;
+    }
+    println!("  {:26} {:>8} {:>7} {:>8} {:>7} {:>10}", "program", "CPU s", "ratio", "seconds", "ratio", "memory MB");
+    let mut first = None;
+    for scanner in scanners {
+        let name = &scanner.name;
+        let Some(usage) = scanner.measure(folder, has_secrets, runs)? else {
+            println!("  {name:26} skipped (not installed)");
             continue;
         };
-        let mut command = Command::new(program);
-        command.args(*arguments);
-        if let Some(rules) = &rules {
-            command.arg(option).arg(rules);
-        }
-        let took = run(&mut command, &corpus)?;
-        row(name, megabytes, &took);
-        if let Some(ours) = &alone {
-            println!("  gossip-scan takes {:.1}x less processor time", took.processor / ours.processor);
-        }
+        let first = first.get_or_insert(usage);
+        println!(
+            "  {name:26} {:8.3} {:6.2}x {:8.3} {:6.2}x {:10.0}",
+            usage.cpu_seconds,
+            usage.cpu_seconds / first.cpu_seconds,
+            usage.seconds,
+            usage.seconds / first.seconds,
+            usage.megabytes
+        );
     }
     println!();
     Ok(())
 }
 
-fn row(name: &str, megabytes: f64, Took { wall, processor, memory }: &Took) {
-    println!("  {name:24} {processor:8.2} {wall:8.2} {:12.0} {memory:10.0}", megabytes / processor);
-}
-
-/// Where Cargo unpacks what it builds: the newest registry.
+/// The crate sources that Cargo has unpacked from its most recently used registry.
 fn cargo_sources() -> Result<PathBuf> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("no home folder")?;
     let folder = home.join("registry/src");
     let registries =
-        fs::read_dir(&folder).with_context(|| format!("cannot read {}: name a --corpus", folder.display()))?;
+        fs::read_dir(&folder).with_context(|| format!("cannot read {}: pass --corpus", folder.display()))?;
     let registry = registries.flatten().max_by_key(|entry| entry.metadata().and_then(|found| found.modified()).ok());
-    Ok(registry.context("Cargo has unpacked nothing here: name a --corpus")?.path())
+    Ok(registry.context("Cargo has not unpacked any crates: pass --corpus")?.path())
 }
 
-/// Files and bytes below a folder.
+/// The number of files and bytes below a folder.
 fn size(folder: &Path) -> Result<(u64, u64)> {
-    let (mut files, mut bytes, mut open) = (0, 0, vec![folder.to_owned()]);
-    while let Some(folder) = open.pop() {
+    let mut files = 0;
+    let mut bytes = 0;
+    let mut pending = vec![folder.to_owned()];
+    while let Some(folder) = pending.pop() {
         for entry in fs::read_dir(&folder).with_context(|| format!("cannot read {}", folder.display()))? {
             let entry = entry?;
             let metadata = entry.metadata()?;
             if metadata.is_dir() {
-                open.push(entry.path());
+                pending.push(entry.path());
             } else if metadata.is_file() {
-                (files, bytes) = (files + 1, bytes + metadata.len());
+                files += 1;
+                bytes += metadata.len();
             }
         }
     }
     Ok((files, bytes))
-}
-
-/// What all children that have ended have used so far, in seconds.
-fn processor_seconds() -> Result<f64> {
-    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
-    let seconds = |time: nix::sys::time::TimeVal| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
-    Ok(seconds(usage.user_time()) + seconds(usage.system_time()))
-}
-
-fn run(command: &mut Command, folder: &Path) -> Result<Took> {
-    let (before, begun) = (processor_seconds()?, Instant::now());
-    let program = command.get_program().to_owned();
-    let command = command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
-    let mut memory = 0.0;
-    let status = loop {
-        memory = peak(&child).unwrap_or(memory);
-        if let Some(status) = child.try_wait()? {
-            break status;
-        }
-        std::thread::sleep(TICK);
-    };
-    // 1: secrets were found. 2: archives that cannot be read.
-    ensure!(matches!(status.code(), Some(0..=2)), "{} ended with {status}", program.display());
-    Ok(Took { wall: begun.elapsed().as_secs_f64(), processor: processor_seconds()? - before, memory })
-}
-
-/// The most memory that a process has had, in MB.
-fn peak(child: &Child) -> Option<f64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", child.id())).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    Some(line.trim().strip_suffix(" kB")?.parse::<f64>().ok()? / 1e3)
 }
