@@ -36,6 +36,11 @@ pub(crate) fn open(content: &mut dyn Read, size: u64, max_depth: u32, visit: Vis
     walker.error.map_or(Ok(()), Err)
 }
 
+/// Whether a file starts like an archive, a compressed stream or a PDF.
+pub(crate) fn is_packed(content: &[u8]) -> bool {
+    Format::detect(&content[..content.len().min(HEAD as usize)]).is_some()
+}
+
 /// Where a file is within the outer file.
 #[derive(Clone, Copy)]
 struct Position<'a> {

@@ -1,5 +1,6 @@
 //! Reads git repositories through git's plumbing commands, whose output does not depend on the user's configuration.
 
+mod cache;
 mod changes;
 mod discover;
 mod objects;
@@ -8,7 +9,7 @@ mod remote;
 
 pub(crate) use changes::{Change, Renames, Target};
 pub(crate) use discover::nested_repositories;
-pub(crate) use objects::Kind;
+pub(crate) use objects::{Kind, Object};
 pub use refs::{Pins, Selection};
 pub use remote::Remote;
 

@@ -57,7 +57,8 @@ pub(crate) fn in_order<J, R: Send, S, E>(
             let started = Instant::now();
             let results: Vec<(u64, R)> =
                 batch.into_iter().map(|(job, number)| (number, work(&mut state, job))).collect();
-            batch_size = if started.elapsed() < BATCH_TIME { (batch_size * 2).min(MAX_BATCH) } else { (batch_size / 2).max(1) };
+            batch_size =
+                if started.elapsed() < BATCH_TIME { (batch_size * 2).min(MAX_BATCH) } else { (batch_size / 2).max(1) };
             let mut waiting = lock(&queue);
             waiting.results.extend(results);
             let due = waiting.should_wake();

@@ -203,6 +203,9 @@ pub trait Blobs: Debug {
     /// The versions that a changed file had before, following renames.
     fn previous(&self, blob: &Blob) -> Vec<Blob>;
 
+    /// For a small edit to a large file, the text around the edit. If it has no secret, the edit adds none.
+    fn changed_region(&self, blob: &Blob) -> Option<Stream>;
+
     /// Shared by all change sets that have the same rules.
     fn cache(&self) -> &BlobCache;
 }

@@ -1,9 +1,11 @@
 //! Finds the files that a commit or the index adds or modifies.
 
-use super::objects::{Mode, TreeEntry, parse_tree};
+use super::objects::{Kind, Mode, TreeEntry, parse_tree};
 use super::{Repository, object_id, records, unexpected};
 use std::collections::HashMap;
 use std::io;
+
+const MAX_PREFETCHED_FOLDERS: usize = 500;
 
 /// A file that differs from the file at the same path in every parent.
 #[derive(Debug)]
@@ -24,6 +26,20 @@ pub(crate) enum Target {
 
 /// For each new path, the old path and blob.
 pub(crate) type Renames = HashMap<Vec<u8>, (Vec<u8>, String)>;
+
+/// A tree to compare with the trees at the same path in the parents.
+struct Folder {
+    /// Empty, or with a trailing slash.
+    path: Vec<u8>,
+    id: String,
+    previous: Vec<Option<String>>,
+}
+
+impl Folder {
+    fn root(id: &str, parents: &[String]) -> Self {
+        Self { path: Vec::new(), id: id.to_owned(), previous: parents.iter().cloned().map(Some).collect() }
+    }
+}
 
 /// One record of `git diff-index --raw` or `git diff-tree --raw`.
 struct RawDiff {
@@ -47,36 +63,73 @@ impl Repository {
     }
 
     fn tree_changes(&self, root: &str, parents: &[String]) -> io::Result<Vec<Change>> {
-        let id_length = root.len() / 2;
-        let read = |id: &str| self.objects.read(id)?.into_bytes();
         let mut changes = Vec::new();
-        let mut pending = vec![(Vec::new(), root.to_owned(), parents.iter().cloned().map(Some).collect::<Vec<_>>())];
-        while let Some((folder, id, parents)) = pending.pop() {
-            let content = match read(&id) {
-                Ok(content) => content,
-                Err(error) => {
-                    changes.push(Change { path: folder, id: Err(error.to_string()), previous: Vec::new() });
-                    continue;
-                }
-            };
-            // An unreadable parent counts as empty, which can only add changes.
-            let old: Vec<_> = parents.iter().map(|id| id.as_ref().and_then(|id| read(id).ok())).collect();
-            let old = old.iter().map(|content| parse_tree(content.as_deref().unwrap_or_default(), id_length));
-            let old = old.collect::<io::Result<Vec<_>>>()?;
-            for entry in parse_tree(&content, id_length)? {
-                if entry.mode == Mode::Other || old.iter().any(|tree| counterpart(tree, &entry) == Some(&entry)) {
-                    continue;
-                }
-                let previous = old.iter().map(|tree| counterpart(tree, &entry).map(TreeEntry::id)).collect();
-                let path = [&folder, entry.name].concat();
-                if entry.mode == Mode::Tree {
-                    pending.push(([&path[..], b"/"].concat(), entry.id(), previous));
-                } else {
-                    changes.push(Change { path, id: Ok(entry.id()), previous });
-                }
-            }
+        let mut pending = vec![Folder::root(root, parents)];
+        while !pending.is_empty() {
+            pending = self.compare_level(&pending, &mut changes)?;
         }
         Ok(changes)
+    }
+
+    /// Loads several commits and the trees that they change into the cache, in a few round trips to git.
+    pub(crate) fn prefetch(&self, commits: &[&str]) {
+        self.objects.prefetch(commits.iter().copied());
+        let is_commit = |id: &&&str| self.objects.cached(id).is_some_and(|object| object.kind == Kind::Commit);
+        let root = |id: &&str| {
+            let commit = self.objects.record(id).ok()?;
+            let parents = commit.parents.iter().map(|id| Some(self.objects.record(id).ok()?.target));
+            Some(Folder::root(&commit.target, &parents.collect::<Option<Vec<_>>>()?))
+        };
+        let mut pending: Vec<Folder> = commits.iter().filter(is_commit).filter_map(root).collect();
+        // The trees of very large commits would be evicted before they are used.
+        while (1..MAX_PREFETCHED_FOLDERS).contains(&pending.len()) {
+            pending = self.compare_level(&pending, &mut Vec::new()).unwrap_or_default();
+        }
+    }
+
+    /// Adds the changed files of these folders to `changes`, and returns their changed subfolders.
+    fn compare_level(&self, folders: &[Folder], changes: &mut Vec<Change>) -> io::Result<Vec<Folder>> {
+        let mut subfolders = Vec::new();
+        for folders in folders.chunks(MAX_PREFETCHED_FOLDERS) {
+            let ids = folders.iter().flat_map(|folder| folder.previous.iter().flatten().chain([&folder.id]));
+            self.objects.prefetch(ids.map(String::as_str));
+            folders.iter().try_for_each(|folder| self.compare_folder(folder, changes, &mut subfolders))?;
+        }
+        Ok(subfolders)
+    }
+
+    fn compare_folder(
+        &self,
+        folder: &Folder,
+        changes: &mut Vec<Change>,
+        subfolders: &mut Vec<Folder>,
+    ) -> io::Result<()> {
+        let id_length = folder.id.len() / 2;
+        let read = |id: &str| self.objects.read(id)?.into_bytes();
+        let content = match read(&folder.id) {
+            Ok(content) => content,
+            Err(error) => {
+                changes.push(Change { path: folder.path.clone(), id: Err(error.to_string()), previous: Vec::new() });
+                return Ok(());
+            }
+        };
+        // An unreadable parent counts as empty, which can only add changes.
+        let old: Vec<_> = folder.previous.iter().map(|id| id.as_ref().and_then(|id| read(id).ok())).collect();
+        let old = old.iter().map(|content| parse_tree(content.as_deref().unwrap_or_default(), id_length));
+        let old = old.collect::<io::Result<Vec<_>>>()?;
+        for entry in parse_tree(&content, id_length)? {
+            if entry.mode == Mode::Other || old.iter().any(|tree| counterpart(tree, &entry) == Some(&entry)) {
+                continue;
+            }
+            let previous = old.iter().map(|tree| counterpart(tree, &entry).map(TreeEntry::id)).collect();
+            let path = [&folder.path, entry.name].concat();
+            if entry.mode == Mode::Tree {
+                subfolders.push(Folder { path: [&path[..], b"/"].concat(), id: entry.id(), previous });
+            } else {
+                changes.push(Change { path, id: Ok(entry.id()), previous });
+            }
+        }
+        Ok(())
     }
 
     fn index_changes(&self, parents: &[String]) -> io::Result<Vec<Change>> {
@@ -134,7 +187,7 @@ impl Repository {
             };
             id = entry.id();
         }
-        self.objects.read(&id)?.into_bytes().map(Some)
+        self.objects.read(&id)?.into_bytes().map(|content| Some(content.into()))
     }
 
     /// The paths in the index that are below the opened folder, relative to it.

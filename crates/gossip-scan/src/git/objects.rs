@@ -1,17 +1,21 @@
 //! Reads and parses objects, through a pool of `git cat-file --batch` processes.
 
+use super::cache::ObjectCache;
 use super::{Git, cannot_start, object_id, one_line, records, unexpected};
 use crate::item::{Commit, from_hex, hex};
 use crate::text;
+use bytes::Bytes;
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Seek, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 /// Larger objects are buffered in a temporary file.
 const MAX_IN_MEMORY: u64 = 8 << 20;
+/// This many requests fit into the smallest pipe, so writing them never blocks while git waits for us to read.
+const MAX_PIPELINED: usize = 60;
 /// The last second that RFC 3339 can express.
 const MAX_TIMESTAMP: u64 = 253_402_300_799;
 
@@ -32,7 +36,7 @@ pub(crate) struct Object {
 
 #[derive(Debug)]
 enum Buffer {
-    Memory(Vec<u8>),
+    Memory(Bytes),
     Disk(File),
 }
 
@@ -44,14 +48,22 @@ impl Object {
         }
     }
 
-    pub(crate) fn into_bytes(self) -> io::Result<Vec<u8>> {
+    pub(crate) fn into_bytes(self) -> io::Result<Bytes> {
         match self.content {
             Buffer::Memory(bytes) => Ok(bytes),
             Buffer::Disk(mut file) => {
                 let mut bytes = Vec::new();
                 file.read_to_end(&mut bytes)?;
-                Ok(bytes)
+                Ok(bytes.into())
             }
+        }
+    }
+
+    /// The content, unless it is too large to be held in memory.
+    pub(crate) fn in_memory(&self) -> Option<&Bytes> {
+        match &self.content {
+            Buffer::Memory(bytes) => Some(bytes),
+            Buffer::Disk(_) => None,
         }
     }
 }
@@ -60,6 +72,10 @@ impl Object {
 pub(crate) struct Objects {
     git: Git,
     idle: Mutex<Vec<Batch>>,
+    /// Commits, tags and trees.
+    metadata: Mutex<ObjectCache>,
+    /// Separate, so that large files do not evict trees.
+    blobs: Mutex<ObjectCache>,
     /// The ids of all local objects. Loaded after the first failure: in a partial clone, some versions of git exit at
     /// each missing object.
     present: OnceLock<Option<HashSet<Vec<u8>>>>,
@@ -67,10 +83,57 @@ pub(crate) struct Objects {
 
 impl Objects {
     pub(super) fn new(git: Git) -> Self {
-        Self { git, idle: Mutex::default(), present: OnceLock::new() }
+        Self {
+            git,
+            idle: Mutex::default(),
+            metadata: Mutex::default(),
+            blobs: Mutex::default(),
+            present: OnceLock::new(),
+        }
     }
 
     pub(crate) fn read(&self, id: &str) -> io::Result<Object> {
+        self.cached(id).map_or_else(|| self.fetch(id), Ok)
+    }
+
+    pub(super) fn cached(&self, id: &str) -> Option<Object> {
+        let metadata = lock(&self.metadata).get(id);
+        let (kind, content) = metadata.or_else(|| lock(&self.blobs).get(id))?;
+        Some(Object { kind, size: content.len() as u64, content: Buffer::Memory(content) })
+    }
+
+    fn remember(&self, id: &str, object: &Object) {
+        if let Some(content) = object.in_memory() {
+            let cache = if object.kind == Kind::Blob { &self.blobs } else { &self.metadata };
+            lock(cache).insert(id.to_owned(), object.kind, content.clone());
+        }
+    }
+
+    /// Loads objects into the cache with few round trips. Errors are left for [`Self::read`] to report.
+    pub(super) fn prefetch<'a>(&self, ids: impl Iterator<Item = &'a str>) {
+        // In a partial clone, each missing object could cost a new process.
+        if self.present.get().is_some() {
+            return;
+        }
+        let mut seen = HashSet::new();
+        let ids: Vec<&str> = ids.filter(|id| seen.insert(*id) && self.cached(id).is_none()).collect();
+        _ = ids.chunks(MAX_PIPELINED).try_for_each(|ids| -> io::Result<()> {
+            let mut batch = self.take_batch()?;
+            batch.request(ids)?;
+            for id in ids {
+                batch.response(id)?.inspect(|object| self.remember(id, object));
+            }
+            lock(&self.idle).push(batch);
+            Ok(())
+        });
+    }
+
+    fn take_batch(&self) -> io::Result<Batch> {
+        let idle = lock(&self.idle).pop();
+        idle.map_or_else(|| Batch::start(&self.git), Ok)
+    }
+
+    fn fetch(&self, id: &str) -> io::Result<Object> {
         let missing = || io::Error::other("its content is not in this clone");
         let is_absent = |present: &Option<HashSet<Vec<u8>>>| {
             present.as_ref().zip(from_hex(id)).is_some_and(|(present, id)| !present.contains(&id))
@@ -78,12 +141,11 @@ impl Objects {
         if self.present.get().is_some_and(is_absent) {
             return Err(missing());
         }
-        let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        let mut batch = idle.map_or_else(|| Batch::start(&self.git), Ok)?;
-        match batch.read(id) {
+        let mut batch = self.take_batch()?;
+        match batch.request(&[id]).and_then(|()| batch.response(id)) {
             Ok(object) => {
-                self.idle.lock().unwrap_or_else(PoisonError::into_inner).push(batch);
-                object.ok_or_else(missing)
+                lock(&self.idle).push(batch);
+                object.inspect(|object| self.remember(id, object)).ok_or_else(missing)
             }
             Err(_) if is_absent(self.present.get_or_init(|| self.list_present().ok())) => Err(missing()),
             Err(error) => Err(batch.explain(error)),
@@ -99,6 +161,10 @@ impl Objects {
     pub(crate) fn record(&self, id: &str) -> io::Result<Record> {
         Record::parse(id, &self.read(id)?.into_bytes()?)
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[derive(Debug)]
@@ -120,9 +186,12 @@ impl Batch {
         Ok(Self { child, requests, responses: BufReader::with_capacity(64 << 10, responses), stderr })
     }
 
+    fn request(&mut self, ids: &[&str]) -> io::Result<()> {
+        self.requests.write_all((ids.join("\n") + "\n").as_bytes())
+    }
+
     /// Returns `None` if the object is missing.
-    fn read(&mut self, id: &str) -> io::Result<Option<Object>> {
-        self.requests.write_all(format!("{id}\n").as_bytes())?;
+    fn response(&mut self, id: &str) -> io::Result<Option<Object>> {
         let mut header = String::new();
         self.responses.read_line(&mut header)?;
         let invalid = || unexpected(header.as_bytes());
@@ -138,7 +207,7 @@ impl Batch {
         let content = if size <= MAX_IN_MEMORY {
             let mut bytes = vec![0; size as usize];
             self.responses.read_exact(&mut bytes)?;
-            Buffer::Memory(bytes)
+            Buffer::Memory(bytes.into())
         } else {
             let mut file = tempfile::tempfile()?;
             io::copy(&mut self.responses.by_ref().take(size), &mut file)?;

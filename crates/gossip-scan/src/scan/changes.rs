@@ -39,7 +39,10 @@ impl Scan<'_> {
             finish(scratch, message, None);
         }
         for blob in &files {
-            let file = scan.blob(scratch, place, blobs.as_ref(), blob);
+            let region = || blobs.changed_region(blob).ok_or_else(|| io::ErrorKind::Unsupported.into());
+            // The whole file is scanned if it has no such region, or if there is a finding in it.
+            let file = Some(scan.version(scratch, place, &blob.path, region)).filter(Item::is_clean);
+            let file = file.unwrap_or_else(|| scan.blob(scratch, place, blobs.as_ref(), blob));
             finish(scratch, file, Some(blob));
         }
         if engine.is_some() && !revision.files.is_empty() {

@@ -46,6 +46,25 @@ fn an_allowed_commit_does_not_hide_the_same_file_in_another_commit() {
 }
 
 #[test]
+fn small_edits_to_a_large_file_are_scanned_with_their_context() {
+    let sandbox = repository();
+    let mut lines: Vec<String> = (0..100_000).map(|number| format!("line {number}\n")).collect();
+    let mut edit = |index: usize, line: String| {
+        lines[index] = line + "\n";
+        sandbox.commit("r", "large", lines.concat());
+    };
+    edit(0, token(1));
+    edit(50_000, format!("{} gitleaks:allow", token(2)));
+    let outcome = sandbox.expect("r", "--range HEAD~..HEAD", 0, &[]);
+    assert!(outcome.stderr.contains(" KiB read"), "{outcome:?}");
+    edit(50_000, token(2));
+    sandbox.expect("r", "--range HEAD~..HEAD", 1, &["large:50001"]);
+    edit(50_001, "near a secret".into());
+    edit(99_999, token(1));
+    sandbox.expect("r", "--history", 1, &["large:1", "large:50001", "large:100000"]);
+}
+
+#[test]
 fn a_renamed_secret_is_blamed_on_the_commit_that_added_it() {
     let sandbox = repository();
     let first = sandbox.commit("r", "old.py", long_file(&token(1)));

@@ -2,13 +2,14 @@
 
 use super::Settings;
 use super::pinned::{Location, PinnedRepository};
+use super::region;
 use crate::engine::Engine;
-use crate::git::{Change, Kind, Pins, Renames, Repository, Selection, Target};
+use crate::git::{Change, Kind, Object, Pins, Renames, Repository, Selection, Target};
 use crate::item::{Item, Key, Revision, RuleInfo, Version};
 use crate::rules::Rules;
 use crate::source::{Blob, BlobCache, Blobs, ChangeSet, Stream};
 use crate::text;
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,10 +17,13 @@ use std::io::{self, Cursor};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tempfile::TempDir;
 
 const INDEX: &str = "index";
 const RULES_FILE: &str = ".gitleaks.toml";
+/// The number of commits that are prefetched together.
+const READ_AHEAD: usize = 60;
 /// The Git LFS specification limits pointer files to this size.
 const MAX_LFS_POINTER: u64 = 1_024;
 
@@ -38,6 +42,8 @@ pub(super) struct OpenRepository {
     version: Version,
     settings: Arc<Settings>,
     cache: BlobCache,
+    /// The index of the first entry that has not been prefetched.
+    prefetched: AtomicUsize,
     /// Declared last, so that git exits before the clone is deleted.
     _clone: Option<TempDir>,
 }
@@ -78,6 +84,7 @@ impl OpenRepository {
             version: Version::of_tag(b"", 0),
             settings: Arc::clone(settings),
             cache: BlobCache::default(),
+            prefetched: AtomicUsize::new(0),
             _clone: clone,
         };
         let rules = this.read_rules().map_err(|error| io::Error::other(format!("cannot load its rules: {error:#}")))?;
@@ -123,7 +130,20 @@ impl OpenRepository {
         (!is_excluded.is_ignore()).then(|| Key(relative.to_vec()))
     }
 
+    /// Prefetches the next commits shortly before they are needed. Only one thread does so for each group.
+    fn read_ahead(&self, suffix: &str) {
+        let index = self.entries.partition_point(|entry| entry.as_str() < suffix);
+        let advance = |next: usize| (next < index + READ_AHEAD / 2).then(|| next.max(index) + READ_AHEAD);
+        if let Ok(next) = self.prefetched.fetch_update(Relaxed, Relaxed, advance) {
+            let entries = self.entries.iter().skip(next.max(index)).take(READ_AHEAD);
+            self.git.prefetch(&entries.filter_map(|entry| Some(entry.split_once(':')?.1)).collect::<Vec<_>>());
+        }
+    }
+
     pub(super) fn changes(self: &Arc<Self>, suffix: &str) -> io::Result<ChangeSet> {
+        if suffix.contains(':') {
+            self.read_ahead(suffix);
+        }
         let mut revision = Revision::default();
         let mut message = None;
         let mut diff = Diff::new(self);
@@ -213,8 +233,7 @@ impl OpenRepository {
     }
 
     /// Opens a blob, or the Git LFS object that it points to.
-    fn open_blob(&self, id: &str) -> io::Result<Stream> {
-        let object = self.git.objects().read(id)?;
+    fn open_blob(&self, object: Object) -> io::Result<Stream> {
         let size = object.size;
         if size >= MAX_LFS_POINTER {
             return Ok(Stream { reader: object.into_reader(), size });
@@ -249,11 +268,19 @@ struct Diff {
     parents: Vec<(String, OnceCell<Renames>)>,
     /// Sorted by path.
     changes: Vec<Change>,
+    /// A blob that was read but is too large for the object cache, and its id.
+    uncached: RefCell<Option<(String, Object)>>,
 }
 
 impl Diff {
     fn new(repository: &Arc<OpenRepository>) -> Self {
-        Self { repository: Arc::clone(repository), target: Target::Index, parents: Vec::new(), changes: Vec::new() }
+        Self {
+            repository: Arc::clone(repository),
+            target: Target::Index,
+            parents: Vec::new(),
+            changes: Vec::new(),
+            uncached: RefCell::default(),
+        }
     }
 
     fn compare(&mut self, target: Target, parents: Vec<String>) -> io::Result<()> {
@@ -262,11 +289,32 @@ impl Diff {
         self.target = target;
         Ok(())
     }
+
+    fn change(&self, blob: &Blob) -> Option<&Change> {
+        let full = [&self.repository.git.prefix[..], &blob.path.0].concat();
+        Some(&self.changes[self.changes.binary_search_by(|change| change.path.cmp(&full)).ok()?])
+    }
 }
 
 impl Blobs for Diff {
     fn open(&self, blob: &Blob) -> io::Result<Stream> {
-        self.repository.open_blob(&blob.id)
+        let object = match self.uncached.take() {
+            Some((id, object)) if id == blob.id => object,
+            _ => self.repository.git.objects().read(&blob.id)?,
+        };
+        self.repository.open_blob(object)
+    }
+
+    fn changed_region(&self, blob: &Blob) -> Option<Stream> {
+        let objects = self.repository.git.objects();
+        let previous = self.change(blob)?.previous.iter().flatten().next()?;
+        let object = objects.read(&blob.id).ok().filter(|object| object.size >= region::MIN_SIZE)?;
+        let Some(new) = object.in_memory() else {
+            self.uncached.replace(Some((blob.id.clone(), object)));
+            return None;
+        };
+        let text = new.slice(region::changed_region(objects.read(previous).ok()?.in_memory()?, new)?);
+        Some(Stream { size: text.len() as u64, reader: Box::new(Cursor::new(text)) })
     }
 
     fn cache(&self) -> &BlobCache {
@@ -275,16 +323,16 @@ impl Blobs for Diff {
 
     fn previous(&self, blob: &Blob) -> Vec<Blob> {
         let git = &self.repository.git;
-        let full = [&git.prefix[..], &blob.path.0].concat();
-        let Ok(index) = self.changes.binary_search_by(|change| change.path.cmp(&full)) else { return Vec::new() };
+        let Some(change) = self.change(blob) else { return Vec::new() };
         let version = |(id, (tree, renames)): (&Option<String>, &(String, OnceCell<Renames>))| {
             if let Some(id) = id {
                 return Some(Blob { path: blob.path.clone(), id: id.clone() });
             }
             // Without rename information the file counts as new, which can only add findings.
-            let (path, id) = renames.get_or_init(|| git.renames(&self.target, tree).unwrap_or_default()).get(&full)?;
+            let (path, id) =
+                renames.get_or_init(|| git.renames(&self.target, tree).unwrap_or_default()).get(&change.path)?;
             Some(Blob { path: self.repository.relative(path)?, id: id.clone() })
         };
-        self.changes[index].previous.iter().zip(&self.parents).filter_map(version).collect()
+        change.previous.iter().zip(&self.parents).filter_map(version).collect()
     }
 }
