@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-/// Why a name, key or number was refused: the field, and what it must be.
+/// A validation error for a name, key or number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct Invalid {
     /// The field as the request names it, for example `shards[3].start`.
     pub field: String,
-    /// What is wrong with it, in words.
+    /// A description of the problem.
     pub problem: String,
 }
 
 impl Invalid {
-    /// A refusal of `field`.
+    /// An error for `field`.
     pub fn new(field: impl Into<String>, problem: impl Into<String>) -> Self {
         Invalid { field: field.into(), problem: problem.into() }
     }
@@ -39,7 +39,7 @@ macro_rules! name {
                 Ok($name(text.into()))
             }
 
-            /// Checks a name that did not come through [`Self::parse`]: one that was read back from the log.
+            /// Validates a name that bypassed [`Self::parse`], such as one deserialized from the log.
             pub fn recheck(&self, field: &str) -> Result<(), Invalid> {
                 check_name(field, &self.0, Self::MAX, $extra)
             }
@@ -71,12 +71,12 @@ fn check_name(field: &str, text: &str, max: usize, extra: &str) -> Result<(), In
     if text.bytes().all(|b| b.is_ascii_alphanumeric() || extra.as_bytes().contains(&b)) {
         return Ok(());
     }
-    let stranger = text.chars().find(|c| !c.is_ascii_alphanumeric() && !extra.contains(*c)).unwrap_or_default();
-    Err(Invalid::new(field, format!("may hold ASCII letters, digits and {extra} only, holds {stranger:?}")))
+    let invalid = text.chars().find(|c| !c.is_ascii_alphanumeric() && !extra.contains(*c)).unwrap_or_default();
+    Err(Invalid::new(field, format!("may contain only ASCII letters, digits and {extra}, but contains {invalid:?}")))
 }
 
 name!(
-    /// Who owns runs: the outermost name space.
+    /// A tenant: the namespace that owns runs.
     TenantId, 128, "._-"
 );
 name!(
@@ -88,8 +88,8 @@ name!(
     WorkerId, 253, "._-:/@"
 );
 name!(
-    /// A shard, unique within its run. Roots are named by the caller without `~`; the service names the children of a split
-    /// `ROOT~N`, where N counts the splits' children of the run, so that a name never grows with the depth of splits.
+    /// A shard, unique within its run. The caller names root shards, without `~`. The service names split children
+    /// `ROOT~N`, where N is a per-run counter, so names do not grow with the split depth.
     ShardId, 160, "._-:~"
 );
 
@@ -103,12 +103,12 @@ impl ShardId {
         Ok(ShardId(text.into()))
     }
 
-    /// Checks a root's name that did not come through [`Self::parse_root`].
+    /// Validates a root's name that bypassed [`Self::parse_root`].
     pub fn recheck_root(&self, field: &str) -> Result<(), Invalid> {
         check_root(field, &self.0)
     }
 
-    /// The root from which this shard came by splits: itself for a root.
+    /// The name of the root shard that this one descends from, or its own if it is a root.
     pub fn root(&self) -> &str {
         self.as_str().split('~').next().unwrap_or_default()
     }
@@ -124,7 +124,7 @@ fn check_root(field: &str, text: &str) -> Result<(), Invalid> {
         return Err(Invalid::new(field, format!("must be 1 to {} bytes long, is {}", ShardId::MAX_ROOT, text.len())));
     }
     if text.contains('~') {
-        return Err(Invalid::new(field, "may not hold '~', which marks the children of a split"));
+        return Err(Invalid::new(field, "must not contain '~', which is reserved for the children of a split"));
     }
     check_name(field, text, ShardId::MAX, "._-:")
 }
@@ -134,7 +134,7 @@ fn check_root(field: &str, text: &str) -> Result<(), Invalid> {
 #[serde(from = "[u8; 16]", into = "[u8; 16]")]
 pub struct OpId(pub u128);
 
-// Stored as bytes: a random number only grows by a variable-length encoding.
+// Stored as bytes, because a varint encoding would make a random number longer.
 impl From<[u8; 16]> for OpId {
     fn from(bytes: [u8; 16]) -> Self {
         OpId(u128::from_be_bytes(bytes))
@@ -196,7 +196,7 @@ impl Stamp {
         Stamp(self.0.saturating_add(millis))
     }
 
-    /// Milliseconds from now until this stamp; zero when it has passed.
+    /// Milliseconds from `earlier` to this stamp, or zero if `earlier` is later.
     pub fn since(self, earlier: Stamp) -> u64 {
         self.0.saturating_sub(earlier.0)
     }

@@ -1,8 +1,9 @@
 //! Detects a disk that was rolled back to an older copy, by tracking process starts.
 //!
-//! Such a node has forgotten what it acknowledged since the copy was made, and would help a majority to undo it. So each start increments a counter
-//! and stores a random mark before the node sends anything, and every node records the newest start that it has seen of each other
-//! one. A node that comes with an older start, or with another mark for the one that is known, was set back.
+//! Such a node has lost what it acknowledged since the copy was made, and could help a majority to undo it. So each
+//! start increments a counter and stores a random mark before the node sends anything, and every node records the
+//! newest start that it has seen of each peer. A node that presents an older start, or a different mark for the
+//! recorded one, was rolled back.
 //!
 //! A copy that was taken after the newest start that any peer has seen cannot be detected.
 
@@ -18,7 +19,7 @@ pub const MARKS: usize = 64;
 /// A start, as announced to peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
-    /// Its number, from 1. 0: not reported.
+    /// The start counter, from 1. Zero if the peer does not report it.
     pub count: u64,
     /// The marks of the newest starts, ending with this one's.
     pub marks: VecDeque<u64>,
@@ -31,24 +32,24 @@ impl Start {
         self.marks.iter().rev().nth(back).copied()
     }
 
-    /// Whether a node that was met at start `count`, with this mark, can have come so far since.
+    /// Whether this start can be the same as, or a successor of, the start with this count and mark.
     fn follows(&self, (count, mark): (u64, u64)) -> bool {
         count <= self.count && self.mark(count).is_none_or(|own| own == mark)
     }
 }
 
-/// What a node's disk holds of its own starts and of others'.
+/// A node's persistent record of its own and its peers' starts.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Starts {
     own: Start,
-    /// Of each other node the newest start that was met, and its mark.
+    /// The count and mark of the newest start seen of each peer.
     met: BTreeMap<u64, (u64, u64)>,
     /// Why this disk must not be used again.
     pub set_back: Option<String>,
 }
 
 impl Starts {
-    /// The next start, with a mark that no other one has. It counts once it is on the disk.
+    /// Records a new start with a unique mark. It must be persisted before it is announced.
     pub fn begin(&mut self, mark: u64) {
         self.own.count += 1;
         self.own.marks.push_back(mark);
@@ -62,7 +63,7 @@ impl Starts {
         &self.own
     }
 
-    /// Whether this start of `node` is the newest one that was met.
+    /// Whether `start` is the newest recorded start of `node`.
     pub fn knows(&self, node: u64, start: &Start) -> bool {
         let met = self.met.get(&node);
         start.count == 0 || met.is_some_and(|&met| (start.count, start.mark(start.count)) == (met.0, Some(met.1)))

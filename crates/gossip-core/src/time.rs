@@ -1,4 +1,4 @@
-//! Time as the core sees it: an argument, never a reading.
+//! Monotonic time. The core receives it as an argument, and never reads a clock.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 
 /// A point on one node's monotonic clock, in nanoseconds since an origin that only the driver knows.
 ///
-/// In production the driver reads `CLOCK_BOOTTIME`, which goes on counting while the machine is suspended. Points of two
-/// nodes cannot be compared.
+/// In production the driver reads `CLOCK_BOOTTIME`, which goes on counting while the machine is suspended. Points of
+/// two nodes cannot be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Time(u64);
 
 impl Time {
     /// The clock's origin.
     pub const ZERO: Time = Time(0);
-    /// Later than anything that happens: the deadline of a timer that is off.
+    /// The deadline of a disabled timer.
     pub const MAX: Time = Time(u64::MAX);
 
     /// The point `nanos` nanoseconds after the origin.

@@ -1,4 +1,4 @@
-//! The words between a node and its driver.
+//! The inputs, outputs and settings of a gossip node.
 
 use std::time::Duration;
 
@@ -8,24 +8,25 @@ use crate::gossip::membership::{self, NodeId};
 /// Settings of one node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node.
+    /// This node's id.
     pub id: NodeId,
-    /// Where the others reach it, at most [`membership::MAX_ADDRESS`] bytes, not empty.
+    /// This node's address: 1 to [`membership::MAX_ADDRESS`] bytes.
     pub address: String,
-    /// Puts this life of the node behind its earlier ones and should be higher: a durable count of starts, or the wall clock
-    /// at the start in milliseconds. A lower one, or the same, heals as soon as another node shows what it holds of the earlier
-    /// life. What others see as the incarnation is greater: the low bits, drawn from `seed`, tell lives apart.
+    /// Orders this process after the node's earlier ones, so it should increase with each start: use a durable start
+    /// counter, or the wall clock in milliseconds. If it does not increase, the node corrects it as soon as a peer
+    /// reports the earlier process. Peers see a larger number, because random low bits from `seed` are appended to
+    /// distinguish processes.
     pub incarnation: u64,
-    /// All randomness of the node. Different on each node and in each life.
+    /// The random seed. It must differ between nodes and between restarts.
     pub seed: u64,
-    /// The failure detector.
+    /// Settings of the failure detector.
     pub membership: membership::Config,
-    /// How often facts are compared with another node's.
+    /// The interval between anti-entropy exchanges.
     pub sync_interval: Duration,
-    /// In a cluster of more nodes than this the interval is stretched by `log2(n / this) + 1`, as memberlist does (there: above
-    /// 32), so that digests, which grow with n, do not fill the network.
+    /// In a cluster with more nodes than this, the interval is multiplied by `log2(n / this) + 1`, as in memberlist.
+    /// Digests grow with n, and would otherwise saturate the network.
     pub sync_stretch_above: usize,
-    /// The most bytes of facts in one message; at least one delta is sent.
+    /// The size limit for the facts in one message, in bytes. At least one delta is always sent.
     pub delta_bytes: usize,
 }
 
@@ -45,78 +46,75 @@ impl Config {
     }
 }
 
-/// A node to begin with.
+/// A seed node, through which to join the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Its id.
+    /// The node's id.
     pub id: NodeId,
-    /// Where it is reached.
+    /// The node's address.
     pub address: String,
 }
 
-/// What the driver tells the node.
+/// An input from the driver.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// Only time has passed. Due when [`super::Node::deadline`] is reached.
+    /// A timer tick. Send it when [`super::Node::deadline`] is reached.
     Tick,
-    /// A message, from whom the transport says it came.
+    /// A message from a peer.
     Packet {
-        /// The sender.
+        /// The sender, as identified by the transport.
         from: NodeId,
-        /// What it said.
         message: Message,
     },
     /// Publish a value, replacing the key's previous one.
     Publish {
-        /// 1 to 64 bytes. Those of the product are in [`super::facts`].
+        /// 1 to 64 bytes. [`super::keys`] lists the keys that the server uses.
         key: String,
         /// At most 1024 bytes.
         value: String,
     },
-    /// Nodes through which to find the others. Tried again for as long as they are not known. Each call takes the place of the
-    /// last, so that nodes which are no longer named are no longer tried.
+    /// Sets the seed nodes, replacing the previous list. Each is retried until it is a known member.
     Join {
-        /// All of them; this one among them does no harm.
+        /// The complete list. It may include this node.
         peers: Vec<Peer>,
     },
     /// Announce this node's departure. [`Event::Departed`] follows.
     Leave,
 }
 
-/// What the node wants done.
+/// An output for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this; it may be lost, repeated or reordered. [`super::Node::address`] knows where `to` is.
+    /// Send a message. It may be lost, duplicated or reordered. [`super::Node::address`] resolves `to`.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeId,
-        /// What.
         message: Message,
     },
     /// Something changed in the view.
     Event(Event),
 }
 
-/// A change of this node's view. Whenever [`super::Node::view`] has changed, there was one.
+/// A change of this node's view. Every change of [`super::Node::view`] produces an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// New, back, no longer suspected, or at a new incarnation; also this node itself, once it refuted.
+    /// A node joined, recovered or has a new incarnation. Also emitted for this node when it refutes a suspicion.
     MemberAlive(NodeId),
-    /// Did not answer.
+    /// A node did not respond to a probe.
     MemberSuspect(NodeId),
-    /// Did not refute in time.
+    /// A node did not refute a suspicion in time.
     MemberDead(NodeId),
-    /// Said farewell; also this node itself.
+    /// A node, possibly this one, announced its departure.
     MemberLeft(NodeId),
-    /// Remembered no longer, nor its facts.
+    /// A node and its facts were removed from the view.
     MemberForgotten(NodeId),
-    /// An owner, or this node itself, has a new value, or none since its life ended; [`super::Node::view`] tells.
+    /// A fact of any node was set, or was dropped because its owner restarted. [`super::Node::view`] has the value.
     FactChanged {
-        /// Whose.
+        /// The node that published the fact.
         owner: NodeId,
-        /// Which.
+        /// The fact's key.
         key: String,
     },
-    /// The farewell is said; the process may end.
+    /// This node's departure has been disseminated, and the process may exit.
     Departed,
 }

@@ -1,4 +1,4 @@
-//! The facts that each node of the product publishes about itself.
+//! The keys of the facts that each server publishes about itself.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,25 +6,25 @@ use std::str::FromStr;
 use crate::gossip::facts::Invalid;
 use crate::gossip::membership::NodeId;
 
-/// Its part in consensus: `leader`, `follower`, `candidate` or `learner`.
+/// The node's Raft role: `leader`, `follower`, `candidate` or `learner`.
 pub const ROLE: &str = "role";
-/// The name by which operators call it.
+/// The node's name.
 pub const NAME: &str = "name";
-/// The leader and term that it knows: a [`LeaderHint`]; empty while it knows none.
+/// The leader and term known to the node, as a [`LeaderHint`]. Empty if it knows no leader.
 pub const LEADER: &str = "leader";
 /// The last log index that it applied, a decimal number.
 pub const APPLIED: &str = "applied";
-/// Version of the binary, and its commit where the build knew it.
+/// The binary's version, and its commit if known.
 pub const BUILD: &str = "build";
-/// How many shards are Active in the replicated state as it applied it, a decimal number.
+/// The number of Active shards in the node's applied state, in decimal.
 pub const ACTIVE_SHARDS: &str = "active-shards";
-/// How many of them have a live lease, on the lease clock as of its last applied entry, a decimal number.
+/// The number of those shards with a live lease as of the last applied entry, in decimal.
 pub const LIVE_LEASES: &str = "live-leases";
 
 /// The leader that a node knows. One value, so that term and leader never come from two updates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaderHint {
-    /// The term of consensus; the hint with the greatest is the best.
+    /// The Raft term. The hint with the highest term is the most recent.
     pub term: u64,
     /// The leader of that term.
     pub leader: NodeId,

@@ -1,4 +1,4 @@
-//! The machine: inputs in, outputs out.
+//! The gossip state machine.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,10 +13,10 @@ use crate::gossip::membership::{Claim, Effect, MAX_ADDRESS, MAX_MEMBERS, Members
 use crate::mutants::Planted;
 use crate::time::Time;
 
-/// One node's part in the gossip of its cluster.
+/// The gossip state machine of one node.
 ///
-/// The contract: pass one [`Input`] with the current time, then take every [`Output`] until there is none; call again no later than
-/// [`Node::deadline`]. A call that comes more than a probe timeout late counts as a stall of this process.
+/// Pass one [`Input`] with the current time, then poll until there is no [`Output`] left. Call again no later than
+/// [`Node::deadline`]. A call that is more than a probe timeout late counts as a pause of this process.
 #[derive(Debug)]
 pub struct Node {
     pub(super) config: Config,
@@ -31,12 +31,12 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node that knows nobody yet.
+    /// Creates a node with no known peers.
     pub fn new(config: Config, now: Time) -> Result<Self, Invalid> {
         Node::with_bug(config, now, Planted::NONE)
     }
 
-    /// The same with a planted bug, for the tests of the tests.
+    /// Like [`Node::new`], with a planted bug for mutation testing.
     pub fn with_bug(config: Config, now: Time, planted: Planted) -> Result<Self, Invalid> {
         check_address(&config.address)?;
         let mut random = ChaCha8Rng::seed_from_u64(config.seed);
@@ -64,7 +64,7 @@ impl Node {
     /// Handles one input. If it exceeds a limit, it is ignored and the error says which.
     pub fn handle(&mut self, now: Time, input: Input) -> Result<(), Invalid> {
         let now = now.max(self.now);
-        self.notice_stall(now);
+        self.detect_stall(now);
         self.now = now;
         let taken = match input {
             Input::Tick => Ok(()),
@@ -82,7 +82,7 @@ impl Node {
         taken
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next pending output.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -92,13 +92,13 @@ impl Node {
         self.membership.deadline().min(self.next_sync)
     }
 
-    /// Where a node is reached, by what it says itself or else by [`Input::Join`].
+    /// A node's advertised address, or else its address from [`Input::Join`].
     pub fn address(&self, node: NodeId) -> Option<&str> {
         let known = self.membership.members().get(&node).map(|member| &member.address);
         known.or_else(|| self.seeds.get(&node)).map(String::as_str)
     }
 
-    /// What this node sees of the cluster.
+    /// This node's current view of the cluster.
     pub fn view(&self) -> View {
         let ids = self.membership.members().keys().copied().chain([self.config.id]);
         let members = ids.filter_map(|id| {
@@ -109,18 +109,18 @@ impl Node {
         View { members: members.collect() }
     }
 
-    /// The failure detector, to look at.
+    /// Read access to the failure detector.
     pub fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The facts, to look at.
+    /// Read access to the fact store.
     pub fn facts(&self) -> &Facts {
         &self.facts
     }
 
     /// A process that was stopped, or starved of CPU, must not suspect its peers because of its own pause.
-    fn notice_stall(&mut self, now: Time) {
+    fn detect_stall(&mut self, now: Time) {
         let late = now - self.deadline();
         if late > self.config.membership.probe_timeout {
             self.membership.stalled(now, late);
@@ -130,10 +130,10 @@ impl Node {
     fn receive(&mut self, from: NodeId, message: &Message) -> Result<(), Invalid> {
         message.check()?;
         if from == self.config.id {
-            return Err(Invalid::new("from", "is this node itself"));
+            return Err(Invalid::new("from", "must not be this node"));
         }
         for claim in &message.claims {
-            self.membership.hear(self.now, from, claim);
+            self.membership.handle_claim(self.now, from, claim);
         }
         match &message.body {
             Body::Probe(probe) => self.membership.receive(self.now, from, *probe),
@@ -160,20 +160,20 @@ impl Node {
     fn join(&mut self, peers: Vec<Peer>) -> Result<(), Invalid> {
         peers.iter().try_for_each(|peer| check_address(&peer.address))?;
         if peers.len() > MAX_MEMBERS {
-            return Err(Invalid::new("peers", "more than there can be members"));
+            return Err(Invalid::new("peers", "exceeds the member limit"));
         }
         let others = peers.into_iter().filter(|peer| peer.id != self.config.id);
         let named: BTreeMap<NodeId, String> = others.map(|peer| (peer.id, peer.address)).collect();
         let before = std::mem::replace(&mut self.seeds, named);
         let known = self.membership.members();
         let is_new = |id: &&NodeId| !before.contains_key(id) && !known.contains_key(id);
-        let strangers: Vec<NodeId> = self.seeds.keys().filter(is_new).copied().collect();
-        strangers.into_iter().for_each(|id| self.open_sync(id));
+        let unknown: Vec<NodeId> = self.seeds.keys().filter(is_new).copied().collect();
+        unknown.into_iter().for_each(|id| self.open_sync(id));
         Ok(())
     }
 
     pub(super) fn send(&mut self, to: NodeId, body: Body, mut claims: Vec<Claim>) {
-        for claim in self.membership.ride(to) {
+        for claim in self.membership.piggyback_claims(to) {
             if !claims.iter().any(|other| other.node == claim.node) {
                 claims.push(claim);
             }

@@ -8,70 +8,68 @@ use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, NodeId, ProbeMe
 /// The longest message, in bytes.
 pub const MAX_MESSAGE: usize = 4 * 1024 * 1024;
 
-/// The highest incarnation, and the highest number of a fact, that is accepted. A node begins at its wall clock's
-/// milliseconds times 2^12 and rises by less than 2^13 at once, so that none comes near; what claims more is corrupt. Believed,
-/// 2^64 - 1 could never be refuted; and 2^63 - 1, which a bug makes as easily, is far enough below this for a refutation to be believed.
+/// The highest accepted incarnation or fact counter. A node starts at its wall clock in milliseconds times 2^12, and
+/// each step adds less than 2^13, so higher values can only come from corruption. A claim at 2^64 - 1 could never be
+/// refuted. The limit is far enough above 2^63 - 1, another likely result of a bug, that such a claim can be.
 pub const MAX_INCARNATION: u64 = u64::MAX / 4 * 3;
 
-/// One message. On the wire: postcard.
+/// A gossip message, encoded with postcard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// What rides along; heard before the body.
+    /// Piggybacked claims. They are handled before the body.
     pub claims: Vec<Claim>,
-    /// What it is for.
     pub body: Body,
 }
 
-/// What a message is for.
+/// The payload of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// Of the failure detectors.
+    /// A message between failure detectors.
     Probe(ProbeMessage),
-    /// Opens a comparison: all that the sender knows of.
+    /// Starts an anti-entropy exchange, with the sender's version of every known node.
     Digest(Vec<Entry>),
-    /// Answers a [`Body::Digest`]: what its sender lacked, and what the answering node lacks. Claims are piggybacked.
+    /// The response to a [`Body::Digest`]. Missing claims are piggybacked.
     Answer {
-        /// Facts that the other lacked.
+        /// The facts that the initiator is missing.
         deltas: Vec<Delta>,
-        /// How far the answering node is where the other is further.
+        /// The responder's versions of the nodes for which it is behind.
         wants: Vec<Entry>,
     },
-    /// Ends the comparison: what the answer wanted.
+    /// Ends the exchange with the facts that the responder requested.
     Push(Vec<Delta>),
 }
 
-/// How much a node knows of one node.
+/// A digest's entry for one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Of which.
     pub node: NodeId,
-    /// How it stands; `None` if it is not known at all.
+    /// `None` if the node is unknown.
     pub standing: Option<Standing>,
-    /// How much of its facts.
+    /// The version of the node's facts.
     pub facts: Version,
 }
 
-/// Why bytes are no message.
+/// Why a message could not be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Longer than [`MAX_MESSAGE`].
     #[error("a gossip message of {0} bytes is too long")]
     TooLong(usize),
-    /// Not the encoding of a message.
+    /// Not a valid encoding.
     #[error("not a gossip message: {0}")]
     Malformed(#[from] postcard::Error),
-    /// More bytes than the message has.
+    /// The message is followed by extra bytes.
     #[error("{0} bytes after the end of a gossip message")]
     Trailing(usize),
-    /// A message with something out of bounds.
-    #[error("gossip message out of bounds: {0}")]
+    /// A field exceeds its limit.
+    #[error("invalid gossip message: {0}")]
     Invalid(#[from] Invalid),
 }
 
 impl Message {
-    /// The bytes of this message.
+    /// Encodes this message.
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("a message has no part that postcard cannot write")
+        postcard::to_stdvec(self).expect("messages are always serializable")
     }
 
     /// Decodes and validates a peer's message.
@@ -87,16 +85,16 @@ impl Message {
         Ok(message)
     }
 
-    /// Holds every part to its bounds.
+    /// Checks every field against its limit.
     pub fn check(&self) -> Result<(), Invalid> {
         if self.claims.len() > MAX_MEMBERS + 1 {
-            return Err(Invalid::new("claims", "more than there can be members"));
+            return Err(Invalid::new("claims", "exceeds the member limit"));
         }
         if self.claims.iter().any(|claim| claim.address.len() > MAX_ADDRESS) {
             return Err(Invalid::new("address", "must have at most 255 bytes"));
         }
         let standings = self.claims.iter().map(|claim| claim.standing);
-        within_reach(standings.map(|standing| standing.incarnation))?;
+        check_range(standings.map(|standing| standing.incarnation))?;
         let (deltas, entries): (&[Delta], &[Entry]) = match &self.body {
             Body::Probe(_) => (&[], &[]),
             Body::Digest(entries) => (&[], entries),
@@ -104,13 +102,13 @@ impl Message {
             Body::Push(deltas) => (deltas, &[]),
         };
         if entries.len() > MAX_MEMBERS + 1 || deltas.len() > MAX_MEMBERS + 1 {
-            return Err(Invalid::new("entries", "more than there can be members"));
+            return Err(Invalid::new("entries", "exceeds the member limit"));
         }
-        within_reach(entries.iter().flat_map(|entry| {
+        check_range(entries.iter().flat_map(|entry| {
             let standing = entry.standing.map_or(0, |standing| standing.incarnation);
             [standing, entry.facts.incarnation, entry.facts.counter]
         }))?;
-        within_reach(deltas.iter().flat_map(|delta| {
+        check_range(deltas.iter().flat_map(|delta| {
             let last = delta.facts.last().map_or(delta.after, |fact| fact.counter);
             [delta.incarnation, last]
         }))?;
@@ -118,10 +116,10 @@ impl Message {
     }
 }
 
-fn within_reach(numbers: impl IntoIterator<Item = u64>) -> Result<(), Invalid> {
+fn check_range(numbers: impl IntoIterator<Item = u64>) -> Result<(), Invalid> {
     if numbers.into_iter().all(|number| number <= MAX_INCARNATION) {
         Ok(())
     } else {
-        Err(Invalid::new("incarnation", "must be at most 3/4 of 2^64, as must the numbers of facts"))
+        Err(Invalid::new("incarnation", "incarnations and fact counters must be at most 3/4 of 2^64"))
     }
 }

@@ -1,6 +1,6 @@
 //! One node's view of its cluster: the failure detector and the facts, joined into one sans-IO machine.
 //!
-//! Consensus is a [`crate::consensus::Group`] beside it. Nothing here decides a lease: what this machine says is a hint.
+//! It runs alongside the Raft [`crate::consensus::Group`], and only provides hints: it never decides a lease.
 
 mod api;
 pub mod facts;

@@ -1,4 +1,4 @@
-//! Rules of the gossip that a planted bug can break, one sentence each.
+//! The gossip rules that a planted bug can disable.
 
 use crate::mutants::{Mutant, Planted};
 
@@ -18,12 +18,12 @@ pub(super) fn counts_confirmations(planted: Planted) -> bool {
 }
 
 /// A member that is reported dead first gets a chance to refute it.
-pub(super) fn doubts_reported_death(planted: Planted) -> bool {
+pub(super) fn delays_reported_death(planted: Planted) -> bool {
     !planted.is(Mutant::DeathBelievedUnheard)
 }
 
 /// Claims from a member that counts as dead are ignored.
-pub(super) fn ignores_the_dead(planted: Planted) -> bool {
+pub(super) fn ignores_dead_members(planted: Planted) -> bool {
     !planted.is(Mutant::DeadAreHeard)
 }
 
@@ -37,7 +37,7 @@ pub(super) fn marks_incarnations(planted: Planted) -> bool {
     !planted.is(Mutant::LivesShareIncarnations)
 }
 
-/// A node in trouble is slower to suspect others.
+/// A slow node waits longer before it suspects others.
 pub(super) fn tracks_own_health(planted: Planted) -> bool {
     !planted.is(Mutant::NoLocalHealth)
 }
@@ -47,7 +47,7 @@ pub(super) fn detects_stalls(planted: Planted) -> bool {
     !planted.is(Mutant::NoStallDetection)
 }
 
-/// A suspicion is passed on in the name of its accuser.
+/// A forwarded suspicion names its original accuser.
 pub(super) fn names_accuser(planted: Planted) -> bool {
     !planted.is(Mutant::HearsayConfirms)
 }

@@ -1,4 +1,4 @@
-//! Push-pull anti-entropy: digest, answer, push. After one exchange two nodes know the same.
+//! Push-pull anti-entropy: digest, answer, push. One exchange brings both nodes up to date.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,9 +12,9 @@ use crate::gossip::facts::{Delta, Version};
 use crate::gossip::membership::{Claim, NodeId, Status};
 use crate::time::Time;
 
-/// One side's part of an exchange.
+/// The differences that one side of an exchange has found.
 #[derive(Debug, Default)]
-struct Lacks {
+struct Difference {
     claims: Vec<Claim>,
     facts: Vec<(NodeId, Version)>,
     wants: Vec<Entry>,
@@ -29,24 +29,25 @@ impl Node {
         if let Some(peer) = self.membership.pick() {
             self.open_sync(peer);
         }
-        // Two sides that consider each other dead would never reconnect. So one occasionally tries (as Serf's reconnect does),
-        // the more often the more are lost.
-        let lost = self.lost();
-        if !lost.is_empty() && self.random.random_range(0..self.membership.live()) < lost.len() {
-            let peer = lost[self.random.random_range(0..lost.len())];
+        // Two sides that consider each other dead would never reconnect. So occasionally contact an unreachable node,
+        // as Serf does, with a probability that grows with their number.
+        let unreachable = self.unreachable();
+        if !unreachable.is_empty() && self.random.random_range(0..self.membership.live()) < unreachable.len() {
+            let peer = unreachable[self.random.random_range(0..unreachable.len())];
             self.open_sync(peer);
         }
     }
 
     fn sync_interval(&self) -> Duration {
-        let (nodes, above) = (self.membership.live(), self.config.sync_stretch_above.max(1));
+        let nodes = self.membership.live();
+        let above = self.config.sync_stretch_above.max(1);
         if nodes <= above {
             return self.config.sync_interval;
         }
         self.config.sync_interval.mul_f64((nodes as f64 / above as f64).log2() + 1.0)
     }
 
-    fn lost(&self) -> Vec<NodeId> {
+    fn unreachable(&self) -> Vec<NodeId> {
         let members = self.membership.members();
         let dead = members.iter().filter(|(_, member)| member.standing.status == Status::Dead).map(|(id, _)| *id);
         dead.chain(self.seeds.keys().filter(|id| !members.contains_key(id)).copied()).collect()
@@ -69,73 +70,74 @@ impl Node {
     }
 
     pub(super) fn answer(&mut self, from: NodeId, digest: &[Entry]) {
-        let mut lacks = Lacks::default();
+        let mut difference = Difference::default();
         let mut listed = BTreeSet::new();
         for theirs in digest {
             listed.insert(theirs.node);
-            self.recognise_earlier_life(theirs);
-            self.compare(theirs, &mut lacks);
+            self.detect_earlier_process(theirs);
+            self.compare(theirs, &mut difference);
         }
         let members = self.membership.members().iter();
         let unlisted = members.filter(|(id, member)| !listed.contains(id) && member.standing.status.is_live());
         let mut unlisted: Vec<NodeId> = unlisted.map(|(id, _)| *id).collect();
         unlisted.extend((!listed.contains(&self.config.id)).then_some(self.config.id));
         for node in unlisted {
-            lacks.claims.extend(self.membership.claim(node));
-            lacks.facts.push((node, Version::default()));
+            difference.claims.extend(self.membership.claim(node));
+            difference.facts.push((node, Version::default()));
         }
-        let deltas = self.deltas(lacks.facts);
-        if !(lacks.claims.is_empty() && deltas.is_empty() && lacks.wants.is_empty()) {
-            self.send(from, Body::Answer { deltas, wants: lacks.wants }, lacks.claims);
+        let deltas = self.deltas(difference.facts);
+        if !(difference.claims.is_empty() && deltas.is_empty() && difference.wants.is_empty()) {
+            self.send(from, Body::Answer { deltas, wants: difference.wants }, difference.claims);
         }
     }
 
-    fn compare(&self, theirs: &Entry, lacks: &mut Lacks) {
+    fn compare(&self, theirs: &Entry, difference: &mut Difference) {
         let ours = self.entry(theirs.node);
         if ours.standing.is_none() && !theirs.standing.is_some_and(|standing| standing.status.is_live()) {
             return;
         }
         if ours.standing > theirs.standing {
-            lacks.claims.extend(self.membership.claim(theirs.node));
+            difference.claims.extend(self.membership.claim(theirs.node));
         }
         if self.facts.has_more(theirs.node, theirs.facts) {
-            lacks.facts.push((theirs.node, theirs.facts));
+            difference.facts.push((theirs.node, theirs.facts));
         }
         if ours.standing < theirs.standing || ours.facts < theirs.facts {
-            lacks.wants.push(ours);
+            difference.wants.push(ours);
         }
     }
 
-    /// Others have facts of this node that it never published in this life: it begins a life above that one.
-    fn recognise_earlier_life(&mut self, theirs: &Entry) {
+    /// If a peer has newer facts about this node than it has itself, they come from an earlier process. Raise the
+    /// incarnation above it.
+    fn detect_earlier_process(&mut self, theirs: &Entry) {
         if theirs.node == self.config.id && theirs.facts > self.facts.version(theirs.node) {
             let incarnation = self.membership.rise_above(theirs.facts.incarnation);
-            self.facts.reborn(incarnation);
+            self.facts.republish(incarnation);
         }
     }
 
     pub(super) fn push(&mut self, to: NodeId, wants: &[Entry]) {
-        let mut lacks = Lacks::default();
+        let mut difference = Difference::default();
         for theirs in wants {
-            self.recognise_earlier_life(theirs);
-            self.compare(theirs, &mut lacks);
+            self.detect_earlier_process(theirs);
+            self.compare(theirs, &mut difference);
         }
-        let deltas = self.deltas(lacks.facts);
-        if !(lacks.claims.is_empty() && deltas.is_empty()) {
-            self.send(to, Body::Push(deltas), lacks.claims);
+        let deltas = self.deltas(difference.facts);
+        if !(difference.claims.is_empty() && deltas.is_empty()) {
+            self.send(to, Body::Push(deltas), difference.claims);
         }
     }
 
     /// The missing deltas, as many as fit into one message.
-    fn deltas(&mut self, mut lacked: Vec<(NodeId, Version)>) -> Vec<Delta> {
-        if lacked.len() > 1 {
+    fn deltas(&mut self, mut missing: Vec<(NodeId, Version)>) -> Vec<Delta> {
+        if missing.len() > 1 {
             // Start at another owner each time, so that the size limit never starves the same ones.
-            let start = self.random.random_range(0..lacked.len());
-            lacked.rotate_left(start);
+            let start = self.random.random_range(0..missing.len());
+            missing.rotate_left(start);
         }
         let mut left = self.config.delta_bytes;
         let mut deltas = Vec::new();
-        for (owner, theirs) in lacked {
+        for (owner, theirs) in missing {
             if left == 0 {
                 break;
             }
@@ -149,7 +151,7 @@ impl Node {
 
     pub(super) fn apply(&mut self, deltas: &[Delta]) {
         for delta in deltas {
-            // Facts of a node that is not known, or no longer, would stay for ever.
+            // Facts of an unknown or forgotten node would never be removed.
             if self.membership.standing(delta.owner).is_none() {
                 continue;
             }

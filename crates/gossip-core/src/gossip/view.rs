@@ -1,38 +1,36 @@
-//! What one node sees of its cluster.
+//! A node's view of its cluster.
 
 use std::collections::BTreeMap;
 
 use super::keys::{LEADER, LeaderHint};
 use crate::gossip::membership::{NodeId, Standing, Status};
 
-/// What one node sees of its cluster, at one moment.
+/// A snapshot of one node's view of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct View {
     /// Every node that is known, this one included, by id.
     pub members: BTreeMap<NodeId, MemberView>,
 }
 
-/// What one node sees of another.
+/// One member in a [`View`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
-    /// Where it is reached.
     pub address: String,
-    /// How it stands.
     pub standing: Standing,
-    /// What it published, by key.
+    /// The member's facts, by key.
     pub facts: BTreeMap<String, String>,
 }
 
 impl View {
-    /// The leader of the greatest term, `least_term` or later, that any node names which is not dead or gone. A suspected node
-    /// is not taken for a leader: a dead one is suspected long before it is known for dead. A hint: only the leader knows.
+    /// The leader with the highest term, at least `least_term`, that any live node reports. Suspected leaders are
+    /// skipped, because a crashed node is suspected long before it is declared dead. The result is only a hint.
     pub fn leader(&self, least_term: u64) -> Option<LeaderHint> {
         let live = self.members.values().filter(|member| member.standing.status.is_live());
         let hints = live.filter_map(|member| member.facts.get(LEADER)?.parse::<LeaderHint>().ok());
-        hints.filter(|hint| hint.term >= least_term && self.answers(hint.leader)).max()
+        hints.filter(|hint| hint.term >= least_term && self.is_alive(hint.leader)).max()
     }
 
-    fn answers(&self, node: NodeId) -> bool {
+    fn is_alive(&self, node: NodeId) -> bool {
         self.members.get(&node).is_some_and(|member| member.standing.status == Status::Alive)
     }
 }

@@ -6,14 +6,14 @@ use std::ops::Range;
 use raft::eraftpb::Entry;
 
 use super::chunks::{Chunks, ENTRIES, position};
-use super::forms::{HardStateRecord, SnapshotHead};
+use super::forms::{HardStateRecord, SnapshotHeader};
 use super::{Change, Changes, Damaged, Values, open, open_bytes, seal, seal_bytes};
 use crate::consensus::{Persist, Recovered, SnapshotRecord};
 use crate::mutants::{Mutant, Planted};
 
 pub(super) const HARD_STATE: &[u8] = b"raft/hard";
 pub(super) const SNAPSHOT: &[u8] = b"raft/snapshot";
-/// The keys of the parts of snapshots begin with this.
+/// The key prefix of snapshot parts.
 pub const PARTS: &[u8] = b"p";
 
 fn part_key(snapshot: u64, part: u32) -> Vec<u8> {
@@ -25,7 +25,7 @@ pub(super) fn part_position(key: &[u8]) -> Option<(u64, u32)> {
     position(key.strip_prefix(PARTS)?)
 }
 
-/// The keys of all records but the parts of snapshots begin with one of these.
+/// The key prefixes of all records except snapshot parts.
 pub const KEPT: [&[u8]; 3] = [ENTRIES, HARD_STATE, SNAPSHOT];
 
 /// Whether this is the key of a part of a snapshot.
@@ -33,7 +33,7 @@ pub fn is_part(key: &[u8]) -> bool {
     key.starts_with(PARTS)
 }
 
-/// The keys of the parts of all snapshots at these entries.
+/// The key range of all parts of the snapshots at these log indexes.
 pub fn part_keys(indexes: Range<u64>) -> Range<Vec<u8>> {
     part_key(indexes.start, 0)..part_key(indexes.end, 0)
 }
@@ -63,8 +63,8 @@ pub fn read_part<V: Values>(
     Ok(())
 }
 
-/// An index of the records on one node's disk. The store itself writes each [`part`] of a snapshot. The parts must be durable before the
-/// snapshot is put, and must stay until the next one is.
+/// An index of the records on one node's disk. The caller writes each [`part`] of a snapshot itself. The parts must be
+/// durable before the snapshot's header is written, and must be kept until the next snapshot's is.
 #[derive(Debug)]
 pub struct Book {
     chunks: Chunks,
@@ -75,7 +75,7 @@ pub struct Book {
 }
 
 impl Book {
-    /// Reads all that a node needs for its start.
+    /// Reads the state that a node needs at startup.
     ///
     /// # Errors
     /// A record is damaged or missing, or the database failed. The node must not start.
@@ -85,7 +85,7 @@ impl Book {
             recovered.hard_state = open::<HardStateRecord>(HARD_STATE, value.as_ref(), planted)?.into();
         }
         if let Some(value) = values.get(SNAPSHOT)? {
-            let head: SnapshotHead = open(SNAPSHOT, value.as_ref(), planted)?;
+            let head: SnapshotHeader = open(SNAPSHOT, value.as_ref(), planted)?;
             recovered.snapshot = Some(read_snapshot(values, &head, planted)?);
         }
         let (chunks, entries) = Chunks::read(values, planted)?;
@@ -98,20 +98,20 @@ impl Book {
         Ok((recovered, Book { chunks, compact_to: 0, part_size }))
     }
 
-    /// Puts the founding snapshot into an empty database.
+    /// Returns the changes that store a new cluster's initial snapshot in an empty database.
     pub fn found(&mut self, record: &SnapshotRecord) -> Changes {
         let mut changes = Changes::new();
         self.put_snapshot(&mut changes, record);
         changes
     }
 
-    /// Puts `writes`, in order, into one atomic step. `values` is the database as it stands before it.
+    /// Converts `writes`, in order, into one atomic batch. `values` is the database before that batch.
     ///
     /// # Errors
-    /// The database failed, or what it gave is damaged. The node must stop.
+    /// The database failed or returned a corrupt record. The node must stop.
     pub fn put<V: Values>(&mut self, values: &V, writes: &[Persist]) -> Result<Changes, V::Error> {
         let mut changes = Changes::new();
-        // Entries of one step become one chunk. Most steps are one write, whose entries need not be copied together.
+        // The entries of one batch become one chunk. Most batches have a single write, whose entries need no copy.
         let mut appended: Cow<'_, [Entry]> = Cow::Borrowed(&[]);
         for write in writes {
             if let Some(state) = &write.hard_state {
@@ -145,17 +145,17 @@ impl Book {
         let parts = record.data.len().div_ceil(self.part_size);
         let parts = u32::try_from(parts).expect("a snapshot of less than 16 TiB");
         let parts = record.stored.map_or(parts, |stored| stored.parts);
-        let head = SnapshotHead::new(record.index, record.term, parts, &record.conf_state);
+        let head = SnapshotHeader::new(record.index, record.term, parts, &record.conf_state);
         changes.push(Change { key: SNAPSHOT.to_vec(), value: Some(seal(SNAPSHOT, &head)) });
     }
 }
 
-fn read_snapshot<V: Values>(values: &V, head: &SnapshotHead, planted: Planted) -> Result<SnapshotRecord, V::Error> {
+fn read_snapshot<V: Values>(values: &V, head: &SnapshotHeader, planted: Planted) -> Result<SnapshotRecord, V::Error> {
     let mut data = Vec::new();
     for part in 0..head.parts {
         read_part(values, head.index, part, planted, &mut data)?;
         if part == 0 {
-            // Without this room the buffer grows as needed.
+            // If this allocation fails, the buffer grows as needed.
             let _ = data.try_reserve_exact(data.len().saturating_mul(head.parts as usize));
         }
     }
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_replaced_cut_off_and_compacted_comes_back_as_it_was_meant() {
+    fn overwritten_truncated_and_compacted_entries_are_recovered_correctly() {
         let (mut memory, mut book) = founded();
         write(&mut memory, &mut book, &[Persist { entries: entries(2..=5, 1), ..Persist::default() }]);
         let state = HardState { term: 3, vote: 2, commit: 4, ..HardState::default() };
@@ -255,11 +255,11 @@ mod tests {
         write(&mut memory, &mut book, &[Persist { entries: entries(9..=9, 3), ..Persist::default() }, leaders]);
         let recovered = read(&memory);
         assert_eq!((recovered.entries, recovered.snapshot), (entries(21..=21, 4), Some(snapshot(20))));
-        assert_eq!(memory.0.len(), 5, "what was replaced is gone: hard state, head, two parts, one chunk");
+        assert_eq!(memory.0.len(), 5, "only the hard state, the header, two parts and one chunk remain");
     }
 
     #[test]
-    fn a_missing_record_is_damage() {
+    fn missing_record_is_detected() {
         let (mut memory, mut book) = founded();
         for index in 2..=4 {
             write(&mut memory, &mut book, &[Persist { entries: entries(index..=index, 1), ..Persist::default() }]);
@@ -271,7 +271,8 @@ mod tests {
             Book::recover(&memory, PIECE, Planted::NONE).is_err()
         };
         let noticed: Vec<bool> = keys.iter().map(gone).collect();
-        // Three entries, two parts, the head. The newest entry is missed by who knows that it was there: the store's witness.
+        // Three entries, two parts and the header. Only the store's witness file can detect the loss of the newest
+        // entry.
         assert_eq!(noticed, [true, true, false, true, true, true]);
     }
 }

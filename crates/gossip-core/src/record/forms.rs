@@ -9,9 +9,9 @@ use super::Damaged;
 pub(super) struct EntryRecord<'a> {
     term: u64,
     kind: u8,
-    #[serde(borrow, serialize_with = "crate::bytes::serialize")]
+    #[serde(borrow, with = "serde_bytes")]
     data: &'a [u8],
-    #[serde(borrow, serialize_with = "crate::bytes::serialize")]
+    #[serde(borrow, with = "serde_bytes")]
     context: &'a [u8],
 }
 
@@ -23,7 +23,7 @@ pub(super) struct HardStateRecord {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct SnapshotHead {
+pub(super) struct SnapshotHeader {
     pub(super) index: u64,
     pub(super) term: u64,
     pub(super) parts: u32,
@@ -66,9 +66,9 @@ impl From<HardStateRecord> for HardState {
     }
 }
 
-impl SnapshotHead {
+impl SnapshotHeader {
     pub(super) fn new(index: u64, term: u64, parts: u32, conf: &ConfState) -> Self {
-        SnapshotHead {
+        SnapshotHeader {
             index,
             term,
             parts,

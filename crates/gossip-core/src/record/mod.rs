@@ -1,9 +1,10 @@
-//! What a node keeps on its disk, as keys and values: the records, their checksums, and what is made of them at a start.
+//! A node's on-disk records as keys and values: their encoding, checksums and recovery.
 //!
-//! A store writes the [`Changes`] of a [`Book`] as one atomic batch, and at startup lets [`Book::recover`] read everything.
+//! A store writes the [`Changes`] of a [`Book`] as one atomic batch, and at startup lets [`Book::recover`] read
+//! everything.
 //!
-//! A value is a CRC-32 over key and payload, little endian, then the payload in `postcard`. What does not match ends the process;
-//! it is never served.
+//! A value is a little-endian CRC-32 of key and payload, followed by the payload in `postcard`. A checksum mismatch
+//! stops the process; corrupt data is never served.
 
 mod book;
 mod chunks;
@@ -18,11 +19,11 @@ use crate::mutants::{Mutant, Planted};
 pub use book::{Book, KEPT, PARTS, is_part, part, part_keys, read_part};
 pub use salvage::{Loss, Salvage};
 
-/// Bytes of one value at most. sled, the service's database, keeps a page that is larger than a quarter of a segment in a file of its
-/// own, and such files stay long after what is in them has gone. A page holds up to 20 values.
+/// The maximum size of a value, in bytes. sled stores a page larger than a quarter of a segment in a separate file, and
+/// is slow to delete such files. A page holds up to 20 values.
 pub const PIECE: usize = 16 * 1024;
 
-/// A record is not what was written.
+/// A record is corrupt or missing.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Damaged(pub String);
@@ -30,18 +31,17 @@ pub struct Damaged(pub String);
 /// A key's new value. `None` removes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The key.
     pub key: Vec<u8>,
-    /// The value under its checksum.
+    /// The value, including its checksum.
     pub value: Option<Vec<u8>>,
 }
 
-/// What is to be written in one atomic step. Of several changes of one key the last counts.
+/// An atomic batch. If a key occurs more than once, the last change wins.
 pub type Changes = Vec<Change>;
 
-/// A database, to be read.
+/// Read access to a database.
 pub trait Values {
-    /// Why it could not be read.
+    /// A read error.
     type Error: From<Damaged>;
 
     /// The value of a key.
@@ -61,20 +61,20 @@ fn checksum(key: &[u8], payload: &[u8]) -> [u8; 4] {
     hasher.finalize().to_le_bytes()
 }
 
-/// A value for `key`.
+/// Serializes `value` and prepends its checksum for `key`.
 pub fn seal<T: Serialize>(key: &[u8], value: &T) -> Vec<u8> {
-    let mut bytes = postcard::to_extend(value, vec![0; 4]).expect("our own types can be encoded into memory");
+    let mut bytes = postcard::to_extend(value, vec![0; 4]).expect("serializing into memory cannot fail");
     let sum = checksum(key, &bytes[4..]);
     bytes[..4].copy_from_slice(&sum);
     bytes
 }
 
-/// A value for `key` that is bytes.
+/// Prepends the checksum for `key` to a raw payload.
 pub fn seal_bytes(key: &[u8], payload: &[u8]) -> Vec<u8> {
     [&checksum(key, payload), payload].concat()
 }
 
-/// The payload of a value of `key`.
+/// Verifies a value's checksum and returns its payload.
 ///
 /// # Errors
 /// Its checksum does not match.
@@ -87,7 +87,7 @@ pub fn open_bytes<'a>(key: &[u8], value: &'a [u8], planted: Planted) -> Result<&
     Ok(payload)
 }
 
-/// What a value of `key` holds.
+/// Verifies a value's checksum and deserializes its payload.
 ///
 /// # Errors
 /// Its checksum does not match, or another build wrote it.
@@ -104,7 +104,7 @@ mod tests {
     const STATE: HardStateRecord = HardStateRecord { term: 5, vote: 2, commit: 9 };
 
     #[test]
-    fn a_flipped_bit_anywhere_is_noticed() {
+    fn any_flipped_bit_is_detected() {
         let value = seal(b"key", &STATE);
         for bit in 0..value.len() * 8 {
             let mut flipped = value.clone();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_ends_early_is_noticed_wherever_it_ends() {
+    fn any_truncation_is_detected() {
         let value = seal(b"key", &STATE);
         for end in 0..value.len() {
             assert!(open::<HardStateRecord>(b"key", &value[..end], Planted::NONE).is_err(), "{end} bytes");
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_under_another_key_is_noticed() {
+    fn value_under_wrong_key_is_detected() {
         let value = seal(b"key", &STATE);
         assert!(open::<HardStateRecord>(b"kez", &value, Planted::NONE).is_err());
     }

@@ -6,12 +6,13 @@ use raft::eraftpb::{Entry, HardState};
 
 use super::book::{HARD_STATE, SNAPSHOT, part_position};
 use super::chunks::{ChunkReader, chunk_position};
-use super::forms::{HardStateRecord, SnapshotHead};
+use super::forms::{HardStateRecord, SnapshotHeader};
 use super::{Damaged, open, open_bytes};
 use crate::consensus::{Recovered, SnapshotRecord};
 use crate::mutants::Planted;
 
-/// Replays the history of a store's records. Unlike a normal recovery it keeps compacted entries, which an older snapshot may need.
+/// Replays the history of a store's records. Unlike a normal recovery it keeps compacted entries, which an older
+/// snapshot may need.
 #[derive(Debug, Default)]
 pub struct Salvage {
     /// Each entry, with the number of gaps before it was written.
@@ -29,7 +30,7 @@ pub struct Salvage {
     damage: Vec<String>,
 }
 
-/// What a salvaged log lacks.
+/// The entries that a salvaged log is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Loss {
     /// The last entry that was salvaged.
@@ -55,7 +56,7 @@ impl Salvage {
             HARD_STATE => {
                 open::<HardStateRecord>(key, value, Planted::NONE).map(|state| self.hard_state = state.into())
             }
-            SNAPSHOT => open::<SnapshotHead>(key, value, Planted::NONE).map(|head| {
+            SNAPSHOT => open::<SnapshotHeader>(key, value, Planted::NONE).map(|head| {
                 self.snapshots.insert(head.index, head.term);
             }),
             _ => self.append(key, value).inspect_err(|_| self.gap()),
@@ -72,9 +73,9 @@ impl Salvage {
 
     fn append(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damaged> {
         match chunk_position(key) {
-            Some((_, 0)) if self.reader.is_halfway() => self.gap(),
+            Some((_, 0)) if self.reader.is_incomplete() => self.gap(),
             // The rest of a chunk whose beginning is lost.
-            Some((_, 1..)) if !self.reader.is_halfway() && self.end_unknown => return Ok(()),
+            Some((_, 1..)) if !self.reader.is_incomplete() && self.end_unknown => return Ok(()),
             _ => {}
         }
         let Some((entries, _)) = self.reader.take(key, value, Planted::NONE)? else { return Ok(()) };
@@ -99,13 +100,13 @@ impl Salvage {
         self.snapshots.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// Chooses the intact snapshot from which the log reaches furthest. `parts` are the parts of all snapshots, in the order of their keys.
-    /// Also returns the damage that was found.
+    /// Chooses the intact snapshot from which the log reaches furthest. `parts` are the parts of all snapshots, in key
+    /// order. Also returns a description of each corruption found.
     pub fn finish(
         mut self,
         parts: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,
     ) -> (Option<(Recovered, Loss)>, Vec<String>) {
-        if self.reader.is_halfway() {
+        if self.reader.is_incomplete() {
             self.gap();
         }
         let newest = self.newest_snapshot();
@@ -132,7 +133,7 @@ impl Salvage {
         (Some((Recovered { snapshot: Some(snapshot), hard_state, entries }, loss)), self.damage)
     }
 
-    /// If the record with the term is lost, the neighboring entries tell it.
+    /// If the snapshot's header is lost, its term is inferred from the neighboring entries.
     fn term_of_snapshot(&self, index: u64) -> u64 {
         let neighbor = || self.log.range(index..).next().map(|(_, (entry, _))| entry.term);
         self.snapshots.get(&index).copied().or_else(neighbor).unwrap_or(self.hard_state.term.max(1))

@@ -1,4 +1,4 @@
-//! Facts: spreading, restarts, partitions, loss, and what they cost.
+//! Dissemination of facts, and its cost, under restarts, partitions and message loss.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use gossip_core::gossip::membership::Status;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn a_fact_reaches_every_node_and_the_last_value_wins() {
+fn fact_reaches_every_node_and_last_value_wins() {
     let mut net = Net::joined(5, Plan::default());
     for value in 0..100 {
         net.publish(3, "applied", &value.to_string());
@@ -24,7 +24,7 @@ fn a_fact_reaches_every_node_and_the_last_value_wins() {
 }
 
 #[test]
-fn the_leader_hint_of_the_greatest_term_is_found_from_every_node() {
+fn every_node_finds_the_leader_with_the_highest_term() {
     let mut net = Net::joined(3, Plan::default());
     net.publish(1, LEADER, &LeaderHint { term: 4, leader: 1 }.to_string());
     net.publish(2, LEADER, &LeaderHint { term: 5, leader: 2 }.to_string());
@@ -33,16 +33,16 @@ fn the_leader_hint_of_the_greatest_term_is_found_from_every_node() {
         let leader = |least_term| net.node(id).view().leader(least_term);
         assert_eq!(leader(0), Some(LeaderHint { term: 5, leader: 2 }));
         assert_eq!(leader(5), Some(LeaderHint { term: 5, leader: 2 }));
-        assert_eq!(leader(6), None, "who knows of term 6 has no use for the leader of term 5");
+        assert_eq!(leader(6), None, "a hint for term 5 must not satisfy a request for term 6");
     }
     net.publish(2, LEADER, "");
     net.run(5 * SECOND);
     assert_eq!(net.node(3).view().leader(0), Some(LeaderHint { term: 4, leader: 1 }), "withdrawn");
 }
 
-/// The others go on naming it until they know better themselves; nobody is sent to it.
+/// Peers keep publishing the old leader until they learn of a new one, but no client is redirected to it.
 #[test]
-fn a_leader_that_is_gone_is_not_named() {
+fn crashed_leader_is_not_returned_as_a_hint() {
     let mut net = Net::joined(3, Plan::default());
     for id in 1..=3 {
         net.publish(id, LEADER, &LeaderHint { term: 4, leader: 3 }.to_string());
@@ -58,7 +58,7 @@ fn a_leader_that_is_gone_is_not_named() {
     assert_eq!(net.node(1).view().leader(0), None, "dead");
 }
 
-/// What was published before costs nothing: neither on the wire nor in what is kept.
+/// Overwritten values use neither bandwidth nor memory.
 #[test]
 fn cost_does_not_grow_with_past_updates() {
     let quiet_bytes = |updates: u32| {
@@ -68,8 +68,8 @@ fn cost_does_not_grow_with_past_updates() {
         }
         net.run(30 * SECOND);
         assert_eq!(net.informed(&[1, 2, 3, 4, 5], 2, "applied", &format!("{:010}", updates - 1)), 5);
-        // Someone who starts afresh gets one value, not the updates.
-        net.forget_counts();
+        // A restarted node receives only the latest value.
+        net.reset_counters();
         net.start(5, 2, &[1]);
         net.run(5 * SECOND);
         assert_eq!(net.informed(&[5], 2, "applied", &format!("{:010}", updates - 1)), 1);
@@ -84,67 +84,75 @@ fn cost_does_not_grow_with_past_updates() {
 }
 
 #[test]
-fn the_same_value_again_is_no_news() {
+fn republishing_the_same_value_emits_no_event() {
     let mut net = Net::joined(3, Plan::default());
     net.publish(1, "role", "leader");
     net.run(5 * SECOND);
-    net.forget_counts();
+    net.reset_counters();
     net.publish(1, "role", "leader");
     net.run(5 * SECOND);
     assert!(net.events.is_empty(), "{:?}", net.events);
 }
 
-/// A restart with a lower incarnation than before, as after a wall clock that was set back, or with the same: what the node says now wins.
+/// The new process's facts win even if it starts with the same or a lower incarnation, as after a wall clock step back.
 #[test]
-fn a_new_life_outranks_the_old_one_even_when_it_began_lower() {
-    for life in [1_000, 999, 3] {
+fn restart_overrides_old_facts_even_with_a_lower_incarnation() {
+    for incarnation in [1_000, 999, 3] {
         let mut net = Net::joined(5, Plan::default());
         net.start(4, 999, &[1]);
         for value in 0..50 {
             net.publish(4, "applied", &value.to_string());
         }
-        net.publish(4, "gone", "with the old life");
+        net.publish(4, "gone", "from the old process");
         net.run(5 * SECOND);
         net.crash(4);
         net.run(SECOND);
-        net.start(4, life, &[1]);
+        net.start(4, incarnation, &[1]);
         net.run(10 * SECOND);
         for id in 1..=5 {
-            assert_eq!(net.node(id).facts().of(4).count(), 0, "life {life}, node {id}: the old life has ended");
+            assert_eq!(
+                net.node(id).facts().of(4).count(),
+                0,
+                "incarnation {incarnation}, node {id}: the old facts must be gone"
+            );
         }
         net.publish(4, "applied", "new");
         net.run(10 * SECOND);
-        assert_eq!(net.informed(&[1, 2, 3, 4, 5], 4, "applied", "new"), 5, "life {life}");
+        assert_eq!(net.informed(&[1, 2, 3, 4, 5], 4, "applied", "new"), 5, "incarnation {incarnation}");
         for id in 1..=5 {
-            assert_eq!(net.node(id).facts().get(4, "gone"), None, "life {life}, node {id}");
+            assert_eq!(net.node(id).facts().get(4, "gone"), None, "incarnation {incarnation}, node {id}");
         }
     }
 }
 
 #[test]
-fn lives_that_rise_above_the_same_one_are_told_apart() {
+fn restarts_above_the_same_incarnation_stay_distinct() {
     for seed in 0..20 {
-        lives_are_told_apart(Plan { seed, ..Plan::default() }).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+        restarts_stay_distinct(Plan { seed, ..Plan::default() }).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
     }
 }
 
-/// A node begins twice lower than in its first life, as where a wall clock stays set back. Both times it meets others that know of the
-/// first life alone: three of them, then, while these are out of reach, a fourth.
-pub(crate) fn lives_are_told_apart(plan: Plan) -> Result<(), String> {
+/// A node restarts twice with a lower incarnation than its first, as when the wall clock stays behind. Each time it
+/// reaches only peers that know just the first process: three of them, and then, partitioned from those, a fourth.
+pub(crate) fn restarts_stay_distinct(plan: Plan) -> Result<(), String> {
     let apart = |net: &mut Net, side: &[u64], others: &[u64]| {
         net.cut = side.iter().flat_map(|a| others.iter().flat_map(|b| [(*a, *b), (*b, *a)])).collect();
     };
     let mut net = Net::joined(5, plan);
-    let heard = |net: &Net, hearers: &[u64], said, when| {
-        let heard = net.informed(hearers, 4, "role", said);
-        if heard == hearers.len() { Ok(()) } else { Err(format!("{heard} of {hearers:?} heard {said}, {when}")) }
+    let received = |net: &Net, receivers: &[u64], value, when| {
+        let received = net.informed(receivers, 4, "role", value);
+        if received == receivers.len() {
+            Ok(())
+        } else {
+            Err(format!("{received} of {receivers:?} received {value}, {when}"))
+        }
     };
-    let live = |net: &mut Net, life, friend, said, hearers: &[u64]| {
+    let live = |net: &mut Net, incarnation, seed_node, value, receivers: &[u64]| {
         net.crash(4);
-        net.start(4, life, &[friend]);
-        net.publish(4, "role", said);
+        net.start(4, incarnation, &[seed_node]);
+        net.publish(4, "role", value);
         net.run(10 * SECOND);
-        heard(net, hearers, said, "meanwhile")
+        received(net, receivers, value, "before healing")
     };
     live(&mut net, 999, 1, "first", &[1, 2, 3, 5])?;
     apart(&mut net, &[5], &[1, 2, 3, 4]);
@@ -153,17 +161,17 @@ pub(crate) fn lives_are_told_apart(plan: Plan) -> Result<(), String> {
     live(&mut net, 4, 5, "third", &[5])?;
     net.cut.clear();
     net.run(30 * SECOND);
-    heard(&net, &[1, 2, 3], "third", "at last")
+    received(&net, &[1, 2, 3], "third", "after healing")
 }
 
 #[test]
-fn facts_of_two_sides_meet_after_a_partition() {
+fn facts_converge_after_a_partition() {
     let mut net = Net::joined(5, Plan::default());
     for (a, b) in [1, 2].into_iter().flat_map(|a| [3, 4, 5].map(|b| (a, b))) {
         net.cut.extend([(a, b), (b, a)]);
     }
     net.run(120 * SECOND);
-    assert!(!net.deaths().is_empty(), "a partition of two minutes is noticed");
+    assert!(!net.deaths().is_empty(), "a two-minute partition must be detected");
     net.publish(1, "side", "left");
     net.publish(5, "side", "right");
     net.run(10 * SECOND);
@@ -176,7 +184,7 @@ fn facts_of_two_sides_meet_after_a_partition() {
 }
 
 #[test]
-fn facts_spread_although_a_third_of_all_messages_is_lost() {
+fn facts_spread_with_30_percent_loss() {
     for seed in 0..20 {
         let mut net = Net::joined(10, Plan { seed, loss: 0.3, ..Plan::default() });
         net.publish(7, "applied", "1");
@@ -186,9 +194,9 @@ fn facts_spread_although_a_third_of_all_messages_is_lost() {
     }
 }
 
-/// More than one message takes: every owner's facts arrive all the same.
+/// The facts do not fit into one message, but those of every owner still arrive.
 #[test]
-fn a_bound_on_messages_starves_no_owner() {
+fn message_size_limit_starves_no_owner() {
     let plan = Plan { tune: |config| config.delta_bytes = 100, ..Plan::default() };
     let mut net = Net::joined(8, plan);
     let all: Vec<u64> = (1..=8).collect();

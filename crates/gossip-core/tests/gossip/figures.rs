@@ -1,19 +1,20 @@
-//! The figures of `make bench`, up to 100 nodes, and the rounds of 1000. Worlds repeat exactly, so bounds on what was measured (which is
-//! in `docs/architecture.md`) are half as much again at most.
+//! Regression bounds for the gossip figures of `make bench`: up to 100 nodes, and round counts for 1000. Runs are
+//! deterministic, so each bound is at most 1.5 times the measured value in `docs/architecture.md`.
 
 use std::time::Duration;
 
 use crate::measure::{changes, cost, quantile, rounds, times};
 
-/// Between two exchanges of one node.
+/// The interval between a node's anti-entropy exchanges.
 const EXCHANGE: Duration = Duration::from_millis(500);
 
 fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// G2: the band of push-pull on a complete graph. A mean outside it is a fault of the choice of peers, not bad luck.
-fn within_the_band(nodes: u64, samples: usize, mean: f64, p99: u32) {
+/// G2: the expected round count of push-pull on a complete graph. A mean outside the tolerance indicates biased peer
+/// selection.
+fn assert_rounds(nodes: u64, samples: usize, mean: f64, p99: u32) {
     let taken = rounds(nodes, samples, 3);
     let measured = taken.iter().sum::<u32>() as f64 / taken.len() as f64;
     assert!((measured - mean).abs() < 0.2, "n = {nodes}: mean {measured}, expected {mean}");
@@ -21,20 +22,20 @@ fn within_the_band(nodes: u64, samples: usize, mean: f64, p99: u32) {
 }
 
 #[test]
-fn a_fact_reaches_all_within_the_rounds_of_push_pull() {
-    within_the_band(5, 4000, 2.36, 4);
-    within_the_band(25, 2000, 4.77, 6);
-    within_the_band(100, 400, 6.52, 8);
+fn fact_spreads_within_the_push_pull_bound() {
+    assert_rounds(5, 4000, 2.36, 4);
+    assert_rounds(25, 2000, 4.77, 6);
+    assert_rounds(100, 400, 6.52, 8);
 }
 
 #[test]
-fn a_fact_reaches_a_thousand_within_the_rounds_of_push_pull() {
-    within_the_band(1000, 50, 9.11, 10);
+fn fact_spreads_to_1000_nodes_within_the_push_pull_bound() {
+    assert_rounds(1000, 50, 9.11, 10);
 }
 
-/// In seconds at the default settings: some exchanges of half a second, which take longer in a large cluster.
+/// With default settings, dissemination takes a few exchanges of 500 ms. The interval is longer in large clusters.
 #[test]
-fn a_fact_reaches_all_in_time() {
+fn fact_spreads_within_the_time_bound() {
     for (nodes, samples, p50, p99) in [(5, 400, 750, 1500), (25, 400, 2250, 3300), (100, 200, 8000, 11_000)] {
         let taken = times(nodes, samples, 3);
         let [half, most] = [0.5, 0.99].map(|share| quantile(&taken, share));
@@ -43,9 +44,10 @@ fn a_fact_reaches_all_in_time() {
     }
 }
 
-/// A ping and an ack each second, an exchange of at most three messages each half second; digests grow with the cluster.
+/// A ping and an ack each second, an exchange of at most three messages each half second; digests grow with the
+/// cluster.
 #[test]
-fn what_a_node_sends_does_not_grow_with_the_cluster_but_for_the_digests() {
+fn only_digest_traffic_grows_with_cluster_size() {
     for (nodes, quiet_bytes, busy_messages, busy_bytes) in [
         (2, 55.0, 8.5, 100.0),
         (3, 75.0, 8.5, 140.0),
@@ -63,8 +65,9 @@ fn what_a_node_sends_does_not_grow_with_the_cluster_but_for_the_digests() {
 }
 
 #[test]
-fn changes_are_known_to_all_in_time() {
-    // Milliseconds at most: join, leave, first suspicion, death known to all. The last is the shortest time to be sure.
+fn membership_changes_spread_within_the_time_bound() {
+    // Upper bounds in ms for join, leave, first suspicion and death known to all; then the lower bound for the first
+    // death.
     for (nodes, repeats, join, leave, suspected, dead, sure) in [
         (5, 10, 300, 200, 5500, 13_000, 5000),
         (25, 10, 600, 450, 6800, 17_000, 6900),
@@ -74,7 +77,7 @@ fn changes_are_known_to_all_in_time() {
             let times = changes(nodes, loss, repeats, 5);
             let most = |of: &[Duration]| quantile(of, 1.0);
             let world = format!("n = {nodes}, loss {loss}");
-            // Who missed the one message that told him learns of it from the next exchange.
+            // A node that lost the announcement catches up in the next exchange.
             let missed = if loss > 0.0 { EXCHANGE } else { Duration::ZERO };
             assert!(most(&times.join) <= millis(join) + missed, "{world}: {:?}", times.join);
             assert!(most(&times.leave) <= millis(leave), "{world}: {:?}", times.leave);

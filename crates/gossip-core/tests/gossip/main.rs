@@ -1,6 +1,7 @@
 //! Membership and facts between real nodes in virtual time.
 
 mod facts;
+mod faults;
 mod figures;
 mod measure;
 mod members;
@@ -10,4 +11,3 @@ mod mutants;
 mod net;
 mod probes;
 mod stability;
-mod trouble;

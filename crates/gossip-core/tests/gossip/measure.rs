@@ -1,6 +1,6 @@
-//! What gossip costs and how long it takes, measured on real nodes in virtual time.
+//! Measures the cost and latency of gossip, on real nodes in virtual time.
 //!
-//! `gossip-bench` prints its table with this same file.
+//! `gossip-bench` also uses this file.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use super::net::{Net, Plan};
 const SECOND: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(500);
 
-/// Rounds until a new fact is known to all, `samples` times or a few more, sorted. In each round each node opens one exchange
-/// with a random other, all at the same time: the model of the literature. So the interval of exchanges is not stretched with n and
-/// nobody probes. Several facts are followed at once.
+/// At least `samples` measurements, sorted, of the rounds until all nodes have a new fact. This is the synchronous
+/// model of the literature: in each round every node starts one exchange with a random peer. The interval is therefore
+/// not scaled with n, and probes are off. Several facts are tracked at once.
 pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
     let plan = Plan {
         seed,
@@ -40,8 +40,8 @@ pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
     taken
 }
 
-/// The same in time, to 50 ms, at the default settings: nodes act when they are due, probe, and stretch the interval of their
-/// exchanges in a large cluster.
+/// Like [`rounds`], but measures time at a resolution of 50 ms, with default settings: unsynchronized timers, probes,
+/// and a longer exchange interval in large clusters.
 pub(crate) fn times(nodes: u64, samples: usize, seed: u64) -> Vec<Duration> {
     let mut net = Net::joined(nodes, Plan { seed, ..Plan::default() });
     let step = Duration::from_millis(50);
@@ -54,7 +54,7 @@ pub(crate) fn times(nodes: u64, samples: usize, seed: u64) -> Vec<Duration> {
     taken
 }
 
-/// New facts of up to 50 nodes: after how many steps of this length each is known to all.
+/// Publishes a fact on up to 50 nodes, and returns the number of steps until each has reached all nodes.
 fn spread(net: &mut Net, nodes: u64, step: Duration) -> Vec<u32> {
     let all: Vec<NodeId> = (1..=nodes).collect();
     let mut spreading: Vec<NodeId> = all.iter().copied().take(50).collect();
@@ -69,26 +69,26 @@ fn spread(net: &mut Net, nodes: u64, step: Duration) -> Vec<u32> {
         if spreading.is_empty() {
             break;
         }
-        assert!(step * steps < 120 * SECOND, "a fact is stuck");
+        assert!(step * steps < 120 * SECOND, "a fact did not spread within 120 s");
     }
     taken
 }
 
-/// What one node sends.
+/// One node's outgoing traffic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
     pub(crate) messages_per_second: f64,
     pub(crate) bytes_per_second: f64,
 }
 
-/// What one node sends when nothing happens, or when every node publishes a new value each second.
+/// One node's outgoing traffic when idle or, if `busy`, when every node publishes a value each second.
 pub(crate) fn cost(nodes: u64, busy: bool, seconds: u32) -> Cost {
     let mut net = Net::joined(nodes, Plan::default());
-    // The news of the start itself, n claims for each node, goes on for a while after all know it.
-    while net.has_news() {
+    // The join claims, n per node, are still retransmitted for a while after the nodes have converged.
+    while net.has_pending_claims() {
         net.run(SECOND);
     }
-    net.forget_counts();
+    net.reset_counters();
     for value in 0..seconds {
         for id in (1..=nodes).filter(|_| busy) {
             net.publish(id, "applied", &value.to_string());
@@ -99,20 +99,20 @@ pub(crate) fn cost(nodes: u64, busy: bool, seconds: u32) -> Cost {
     Cost { messages_per_second: net.messages as f64 / node_seconds, bytes_per_second: net.bytes as f64 / node_seconds }
 }
 
-/// Times of changes, each sorted.
+/// Dissemination times of membership changes. Each list is sorted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
     /// From the start of a node until all know it and it knows all.
     pub(crate) join: Vec<Duration>,
-    /// From the farewell until all know of it.
+    /// From a node's leave announcement until all have received it.
     pub(crate) leave: Vec<Duration>,
-    /// From a crash until the first suspects.
+    /// From a crash until the first suspicion.
     pub(crate) suspected: Vec<Duration>,
-    /// From a crash until the first holds the node dead.
+    /// From a crash until the first node declares the crashed one dead.
     pub(crate) dead_first: Vec<Duration>,
-    /// From a crash until all do.
+    /// From a crash until all nodes have declared it dead.
     pub(crate) dead_all: Vec<Duration>,
-    /// Healthy nodes that were held dead meanwhile.
+    /// How often a healthy node was declared dead.
     pub(crate) false_deaths: usize,
 }
 
@@ -122,10 +122,10 @@ pub(crate) fn changes(nodes: u64, loss: f64, repeats: u64, seed: u64) -> Changes
     let mut changes = Changes::default();
     let all: Vec<NodeId> = (1..=nodes).collect();
     for repeat in 0..repeats {
-        // Never the one through which the others join.
+        // Never node 1, which is the seed.
         let who = 2 + repeat % (nodes - 1);
         let others: Vec<NodeId> = all.iter().copied().filter(|id| *id != who).collect();
-        net.forget_counts();
+        net.reset_counters();
         net.input(who, Input::Leave);
         changes
             .leave
@@ -155,12 +155,12 @@ pub(crate) fn changes(nodes: u64, loss: f64, repeats: u64, seed: u64) -> Changes
     changes
 }
 
-/// How long until `done`, to 50 ms.
+/// The time until `done` holds, at a resolution of 50 ms.
 fn await_all(net: &mut Net, done: impl Fn(&Net) -> bool) -> Duration {
     let begin = net.now;
     while !done(net) {
         net.run(Duration::from_millis(50));
-        assert!(net.now - begin < 600 * SECOND, "a change is stuck");
+        assert!(net.now - begin < 600 * SECOND, "a membership change did not spread within 600 s");
     }
     net.now - begin
 }
@@ -170,7 +170,7 @@ fn first(net: &Net, since: Time, event: &Event) -> Option<Duration> {
     seen.map(|(at, _, _)| *at - since)
 }
 
-/// The value below which a share of the sorted values lies.
+/// The quantile `share` of the sorted values.
 pub(crate) fn quantile<T: Copy>(sorted: &[T], share: f64) -> T {
     sorted[((sorted.len() as f64 * share).ceil() as usize).clamp(1, sorted.len()) - 1]
 }

@@ -1,4 +1,4 @@
-//! Join, leave, crash, restart, memory.
+//! Joining, leaving, crashes, restarts and the removal of dead members.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use crate::net::{self, Net, Plan};
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn the_suspicion_timeout_is_lifeguards() {
+fn suspicion_timeout_follows_lifeguard() {
     let config = Config::default();
-    // min = 5 * max(1, log10 n) s, max = 6 * min, K = 3: half of the way at the first of three confirmations.
+    // min = 5 * max(1, log10 n) s, max = 6 * min, K = 3: the first confirmation moves the timeout halfway to min.
     let seconds = |nodes, confirmations| suspicion_timeout(&config, nodes, confirmations).as_secs_f64();
     for (nodes, min) in [(5, 5.0), (10, 5.0), (100, 10.0), (1000, 15.0)] {
         let expected = [6.0 * min, 3.5 * min, 6.0 * min - 5.0 * min * 3f64.ln() / 4f64.ln(), min, min];
@@ -27,7 +27,7 @@ fn the_suspicion_timeout_is_lifeguards() {
 }
 
 #[test]
-fn news_is_sent_on_a_logarithmic_number_of_times() {
+fn retransmit_limit_is_logarithmic() {
     let limits = [3, 5, 25, 100, 1000].map(|nodes| retransmit_limit(4, nodes));
     assert_eq!(limits, [4, 4, 8, 12, 16]);
 }
@@ -41,7 +41,7 @@ fn a_joiner_is_known_to_all_and_knows_all() {
     assert!(net.deaths().is_empty());
 }
 
-/// The first nodes of a cluster start in any order and find those that come later.
+/// The initial nodes of a cluster can start in any order.
 #[test]
 fn a_seed_that_starts_later_is_found() {
     let mut net = Net::new(Plan::default());
@@ -56,7 +56,7 @@ fn a_seed_that_starts_later_is_found() {
 }
 
 #[test]
-fn a_leaver_is_known_to_have_left_and_is_never_called_dead() {
+fn departed_node_is_marked_left_and_never_dead() {
     let mut net = Net::joined(5, Plan::default());
     net.input(2, Input::Leave);
     net.run(5 * SECOND);
@@ -67,23 +67,23 @@ fn a_leaver_is_known_to_have_left_and_is_never_called_dead() {
         assert_eq!(net.status(id, 2), Some(Status::Left));
     }
     assert!(net.deaths().is_empty());
-    // It may come back as it went.
+    // It can rejoin with the same incarnation.
     net.start(2, 1, &[1]);
     net.run(10 * SECOND);
     assert!(net.agreed(&[1, 2, 3, 4, 5]));
 }
 
 #[test]
-fn a_lonely_node_departs_at_once() {
+fn single_node_departs_immediately() {
     let mut net = Net::new(Plan::default());
     net.start(1, 1, &[]);
     net.input(1, Input::Leave);
     assert!(net.events.iter().any(|(_, _, event)| *event == Event::Departed));
 }
 
-/// One of five crashes: all hold it dead, and nobody else, within 16 s: a round of 4 probes until the slowest prober comes by, one
-/// for the probe itself, a shortest suspicion.
-pub(crate) fn crash_is_known_in_time(plan: Plan) -> Result<Net, String> {
+/// One of five nodes crashes. Within 16 s all others declare it dead, and no other node: up to 4 probe intervals until
+/// it is probed, one for the probe, and the minimum suspicion timeout.
+pub(crate) fn check_crash_detection(plan: Plan) -> Result<Net, String> {
     let mut net = Net::joined(5, plan);
     net.crash(4);
     let begin = net.now;
@@ -91,22 +91,22 @@ pub(crate) fn crash_is_known_in_time(plan: Plan) -> Result<Net, String> {
     let deaths = net.deaths();
     let slowest = deaths.iter().map(|(at, _, _)| *at - begin).max().unwrap_or(Duration::MAX);
     let right = deaths.len() == 4 && deaths.iter().all(|(_, _, node)| *node == 4);
-    if right && slowest < 16 * SECOND { Ok(net) } else { Err(format!("the last after {slowest:?}: {deaths:?}")) }
+    if right && slowest < 16 * SECOND { Ok(net) } else { Err(format!("last detection after {slowest:?}: {deaths:?}")) }
 }
 
 #[test]
-fn a_crash_is_noticed_by_all_within_the_bound_and_a_restart_heals() {
+fn crash_is_detected_within_the_bound_and_restart_rejoins() {
     for seed in 0..20 {
-        let mut net = crash_is_known_in_time(Plan { seed, ..Plan::default() }).expect("in time");
+        let mut net = check_crash_detection(Plan { seed, ..Plan::default() }).expect("in time");
         net.start(4, 1, &[1]);
         net.run(10 * SECOND);
         assert!(net.agreed(&[1, 2, 3, 4, 5]), "seed {seed}");
     }
 }
 
-/// Alone with one other there is nobody to ask and nobody to confirm.
+/// With two nodes there are no indirect probes and no confirmations.
 #[test]
-fn two_nodes_notice_each_other() {
+fn two_node_cluster_detects_crash_and_restart() {
     let mut net = Net::joined(2, Plan::default());
     net.crash(2);
     net.run(10 * SECOND);
@@ -117,7 +117,7 @@ fn two_nodes_notice_each_other() {
 }
 
 #[test]
-fn the_dead_are_forgotten_everywhere_and_for_good() {
+fn dead_nodes_are_forgotten_permanently() {
     let plan = Plan { tune: |config| config.membership.memory = 60 * SECOND, ..Plan::default() };
     let mut net = Net::joined(5, plan);
     net.publish(4, "role", "follower");
@@ -135,26 +135,26 @@ fn the_dead_are_forgotten_everywhere_and_for_good() {
     }
 }
 
-/// The one through which all joined, too: nothing is kept of it and nothing sent to it any more.
+/// A dead seed is forgotten like any other node, and gets no more messages.
 #[test]
-fn a_forgotten_seed_is_no_longer_called() {
+fn forgotten_seed_is_no_longer_contacted() {
     let plan = Plan { tune: |config| config.membership.memory = 60 * SECOND, ..Plan::default() };
     let mut net = Net::joined(5, plan);
     net.crash(1);
     net.run(60 * SECOND);
-    net.forget_counts();
+    net.reset_counters();
     net.run(30 * SECOND);
-    assert!(net.sent_to[&1] > 0, "while it is remembered it is called now and then");
+    assert!(net.sent_to[&1] > 0, "a dead node is contacted occasionally until it is forgotten");
     net.run(60 * SECOND);
     assert_eq!(net.status(2, 1), None);
-    net.forget_counts();
+    net.reset_counters();
     net.run(60 * SECOND);
     assert_eq!(net.sent_to.get(&1), None);
 }
 
-/// A driver that names its cluster's nodes as they come and go never runs out of room, and the removed are not called for ever.
+/// Repeated joins do not accumulate seeds, so the limit is never reached and removed nodes are not contacted forever.
 #[test]
-fn each_join_takes_the_place_of_the_last() {
+fn join_replaces_the_seed_list() {
     let mut net = Net::joined(3, Plan::default());
     for generation in 1..=10_u64 {
         let peers = (1..=1000).map(|n| 10_000 * generation + n);
@@ -164,19 +164,19 @@ fn each_join_takes_the_place_of_the_last() {
     let named = |net: &Net, generation: u64| -> u64 {
         net.sent_to.range(10_000 * generation..10_000 * (generation + 1)).map(|(_, count)| count).sum()
     };
-    net.forget_counts();
+    net.reset_counters();
     net.run(10 * SECOND);
-    assert!(named(&net, 10) > 0, "the present ones are tried until they are known");
-    assert_eq!((1..10).map(|generation| named(&net, generation)).sum::<u64>(), 0, "the others no longer");
+    assert!(named(&net, 10) > 0, "current seeds are retried");
+    assert_eq!((1..10).map(|generation| named(&net, generation)).sum::<u64>(), 0, "replaced seeds are not retried");
     net.input(2, Input::Join { peers: Vec::new() });
-    net.forget_counts();
+    net.reset_counters();
     net.run(10 * SECOND);
     assert_eq!(named(&net, 10), 0);
 }
 
-/// The same seed, the same world, to the last event.
+/// The same seed produces exactly the same events.
 #[test]
-fn a_seed_decides_everything() {
+fn runs_are_deterministic() {
     let run = |seed| {
         let mut net = Net::joined(8, Plan { seed, loss: 0.2, ..Plan::default() });
         net.crash(3);

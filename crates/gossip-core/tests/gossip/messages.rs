@@ -1,4 +1,4 @@
-//! What arrives may be anything.
+//! Decoding and handling of arbitrary messages.
 
 use gossip_core::gossip::facts::{Delta, Fact, Version};
 use gossip_core::gossip::membership::{Claim, ProbeMessage, Standing, Status};
@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::net;
 
 fn node() -> Node {
-    Node::new(Config::new(1, net::address(1), 1, 7), Time::ZERO).expect("good settings")
+    Node::new(Config::new(1, net::address(1), 1, 7), Time::ZERO).expect("valid config")
 }
 
 fn number() -> impl Strategy<Value = u64> {
@@ -53,7 +53,7 @@ fn body() -> impl Strategy<Value = Body> {
         (0..4u32).prop_map(|seq| ProbeMessage::Ack { seq }),
         (0..4u32).prop_map(|seq| ProbeMessage::Nack { seq }),
         (any::<u32>(), 0..6u64).prop_map(|(seq, target)| ProbeMessage::PingReq { seq, target }),
-        Just(ProbeMessage::News),
+        Just(ProbeMessage::Gossip),
     ];
     let deltas = || prop::collection::vec(delta(), 0..4);
     let entries = || prop::collection::vec(entry(), 0..6);
@@ -71,22 +71,22 @@ fn message() -> impl Strategy<Value = Message> {
 
 proptest! {
     #[test]
-    fn every_message_survives_the_wire(message in message()) {
+    fn messages_round_trip(message in message()) {
         let bytes = message.encode();
         match message.check() {
-            Ok(()) => prop_assert_eq!(Message::decode(&bytes).expect("a good message"), message),
+            Ok(()) => prop_assert_eq!(Message::decode(&bytes).expect("a valid message"), message),
             Err(_) => prop_assert!(Message::decode(&bytes).is_err()),
         }
     }
 
     #[test]
-    fn bytes_of_any_kind_are_read_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         if let Ok(message) = Message::decode(&bytes) {
             prop_assert_eq!(message.check(), Ok(()));
         }
     }
 
-    /// Whatever others say, and in whatever order: standings only rise, facts only get newer, and this node lives.
+    /// For any sequence of messages, member states and fact versions only increase, and this node stays alive.
     #[test]
     fn no_sequence_of_messages_breaks_a_node(messages in prop::collection::vec((0..6u64, message(), 0..3000u64), 1..60)) {
         let mut node = node();
@@ -98,8 +98,8 @@ proptest! {
             let versions: Vec<Version> = (0..6).map(|id| node.facts().version(id)).collect();
             let refused = message.check().is_err() || from == 1;
             prop_assert_eq!(node.handle(Time::from_millis(now), Input::Packet { from, message }).is_err(), refused);
-            let told = std::iter::from_fn(|| node.poll()).filter(|output| matches!(output, Output::Event(_))).count();
-            prop_assert!(told > 0 || node.view() == view, "each change of the view is told");
+            let events = std::iter::from_fn(|| node.poll()).filter(|output| matches!(output, Output::Event(_))).count();
+            prop_assert!(events > 0 || node.view() == view, "every change of the view emits an event");
             for (id, standing) in before {
                 prop_assert!(node.membership().standing(id) >= Some(standing));
             }
@@ -107,7 +107,7 @@ proptest! {
                 prop_assert!(node.facts().version(id) >= version);
             }
             prop_assert_eq!(node.membership().standing(1).map(|standing| standing.status), Some(Status::Alive));
-            prop_assert!(node.deadline() > Time::from_millis(now), "what is due was done");
+            prop_assert!(node.deadline() > Time::from_millis(now), "all due timers have fired");
         }
     }
 }
@@ -117,7 +117,7 @@ fn standings(node: &Node) -> Vec<(u64, Standing)> {
 }
 
 #[test]
-fn what_is_believed_can_be_refuted_and_the_refutation_is_believed() {
+fn accepted_claim_can_be_refuted_with_a_valid_message() {
     for incarnation in [u64::from(u32::MAX), i64::MAX as u64] {
         let mut node = node();
         let joined = Input::Join { peers: vec![Peer { id: 2, address: net::address(2) }] };
@@ -125,12 +125,12 @@ fn what_is_believed_can_be_refuted_and_the_refutation_is_believed() {
         let standing = Standing { incarnation, status: Status::Suspect };
         let claims = vec![Claim { node: 1, standing, by: 2, address: String::new() }];
         let message = Message { claims, body: Body::Probe(ProbeMessage::Ping { seq: 1 }) };
-        node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect("it is heard");
+        node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect("the claim is accepted");
         assert!(node.membership().standing(1) > Some(standing));
         let mut sent = 0;
         while let Some(output) = node.poll() {
             if let Output::Send { message, .. } = output {
-                Message::decode(&message.encode()).expect("its peers take it");
+                Message::decode(&message.encode()).expect("the refutation is valid");
                 sent += 1;
             }
         }
@@ -153,7 +153,7 @@ fn bad_input_names_the_field_and_changes_nothing() {
         by: 2,
         address: long[..256].into(),
     }];
-    let message = Message { claims, body: Body::Probe(ProbeMessage::News) };
+    let message = Message { claims, body: Body::Probe(ProbeMessage::Gossip) };
     assert_eq!(node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect_err("too long").field, "address");
     let beyond = Standing { incarnation: MAX_INCARNATION + 1, status: Status::Dead };
     let version = Version { incarnation: 1, counter: MAX_INCARNATION + 1 };
@@ -161,13 +161,16 @@ fn bad_input_names_the_field_and_changes_nothing() {
     let fact = Fact { key: "role".into(), value: String::new(), counter: MAX_INCARNATION + 1 };
     let delta = Delta { owner: 2, incarnation: 1, after: 0, facts: vec![fact] };
     for (claims, body) in [
-        (vec![claim], Body::Probe(ProbeMessage::News)),
+        (vec![claim], Body::Probe(ProbeMessage::Gossip)),
         (vec![], Body::Digest(vec![Entry { node: 1, standing: Some(beyond), facts: Version::default() }])),
         (vec![], Body::Digest(vec![Entry { node: 1, standing: None, facts: version }])),
         (vec![], Body::Push(vec![delta])),
     ] {
         let input = Input::Packet { from: 2, message: Message { claims, body } };
-        assert_eq!(node.handle(Time::ZERO, input).expect_err("nobody could refute it").field, "incarnation");
+        assert_eq!(
+            node.handle(Time::ZERO, input).expect_err("the incarnation is too high to refute").field,
+            "incarnation"
+        );
     }
     assert_eq!(node.view(), before);
     for address in ["", &long[..256]] {
@@ -176,7 +179,7 @@ fn bad_input_names_the_field_and_changes_nothing() {
 }
 
 #[test]
-fn a_node_keeps_at_most_so_many_keys() {
+fn key_count_is_limited() {
     let mut node = node();
     for key in 0..64 {
         let input = Input::Publish { key: format!("key-{key}"), value: "1".into() };

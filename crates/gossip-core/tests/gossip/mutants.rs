@@ -1,18 +1,18 @@
-//! Each planted bug makes a promise of this crate false: the tests of the other files can fail.
+//! Each planted gossip bug violates a tested property, which shows that the other tests can fail.
 
 use std::time::Duration;
 
 use gossip_core::mutants::{Mutant, Planted};
 
-use crate::facts::lives_are_told_apart;
-use crate::members::crash_is_known_in_time;
+use crate::facts::restarts_stay_distinct;
+use crate::faults::Cut;
+use crate::members::check_crash_detection;
 use crate::net::{Net, Plan};
 use crate::probes;
 use crate::stability::{
-    Verdict, a_slow_node_harms_nobody, a_staller_harms_nobody, deaths_within_sides, one_way_harms_nobody,
-    suspicions_beside_a_deaf_node,
+    Verdict, check_one_way_partition, check_paused_node, check_slow_node, deaths_within_sides,
+    suspicions_with_inbound_cut,
 };
-use crate::trouble::Cut;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -20,13 +20,13 @@ fn plan(seed: u64, mutant: Mutant) -> Plan {
     Plan { seed, planted: Planted::from(mutant), ..Plan::default() }
 }
 
-/// How many of 20 seeds show it.
+/// The number of seeds, out of 20, for which `shows` is true.
 fn seen(mut shows: impl FnMut(u64) -> bool) -> usize {
     (0..20).filter(|seed| shows(*seed)).count()
 }
 
 #[test]
-fn facts_that_only_owners_send_do_not_reach_who_cannot_hear_the_owner() {
+fn without_relaying_facts_do_not_cross_a_cut_link() {
     let reaches = |plan: Plan| {
         let mut net = Net::joined(3, plan);
         net.cut.extend([(1, 2), (2, 1)]);
@@ -39,7 +39,7 @@ fn facts_that_only_owners_send_do_not_reach_who_cannot_hear_the_owner() {
 }
 
 #[test]
-fn an_older_fact_that_overwrites_makes_values_go_back() {
+fn without_version_check_values_regress() {
     let goes_back = |plan: Plan| {
         let mut net = Net::joined(10, Plan { latency: Duration::from_millis(400), ..plan });
         let all: Vec<u64> = (1..=10).collect();
@@ -61,14 +61,14 @@ fn an_older_fact_that_overwrites_makes_values_go_back() {
 }
 
 #[test]
-fn lives_that_nothing_tells_apart_hide_each_others_facts() {
-    let said = |seed| lives_are_told_apart(plan(seed, Mutant::LivesShareIncarnations)).err();
-    let hidden = seen(|seed| said(seed).is_some_and(|why| why == "0 of [1, 2, 3] heard third, at last"));
+fn shared_incarnations_hide_newer_facts() {
+    let value = |seed| restarts_stay_distinct(plan(seed, Mutant::LivesShareIncarnations)).err();
+    let hidden = seen(|seed| value(seed).is_some_and(|why| why == "0 of [1, 2, 3] received third, after healing"));
     assert!(hidden >= 15, "{hidden} of 20");
 }
 
 #[test]
-fn a_refutation_at_the_same_incarnation_is_not_heard() {
+fn refutation_without_a_new_incarnation_is_ignored() {
     let dies = |plan: Plan| {
         let mut net = Net::joined(5, plan);
         net.stall(2, 4 * SECOND);
@@ -79,69 +79,70 @@ fn a_refutation_at_the_same_incarnation_is_not_heard() {
     assert!(seen(|seed| dies(plan(seed, Mutant::RefutationKeepsIncarnation))) >= 15);
 }
 
-/// How many of 20 seeds a planted bug makes a test's own assertion fail at. Without it they all hold: that is the test.
+/// The number of seeds, out of 20, for which a check fails with the planted bug. Other tests show that it passes
+/// without.
 fn failing(mutant: Mutant, verdict: impl Fn(Plan) -> Verdict) -> usize {
     seen(|seed| verdict(plan(seed, mutant)).is_err())
 }
 
-/// The stalling node wakes to silence, and takes that for the others'.
+/// After a pause the node has received no acks, and blames its peers.
 #[test]
-fn without_stall_detection_a_staller_harms_the_healthy() {
-    let verdict = |nodes| move |plan: Plan| a_staller_harms_nobody(nodes, plan);
+fn without_stall_detection_a_paused_node_accuses_healthy_peers() {
+    let verdict = |nodes| move |plan: Plan| check_paused_node(nodes, plan);
     assert!(failing(Mutant::NoStallDetection, verdict(5)) >= 15);
     assert!(failing(Mutant::NoStallDetection, verdict(25)) >= 15);
 }
 
-/// Where messages are lost somebody is suspected all the time, and lives because its refutation is heard.
+/// Under message loss some node is always suspected, and only survives by refuting.
 #[test]
-fn without_a_new_incarnation_the_healthy_die_beside_a_staller() {
-    let verdict = |nodes| move |plan: Plan| a_staller_harms_nobody(nodes, Plan { loss: 0.1, ..plan });
+fn without_a_new_incarnation_healthy_nodes_are_declared_dead() {
+    let verdict = |nodes| move |plan: Plan| check_paused_node(nodes, Plan { loss: 0.1, ..plan });
     assert!(failing(Mutant::RefutationKeepsIncarnation, verdict(5)) >= 15);
     assert!(failing(Mutant::RefutationKeepsIncarnation, verdict(25)) >= 15);
 }
 
 #[test]
-fn without_local_health_a_slow_node_accuses_for_ever() {
+fn without_local_health_a_slow_node_keeps_suspecting_peers() {
     for nodes in [3, 5, 25] {
-        assert_eq!(failing(Mutant::NoLocalHealth, |plan| a_slow_node_harms_nobody(nodes, plan)), 20, "n = {nodes}");
+        assert_eq!(failing(Mutant::NoLocalHealth, |plan| check_slow_node(nodes, plan)), 20, "n = {nodes}");
     }
 }
 
 #[test]
-fn a_node_cut_off_one_way_harms_the_healthy() {
+fn planted_bugs_let_a_one_way_partition_affect_healthy_nodes() {
     for (mutant, cut) in [
-        (Mutant::DeadAreHeard, Cut::Deaf),
-        (Mutant::RefutationKeepsIncarnation, Cut::Deaf),
-        (Mutant::DeathBelievedUnheard, Cut::Mute),
+        (Mutant::DeadAreHeard, Cut::Inbound),
+        (Mutant::RefutationKeepsIncarnation, Cut::Inbound),
+        (Mutant::DeathBelievedUnheard, Cut::Outbound),
     ] {
-        assert!(failing(mutant, |plan| one_way_harms_nobody(25, plan, cut)) >= 15, "{}", mutant.name());
+        assert!(failing(mutant, |plan| check_one_way_partition(25, plan, cut)) >= 15, "{}", mutant.name());
     }
 }
 
 #[test]
-fn hearsay_turns_one_accuser_into_many() {
+fn forwarded_suspicions_count_as_confirmations() {
     let counted = probes::confirmations(&[2], Mutant::HearsayConfirms.into());
     assert_ne!(counted, [Some(0); 24], "{counted:?}");
 }
 
 #[test]
-fn a_helper_that_said_nack_is_not_heard() {
+fn ack_after_nack_is_ignored() {
     assert!(probes::is_suspected_after_a_late_ack(Mutant::NackForgetsHelper.into()));
 }
 
 #[test]
-fn a_death_believed_on_one_word_buries_the_healthy() {
-    let buried = |plan: Plan| !deaths_within_sides(plan).is_empty();
-    assert_eq!(seen(|seed| buried(Plan { seed, ..Plan::default() })), 0);
-    assert!(seen(|seed| buried(plan(seed, Mutant::DeathBelievedUnheard))) >= 15);
+fn trusting_reported_deaths_declares_healthy_nodes_dead() {
+    let has_false_deaths = |plan: Plan| !deaths_within_sides(plan).is_empty();
+    assert_eq!(seen(|seed| has_false_deaths(Plan { seed, ..Plan::default() })), 0);
+    assert!(seen(|seed| has_false_deaths(plan(seed, Mutant::DeathBelievedUnheard))) >= 15);
 }
 
 #[test]
-fn the_dead_when_heard_make_the_healthy_suspect_each_other() {
-    assert!(seen(|seed| suspicions_beside_a_deaf_node(plan(seed, Mutant::DeadAreHeard)) > 0) >= 15);
+fn accepting_claims_from_dead_nodes_causes_false_suspicions() {
+    assert!(seen(|seed| suspicions_with_inbound_cut(plan(seed, Mutant::DeadAreHeard)) > 0) >= 15);
 }
 
 #[test]
-fn without_confirmations_a_crash_is_noticed_late() {
-    assert_eq!(seen(|seed| crash_is_known_in_time(plan(seed, Mutant::SuspicionIgnoresConfirmations)).is_err()), 20);
+fn without_confirmations_a_crash_is_detected_late() {
+    assert_eq!(seen(|seed| check_crash_detection(plan(seed, Mutant::SuspicionIgnoresConfirmations)).is_err()), 20);
 }

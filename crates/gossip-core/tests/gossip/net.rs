@@ -1,6 +1,6 @@
-//! A network in virtual time around real gossip nodes: latency, loss, cut links, stalls, crashes, and a count of everything.
+//! A simulated network of real gossip nodes, with latency, loss, cut links, pauses, crashes and traffic counters.
 //!
-//! `gossip-bench` measures with this same file.
+//! `gossip-bench` also uses this file.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -13,15 +13,15 @@ use gossip_core::time::Time;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-/// What can be decided about a world before it begins.
+/// The settings of a simulated network.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
-    /// Each message takes this long, plus up to as much again.
+    /// The minimum latency. Each message takes between one and two times as long.
     pub(crate) latency: Duration,
     /// The share of messages that is lost.
     pub(crate) loss: f64,
-    /// Timers fire at multiples of this only, so that nodes act in rounds; zero for when they are due.
+    /// Timers are rounded up to multiples of this, so that nodes act in rounds. Zero disables rounding.
     pub(crate) grid: Duration,
     pub(crate) planted: Planted,
     /// Changes the settings of every node.
@@ -45,9 +45,9 @@ impl Default for Plan {
 struct Host {
     node: Node,
     up: bool,
-    /// Does nothing before this; what arrives meanwhile waits.
-    asleep_until: Time,
-    /// When its next tick is in the queue.
+    /// The node is paused until this time, and its incoming messages are queued.
+    paused_until: Time,
+    /// The time of the node's next queued tick.
     tick_at: Time,
 }
 
@@ -57,7 +57,7 @@ enum Due {
     Arrive { from: NodeId, to: NodeId, message: Message },
 }
 
-/// The world.
+/// The simulated network and its nodes.
 #[derive(Debug)]
 pub(crate) struct Net {
     plan: Plan,
@@ -67,16 +67,16 @@ pub(crate) struct Net {
     queue: BinaryHeap<Reverse<(Time, u64)>>,
     due: BTreeMap<u64, Due>,
     order: u64,
-    /// Links that lose everything, (from, to).
+    /// Links that drop all messages, as (from, to).
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
-    /// Nodes whose messages, both ways, take this much longer.
+    /// Extra latency for all messages to and from a node.
     pub(crate) slow: BTreeMap<NodeId, Duration>,
     /// Messages by receiver, those that are lost included.
     pub(crate) sent_to: BTreeMap<NodeId, u64>,
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
     pub(crate) largest: usize,
-    /// Everything that nodes said about their view: when, who, what.
+    /// All emitted events, with their time and node.
     pub(crate) events: Vec<(Time, NodeId, Event)>,
 }
 
@@ -85,7 +85,7 @@ pub(crate) fn address(id: NodeId) -> String {
 }
 
 impl Net {
-    /// A world without nodes.
+    /// An empty network.
     pub(crate) fn new(plan: Plan) -> Self {
         Net {
             random: ChaCha8Rng::seed_from_u64(plan.seed),
@@ -105,47 +105,47 @@ impl Net {
         }
     }
 
-    /// A world of `nodes`, 1 to n, that all know each other.
+    /// A converged cluster of nodes 1 to `nodes`.
     pub(crate) fn joined(nodes: u64, plan: Plan) -> Self {
         let mut net = Net::new(plan);
         let peers: Vec<NodeId> = (1..=nodes).collect();
         for id in 1..=nodes {
             net.start(id, 1, &[1]);
         }
-        let patience = net.now + Duration::from_secs(120);
+        let deadline = net.now + Duration::from_secs(120);
         while !net.agreed(&peers) {
             net.run(Duration::from_millis(200));
-            assert!(net.now < patience, "{nodes} nodes did not find each other");
+            assert!(net.now < deadline, "{nodes} nodes did not find each other");
         }
         net.run(Duration::from_secs(10));
-        net.forget_counts();
+        net.reset_counters();
         net
     }
 
-    /// Starts a node, or starts it again, in its life number `life`.
-    pub(crate) fn start(&mut self, id: NodeId, life: u64, seeds: &[NodeId]) {
-        let mut config = Config::new(id, address(id), life, self.random.random());
+    /// Starts or restarts a node with this incarnation.
+    pub(crate) fn start(&mut self, id: NodeId, incarnation: u64, seeds: &[NodeId]) {
+        let mut config = Config::new(id, address(id), incarnation, self.random.random());
         (self.plan.tune)(&mut config);
-        let node = Node::with_bug(config, self.now, self.plan.planted).expect("the settings of a test");
-        self.hosts.insert(id, Host { node, up: true, asleep_until: Time::ZERO, tick_at: Time::MAX });
+        let node = Node::with_bug(config, self.now, self.plan.planted).expect("valid config");
+        self.hosts.insert(id, Host { node, up: true, paused_until: Time::ZERO, tick_at: Time::MAX });
         let peers = seeds.iter().map(|id| Peer { id: *id, address: address(*id) }).collect();
         self.input(id, Input::Join { peers });
     }
 
-    /// The node is gone at once, and silently.
+    /// Stops the node without notifying its peers.
     pub(crate) fn crash(&mut self, id: NodeId) {
         self.hosts.get_mut(&id).expect("a node").up = false;
     }
 
-    /// The node does nothing for a while, as one that is stopped.
+    /// Pauses the node, like SIGSTOP.
     pub(crate) fn stall(&mut self, id: NodeId, length: Duration) {
         let until = self.now + length;
-        self.hosts.get_mut(&id).expect("a node").asleep_until = until;
+        self.hosts.get_mut(&id).expect("a node").paused_until = until;
     }
 
     pub(crate) fn input(&mut self, id: NodeId, input: Input) {
         let host = self.hosts.get_mut(&id).expect("a node");
-        host.node.handle(self.now, input).expect("the input of a test");
+        host.node.handle(self.now, input).expect("valid input");
         self.drain(id);
     }
 
@@ -157,26 +157,26 @@ impl Net {
         &self.hosts[&id].node
     }
 
-    /// Lets `length` pass.
+    /// Advances virtual time by `length`.
     pub(crate) fn run(&mut self, length: Duration) {
         let end = self.now + length;
         while let Some(Reverse((at, order))) = self.queue.peek().copied().filter(|Reverse((at, _))| *at <= end) {
             self.queue.pop();
             self.now = self.now.max(at);
             let due = self.due.remove(&order).expect("queued once");
-            self.happen(due, order);
+            self.dispatch(due, order);
         }
         self.now = end;
     }
 
-    fn happen(&mut self, due: Due, order: u64) {
+    fn dispatch(&mut self, due: Due, order: u64) {
         let id = match &due {
             Due::Tick(id) | Due::Arrive { to: id, .. } => *id,
         };
         let Some(host) = self.hosts.get_mut(&id).filter(|host| host.up) else { return };
-        if host.asleep_until > self.now {
-            // In the order in which it came, once the node is awake.
-            self.queue.push(Reverse((host.asleep_until, order)));
+        if host.paused_until > self.now {
+            // Requeue it for the end of the pause, keeping its order.
+            self.queue.push(Reverse((host.paused_until, order)));
             self.due.insert(order, due);
             return;
         }
@@ -187,7 +187,7 @@ impl Net {
                 host.node.handle(self.now, Input::Tick).expect("a tick");
             }
             Due::Arrive { from, message, .. } => {
-                host.node.handle(self.now, Input::Packet { from, message }).expect("a good message");
+                host.node.handle(self.now, Input::Packet { from, message }).expect("a valid message");
             }
         }
         self.drain(id);
@@ -223,7 +223,7 @@ impl Net {
         if self.cut.contains(&(from, to)) || self.random.random_bool(self.plan.loss) {
             return;
         }
-        let message = Message::decode(&bytes).expect("what a node sends can be read");
+        let message = Message::decode(&bytes).expect("sent messages are valid");
         let latency = self.plan.latency.mul_f64(self.random.random_range(1.0..2.0));
         let longer: Duration = [from, to].iter().filter_map(|id| self.slow.get(id)).sum();
         self.queue(self.now + latency + longer, Due::Arrive { from, to, message });
@@ -235,7 +235,7 @@ impl Net {
         self.due.insert(self.order, due);
     }
 
-    pub(crate) fn forget_counts(&mut self) {
+    pub(crate) fn reset_counters(&mut self) {
         self.messages = 0;
         self.sent_to.clear();
         self.bytes = 0;
@@ -243,13 +243,13 @@ impl Net {
         self.events.clear();
     }
 
-    /// Whether a node still passes claims on.
-    pub(crate) fn has_news(&self) -> bool {
-        self.hosts.values().any(|host| host.up && host.node.membership().has_news())
+    /// Whether any running node still has claims to disseminate.
+    pub(crate) fn has_pending_claims(&self) -> bool {
+        self.hosts.values().any(|host| host.up && host.node.membership().has_pending_claims())
     }
 
-    /// Whether each of these nodes holds exactly these nodes for live. Under loss some node of a large cluster is always suspected
-    /// by somebody, for as long as its refutation takes.
+    /// Whether each of these nodes considers exactly these nodes live. Suspected nodes count as live, because under
+    /// message loss a large cluster always has a pending suspicion.
     pub(crate) fn agreed(&self, ids: &[NodeId]) -> bool {
         ids.iter().all(|id| {
             let membership = self.node(*id).membership();
@@ -258,7 +258,7 @@ impl Net {
         })
     }
 
-    /// How `other` stands in the eyes of `id`.
+    /// The status of `other` as seen by `id`.
     pub(crate) fn status(&self, id: NodeId, other: NodeId) -> Option<Status> {
         self.node(id).membership().standing(other).map(|standing| standing.status)
     }
@@ -268,12 +268,12 @@ impl Net {
         ids.iter().filter(|id| self.node(**id).facts().get(owner, key) == Some(value)).count()
     }
 
-    /// How many others this node takes for confirming its suspicion of `other`; `None` if it has none.
+    /// The number of confirmations that `id` has for its suspicion of `other`, or `None` if it has no suspicion.
     pub(crate) fn confirmations(&self, id: NodeId, other: NodeId) -> Option<usize> {
         self.node(id).membership().confirmations(other)
     }
 
-    /// Who was declared dead, and by whom.
+    /// Every declaration of death, as (time, observer, subject).
     pub(crate) fn deaths(&self) -> Vec<(Time, NodeId, NodeId)> {
         self.events
             .iter()

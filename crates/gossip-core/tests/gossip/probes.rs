@@ -1,4 +1,4 @@
-//! Single probes and single accusations, message by message.
+//! Individual probes and suspicions, message by message.
 
 use std::time::Duration;
 
@@ -12,33 +12,33 @@ use crate::net::{self, Net, Plan};
 const SECOND: Duration = Duration::from_secs(1);
 const MS: Duration = Duration::from_millis(1);
 
-/// Node 1 among nodes 2 to 5, whose every message is ours to write.
-struct Alone {
+/// A real node 1. The test writes the messages of its peers, 2 to 5.
+struct ScriptedNode {
     node: Node,
     now: Time,
     sent: Vec<(NodeId, ProbeMessage)>,
     events: Vec<Event>,
 }
 
-impl Alone {
+impl ScriptedNode {
     fn new(planted: Planted) -> Self {
         let now = Time::from_millis(1000);
-        let node = Node::with_bug(Config::new(1, net::address(1), 1, 7), now, planted).expect("good settings");
-        let mut alone = Alone { node, now, sent: Vec::new(), events: Vec::new() };
+        let node = Node::with_bug(Config::new(1, net::address(1), 1, 7), now, planted).expect("valid config");
+        let mut scripted = ScriptedNode { node, now, sent: Vec::new(), events: Vec::new() };
         for id in 2..=5 {
             let standing = Standing { incarnation: 1, status: Status::Alive };
             let claim = Claim { node: id, standing, by: id, address: net::address(id) };
-            alone.hear(id, vec![claim], ProbeMessage::News);
+            scripted.receive(id, vec![claim], ProbeMessage::Gossip);
         }
-        alone
+        scripted
     }
 
-    fn hear(&mut self, from: NodeId, claims: Vec<Claim>, message: ProbeMessage) {
+    fn receive(&mut self, from: NodeId, claims: Vec<Claim>, message: ProbeMessage) {
         self.handle(Input::Packet { from, message: Message { claims, body: Body::Probe(message) } });
     }
 
     fn handle(&mut self, input: Input) {
-        self.node.handle(self.now, input).expect("good input");
+        self.node.handle(self.now, input).expect("valid input");
         while let Some(output) = self.node.poll() {
             match output {
                 Output::Send { to, message: Message { body: Body::Probe(probe), .. } } => self.sent.push((to, probe)),
@@ -48,7 +48,7 @@ impl Alone {
         }
     }
 
-    /// Lets time pass, on time.
+    /// Advances time to `end`, and fires every timer at its deadline.
     fn run_until(&mut self, end: Time) {
         while self.node.deadline() <= end {
             self.now = self.now.max(self.node.deadline());
@@ -57,10 +57,14 @@ impl Alone {
         self.now = end;
     }
 
-    /// Lets time pass until this many messages that `suit` were sent; those.
-    fn run_until_sent(&mut self, count: usize, suit: impl Fn(&ProbeMessage) -> bool) -> Vec<(NodeId, ProbeMessage)> {
+    /// Advances time until `count` messages that match `predicate` were sent, and returns them.
+    fn run_until_sent(
+        &mut self,
+        count: usize,
+        predicate: impl Fn(&ProbeMessage) -> bool,
+    ) -> Vec<(NodeId, ProbeMessage)> {
         loop {
-            let found: Vec<_> = self.sent.iter().filter(|(_, message)| suit(message)).copied().collect();
+            let found: Vec<_> = self.sent.iter().filter(|(_, message)| predicate(message)).copied().collect();
             if found.len() >= count {
                 self.sent.clear();
                 return found;
@@ -70,57 +74,57 @@ impl Alone {
     }
 }
 
-/// The link to the target is gone. A helper says at 400 ms that nothing came yet, as it must, and at 600 ms that something did.
-/// True if the target is suspected all the same.
+/// The link to the target is down. The helpers send a nack at 400 ms and an ack at 600 ms. Returns whether the target
+/// is suspected anyway.
 pub(crate) fn is_suspected_after_a_late_ack(planted: Planted) -> bool {
-    let mut alone = Alone::new(planted);
-    // It overslept a probe, so its local health is 1 and it waits a second for its helpers.
-    alone.run_until_sent(1, |message| matches!(message, ProbeMessage::Ping { .. }));
-    alone.now = alone.node.deadline() + 3 * SECOND;
-    alone.handle(Input::Tick);
-    assert_eq!(alone.node.membership().health(), 1);
-    alone.sent.clear();
-    let (target, _) = alone.run_until_sent(1, |message| matches!(message, ProbeMessage::Ping { .. }))[0];
-    let asked = alone.run_until_sent(3, |message| matches!(message, ProbeMessage::PingReq { .. }));
-    let start = alone.now;
-    for (at, say) in [(400 * MS, true), (600 * MS, false)] {
-        alone.run_until(start + at);
+    let mut scripted = ScriptedNode::new(planted);
+    // A pause during a probe raises the local health score to 1, so the node waits one second for its helpers.
+    scripted.run_until_sent(1, |message| matches!(message, ProbeMessage::Ping { .. }));
+    scripted.now = scripted.node.deadline() + 3 * SECOND;
+    scripted.handle(Input::Tick);
+    assert_eq!(scripted.node.membership().health(), 1);
+    scripted.sent.clear();
+    let (target, _) = scripted.run_until_sent(1, |message| matches!(message, ProbeMessage::Ping { .. }))[0];
+    let asked = scripted.run_until_sent(3, |message| matches!(message, ProbeMessage::PingReq { .. }));
+    let start = scripted.now;
+    for (at, is_nack) in [(400 * MS, true), (600 * MS, false)] {
+        scripted.run_until(start + at);
         for (helper, message) in &asked {
             let ProbeMessage::PingReq { seq, target: about } = *message else { continue };
             assert_eq!(about, target);
-            let message = if say { ProbeMessage::Nack { seq } } else { ProbeMessage::Ack { seq } };
-            alone.hear(*helper, Vec::new(), message);
+            let message = if is_nack { ProbeMessage::Nack { seq } } else { ProbeMessage::Ack { seq } };
+            scripted.receive(*helper, Vec::new(), message);
         }
     }
-    alone.run_until(start + SECOND);
-    alone.events.contains(&Event::MemberSuspect(target))
+    scripted.run_until(start + SECOND);
+    scripted.events.contains(&Event::MemberSuspect(target))
 }
 
 #[test]
-fn an_ack_counts_also_after_a_nack() {
+fn ack_counts_after_a_nack() {
     assert!(!is_suspected_after_a_late_ack(Planted::NONE));
 }
 
-/// A helper goes on waiting for the target for as long as the slowest asker may.
+/// A helper waits for the target as long as the slowest requester may wait.
 #[test]
-fn a_helper_says_nack_in_time_and_passes_an_ack_on_later() {
-    let mut alone = Alone::new(Planted::NONE);
-    alone.sent.clear();
-    alone.hear(2, Vec::new(), ProbeMessage::PingReq { seq: 77, target: 3 });
-    let pinged = alone.run_until_sent(1, |message| matches!(message, ProbeMessage::Ping { .. }));
+fn helper_sends_nack_on_time_and_forwards_a_late_ack() {
+    let mut scripted = ScriptedNode::new(Planted::NONE);
+    scripted.sent.clear();
+    scripted.receive(2, Vec::new(), ProbeMessage::PingReq { seq: 77, target: 3 });
+    let pinged = scripted.run_until_sent(1, |message| matches!(message, ProbeMessage::Ping { .. }));
     let [(3, ProbeMessage::Ping { seq })] = pinged[..] else { panic!("{pinged:?}") };
-    let start = alone.now;
+    let start = scripted.now;
     assert_eq!(
-        alone.run_until_sent(1, |message| matches!(message, ProbeMessage::Nack { .. })),
+        scripted.run_until_sent(1, |message| matches!(message, ProbeMessage::Nack { .. })),
         [(2, ProbeMessage::Nack { seq: 77 })]
     );
-    assert_eq!(alone.now - start, 400 * MS);
-    alone.run_until(start + 4 * SECOND);
-    alone.hear(3, Vec::new(), ProbeMessage::Ack { seq });
-    assert!(alone.sent.contains(&(2, ProbeMessage::Ack { seq: 77 })), "{:?}", alone.sent);
+    assert_eq!(scripted.now - start, 400 * MS);
+    scripted.run_until(start + 4 * SECOND);
+    scripted.receive(3, Vec::new(), ProbeMessage::Ack { seq });
+    assert!(scripted.sent.contains(&(2, ProbeMessage::Ack { seq: 77 })), "{:?}", scripted.sent);
 }
 
-/// Nobody probes; node 25 is gone, and some say that they probed it in vain. How many confirmations each of the others counts.
+/// Probes are off, node 25 has crashed, and `accusers` report it as suspected. Returns each node's confirmation count.
 pub(crate) fn confirmations(accusers: &[NodeId], planted: Planted) -> Vec<Option<usize>> {
     let tune = |config: &mut Config| config.membership.probe_interval = 1000 * SECOND;
     let mut net = Net::joined(25, Plan { planted, tune, ..Plan::default() });
@@ -129,14 +133,14 @@ pub(crate) fn confirmations(accusers: &[NodeId], planted: Planted) -> Vec<Option
     for by in accusers {
         let standing = Standing { status: Status::Suspect, ..standing };
         let claim = Claim { node: 25, standing, by: *by, address: String::new() };
-        let message = Message { claims: vec![claim], body: Body::Probe(ProbeMessage::News) };
+        let message = Message { claims: vec![claim], body: Body::Probe(ProbeMessage::Gossip) };
         net.input(by % 24 + 1, Input::Packet { from: *by, message });
     }
     net.run(30 * SECOND);
     (1..25).map(|id| net.confirmations(id, 25)).collect()
 }
 
-/// However many pass an accusation on, it stays one accusation (Lifeguard, section IV.B).
+/// Forwarding a suspicion does not confirm it (Lifeguard, section IV.B).
 #[test]
 fn one_accuser_confirms_nothing() {
     assert_eq!(confirmations(&[2], Planted::NONE), [Some(0); 24]);

@@ -1,4 +1,4 @@
-//! Slow, stalled and half cut-off nodes: nobody healthy is declared dead on their account.
+//! Slow, paused and one-way partitioned nodes never cause a healthy node to be declared dead.
 
 use std::time::Duration;
 
@@ -6,42 +6,46 @@ use gossip_core::gossip::Event;
 use gossip_core::gossip::membership::Status;
 use gossip_core::time::Time;
 
+use crate::faults::{Cut, FalsePositives, OneWay, false_positives, one_way, slow, stalling};
 use crate::net::{Net, Plan};
-use crate::trouble::{Cut, Harm, OneWay, harm, one_way, slow, stalling};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What a test asserts of one world; the tests of the planted bugs assert the same and must fail.
+/// The result of one scenario's checks. The planted-bug tests run the same checks and expect an error.
 pub(crate) type Verdict = Result<(), String>;
 
-fn hold(holds: bool, what: &str, harm: impl std::fmt::Debug) -> Verdict {
-    if holds { Ok(()) } else { Err(format!("{what}: {harm:?}")) }
+fn ensure(holds: bool, what: &str, false_positives: impl std::fmt::Debug) -> Verdict {
+    if holds { Ok(()) } else { Err(format!("{what}: {false_positives:?}")) }
 }
 
-/// Beside a node that stalls 4 s of every 6 s no healthy one dies, in nobody's eyes, the staller's included; where no message is
-/// lost nobody is even suspected.
-pub(crate) fn a_staller_harms_nobody(nodes: u64, plan: Plan) -> Verdict {
+/// While one node pauses for 4 s of every 6 s, no node declares a healthy one dead. Without message loss, none is even
+/// suspected.
+pub(crate) fn check_paused_node(nodes: u64, plan: Plan) -> Verdict {
     let lossless = plan.loss == 0.0;
-    let harm = stalling(nodes, plan);
-    hold(harm.deaths + harm.deaths_by_sick == 0, "deaths", harm)?;
-    hold(!lossless || harm.suspicions + harm.suspicions_by_sick == 0, "suspicions without loss", harm)
+    let false_positives = stalling(nodes, plan);
+    ensure(false_positives.deaths + false_positives.deaths_by_faulty == 0, "deaths", false_positives)?;
+    ensure(
+        !lossless || false_positives.suspicions + false_positives.suspicions_by_faulty == 0,
+        "suspicions without loss",
+        false_positives,
+    )
 }
 
 #[test]
-fn a_node_that_stalls_four_seconds_of_six_harms_no_healthy_one() {
+fn paused_node_does_not_affect_healthy_nodes() {
     for nodes in [3, 5, 25] {
         for seed in 0..20 {
             for loss in [0.0, 0.1] {
-                let verdict = a_staller_harms_nobody(nodes, Plan { seed, loss, ..Plan::default() });
+                let verdict = check_paused_node(nodes, Plan { seed, loss, ..Plan::default() });
                 assert_eq!(verdict, Ok(()), "n = {nodes}, seed {seed}, loss {loss}");
             }
         }
     }
 }
 
-/// Also when several stall at once, each for its own time.
+/// Several nodes pause at once, for different durations.
 #[test]
-fn several_stalling_nodes_harm_no_healthy_one() {
+fn several_paused_nodes_do_not_affect_healthy_nodes() {
     for seed in 0..20 {
         let mut net = Net::joined(25, Plan { seed, ..Plan::default() });
         for round in 0..20 {
@@ -50,54 +54,56 @@ fn several_stalling_nodes_harm_no_healthy_one() {
             }
             net.run(6 * SECOND);
         }
-        assert_eq!(harm(&net, |node| node > 6), Harm::default(), "seed {seed}");
+        assert_eq!(false_positives(&net, |node| node > 6), FalsePositives::default(), "seed {seed}");
     }
 }
 
-/// A node to and from which every message takes 0.6 s, longer than a probe waits, accuses somebody once and then gives the others
-/// more time; among three, where few tell it that it is slow, some times in two minutes. Nobody dies of it.
-pub(crate) fn a_slow_node_harms_nobody(nodes: u64, plan: Plan) -> Verdict {
-    let harm = slow(nodes, plan, Duration::from_millis(600));
-    hold(harm.deaths + harm.deaths_by_sick == 0, "deaths", harm)?;
+/// All messages to and from one node take 0.6 s, longer than the probe timeout. It suspects a peer once or twice and
+/// then extends its timeouts. With three nodes it gets less feedback, and suspects a few more in two minutes. No node
+/// is declared dead.
+pub(crate) fn check_slow_node(nodes: u64, plan: Plan) -> Verdict {
+    let false_positives = slow(nodes, plan, Duration::from_millis(600));
+    ensure(false_positives.deaths + false_positives.deaths_by_faulty == 0, "deaths", false_positives)?;
     let most = if nodes > 3 { 2 } else { 6 };
-    hold(harm.suspicions_by_sick <= most, "suspicions", harm)
+    ensure(false_positives.suspicions_by_faulty <= most, "suspicions", false_positives)
 }
 
 #[test]
-fn a_slow_node_gives_the_others_more_time() {
+fn slow_node_extends_its_timeouts() {
     for nodes in [3, 5, 25] {
-        let verdicts = (0..20).map(|seed| a_slow_node_harms_nobody(nodes, Plan { seed, ..Plan::default() }));
+        let verdicts = (0..20).map(|seed| check_slow_node(nodes, Plan { seed, ..Plan::default() }));
         let bad: Vec<_> = verdicts.enumerate().filter(|(_, verdict)| verdict.is_err()).collect();
         assert!(bad.is_empty(), "n = {nodes}, by seed: {bad:?}");
     }
 }
 
-/// Beside a node that is cut off in one direction no healthy one dies in a healthy one's eyes, neither meanwhile nor when it
-/// heals, and all agree again. A deaf node is believed until it is known for dead itself: until then each healthy one suspects
-/// others twice at most, on average. A mute one comes back with everybody's death in mind: each may suspect each other once.
-pub(crate) fn one_way_harms_nobody(nodes: u64, plan: Plan, cut: Cut) -> Verdict {
+/// While one node is partitioned in one direction, and after healing, no healthy node declares another dead, and the
+/// views converge. A node that cannot receive is trusted until it is declared dead, which causes at most two suspicions
+/// per healthy node on average. A node that cannot send returns believing that all peers are dead, so each healthy node
+/// may suspect each other one once.
+pub(crate) fn check_one_way_partition(nodes: u64, plan: Plan, cut: Cut) -> Verdict {
     let lossless = plan.loss == 0.0;
     let OneWay { during, healing, net } = one_way(nodes, plan, cut);
-    hold(during.deaths == 0, "deaths", during)?;
-    hold(healing.deaths == 0, "deaths when it healed", healing)?;
+    ensure(during.deaths == 0, "deaths", during)?;
+    ensure(healing.deaths == 0, "deaths after healing", healing)?;
     if !lossless {
         return Ok(());
     }
     let others = nodes as usize - 1;
-    let most = if cut == Cut::Deaf { 2 * others } else { 0 };
-    hold(during.suspicions <= most, "suspicions", during)?;
-    hold(healing.suspicions <= others * (others - 1), "suspicions when it healed", healing)?;
+    let most = if cut == Cut::Inbound { 2 * others } else { 0 };
+    ensure(during.suspicions <= most, "suspicions", during)?;
+    ensure(healing.suspicions <= others * (others - 1), "suspicions after healing", healing)?;
     let all: Vec<u64> = (1..=nodes).collect();
-    hold(net.agreed(&all), "not healed", healing)
+    ensure(net.agreed(&all), "not healed", healing)
 }
 
 #[test]
-fn a_node_cut_off_in_one_direction_harms_no_other() {
+fn one_way_partition_does_not_affect_other_nodes() {
     for nodes in [3, 5, 25] {
-        for cut in [Cut::Deaf, Cut::Mute] {
+        for cut in [Cut::Inbound, Cut::Outbound] {
             for seed in 0..5 {
                 for loss in [0.0, 0.05] {
-                    let verdict = one_way_harms_nobody(nodes, Plan { seed, loss, ..Plan::default() }, cut);
+                    let verdict = check_one_way_partition(nodes, Plan { seed, loss, ..Plan::default() }, cut);
                     assert_eq!(verdict, Ok(()), "n = {nodes}, {cut:?}, seed {seed}, loss {loss}");
                 }
             }
@@ -105,66 +111,65 @@ fn a_node_cut_off_in_one_direction_harms_no_other() {
     }
 }
 
-/// Two minutes beside a deaf node, from when it is known for dead: how often the others suspect each other. It accuses one after
-/// the other, slowly, as its local health is at its worst.
-pub(crate) fn suspicions_beside_a_deaf_node(plan: Plan) -> usize {
+/// Counts suspicions between healthy nodes in the two minutes after a node that cannot receive was declared dead. That
+/// node suspects its peers one by one, slowly, because its local health score is at the maximum.
+pub(crate) fn suspicions_with_inbound_cut(plan: Plan) -> usize {
     let mut net = Net::joined(25, plan);
     net.cut.extend((1..=25).filter(|id| *id != 2).map(|id| (id, 2)));
     while !(1..=25).all(|id| id == 2 || net.status(id, 2) == Some(Status::Dead)) {
         net.run(SECOND);
-        assert!(net.now < Time::from_millis(300_000), "a deaf node is noticed");
+        assert!(net.now < Time::from_millis(300_000), "a node that cannot receive must be declared dead");
     }
-    net.forget_counts();
+    net.reset_counters();
     net.run(120 * SECOND);
     let of_healthy = |by: u64, event: &Event| by != 2 && matches!(event, Event::MemberSuspect(node) if *node != 2);
     net.events.iter().filter(|(_, by, event)| of_healthy(*by, event)).count()
 }
 
-/// A deaf node accuses everybody. Once it is known for dead nobody listens: the others do not even suspect each other.
+/// A node that cannot receive suspects every peer. Once it is declared dead, its claims are ignored.
 #[test]
-fn once_it_is_known_for_dead_its_accusations_are_not_heard() {
+fn suspicions_from_a_dead_node_are_ignored() {
     for seed in 0..20 {
-        assert_eq!(suspicions_beside_a_deaf_node(Plan { seed, ..Plan::default() }), 0, "seed {seed}");
+        assert_eq!(suspicions_with_inbound_cut(Plan { seed, ..Plan::default() }), 0, "seed {seed}");
     }
 }
 
-/// Two minutes of partition, 1 and 2 against 3 to 5. Deaths of nodes that the observer could hear all the time.
+/// Partitions nodes 1 and 2 from 3 to 5 for two minutes. Returns the deaths declared within either side.
 pub(crate) fn deaths_within_sides(plan: Plan) -> Vec<(Time, u64, u64)> {
     let mut net = Net::joined(5, plan);
     for (a, b) in [1, 2].into_iter().flat_map(|a| [3, 4, 5].map(|b| (a, b))) {
         net.cut.extend([(a, b), (b, a)]);
     }
     net.run(120 * SECOND);
-    assert!(!net.deaths().is_empty(), "a partition of two minutes is noticed");
+    assert!(!net.deaths().is_empty(), "a two-minute partition must be detected");
     net.cut.clear();
     net.run(60 * SECOND);
     assert!(net.agreed(&[1, 2, 3, 4, 5]));
     net.deaths().into_iter().filter(|(_, by, node)| (*by <= 2) == (*node <= 2)).collect()
 }
 
-/// Each side comes back with the other's death in mind; that buries nobody a second time.
+/// Each side has declared the other dead. After healing, those claims must not cause new deaths.
 #[test]
-fn the_end_of_a_partition_makes_no_healthy_one_dead() {
+fn healing_a_partition_causes_no_false_deaths() {
     for seed in 0..20 {
         let deaths = deaths_within_sides(Plan { seed, ..Plan::default() });
         assert!(deaths.is_empty(), "seed {seed}: {deaths:?}");
     }
 }
 
-/// A link that is gone between two nodes is no reason to bury either, nor to suspect it: the others vouch for both.
+/// If the link between two nodes is cut, indirect probes keep both from being suspected.
 #[test]
-fn a_lost_link_is_bridged_by_the_others() {
+fn indirect_probes_bypass_a_cut_link() {
     for seed in 0..20 {
         let mut net = Net::joined(5, Plan { seed, ..Plan::default() });
         net.cut.extend([(1, 2), (2, 1)]);
         net.run(300 * SECOND);
-        assert_eq!(harm(&net, |_| true), Harm::default(), "seed {seed}");
+        assert_eq!(false_positives(&net, |_| true), FalsePositives::default(), "seed {seed}");
     }
 }
 
-/// Loss alone kills nobody.
 #[test]
-fn a_tenth_lost_makes_no_healthy_node_dead() {
+fn ten_percent_loss_causes_no_false_deaths() {
     for seed in 0..5 {
         let mut net = Net::joined(25, Plan { seed, loss: 0.1, ..Plan::default() });
         net.run(600 * SECOND);

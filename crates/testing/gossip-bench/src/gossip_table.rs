@@ -4,18 +4,18 @@
 
 use std::time::Duration;
 
+use faults::{Cut, FalsePositives, one_way, stalling};
 use measure::{Changes, changes, cost, quantile, rounds, times};
 use net::Plan;
-use trouble::{Cut, Harm, one_way, stalling};
 
+#[allow(dead_code, reason = "the tests of gossip-core use the rest")]
+#[path = "../../../gossip-core/tests/gossip/faults.rs"]
+mod faults;
 #[path = "../../../gossip-core/tests/gossip/measure.rs"]
 mod measure;
 #[allow(dead_code, reason = "the tests of gossip-core use the rest")]
 #[path = "../../../gossip-core/tests/gossip/net.rs"]
 pub(crate) mod net;
-#[allow(dead_code, reason = "the tests of gossip-core use the rest")]
-#[path = "../../../gossip-core/tests/gossip/trouble.rs"]
-mod trouble;
 
 /// How much is measured of a cluster of one size.
 #[derive(Clone, Copy, Debug)]
@@ -108,11 +108,18 @@ fn print_troubles(sizes: &[Size]) {
         for loss in [0.0, 0.1] {
             let plans = || (0..size.troubled).map(|seed| Plan { seed, loss, ..Plan::default() });
             print!("{:7} {:4.0}% {:5}", size.nodes, loss * 100.0, size.troubled);
-            let stalls: Vec<Harm> = plans().map(|plan| stalling(size.nodes, plan)).collect();
-            let everybody = |harm: &Harm| harm.suspicions + harm.suspicions_by_sick;
+            let stalls: Vec<FalsePositives> = plans().map(|plan| stalling(size.nodes, plan)).collect();
+            let everybody =
+                |false_positives: &FalsePositives| false_positives.suspicions + false_positives.suspicions_by_faulty;
             print!(" {}", mean_and_most(stalls.iter().map(everybody)));
-            print!(" {:5}", stalls.iter().map(|harm| harm.deaths + harm.deaths_by_sick).sum::<usize>());
-            for cut in [Cut::Deaf, Cut::Mute] {
+            print!(
+                " {:5}",
+                stalls
+                    .iter()
+                    .map(|false_positives| false_positives.deaths + false_positives.deaths_by_faulty)
+                    .sum::<usize>()
+            );
+            for cut in [Cut::Inbound, Cut::Outbound] {
                 let cuts: Vec<_> = plans().map(|plan| one_way(size.nodes, plan, cut)).collect();
                 print!(" {}", mean_and_most(cuts.iter().map(|cut| cut.during.suspicions)));
                 print!(" {}", mean_and_most(cuts.iter().map(|cut| cut.healing.suspicions)));

@@ -1,4 +1,4 @@
-//! Facts, their versions and their bounds.
+//! Facts, their versions and their size limits.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,15 +8,15 @@ use crate::gossip::membership::NodeId;
 pub const MAX_KEY: usize = 64;
 /// The longest value, in bytes.
 pub const MAX_VALUE: usize = 1024;
-/// The most keys of one node.
+/// The maximum number of keys per node.
 pub const MAX_KEYS: usize = 64;
 
-/// Orders an owner's facts, and says how many of them a node has.
+/// The version of one owner's facts. Comparing versions shows which node is behind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// The owner's incarnation when its process started. It invalidates the facts of earlier processes.
     pub incarnation: u64,
-    /// Counts what the owner published in this life, from 1.
+    /// The number of updates that the owner's current process has published.
     pub counter: u64,
 }
 
@@ -27,20 +27,20 @@ pub struct Fact {
     pub key: String,
     /// At most [`MAX_VALUE`] bytes.
     pub value: String,
-    /// Its place in what the owner published.
+    /// The owner's update counter when it published this value.
     pub counter: u64,
 }
 
-/// What one node sends another of one owner's facts: all that is newer than `after`, or a first part of it.
+/// One owner's facts that are newer than `after`, or a prefix of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delta {
-    /// Whose facts.
+    /// The node that published the facts.
     pub owner: NodeId,
-    /// The life of the owner in which it published them.
+    /// The incarnation of the process that published them.
     pub incarnation: u64,
-    /// What the receiver must have already; zero for one that has nothing of this life.
+    /// The counter that the receiver must already have reached. Zero if it has no facts of this incarnation.
     pub after: u64,
-    /// By rising counter. Empty only if the owner published nothing yet in this life; then `after` is zero.
+    /// Sorted by counter. Empty only if this incarnation has published nothing yet, in which case `after` is zero.
     pub facts: Vec<Fact>,
 }
 
@@ -48,9 +48,9 @@ pub struct Delta {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct Invalid {
-    /// Which part.
+    /// The invalid field.
     pub field: &'static str,
-    /// What is wrong with it.
+    /// The reason.
     pub problem: &'static str,
 }
 
@@ -60,7 +60,7 @@ impl Invalid {
     }
 }
 
-/// Holds a key and a value to their bounds.
+/// Checks the sizes of a key and a value.
 pub(super) fn check(key: &str, value: &str) -> Result<(), Invalid> {
     if key.is_empty() || key.len() > MAX_KEY {
         return Err(Invalid::new("key", "must have 1 to 64 bytes"));
@@ -75,16 +75,16 @@ impl Delta {
     /// Validates the size and order of a peer's delta.
     pub fn check(&self) -> Result<(), Invalid> {
         if self.facts.len() > MAX_KEYS {
-            return Err(Invalid::new("facts", "must be at most 64"));
+            return Err(Invalid::new("facts", "must have at most 64 entries"));
         }
         if self.facts.is_empty() && self.after != 0 {
-            return Err(Invalid::new("facts", "must not be empty after others"));
+            return Err(Invalid::new("facts", "must not be empty unless `after` is zero"));
         }
         let mut last = self.after;
         for fact in &self.facts {
             check(&fact.key, &fact.value)?;
             if fact.counter <= last {
-                return Err(Invalid::new("counter", "must rise from fact to fact"));
+                return Err(Invalid::new("counter", "must be strictly increasing"));
             }
             last = fact.counter;
         }

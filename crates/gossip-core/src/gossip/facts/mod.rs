@@ -1,8 +1,8 @@
-//! Versioned facts, each owned by one node, and the comparison by which two nodes bring each other up to date.
+//! Versioned facts, each owned by one node, and their reconciliation between two nodes.
 //!
-//! The reconciliation is that of R. van Renesse, D. Dumitriu, V. Gough, C. Thomas, "Efficient Reconciliation and Flow Control
-//! for Anti-Entropy Protocols", LADIS 2008 (Scuttlebutt): one version for each owner in the digest, facts in the order of
-//! their versions in the delta. What is kept is one value for each key, however often it was published.
+//! Reconciliation follows R. van Renesse, D. Dumitriu, V. Gough, C. Thomas, "Efficient Reconciliation and Flow Control
+//! for Anti-Entropy Protocols", LADIS 2008 (Scuttlebutt): a digest has one version per owner, and a delta lists facts
+//! in version order. Only the latest value of each key is stored.
 
 mod fact;
 mod store;

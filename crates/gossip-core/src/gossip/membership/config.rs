@@ -5,27 +5,27 @@ use std::time::Duration;
 /// Settings of the failure detector. The same on every node of a cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// One probe is started in each interval (the protocol period of SWIM). Stretched by local health.
+    /// The interval between probes (SWIM's protocol period). Scaled by the local health multiplier.
     pub probe_interval: Duration,
-    /// How long the direct probe waits before others are asked to probe. Stretched by local health; less than the interval.
+    /// The timeout of a direct probe, after which indirect probes start. Shorter than the interval, and also scaled.
     pub probe_timeout: Duration,
-    /// How many others are asked to probe.
+    /// The number of peers that are asked to probe indirectly.
     pub indirect_probes: usize,
     /// Alpha: the shortest suspicion is `alpha * max(1, log10 n) * probe_interval`.
     pub suspicion_alpha: f64,
     /// Beta: the longest suspicion, without a confirmation, is `beta` times the shortest.
     pub suspicion_beta: f64,
-    /// K: how many confirmations by others bring a suspicion from the longest to the shortest.
+    /// K: the number of confirmations that reduces the suspicion timeout from its maximum to its minimum.
     pub suspicion_confirmations: usize,
-    /// The worst local health: intervals and timeouts grow at most to `max_health + 1` times their length.
+    /// The highest local health score. Intervals and timeouts are multiplied by at most `max_health + 1`.
     pub max_health: u32,
     /// The interval of dedicated gossip messages, in addition to piggybacking on probes.
-    pub news_interval: Duration,
-    /// To how many nodes each time.
-    pub news_fanout: usize,
+    pub gossip_interval: Duration,
+    /// The number of recipients in each gossip interval.
+    pub gossip_fanout: usize,
     /// Lambda: each claim is sent `lambda * ceil(log10(n + 1))` times by each node.
     pub retransmit: u32,
-    /// The most claims that ride on one message.
+    /// The maximum number of claims piggybacked on one message.
     pub piggyback: usize,
     /// How long a dead or departed node is remembered, so that old claims do not bring it back.
     pub memory: Duration,
@@ -33,7 +33,7 @@ pub struct Config {
 
 impl Config {
     /// How long a prober with the worst local health waits for its helpers, which do not know its health.
-    pub(super) fn longest_wait_for_helpers(&self) -> Duration {
+    pub(super) fn max_indirect_wait(&self) -> Duration {
         self.probe_interval.saturating_sub(self.probe_timeout).saturating_mul(self.max_health + 1)
     }
 }
@@ -49,8 +49,8 @@ impl Default for Config {
             suspicion_beta: 6.0,
             suspicion_confirmations: 3,
             max_health: 8,
-            news_interval: Duration::from_millis(200),
-            news_fanout: 3,
+            gossip_interval: Duration::from_millis(200),
+            gossip_fanout: 3,
             retransmit: 4,
             piggyback: 12,
             memory: Duration::from_secs(24 * 3600),

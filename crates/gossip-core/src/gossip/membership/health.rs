@@ -1,9 +1,9 @@
-//! Local health: how much this node distrusts itself.
+//! Local health: this node's estimate of whether it is slow itself.
 
 use std::time::Duration;
 
-/// The local health multiplier of Lifeguard (section IV.A): 0 is healthy; each point stretches this node's probes by one more
-/// length, so that a slow node gives others more time instead of accusing them.
+/// The local health multiplier of Lifeguard (section IV.A). Probe intervals and timeouts are multiplied by `score + 1`,
+/// so that a slow node gives its peers more time instead of suspecting them. 0 is healthy.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Health {
     score: u32,
@@ -19,15 +19,15 @@ impl Health {
         self.score
     }
 
-    pub(super) fn better(&mut self) {
+    pub(super) fn decrease(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
 
-    pub(super) fn worse(&mut self, by: u32) {
+    pub(super) fn increase(&mut self, by: u32) {
         self.score = self.score.saturating_add(by).min(self.worst);
     }
 
-    pub(super) fn stretch(self, length: Duration) -> Duration {
+    pub(super) fn scale(self, length: Duration) -> Duration {
         length.saturating_mul(self.score + 1)
     }
 }

@@ -8,9 +8,9 @@ use rand_chacha::ChaCha8Rng;
 use serde::{Deserialize, Serialize};
 
 use super::config::Config;
+use super::dissemination::{DisseminationQueue, retransmit_limit};
 use super::health::Health;
 use super::member::{Claim, Member, NodeId, Standing, Status};
-use super::news::{News, retransmit_limit};
 use super::probes::Probe;
 use super::relays::Relays;
 use super::ring::Ring;
@@ -24,62 +24,59 @@ use crate::time::Time;
 pub enum ProbeMessage {
     /// Asks for an [`ProbeMessage::Ack`] with the same number.
     Ping {
-        /// Numbers the probes of the sender.
+        /// The sender's probe sequence number.
         seq: u32,
     },
     /// The response to a ping. Also the response to [`ProbeMessage::PingReq`] when its target answered.
     Ack {
-        /// Of the ping or request that is answered.
+        /// The sequence number of the request.
         seq: u32,
     },
     /// Asks to ping `target`.
     PingReq {
-        /// Numbers the probes of the sender.
+        /// The sender's probe sequence number.
         seq: u32,
-        /// Whom to ping.
+        /// The node to ping.
         target: NodeId,
     },
     /// The helper has received the request, but the target has not responded yet.
     Nack {
-        /// Of the request that is answered.
+        /// The sequence number of the request.
         seq: u32,
     },
-    /// Nothing but the claims.
-    News,
+    /// Carries only piggybacked claims.
+    Gossip,
 }
 
-/// What the failure detector wants done, in order.
+/// An output of the failure detector. Effects must be handled in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Send this. It may be lost.
+    /// Send a message. It may be lost.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeId,
-        /// What.
         message: ProbeMessage,
-        /// What rides along.
+        /// The piggybacked claims.
         claims: Vec<Claim>,
     },
-    /// A node, or this one itself, has another status or another incarnation.
+    /// The status or incarnation of a node, possibly this one, changed.
     Changed {
-        /// Which node.
         node: NodeId,
-        /// How it stands now.
+        /// The new status.
         status: Status,
     },
-    /// A dead or departed node is remembered no longer.
+    /// A dead or departed node was removed from the member list.
     Forgotten(NodeId),
     /// This node's departure has been fully disseminated.
     Departed,
 }
 
-/// The low bits of an incarnation are drawn anew for each life of a node and stay the same in it. Without them two lives that both
-/// began lower than an earlier one, and met nodes that had heard of that one alone, would rise to one and the same incarnation; then
-/// nobody could tell what the one said from what the other did. With so many bits a wall clock's incarnation still is one that
-/// readers of JSON take exactly.
+/// The number of low bits of an incarnation that are random and fixed for each process. Without them, two processes
+/// that both started below an earlier one could raise their incarnations to the same value, and peers could not
+/// distinguish their facts. With 12 bits, an incarnation based on the wall clock is still exact as a JSON number.
 const MARK_BITS: u32 = 12;
-/// A start above this counts as this: it leaves half of all incarnations to rise into.
-const LATEST_START: u64 = (u64::MAX / 2) >> MARK_BITS;
+/// The cap on the initial incarnation. It leaves half of the range for refutations.
+const MAX_INITIAL_INCARNATION: u64 = (u64::MAX / 2) >> MARK_BITS;
 
 /// The failure detector of one node.
 #[derive(Debug)]
@@ -90,7 +87,7 @@ pub struct Membership {
     pub(super) random: ChaCha8Rng,
     pub(super) planted: Planted,
     pub(super) incarnation: u64,
-    /// What the low bits of every incarnation of this life are.
+    /// The random low bits of all incarnations of this process.
     mark: u64,
     pub(super) leaving: bool,
     departed: bool,
@@ -98,20 +95,19 @@ pub struct Membership {
     pub(super) ring: Ring,
     pub(super) suspicions: BTreeMap<NodeId, Suspicion>,
     /// When each dead or departed node is forgotten.
-    pub(super) graves: BTreeSet<(Time, NodeId)>,
+    pub(super) tombstones: BTreeSet<(Time, NodeId)>,
     pub(super) health: Health,
     pub(super) probe: Option<Probe>,
     pub(super) next_probe: Time,
     pub(super) last_seq: u32,
     pub(super) relays: Relays,
-    pub(super) news: News,
-    next_news: Time,
+    pub(super) broadcasts: DisseminationQueue,
+    next_gossip: Time,
     pub(super) effects: VecDeque<Effect>,
 }
 
 impl Membership {
-    /// A node that knows nobody yet. `incarnation` is higher than that of any earlier life, see
-    /// [`crate::gossip::Config::incarnation`].
+    /// Creates a detector with no known peers. For `incarnation`, see [`crate::gossip::Config::incarnation`].
     pub fn new(
         id: NodeId,
         address: String,
@@ -122,7 +118,7 @@ impl Membership {
         now: Time,
     ) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        // From a stream of its own, so that all that a seed leads to is the same with any mark.
+        // Use a separate stream, so that drawing the mark does not change the seed's other random choices.
         let mut marks = random.clone();
         marks.set_stream(1);
         let mark = if rules::marks_incarnations(planted) { marks.random_range(0..1 << MARK_BITS) } else { 0 };
@@ -131,21 +127,21 @@ impl Membership {
         let mut membership = Membership {
             id,
             address,
-            incarnation: (incarnation.min(LATEST_START) << MARK_BITS) | mark,
+            incarnation: (incarnation.min(MAX_INITIAL_INCARNATION) << MARK_BITS) | mark,
             mark,
             leaving: false,
             departed: false,
             members: BTreeMap::new(),
             ring: Ring::default(),
             suspicions: BTreeMap::new(),
-            graves: BTreeSet::new(),
+            tombstones: BTreeSet::new(),
             health: Health::new(if rules::tracks_own_health(planted) { config.max_health } else { 0 }),
             probe: None,
             next_probe,
             last_seq: 0,
             relays: Relays::default(),
-            news: News::default(),
-            next_news: now,
+            broadcasts: DisseminationQueue::default(),
+            next_gossip: now,
             effects: VecDeque::new(),
             config,
             random,
@@ -155,18 +151,18 @@ impl Membership {
         membership
     }
 
-    /// Takes a message and the claims that came with it.
+    /// Handles a probe message.
     pub fn receive(&mut self, now: Time, from: NodeId, message: ProbeMessage) {
         match message {
             ProbeMessage::Ping { seq } => self.send(from, ProbeMessage::Ack { seq }),
             ProbeMessage::PingReq { seq, target } => self.relay(now, from, seq, target),
             ProbeMessage::Ack { seq } => self.acked(from, seq),
             ProbeMessage::Nack { seq } => self.nacked(from, seq),
-            ProbeMessage::News => {}
+            ProbeMessage::Gossip => {}
         }
     }
 
-    /// Does what is due.
+    /// Fires the timers that are due.
     pub fn tick(&mut self, now: Time) {
         self.tick_relays(now);
         self.tick_probe(now);
@@ -175,33 +171,33 @@ impl Membership {
         for node in overdue {
             self.declare_dead(now, node);
         }
-        while let Some((at, node)) = self.graves.first().copied().filter(|(at, _)| *at <= now) {
-            self.graves.remove(&(at, node));
+        while let Some((at, node)) = self.tombstones.first().copied().filter(|(at, _)| *at <= now) {
+            self.tombstones.remove(&(at, node));
             self.members.remove(&node);
-            self.news.drop(node);
+            self.broadcasts.remove(node);
             self.effects.push_back(Effect::Forgotten(node));
         }
-        if self.has_news() && self.next_news <= now {
-            self.next_news = now + self.config.news_interval;
-            self.spread_news();
+        if self.has_pending_claims() && self.next_gossip <= now {
+            self.next_gossip = now + self.config.gossip_interval;
+            self.send_gossip();
         }
-        if self.leaving && !self.departed && (self.ring.len() == 0 || !self.news.holds(self.id)) {
+        if self.leaving && !self.departed && (self.ring.len() == 0 || !self.broadcasts.holds(self.id)) {
             self.departed = true;
             self.effects.push_back(Effect::Departed);
         }
     }
 
-    /// When [`Membership::tick`] has something to do.
+    /// When [`Membership::tick`] must be called next.
     pub fn deadline(&self) -> Time {
         let mut at = self.next_probe;
         at = at.min(self.probe.as_ref().map_or(Time::MAX, Probe::deadline));
         at = at.min(self.relays.deadline());
         at = self.suspicions.values().map(Suspicion::deadline).fold(at, Time::min);
-        at = at.min(self.graves.first().map_or(Time::MAX, |(at, _)| *at));
-        if self.has_news() { at.min(self.next_news) } else { at }
+        at = at.min(self.tombstones.first().map_or(Time::MAX, |(at, _)| *at));
+        if self.has_pending_claims() { at.min(self.next_gossip) } else { at }
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next pending effect.
     pub fn poll(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -211,7 +207,7 @@ impl Membership {
         if !rules::detects_stalls(self.planted) {
             return;
         }
-        self.health.worse(1);
+        self.health.increase(1);
         self.relays = Relays::default();
         for suspicion in self.suspicions.values_mut() {
             suspicion.delay(by);
@@ -231,22 +227,22 @@ impl Membership {
         self.next_probe = Time::MAX;
         self.effects.push_back(Effect::Changed { node: self.id, status: Status::Left });
         self.announce();
-        self.next_news = now;
+        self.next_gossip = now;
         self.tick(now);
     }
 
-    /// The others that are known, by id.
+    /// All known peers, by id.
     pub fn members(&self) -> &BTreeMap<NodeId, Member> {
         &self.members
     }
 
-    /// The least incarnation of this life that is above `incarnation` by its high bits.
+    /// The lowest incarnation of this process whose high bits exceed those of `incarnation`.
     pub(super) fn above(&self, incarnation: u64) -> u64 {
         let next = (incarnation >> MARK_BITS).saturating_add(1).min(u64::MAX >> MARK_BITS);
         (next << MARK_BITS) | self.mark
     }
 
-    /// At which incarnation this node is.
+    /// This node's current incarnation.
     pub fn incarnation(&self) -> u64 {
         self.incarnation
     }
@@ -260,7 +256,7 @@ impl Membership {
         self.members.get(&node).map(|member| member.standing)
     }
 
-    /// What this node would tell another about a node that it knows.
+    /// The claim that this node would send about a known node.
     pub fn claim(&self, node: NodeId) -> Option<Claim> {
         let standing = self.standing(node)?;
         let address = if node == self.id { self.address.clone() } else { self.members.get(&node)?.address.clone() };
@@ -269,17 +265,17 @@ impl Membership {
         Some(Claim { node, standing, by, address })
     }
 
-    /// How many others confirmed this node's suspicion of another; `None` if it does not suspect it.
+    /// The number of confirmations of this node's suspicion of `node`, or `None` if it is not suspected.
     pub fn confirmations(&self, node: NodeId) -> Option<usize> {
         self.suspicions.get(&node).map(Suspicion::confirmations)
     }
 
-    /// A live node, evenly at random.
+    /// A live peer, chosen uniformly at random.
     pub fn pick(&mut self) -> Option<NodeId> {
         self.ring.pick(&mut self.random)
     }
 
-    /// Live nodes, this one included.
+    /// The number of live nodes, including this one.
     pub fn live(&self) -> usize {
         self.ring.len() + 1
     }
@@ -289,31 +285,31 @@ impl Membership {
         self.health.score()
     }
 
-    /// The claims to piggyback on the next message to a node: first those about itself, then recent updates.
-    pub fn ride(&mut self, to: NodeId) -> Vec<Claim> {
+    /// The claims to piggyback on the next message to `to`: first any claim about `to` itself, then recent updates.
+    pub fn piggyback_claims(&mut self, to: NodeId) -> Vec<Claim> {
         let mut claims = Vec::new();
         // The "buddy system" of Lifeguard (section IV.C): a suspect learns of it from the very next message.
         if self.members.get(&to).is_some_and(|member| member.standing.status != Status::Alive) {
             claims.extend(self.claim(to));
         }
         let limit = retransmit_limit(self.config.retransmit, self.live());
-        claims.extend(self.news.take(self.config.piggyback, limit, Some(to)));
+        claims.extend(self.broadcasts.take(self.config.piggyback, limit, Some(to)));
         claims
     }
 
     pub(super) fn send(&mut self, to: NodeId, message: ProbeMessage) {
-        let claims = self.ride(to);
+        let claims = self.piggyback_claims(to);
         self.effects.push_back(Effect::Send { to, message, claims });
     }
 
-    /// Whether there are claims that this node has not passed on often enough yet, and a live node to pass them on to.
-    pub fn has_news(&self) -> bool {
-        self.ring.any(|node| self.news.is_for(node))
+    /// Whether any claim still has to be sent to a live peer.
+    pub fn has_pending_claims(&self) -> bool {
+        self.ring.any(|node| self.broadcasts.is_for(node))
     }
 
-    fn spread_news(&mut self) {
-        for to in self.ring.sample(self.config.news_fanout, &mut self.random, |node| self.news.is_for(node)) {
-            self.send(to, ProbeMessage::News);
+    fn send_gossip(&mut self) {
+        for to in self.ring.sample(self.config.gossip_fanout, &mut self.random, |node| self.broadcasts.is_for(node)) {
+            self.send(to, ProbeMessage::Gossip);
         }
     }
 }

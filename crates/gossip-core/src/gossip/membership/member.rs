@@ -1,4 +1,4 @@
-//! What is known of one node, and what nodes tell each other about it.
+//! Member states, and the claims that nodes exchange about them.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,19 +7,19 @@ use crate::time::Time;
 
 /// The longest address, in bytes.
 pub const MAX_ADDRESS: usize = 255;
-/// The most other nodes one node keeps; claims about more are not taken.
+/// The maximum number of peers per node. Claims about further nodes are ignored.
 pub const MAX_MEMBERS: usize = 4096;
 
 /// A node's status. At the same incarnation, a later variant overrides an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Status {
-    /// It answers, or nobody has said otherwise.
+    /// The node responds, or has not been reported otherwise.
     Alive,
-    /// It did not answer somebody; it has time to refute.
+    /// The node missed a probe, and can still refute the suspicion.
     Suspect,
     /// It was suspected for the whole suspicion timeout.
     Dead,
-    /// It said itself that it goes.
+    /// The node announced its departure.
     Left,
 }
 
@@ -30,35 +30,33 @@ impl Status {
     }
 }
 
-/// A node's status and incarnation. Standings form a total order and every node keeps the
-/// greatest it heard of, so that all end with the same one.
+/// A node's status and incarnation. These values are totally ordered, and every node keeps the highest that it has
+/// received, so all nodes converge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Standing {
-    /// Raised by the node itself and by no one else, to refute.
+    /// Only the node itself raises this, to refute a claim.
     pub incarnation: u64,
-    /// How it stands at that incarnation.
+    /// The status at that incarnation.
     pub status: Status,
 }
 
 /// One node's claim about a node: the unit of dissemination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// Whom it is about.
+    /// The subject of the claim.
     pub node: NodeId,
-    /// What it says.
+    /// The claimed state.
     pub standing: Standing,
     /// The node that made the claim. Only distinct accusers confirm a suspicion.
     pub by: NodeId,
-    /// Where the node is reached; empty when the claim does not say.
+    /// The subject's address, or empty if the claim does not include it.
     pub address: String,
 }
 
-/// What one node holds of another.
+/// A node's record of one peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it is reached.
     pub address: String,
-    /// How it stands.
     pub standing: Standing,
     /// The local time of the last status change.
     pub since: Time,

@@ -1,13 +1,14 @@
-//! Who is in the cluster and who answers: SWIM with Lifeguard, sans-IO.
+//! Cluster membership and failure detection: SWIM with Lifeguard, sans-IO.
 //!
-//! Sources: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002; A. Dadgar, J. Phillips, J. Currey, "Lifeguard: Local Health
-//! Awareness for More Accurate Failure Detection", DSN-W 2018 (arXiv 1707.00788).
-//! Its settings are Lifeguard's: see [`Config`].
+//! Sources: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002; A. Dadgar, J. Phillips, J. Currey, "Lifeguard: Local
+//! Health Awareness for More Accurate Failure Detection", DSN-W 2018 (arXiv 1707.00788). Its settings are Lifeguard's:
+//! see [`Config`].
 //!
 //! # Differences from the papers
 //!
 //! * Three-node clusters expect one confirmation. With none, they would suspect too quickly.
-//! * A node treats a reported death as a suspicion with the minimum timeout. Otherwise deaths would outrun refutations when a partition heals.
+//! * A node treats a reported death as a suspicion with the minimum timeout. Otherwise deaths would outrun refutations
+//!   when a partition heals.
 //! * Nodes ignore what a dead node says about others. Otherwise a node that cannot receive would accuse every peer.
 //! * After a pause, a node reads pending messages before it suspects a peer.
 //! * Nodes occasionally contact dead peers, so partitions heal automatically.
@@ -15,8 +16,8 @@
 //!
 //! # Restarts
 //!
-//! A node numbers each start from the wall clock. If the clock went back, the node raises that number after its first exchange. Twelve random bits keep such
-//! starts distinct.
+//! A node numbers each start from the wall clock. If the clock went back, the node raises that number after its first
+//! exchange. Twelve random bits keep such starts distinct.
 //!
 //! # Slow nodes
 //!
@@ -28,21 +29,22 @@
 //! * A node with slow messages rarely suspects others.
 //! * In a five-node cluster, all nodes detect a crash within 16 s.
 //!
-//! Two nodes with no path between them may declare each other dead. Message loss can put a healthy node under brief suspicion.
+//! Two nodes with no path between them may declare each other dead. Message loss can put a healthy node under brief
+//! suspicion.
 
 mod claims;
 mod config;
+mod dissemination;
 mod health;
 mod machine;
 mod member;
-mod news;
 mod probes;
 mod relays;
 mod ring;
 mod suspicion;
 
 pub use config::Config;
+pub use dissemination::retransmit_limit;
 pub use machine::{Effect, Membership, ProbeMessage};
 pub use member::{Claim, MAX_ADDRESS, MAX_MEMBERS, Member, NodeId, Standing, Status};
-pub use news::retransmit_limit;
 pub use suspicion::suspicion_timeout;

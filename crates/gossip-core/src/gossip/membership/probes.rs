@@ -1,28 +1,27 @@
-//! The probe in flight: directly, then through others, then a suspicion.
+//! The probe in flight: a direct ping, then indirect pings, then a suspicion.
 
 use super::machine::{Membership, ProbeMessage};
 use super::member::{NodeId, Status};
 use crate::gossip::rules;
 use crate::time::Time;
 
-/// One probe.
 #[derive(Debug)]
 pub(super) struct Probe {
     target: NodeId,
     seq: u32,
-    /// When others are asked; `None` once they were.
-    ask_at: Option<Time>,
+    /// When to start the indirect probes. `None` once they have started.
+    indirect_at: Option<Time>,
     /// When the target is suspected.
     ends: Time,
     /// The helpers. An ack from any of them counts, even after its nack.
     asked: Vec<NodeId>,
-    /// Who of them has sent neither ack nor nack.
+    /// The helpers that have sent neither an ack nor a nack.
     silent: Vec<NodeId>,
 }
 
 impl Probe {
     pub(super) fn deadline(&self) -> Time {
-        self.ask_at.unwrap_or(self.ends)
+        self.indirect_at.unwrap_or(self.ends)
     }
 }
 
@@ -30,11 +29,11 @@ impl Membership {
     pub(super) fn tick_probe(&mut self, now: Time) {
         if self.probe.as_ref().is_some_and(|probe| probe.ends <= now) {
             self.probe_failed(now);
-        } else if self.probe.as_ref().and_then(|probe| probe.ask_at).is_some_and(|at| at <= now) {
-            self.ask_others();
+        } else if self.probe.as_ref().and_then(|probe| probe.indirect_at).is_some_and(|at| at <= now) {
+            self.start_indirect_probes();
         }
         if self.next_probe <= now && self.probe.is_none() {
-            self.next_probe = now + self.health.stretch(self.config.probe_interval);
+            self.next_probe = now + self.health.scale(self.config.probe_interval);
             if let Some(target) = self.ring.advance(&mut self.random) {
                 self.start_probe(now, target);
             }
@@ -46,7 +45,7 @@ impl Membership {
         self.probe = Some(Probe {
             target,
             seq,
-            ask_at: Some(now + self.health.stretch(self.config.probe_timeout)),
+            indirect_at: Some(now + self.health.scale(self.config.probe_timeout)),
             ends: self.next_probe,
             asked: Vec::new(),
             silent: Vec::new(),
@@ -59,9 +58,9 @@ impl Membership {
         self.last_seq
     }
 
-    fn ask_others(&mut self) {
+    fn start_indirect_probes(&mut self) {
         let Some((target, seq)) = self.probe.as_mut().map(|probe| {
-            probe.ask_at = None;
+            probe.indirect_at = None;
             (probe.target, probe.seq)
         }) else {
             return;
@@ -79,7 +78,7 @@ impl Membership {
         }
     }
 
-    /// An ack of the target itself, or of a helper that it answered; or one that this node waits for in another's name.
+    /// Handles an ack for this node's probe, from the target or a helper, or for a probe that it relays.
     pub(super) fn acked(&mut self, from: NodeId, seq: u32) {
         let planted = self.planted;
         let expected = |probe: &mut Probe| {
@@ -87,7 +86,7 @@ impl Membership {
             probe.seq == seq && (probe.target == from || helpers.contains(&from))
         };
         if self.probe.take_if(expected).is_some() {
-            self.health.better();
+            self.health.decrease();
         } else {
             self.relay_acked(from, seq);
         }
@@ -101,10 +100,10 @@ impl Membership {
 
     fn probe_failed(&mut self, now: Time) {
         let Some(probe) = self.probe.take() else { return };
-        // Helpers that said nothing at all point at this node rather than at the target. Without helpers there is nothing
-        // to tell the two apart.
+        // Silent helpers suggest that the fault is at this node, not at the target. Without helpers the two cases
+        // cannot be distinguished.
         let missed = if probe.asked.is_empty() { 1 } else { probe.silent.len() };
-        self.health.worse(missed as u32);
+        self.health.increase(missed as u32);
         let Some(member) = self.members.get(&probe.target) else { return };
         let incarnation = member.standing.incarnation;
         match member.standing.status {

@@ -1,12 +1,12 @@
-//! The live nodes in random order: whom to probe next, whom to pick at random.
+//! The live peers in random order, for choosing probe targets and gossip recipients.
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::member::NodeId;
 
-/// Round-robin over a shuffled list, shuffled anew after each round (SWIM, section 4.3): a node is probed at the latest after
-/// `2n - 1` periods, and after n on average.
+/// Round-robin over a list that is reshuffled after each round (SWIM, section 4.3). A node is probed within `2n - 1`
+/// periods, and after n on average.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ring {
     order: Vec<NodeId>,
@@ -18,11 +18,11 @@ impl Ring {
         self.order.len()
     }
 
-    pub(super) fn any(&self, suits: impl FnMut(NodeId) -> bool) -> bool {
-        self.order.iter().copied().any(suits)
+    pub(super) fn any(&self, predicate: impl FnMut(NodeId) -> bool) -> bool {
+        self.order.iter().copied().any(predicate)
     }
 
-    /// Puts a node at a random place.
+    /// Inserts a node at a random position.
     pub(super) fn insert(&mut self, node: NodeId, random: &mut ChaCha8Rng) {
         let at = random.random_range(0..=self.order.len());
         self.order.insert(at, node);
@@ -40,7 +40,7 @@ impl Ring {
         }
     }
 
-    /// The next in the round.
+    /// Returns the next node of the round.
     pub(super) fn advance(&mut self, random: &mut ChaCha8Rng) -> Option<NodeId> {
         if self.next >= self.order.len() {
             self.next = 0;
@@ -53,23 +53,23 @@ impl Ring {
         node
     }
 
-    /// One of all, evenly.
+    /// A node chosen uniformly at random.
     pub(super) fn pick(&self, random: &mut ChaCha8Rng) -> Option<NodeId> {
         (!self.order.is_empty()).then(|| self.order[random.random_range(0..self.order.len())])
     }
 
-    /// Up to `count` different ones that `suit`, evenly.
+    /// Up to `count` distinct nodes that match `predicate`, chosen uniformly at random.
     pub(super) fn sample(
         &self,
         count: usize,
         random: &mut ChaCha8Rng,
-        mut suit: impl FnMut(NodeId) -> bool,
+        mut predicate: impl FnMut(NodeId) -> bool,
     ) -> Vec<NodeId> {
         let mut pool = self.order.clone();
         let mut chosen = Vec::with_capacity(count);
         while chosen.len() < count && !pool.is_empty() {
             let node = pool.swap_remove(random.random_range(0..pool.len()));
-            if suit(node) {
+            if predicate(node) {
                 chosen.push(node);
             }
         }

@@ -1,4 +1,4 @@
-//! A suspicion: how long a node has to refute, and who confirmed.
+//! A suspicion's timeout and confirmations.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::time::Time;
 
 /// How long a suspicion with `confirmations` lasts in a cluster of `nodes` (Lifeguard, section IV.B):
 /// `max(min, max - (max - min) * log(C + 1) / log(K + 1))` with `min = alpha * max(1, log10 n) * probe_interval` and
-/// `max = beta * min`. K is at most `n - 2`: the node itself and the suspect confirm nothing.
+/// `max = beta * min`. K is at most `n - 2`: neither this node nor the suspect can confirm.
 pub fn suspicion_timeout(config: &Config, nodes: usize, confirmations: usize) -> Duration {
     let scale = (nodes.max(1) as f64).log10().max(1.0);
     let min = config.probe_interval.mul_f64(config.suspicion_alpha * scale);
@@ -22,7 +22,7 @@ pub fn suspicion_timeout(config: &Config, nodes: usize, confirmations: usize) ->
     max - (max - min).mul_f64(share)
 }
 
-/// One suspicion that this node holds.
+/// This node's suspicion of one peer.
 #[derive(Clone, Debug)]
 pub(super) struct Suspicion {
     started: Time,
@@ -30,7 +30,7 @@ pub(super) struct Suspicion {
     first: NodeId,
     confirmed_by: BTreeSet<NodeId>,
     /// A peer has reported the node as dead, which counts as all confirmations.
-    condemned: bool,
+    reported_dead: bool,
     deadline: Time,
 }
 
@@ -41,7 +41,7 @@ impl Suspicion {
             nodes,
             first: by,
             confirmed_by: BTreeSet::new(),
-            condemned: false,
+            reported_dead: false,
             deadline: now + suspicion_timeout(config, nodes, 0),
         }
     }
@@ -50,21 +50,21 @@ impl Suspicion {
         self.deadline
     }
 
-    /// How many others confirmed it.
+    /// The number of independent confirmations.
     pub(super) fn confirmations(&self) -> usize {
         self.confirmed_by.len()
     }
 
-    /// In whose name `teller` passes it on: in its own only if its own probe failed, else in that of who accused first. Whoever
-    /// merely heard of a suspicion confirms nothing (Lifeguard, section IV.B: confirmations are independent).
-    pub(super) fn accuser(&self, teller: NodeId) -> NodeId {
-        if self.confirmed_by.contains(&teller) { teller } else { self.first }
+    /// The accuser to name when `sender` forwards this suspicion: `sender` if its own probe failed, otherwise the first
+    /// accuser. Confirmations must be independent, so forwarding does not count as one (Lifeguard, section IV.B).
+    pub(super) fn accuser(&self, sender: NodeId) -> NodeId {
+        if self.confirmed_by.contains(&sender) { sender } else { self.first }
     }
 
-    /// Counts an accuser that has not been counted yet, as long as confirmations still shorten the time. True if it did.
+    /// Records a new accuser if that still shortens the timeout. Returns whether it did.
     pub(super) fn confirm(&mut self, config: &Config, by: NodeId) -> bool {
         let counts = by != self.first
-            && !self.condemned
+            && !self.reported_dead
             && self.confirmed_by.len() < config.suspicion_confirmations
             && self.confirmed_by.insert(by);
         if counts {
@@ -74,8 +74,8 @@ impl Suspicion {
     }
 
     /// Handles a report that the node is dead: the minimum timeout applies.
-    pub(super) fn condemn(&mut self, config: &Config) {
-        self.condemned = true;
+    pub(super) fn report_dead(&mut self, config: &Config) {
+        self.reported_dead = true;
         self.deadline = self.started + suspicion_timeout(config, self.nodes, usize::MAX);
     }
 

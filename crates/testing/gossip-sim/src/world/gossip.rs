@@ -55,7 +55,7 @@ fn settings() -> membership::Config {
     membership::Config {
         probe_interval: Duration::from_millis(300),
         probe_timeout: Duration::from_millis(150),
-        news_interval: Duration::from_millis(100),
+        gossip_interval: Duration::from_millis(100),
         ..membership::Config::default()
     }
 }
