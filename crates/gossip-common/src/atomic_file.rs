@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use fs4::fs_std::FileExt;
 use tempfile::NamedTempFile;
 
-/// The start of a temporary file's name. Its writer holds a lock on it, so an unlocked one was left by a killed process.
+/// The start of a temporary file's name. Its writer holds a lock on it, so an unlocked one was left by a killed
+/// process.
 const PREFIX: &str = ".gossip-partial-";
 
 /// A file that appears under its name only when it is complete.

@@ -29,7 +29,7 @@ pub const LONGEST_HEAD: usize = 1 << 20;
 pub struct Head {
     /// The id of the cluster that it was taken from.
     pub cluster: String,
-    /// The newest entry of the log that is in it.
+    /// The last log index that the backup includes.
     pub index: u64,
     /// That entry's term.
     pub term: u64,
@@ -43,7 +43,7 @@ pub struct Head {
     pub runs: u64,
     /// The number of shards, including finished ones.
     pub shards: u64,
-    /// Bytes of the state.
+    /// The size of the state, in bytes.
     pub bytes: u64,
     /// The build that wrote the backup.
     pub build: String,
@@ -68,7 +68,7 @@ pub struct Member {
 /// Verifies a backup's length and checksum while it is streamed.
 #[derive(Debug, Default)]
 pub struct Check {
-    /// Its first bytes.
+    /// The first bytes, which contain the header.
     head: Vec<u8>,
     length: u64,
     sum: Sha256,
@@ -91,12 +91,12 @@ impl Check {
     /// Returns the header if the backup is complete and intact.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// A description of the corruption.
     pub fn end(self) -> Result<Head, String> {
-        let (head, whole) = head(&self.head)?;
-        if self.length != whole {
-            let how = if self.length < whole { "cut short" } else { "too long" };
-            return Err(format!("it is {how}: {} bytes of {whole}", self.length));
+        let (head, expected_length) = head(&self.head)?;
+        if self.length != expected_length {
+            let how = if self.length < expected_length { "truncated" } else { "too long" };
+            return Err(format!("it is {how}: {} bytes of {expected_length}", self.length));
         }
         if self.sum.finalize()[..] != self.last[..] {
             return Err("it is damaged: its checksum does not match".into());
@@ -111,21 +111,24 @@ impl Check {
 /// The bytes are not the start of a backup that this build can read.
 pub fn head(start: &[u8]) -> Result<(Head, u64), String> {
     let Some(rest) = start.strip_prefix(MARK.as_bytes()) else {
-        let packed = start.starts_with(&[0x1f, 0x8b]);
-        return Err(
-            if packed { "it is packed with gzip: unpack it first" } else { "it is no backup of gossip-rs" }.into()
-        );
+        let is_gzip = start.starts_with(&[0x1f, 0x8b]);
+        return Err(if is_gzip {
+            "it is compressed with gzip: decompress it first"
+        } else {
+            "it is not a gossip-rs backup"
+        }
+        .into());
     };
     let mut lines = rest.splitn(3, |byte| *byte == b'\n');
     let (Some(format), Some(head), Some(_)) = (lines.next(), lines.next(), lines.next()) else {
-        return Err("it is cut short".into());
+        return Err("it is truncated".into());
     };
     if format != FORMAT.as_bytes() {
         let format = String::from_utf8_lossy(format);
         return Err(format!("it has format {format}, this build reads format {FORMAT}: use the build that wrote it"));
     }
     let before = (MARK.len() + format.len() + head.len() + 2 + SUM) as u64;
-    let head: Head = serde_json::from_slice(head).map_err(|_| "it is damaged: its head cannot be read")?;
-    let whole = before.saturating_add(head.bytes);
-    Ok((head, whole))
+    let head: Head = serde_json::from_slice(head).map_err(|_| "it is damaged: its header cannot be read")?;
+    let expected_length = before.saturating_add(head.bytes);
+    Ok((head, expected_length))
 }

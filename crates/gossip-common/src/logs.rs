@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use crate::memory::{MemoryBudget, Reserved};
 
 /// The queue's size in bytes.
-const QUEUE: u64 = 8 << 20;
+const QUEUE_BYTES: u64 = 8 << 20;
 
 /// How long an exiting process waits for its last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,7 +21,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The retry delay if stderr is a full, non-blocking pipe.
-const FULL: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 static STDERR: LazyLock<Log> = LazyLock::new(|| Log::to(io::stderr()));
 
@@ -58,15 +58,15 @@ pub fn lost() -> u64 {
 #[derive(Debug)]
 struct Log {
     queue: Sender<Item>,
-    room: MemoryBudget,
+    budget: MemoryBudget,
     lost: Arc<AtomicU64>,
 }
 
 #[derive(Debug)]
 enum Item {
     Text(Vec<u8>, #[expect(dead_code, reason = "released when dropped")] Reserved),
-    /// Everything before it was written, or dropped.
-    Mark(Sender<()>),
+    /// A flush marker, acknowledged once all earlier lines are written or dropped.
+    Flush(Sender<()>),
 }
 
 impl Log {
@@ -74,66 +74,68 @@ impl Log {
         let (queue, items) = channel();
         let lost = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&lost);
-        // Without a thread the queue has no other end, and each line counts as lost.
+        // If the thread cannot start, the receiver is dropped and every line counts as lost.
         let _ = std::thread::Builder::new().name("log".into()).spawn(move || run(stderr, &items, &counted));
-        Log { queue, room: MemoryBudget::new(QUEUE), lost }
+        Log { queue, budget: MemoryBudget::new(QUEUE_BYTES), lost }
     }
 
     fn push(&self, text: &[u8]) {
-        let room = self.room.try_take(text.len() + size_of::<Item>());
-        if room.is_none_or(|room| self.queue.send(Item::Text(text.into(), room)).is_err()) {
-            lose(&self.lost);
+        let reserved = self.budget.try_take(text.len() + size_of::<Item>());
+        if reserved.is_none_or(|reserved| self.queue.send(Item::Text(text.into(), reserved)).is_err()) {
+            count_lost(&self.lost);
         }
     }
 
-    fn flush(&self, patience: Duration) {
+    fn flush(&self, timeout: Duration) {
         let (written, all_written) = channel();
-        if self.queue.send(Item::Mark(written)).is_ok() {
-            let _ = all_written.recv_timeout(patience);
+        if self.queue.send(Item::Flush(written)).is_ok() {
+            let _ = all_written.recv_timeout(timeout);
         }
     }
 }
 
-fn lose(lost: &AtomicU64) {
+fn count_lost(lost: &AtomicU64) {
     let lines = lost.fetch_add(1, Ordering::Relaxed) + 1;
     metrics::counter!("gossip_log_lines_lost_total").absolute(lines);
 }
 
 fn run(mut stderr: impl Write, items: &Receiver<Item>, lost: &AtomicU64) {
-    let (mut torn, mut told, mut last_told) = (false, 0, None::<Instant>);
+    let mut torn = false;
+    let mut reported = 0;
+    let mut last_report = None::<Instant>;
     for item in items {
         let text = match item {
             Item::Text(text, _) => text,
-            Item::Mark(written) => {
+            Item::Flush(written) => {
                 // The flush may have timed out.
                 let _ = written.send(());
                 continue;
             }
         };
-        let begun = if torn { write_whole(&mut stderr, b"\n") } else { Ok(()) };
-        if let Err(written) = begun.and_then(|()| write_whole(&mut stderr, &text)) {
+        let begun = if torn { write_all(&mut stderr, b"\n") } else { Ok(()) };
+        if let Err(written) = begun.and_then(|()| write_all(&mut stderr, &text)) {
             torn |= written > 0;
-            lose(lost);
+            count_lost(lost);
             continue;
         }
         torn = false;
         let lines = lost.load(Ordering::Relaxed);
-        if lines > told && last_told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            tracing::warn!(lines = lines - told, "log lines were lost: stderr was blocked or failed");
-            (told, last_told) = (lines, Some(Instant::now()));
+        if lines > reported && last_report.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            tracing::warn!(lines = lines - reported, "log lines were lost: stderr was blocked or failed");
+            (reported, last_report) = (lines, Some(Instant::now()));
         }
     }
 }
 
-/// Fails with the number of bytes that were written all the same.
-fn write_whole(to: &mut impl Write, text: &[u8]) -> Result<(), usize> {
+/// On failure, returns the number of bytes that were written.
+fn write_all(to: &mut impl Write, text: &[u8]) -> Result<(), usize> {
     let mut written = 0;
     while written < text.len() {
         match to.write(&text[written..]) {
             Ok(0) => return Err(written),
             Ok(count) => written += count,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(FULL),
+            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(RETRY_DELAY),
             Err(_) => return Err(written),
         }
     }
@@ -146,12 +148,12 @@ mod tests {
 
     use super::*;
 
-    /// What is on the disk, and how much more fits.
+    /// The disk's contents and its free space.
     #[derive(Clone, Default)]
     struct Disk(Arc<Mutex<(Vec<u8>, usize)>>);
 
     impl Disk {
-        fn make_room(&self, bytes: usize) {
+        fn set_free_space(&self, bytes: usize) {
             self.0.lock().unwrap_or_else(PoisonError::into_inner).1 = bytes;
         }
 
@@ -178,22 +180,22 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_a_full_disk_does_not_take_are_counted_and_later_ones_stand_alone() {
+    fn lines_lost_to_a_full_disk_are_counted_and_later_lines_are_intact() {
         let disk = Disk::default();
         let log = Log::to(disk.clone());
-        disk.make_room(9);
+        disk.set_free_space(9);
         for line in ["one\n", "two, torn\n", "three\n"] {
             log.push(line.as_bytes());
         }
         log.flush(FLUSH_TIMEOUT);
         assert_eq!(log.lost.load(Ordering::Relaxed), 2);
-        disk.make_room(1_000);
+        disk.set_free_space(1_000);
         log.push(b"four\n");
         log.flush(FLUSH_TIMEOUT);
         assert_eq!(disk.text(), "one\ntwo, \nfour\n");
     }
 
-    /// A reader that hangs until it is let go.
+    /// A writer that blocks until its channel is closed.
     struct Hung(Receiver<()>);
 
     impl Write for Hung {
@@ -208,19 +210,19 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_hangs_holds_nobody_up_and_takes_no_more_than_its_room() {
-        let (go_on, hangs) = channel();
+    fn blocked_stderr_does_not_block_logging_or_exceed_the_budget() {
+        let (unblock, hangs) = channel();
         let log = Log::to(Hung(hangs));
         let line = vec![b'x'; 1 << 20];
         for _ in 0..20 {
             log.push(&line);
         }
         log.flush(Duration::from_millis(1));
-        assert!(log.room.used() <= QUEUE);
+        assert!(log.budget.used() <= QUEUE_BYTES);
         let lost = log.lost.load(Ordering::Relaxed);
         assert!((12..20).contains(&lost), "{lost} of 20 were lost");
-        drop(go_on);
+        drop(unblock);
         log.flush(Duration::from_secs(60));
-        assert_eq!(log.lost.load(Ordering::Relaxed), lost, "what had room was written");
+        assert_eq!(log.lost.load(Ordering::Relaxed), lost, "the queued lines were written");
     }
 }

@@ -13,10 +13,10 @@ pub struct MemoryBudget(Arc<Counts>);
 #[derive(Debug)]
 struct Counts {
     used: AtomicU64,
-    all: u64,
+    limit: u64,
 }
 
-/// Bytes that were taken, given back when this is dropped.
+/// A reservation, which is released on drop.
 #[derive(Debug)]
 pub struct Reserved {
     budget: MemoryBudget,
@@ -25,15 +25,15 @@ pub struct Reserved {
 
 impl MemoryBudget {
     /// A budget of this many bytes.
-    pub fn new(all: u64) -> Self {
-        MemoryBudget(Arc::new(Counts { used: AtomicU64::new(0), all }))
+    pub fn new(limit: u64) -> Self {
+        MemoryBudget(Arc::new(Counts { used: AtomicU64::new(0), limit }))
     }
 
     /// Reserves bytes, or returns `None` if they do not fit. A request larger than the budget succeeds if nothing else
     /// is reserved.
     pub fn try_take(&self, bytes: usize) -> Option<Reserved> {
-        let bytes = (bytes as u64).min(self.0.all);
-        let fits = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.0.all);
+        let bytes = (bytes as u64).min(self.0.limit);
+        let fits = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.0.limit);
         self.0.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).ok()?;
         Some(Reserved { budget: self.clone(), bytes })
     }
@@ -45,7 +45,7 @@ impl MemoryBudget {
         Reserved { budget: self.clone(), bytes }
     }
 
-    /// Bytes taken at the moment.
+    /// The number of bytes currently reserved.
     pub fn used(&self) -> u64 {
         self.0.used.load(Ordering::Relaxed)
     }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_taken_is_given_back_and_never_more_than_there_is_but_for_what_is_here_already() {
+    fn reservations_are_released_and_only_resizing_exceeds_the_budget() {
         let budget = MemoryBudget::new(100);
         let first = budget.try_take(60).unwrap();
         assert!(budget.try_take(41).is_none());
@@ -78,7 +78,7 @@ mod tests {
         drop(first);
         let answer = second.resized(90);
         assert_eq!(budget.used(), 130);
-        assert!(budget.try_take(0).is_none(), "it is overdrawn");
+        assert!(budget.try_take(0).is_none(), "the budget is exceeded");
         drop((second, answer));
         assert_eq!(budget.used(), 0);
         let alone = budget.try_take(1_000).unwrap();

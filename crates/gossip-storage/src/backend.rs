@@ -1,6 +1,8 @@
-//! What storage needs from the machine. The server uses the operating system and sled; the simulator injects faults here.
+//! The I/O interface of the storage layer. The server uses the operating system and sled; the simulator injects faults
+//! here.
 //!
-//! Nothing is durable until it is synced: the contents of a file by a sync of that file, and its name by a sync of its directory.
+//! Nothing is durable until it is synced: the contents of a file by a sync of that file, and its name by a sync of its
+//! directory.
 
 use std::ffi::OsString;
 use std::fmt::Debug;
@@ -96,6 +98,7 @@ pub trait Database: Debug + Send + Sync {
     /// Makes all batches durable.
     fn sync(&self) -> Result<(), StoreError>;
 
-    /// Another handle to the same database. Linux reports a failed sync once per open file, so each writing thread needs its own.
+    /// Another handle to the same database. Linux reports a failed sync once per open file, so each writing thread
+    /// needs its own.
     fn new_handle(&self) -> Result<Box<dyn Database>, StoreError>;
 }

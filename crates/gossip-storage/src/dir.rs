@@ -9,16 +9,16 @@ use crate::backend::{Backend, File, OpenMode};
 use crate::error::{RESERVE, StoreError, cannot};
 use crate::os::Os;
 
-/// Marks a folder in which a sync has failed. Linux keeps such data in its cache as if it were written: the next process would read it,
-/// acknowledge it, and lose it with the next power loss.
+/// Marks a folder in which a sync has failed. Linux keeps such data in its cache as if it were written: the next
+/// process would read it, acknowledge it, and lose it with the next power loss.
 const FAILED: &str = "failed";
 
 /// Sizes in bytes. Readers accept any of them. Tests use small ones to reach rare paths.
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
-    /// A journal segment of this size takes no more frames.
+    /// A journal segment is closed once it reaches this size.
     pub segment: usize,
-    /// The journal writes this many zeros ahead at once.
+    /// The journal preallocates this many zero bytes at a time.
     pub preallocation: usize,
     /// One part of a snapshot. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
     pub part: usize,
@@ -35,9 +35,9 @@ impl Default for Sizes {
 /// The location of a data folder. A path converts into a folder on the real file system.
 #[derive(Clone, Debug)]
 pub struct DataDir {
-    /// The machine that it is on.
+    /// The I/O backend.
     pub backend: Arc<dyn Backend>,
-    /// Its path there.
+    /// The folder's path on that backend.
     pub path: PathBuf,
     /// The sizes for new data.
     pub sizes: Sizes,
@@ -76,9 +76,10 @@ impl DataDir {
         Ok(())
     }
 
-    /// Creates the folder, and makes its path durable. An earlier process may have created any part of that path without a sync.
+    /// Creates the folder, and makes its path durable. An earlier process may have created any part of that path
+    /// without a sync.
     pub(crate) fn create(&self) -> Result<(), StoreError> {
-        let fail = |error| StoreError::Foreign(format!("cannot make data folder {self}: {error}"));
+        let fail = |error| StoreError::Foreign(format!("cannot create data folder {self}: {error}"));
         self.backend.create_dir(&self.path).map_err(fail)?;
         for parent in self.path.ancestors().skip(1) {
             // We have created nothing in a directory that we cannot read, or that is on a file system without syncs.
@@ -117,7 +118,8 @@ impl DataDir {
         self.synced(self.backend.sync_dir(path).map_err(cannot("sync", path)))
     }
 
-    /// Passes on the result of a sync, and marks the folder if it failed. The marker lasts at least as long as the cached data.
+    /// Passes on the result of a sync, and marks the folder if it failed. The marker lasts at least as long as the
+    /// cached data.
     pub(crate) fn synced(&self, result: Result<(), StoreError>) -> Result<(), StoreError> {
         result.inspect_err(|error| {
             let marked = self.backend.open(&self.join(FAILED), OpenMode::Truncate).and_then(|file| {

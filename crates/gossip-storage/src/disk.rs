@@ -45,7 +45,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Opens or creates the store of the node `identity`, and reads all of it. [`crate::look`] must have found that identity, or none.
+    /// Opens or creates the store of the node `identity`, and reads all of it. [`crate::look`] must have returned that
+    /// identity, or none.
     ///
     /// # Errors
     /// The folder is in use, belongs to another node, is not accessible, or is damaged.
@@ -133,7 +134,8 @@ impl Disk {
         self.witness.record(self.writes)
     }
 
-    /// Copies the log into a new journal. The journal is only used once the database says so; after a crash before that, it is recreated.
+    /// Copies the log into a new journal. The journal is only used once the database says so; after a crash before
+    /// that, it is recreated.
     fn move_to_journal(&mut self) -> Result<(), StoreError> {
         let mut copies = Changes::new();
         let mut removals = Changes::new();
@@ -162,8 +164,8 @@ fn last_write(db: &Db, journal: Option<&Journal>) -> Result<u64, StoreError> {
 }
 
 /// Reads the journal, if the database says that there is one.
-fn read_journal(db: &Db, life: u64) -> Result<Option<Journal>, StoreError> {
-    (db.meta(FORMAT)? == Some(JOURNALED)).then(|| Journal::read(&db.dir, life)).transpose()
+fn read_journal(db: &Db, folder_id: u64) -> Result<Option<Journal>, StoreError> {
+    (db.meta(FORMAT)? == Some(JOURNALED)).then(|| Journal::read(&db.dir, folder_id)).transpose()
 }
 
 /// Empties the folder of a founder that never took part in a cluster.
@@ -182,15 +184,15 @@ pub fn clear(dir: impl Into<DataDir>) -> Result<(), StoreError> {
     dir.remove("identity")
 }
 
-/// The database must be the one that was created for this folder's identity. sled treats a file that it cannot read as an empty database,
-/// so once ours was created, an empty one means lost data.
+/// The database must be the one that was created for this folder's identity. sled treats a file that it cannot read as
+/// an empty database, so once ours was created, an empty one means lost data.
 fn check_owner(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> {
     let identity = identity_file.identity();
     let dir = &db.dir;
     match (db.meta::<u32>(FORMAT)?, db.meta::<u64>(OWNER)?) {
         (Some(VERSION | JOURNALED), Some(life)) if life == identity.life => {}
         (Some(VERSION | JOURNALED), _) => {
-            return Err(StoreError::Foreign(format!("the database in {dir} is that of another node's folder")));
+            return Err(StoreError::Foreign(format!("the database in {dir} belongs to another node's data folder")));
         }
         (Some(other), _) => {
             return Err(StoreError::Foreign(format!(
@@ -198,10 +200,10 @@ fn check_owner(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> 
             )));
         }
         (None, _) if identity.stored => {
-            return Err(StoreError::Damaged(format!("the database in {dir} is gone, or was replaced")));
+            return Err(StoreError::Damaged(format!("the database in {dir} is missing or was replaced")));
         }
         (None, _) if db.scan_prefix(&[]).next().is_some() => {
-            return Err(StoreError::Foreign(format!("{dir} holds a database that is not ours")));
+            return Err(StoreError::Foreign(format!("{dir} contains a database that gossip-rs did not create")));
         }
         (None, _) => db.commit(vec![set_meta(FORMAT, &VERSION), set_meta(OWNER, &identity.life)])?,
     }

@@ -1,5 +1,5 @@
-//! The identity file: which node of which cluster a data folder belongs to. It is read before anything is written, so a start that is
-//! refused changes nothing.
+//! The identity file: which node of which cluster a data folder belongs to. It is read before anything is written, so a
+//! start that is refused changes nothing.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -20,11 +20,12 @@ use crate::starts::Starts;
 
 pub(crate) const FILE: &str = "identity";
 
-/// A folder with only these entries counts as empty. An interrupted first start leaves the first two, and `mkfs` creates the third.
+/// A folder with only these entries counts as empty. An interrupted first start leaves the first two, and `mkfs`
+/// creates the third.
 const IGNORED: [&str; 3] = ["LOCK", "identity.new", "lost+found"];
 
 /// The limit on remembered peers, far above any real cluster.
-const MAX_LIVES: usize = 256;
+const MAX_PEERS: usize = 256;
 
 /// The node and cluster that a data folder belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,16 +38,16 @@ pub struct Identity {
     pub node: String,
     /// The Raft id.
     pub id: u64,
-    /// A random id of this folder. Peers remember it, and so detect a node that returns without its data.
+    /// The folder id, a random number. Peers remember it, and so detect a node that returns without its data.
     pub life: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
-    /// Whether all other founders have stored `life`. Until then the node sends no Raft messages, because the loss of its folder
-    /// could not be detected.
+    /// Whether all other founders have stored the folder id. Until then the node sends no Raft messages, because the
+    /// loss of its folder could not be detected.
     pub met: bool,
     /// Whether the database was created. From then on a missing database means lost data.
     pub stored: bool,
-    /// The `life` of each peer, by Raft id.
+    /// The folder id of each peer, by Raft id.
     pub lives: BTreeMap<u64, u64>,
     /// Whether the initial state came from a backup. An empty cluster is then never created in this folder.
     #[serde(default)]
@@ -106,7 +107,7 @@ pub(crate) fn read(dir: &DataDir) -> Result<Option<Identity>, StoreError> {
     }
     match names.iter().find(|name| !IGNORED.iter().any(|ignored| name == ignored)) {
         Some(name) => Err(StoreError::Foreign(format!(
-            "data folder {dir} holds {name:?} and no identity of a node: it must be empty or a node's own"
+            "data folder {dir} contains {name:?} but no identity file: it must be empty or belong to a node"
         ))),
         None => Ok(None),
     }
@@ -118,7 +119,7 @@ fn check_format(identity: Identity, dir: &DataDir) -> Result<Identity, StoreErro
         return Ok(identity);
     }
     Err(StoreError::Foreign(format!(
-        "data folder {dir} has format {}, this build reads {VERSION} to {NEWEST}: start another build",
+        "data folder {dir} has format {}, this build reads {VERSION} to {NEWEST}: use a build that supports it",
         identity.format
     )))
 }
@@ -156,7 +157,8 @@ impl IdentityFile {
         match look(dir.clone())? {
             Some(found) if found.life == identity.life && found.node == identity.node => {
                 if found == identity {
-                    // A killed process may have renamed the file without a sync. No other file may become durable before it.
+                    // A killed process may have renamed the file without a sync. No other file may become durable
+                    // before it.
                     dir.sync_dir(&dir.path)?;
                 } else {
                     write(dir, &identity)?;
@@ -252,10 +254,10 @@ impl IdentityFile {
         Ok(if self.starts.meet(node, start, &known)? { Ok(()) } else { Err(Stranger::SetBack) })
     }
 
-    /// Whether this life of `node` is known already; `None`: nothing is known of the node.
+    /// Checks the folder id of `node` against the recorded one. Returns `None` if none is recorded.
     ///
     /// # Errors
-    /// Another life of it is known.
+    /// A different folder id is recorded.
     pub fn knows(&self, node: u64, life: u64) -> Result<Option<()>, Stranger> {
         match self.lock().lives.get(&node) {
             None => Ok(None),
@@ -264,10 +266,10 @@ impl IdentityFile {
         }
     }
 
-    /// Remembers this life of `node`, and forgets the peers for which `gone` is true.
+    /// Records the folder id of `node`, and forgets the peers for which `gone` is true.
     ///
     /// # Errors
-    /// Another life is known, or the folder cannot be written.
+    /// A different folder id is recorded, or the folder cannot be written.
     pub fn remember(
         &self,
         node: u64,
@@ -281,7 +283,7 @@ impl IdentityFile {
             None => {}
         }
         identity.lives.retain(|node, _| !gone(*node));
-        if identity.lives.len() >= MAX_LIVES {
+        if identity.lives.len() >= MAX_PEERS {
             return Ok(Err(Stranger::TooMany));
         }
         identity.lives.insert(node, life);
@@ -307,22 +309,22 @@ mod tests {
     fn changes_survive_a_restart() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(look(folder.path()).unwrap(), None);
-        let card = IdentityFile::open(&folder.path().into(), identity()).unwrap();
-        assert_eq!(card.remember(2, 7, |_| false).unwrap(), Ok(()));
-        assert_eq!(card.remember(3, 9, |_| false).unwrap(), Ok(()));
-        card.set_met().unwrap();
+        let file = IdentityFile::open(&folder.path().into(), identity()).unwrap();
+        assert_eq!(file.remember(2, 7, |_| false).unwrap(), Ok(()));
+        assert_eq!(file.remember(3, 9, |_| false).unwrap(), Ok(()));
+        file.set_met().unwrap();
         let found = look(folder.path()).unwrap().unwrap();
         assert_eq!((found.met, found.lives.clone()), (true, [(2, 7), (3, 9)].into()));
-        let card = IdentityFile::open(&folder.path().into(), found).unwrap();
-        assert_eq!(card.knows(2, 7), Ok(Some(())));
-        assert_eq!(card.knows(2, 8), Err(Stranger::OtherLife));
-        assert_eq!(card.remember(2, 8, |_| false).unwrap(), Err(Stranger::OtherLife));
-        assert_eq!(card.remember(4, 1, |node| node == 3).unwrap(), Ok(()));
+        let file = IdentityFile::open(&folder.path().into(), found).unwrap();
+        assert_eq!(file.knows(2, 7), Ok(Some(())));
+        assert_eq!(file.knows(2, 8), Err(Stranger::OtherLife));
+        assert_eq!(file.remember(2, 8, |_| false).unwrap(), Err(Stranger::OtherLife));
+        assert_eq!(file.remember(4, 1, |node| node == 3).unwrap(), Ok(()));
         assert_eq!(look(folder.path()).unwrap().unwrap().lives, [(2, 7), (4, 1)].into());
     }
 
     #[test]
-    fn a_folder_of_something_else_is_refused_and_a_damaged_identity_is_noticed() {
+    fn foreign_folder_and_corrupt_identity_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("photo.jpg"), "x").unwrap();
         assert!(matches!(look(folder.path()), Err(StoreError::Foreign(_))));

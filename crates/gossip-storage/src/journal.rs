@@ -1,8 +1,9 @@
-//! A key-value store in append-only files, for records that are removed in about the order of their creation: the Raft log.
+//! A key-value store in append-only files, for records that are removed in about the order of their creation: the Raft
+//! log.
 //!
-//! Each atomic write is one [`frame`] and one `fdatasync`. The frame overwrites zeros that were written ahead, so that the file system
-//! has no metadata to sync. A segment is a file, named by the number of its first write. The oldest one is deleted when it holds no live
-//! value.
+//! Each atomic write is one [`frame`] and one `fdatasync`. The frame overwrites preallocated zeros, so that the file
+//! system has no metadata to sync. A segment is a file, named by the number of its first write. The oldest one is
+//! deleted when it holds no live value.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,20 +23,20 @@ pub(crate) const FOLDER: &str = "journal";
 pub(crate) struct Journal {
     dir: DataDir,
     folder: PathBuf,
-    life: u64,
+    folder_id: u64,
     /// The number of the last write.
     newest: u64,
     /// The segment and the byte range of each live value.
     locations: BTreeMap<Vec<u8>, (u64, Range<usize>)>,
     /// The number of live values in each segment.
     segments: BTreeMap<u64, usize>,
-    /// A valid write that was found behind an invalid frame.
+    /// The number of a valid write that follows an invalid frame.
     after_damage: Option<u64>,
     /// The last segment, once it is open for writing.
     pub(crate) file: Option<Box<dyn File>>,
-    /// The end of its frames.
+    /// The offset at which the last segment's frames end.
     end: usize,
-    /// The end of its zeros.
+    /// The offset at which its preallocated zeros end.
     zeroed: usize,
 }
 
@@ -56,11 +57,11 @@ pub(crate) fn segment_path(dir: &DataDir, segment: u64) -> PathBuf {
 }
 
 impl Journal {
-    fn new(dir: &DataDir, life: u64) -> Self {
+    fn new(dir: &DataDir, folder_id: u64) -> Self {
         Journal {
             dir: dir.clone(),
             folder: dir.join(FOLDER),
-            life,
+            folder_id,
             newest: 0,
             locations: BTreeMap::new(),
             segments: BTreeMap::new(),
@@ -72,21 +73,21 @@ impl Journal {
     }
 
     /// Creates an empty journal. It replaces whatever a crash left of an earlier attempt.
-    pub(crate) fn create(dir: &DataDir, life: u64) -> Result<Self, StoreError> {
-        let journal = Journal::new(dir, life);
+    pub(crate) fn create(dir: &DataDir, folder_id: u64) -> Result<Self, StoreError> {
+        let journal = Journal::new(dir, folder_id);
         dir.remove(FOLDER)?;
         dir.backend.create_dir(&journal.folder).map_err(cannot("create", &journal.folder))?;
         dir.sync_dir(&dir.path)?;
         Ok(journal)
     }
 
-    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the witness tell whether that one
-    /// may be dropped.
-    pub(crate) fn read(dir: &DataDir, life: u64) -> Result<Self, StoreError> {
-        let mut journal = Journal::new(dir, life);
+    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the witness tell
+    /// whether that one may be dropped.
+    pub(crate) fn read(dir: &DataDir, folder_id: u64) -> Result<Self, StoreError> {
+        let mut journal = Journal::new(dir, folder_id);
         let segments = list_segments(dir)?;
         let Some(&first) = segments.first() else {
-            return Err(StoreError::Damaged(format!("{} is gone or empty", journal.folder.display())));
+            return Err(StoreError::Damaged(format!("{} is missing or empty", journal.folder.display())));
         };
         let mut next = first;
         let mut oldest = None;
@@ -97,21 +98,23 @@ impl Journal {
             }
             bytes = dir.backend.read(&journal.path(segment)).map_err(cannot("read", &journal.folder))?;
             journal.begin(segment);
-            while let Some(frame) = frame::decode(&bytes[journal.end..], life).filter(|frame| frame.number == next) {
+            while let Some(frame) = frame::decode(&bytes[journal.end..], folder_id).filter(|frame| frame.number == next)
+            {
                 journal.index(frame.bytes);
                 journal.newest = next;
                 oldest = Some(frame.oldest);
                 next += 1;
             }
         }
-        journal.after_damage = frame::find(&bytes[journal.end..], life, next).map(|(_, frame)| frame.number);
+        journal.after_damage = frame::find(&bytes[journal.end..], folder_id, next).map(|(_, frame)| frame.number);
         match oldest {
             Some(oldest) if oldest >= first => Ok(journal),
             _ => Err(journal.missing(oldest.unwrap_or(first))),
         }
     }
 
-    /// A write starts only when the previous one is durable. So a valid frame behind an invalid one proves corruption, not a torn write.
+    /// A write starts only when the previous one is durable. So a valid frame behind an invalid one proves corruption,
+    /// not a torn write.
     pub(crate) fn check_tail(&self) -> Result<(), StoreError> {
         let Some(later) = self.after_damage else { return Ok(()) };
         let path = self.path(self.last());
@@ -127,7 +130,7 @@ impl Journal {
         StoreError::Damaged(format!("write {number} is missing in {}", self.folder.display()))
     }
 
-    /// Truncates a torn write, and makes durable what was read.
+    /// Truncates a torn write, and syncs the frames that were read.
     pub(crate) fn resume(mut self) -> Result<Self, StoreError> {
         let path = self.path(self.last());
         let file = self.dir.backend.open(&path, OpenMode::Existing).map_err(cannot("open", &path))?;
@@ -154,7 +157,7 @@ impl Journal {
         let mut bytes = frame::encode(changes);
         self.index(&bytes);
         let oldest = self.segments.iter().find(|(_, live)| **live > 0).map_or(self.last(), |(segment, _)| *segment);
-        frame::seal(&mut bytes, self.life, number, oldest);
+        frame::seal(&mut bytes, self.folder_id, number, oldest);
         if self.end > self.zeroed && self.end < sizes.segment {
             self.zeroed = self.end.next_multiple_of(sizes.preallocation);
             bytes.resize(self.zeroed - at, 0);

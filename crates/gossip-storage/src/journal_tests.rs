@@ -3,7 +3,7 @@ use std::path::Path;
 
 use super::*;
 
-const LIFE: u64 = 7;
+const FOLDER_ID: u64 = 7;
 const SEGMENT: usize = 4 << 20;
 
 fn put(key: u8, bytes: usize) -> Change {
@@ -14,30 +14,31 @@ fn remove(key: u8) -> Change {
     Change { key: vec![key], value: None }
 }
 
-/// The keys that a start finds. Checks their values.
+/// The keys that recovery finds. Also checks their values.
 fn keys(folder: &Path) -> Result<Vec<u8>, StoreError> {
-    let journal = Journal::read(&folder.into(), LIFE)?;
+    let journal = Journal::read(&folder.into(), FOLDER_ID)?;
     journal.check_tail()?;
     let items = journal.scan(Vec::new()).map(Result::unwrap);
     Ok(items.inspect(|(key, value)| assert!(value.iter().all(|byte| *byte == key[0]))).map(|(key, _)| key[0]).collect())
 }
 
 #[test]
-fn a_write_that_is_torn_anywhere_is_dropped_whole_and_the_next_one_takes_its_place() {
+fn torn_write_is_dropped_entirely_and_overwritten() {
     let folder = tempfile::tempdir().unwrap();
-    let mut journal = Journal::create(&folder.path().into(), LIFE).unwrap();
+    let mut journal = Journal::create(&folder.path().into(), FOLDER_ID).unwrap();
     journal.append(5, &[put(1, 9), put(2, 0)]).unwrap();
     let start = journal.end;
     journal.append(6, &[remove(1), put(3, 20)]).unwrap();
     assert_eq!(keys(folder.path()).unwrap(), [2, 3]);
     let whole = fs::read(journal.path(5)).unwrap()[..journal.end].to_vec();
     for at in start..whole.len() {
-        let (mut zeroed, mut flipped) = (whole.clone(), whole.clone());
+        let mut zeroed = whole.clone();
+        let mut flipped = whole.clone();
         zeroed[at..].fill(0);
         flipped[at] ^= 0x80;
         for torn in [&whole[..at], &zeroed, &flipped] {
             fs::write(journal.path(5), torn).unwrap();
-            let found = Journal::read(&folder.path().into(), LIFE).unwrap();
+            let found = Journal::read(&folder.path().into(), FOLDER_ID).unwrap();
             assert_eq!(found.newest(), 5, "torn at {at}");
             found.resume().unwrap().append(6, &[put(4, 1)]).unwrap();
             assert_eq!(keys(folder.path()).unwrap(), [1, 2, 4], "torn at {at}");
@@ -47,13 +48,13 @@ fn a_write_that_is_torn_anywhere_is_dropped_whole_and_the_next_one_takes_its_pla
 
 /// A journal of three full segments, with one key each.
 fn three_segments(folder: &Path) -> Journal {
-    let mut journal = Journal::create(&folder.into(), LIFE).unwrap();
+    let mut journal = Journal::create(&folder.into(), FOLDER_ID).unwrap();
     (1..=3).for_each(|key| journal.append(key.into(), &[put(key, SEGMENT)]).unwrap());
     journal
 }
 
 #[test]
-fn segments_go_oldest_first_and_only_without_live_values() {
+fn segments_are_removed_oldest_first_once_they_have_no_live_values() {
     let folder = tempfile::tempdir().unwrap();
     let mut journal = three_segments(folder.path());
     for (number, change, segments, live) in [
@@ -63,24 +64,24 @@ fn segments_go_oldest_first_and_only_without_live_values() {
     ] {
         journal.append(number, &[change]).unwrap();
         assert_eq!((&list_segments(&journal.dir).unwrap()[..], &keys(folder.path()).unwrap()[..]), (segments, live));
-        journal = Journal::read(&folder.path().into(), LIFE).unwrap().resume().unwrap();
+        journal = Journal::read(&folder.path().into(), FOLDER_ID).unwrap().resume().unwrap();
     }
 }
 
 #[test]
-fn a_crash_right_after_a_segment_was_made_loses_nothing() {
+fn crash_after_creating_a_segment_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
     File::create(three_segments(folder.path()).path(4)).unwrap();
-    Journal::read(&folder.path().into(), LIFE).unwrap().resume().unwrap().append(4, &[put(4, 1)]).unwrap();
+    Journal::read(&folder.path().into(), FOLDER_ID).unwrap().resume().unwrap().append(4, &[put(4, 1)]).unwrap();
     assert_eq!(keys(folder.path()).unwrap(), [1, 2, 3, 4]);
 }
 
 #[test]
-fn a_segment_that_is_missing_cut_or_of_another_folder_is_damage() {
+fn missing_truncated_or_foreign_segment_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     for segment in [1, 2] {
         let path = three_segments(folder.path()).path(segment);
-        assert!(matches!(Journal::read(&folder.path().into(), LIFE + 1), Err(StoreError::Damaged(_))));
+        assert!(matches!(Journal::read(&folder.path().into(), FOLDER_ID + 1), Err(StoreError::Damaged(_))));
         let is_missed =
             || keys(folder.path()).unwrap_err().to_string().contains(&format!("write {segment} is missing"));
         File::options().write(true).open(&path).unwrap().set_len(100).unwrap();
@@ -91,10 +92,10 @@ fn a_segment_that_is_missing_cut_or_of_another_folder_is_damage() {
 }
 
 #[test]
-fn any_damage_before_the_last_write_is_refused_without_a_witness() {
+fn corruption_before_the_last_write_is_detected_without_a_witness() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir { sizes: crate::Sizes { preallocation: 64, ..Default::default() }, ..folder.path().into() };
-    let mut journal = Journal::create(&dir, LIFE).unwrap();
+    let mut journal = Journal::create(&dir, FOLDER_ID).unwrap();
     (1..=3).for_each(|key| journal.append(key.into(), &[put(key, 20)]).unwrap());
     let last = journal.end;
     journal.append(4, &[put(4, 20)]).unwrap();

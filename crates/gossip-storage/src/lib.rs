@@ -10,8 +10,8 @@
 //! failed     exists after a failed sync
 //! ```
 //!
-//! Every value has a checksum, and data that fails it is never served. All I/O goes through a [`Backend`], so the simulator runs the same
-//! code as the server.
+//! Every value has a checksum, and data that fails it is never served. All I/O goes through a [`Backend`], so the
+//! simulator runs the same code as the server.
 
 pub mod backend;
 mod checked_json;

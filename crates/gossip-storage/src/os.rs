@@ -1,9 +1,10 @@
 //! The [`Backend`] of a real node: the operating system's files, and sled 0.34. sled needs these precautions:
 //!
 //! * Its own lock differs between its versions, so the data folder has a separate lock file.
-//! * A crash while it opens can leave `snap.*.generating`, which a later open takes for a snapshot. We delete those files first
-//!   (spacejam/sled#1527, #1533).
-//! * `flush()` ends in `sync_file_range`, which does not survive a power loss. We call `sync_data` on its file ourselves (#1452).
+//! * A crash while it opens can leave `snap.*.generating`, which a later open takes for a snapshot. We delete those
+//!   files first (spacejam/sled#1527, #1533).
+//! * `flush()` ends in `sync_file_range`, which does not survive a power loss. We call `sync_data` on its file
+//!   ourselves (#1452).
 //! * It silently drops a damaged record at the end of its log. [`crate::witness`] detects that.
 
 use std::ffi::OsString;

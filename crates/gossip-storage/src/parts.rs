@@ -6,14 +6,14 @@ use gossip_core::record::{Change, part, part_keys};
 use crate::database::Db;
 use crate::error::StoreError;
 
-/// Bytes between two syncs. A sync of the log may have to wait for all that is unsynced on the same disk.
+/// Bytes between two syncs. A sync of the log may have to wait for all unsynced data on the same disk.
 const UNSYNCED: usize = 512 << 10;
 
 pub(crate) struct PartWriter {
     db: Db,
     part_size: usize,
     index: u64,
-    /// Part 0 is written last, with the head in front of it.
+    /// Part 0 is written last, because it starts with the header.
     first: Vec<u8>,
     next: Vec<u8>,
     stored: Stored,
@@ -52,7 +52,7 @@ impl PartWriter {
         Ok(())
     }
 
-    /// Puts `head` before all that was written, and makes the data durable.
+    /// Prepends `head` to the data written so far, and makes the snapshot durable.
     pub(crate) fn finish(mut self, head: &[u8]) -> Result<Stored, StoreError> {
         self.end_part()?;
         self.insert(0, &[head, &self.first].concat())?;

@@ -7,14 +7,16 @@ use gossip_core::consensus::{Persist, Ticket};
 /// The writes between the core and [`crate::Disk::write`].
 #[derive(Debug, Default)]
 pub struct WriteQueue {
-    /// Writes that nothing depends on, such as a new commit index. They are written with the next one that must be durable.
+    /// Writes that nothing depends on, such as a new commit index. They are written with the next one that must be
+    /// durable.
     deferred: Vec<Persist>,
     /// For each batch in flight: its last write, and the last deferred write behind it.
     in_flight: VecDeque<(Ticket, Ticket)>,
 }
 
 impl WriteQueue {
-    /// Takes writes, in order. Passes a batch to `write` if one must be durable. Returns the last ticket if it need not wait for the disk.
+    /// Takes writes, in order. Passes a batch to `write` if one must be durable. Returns the last ticket if it need not
+    /// wait for the disk.
     pub fn push(&mut self, writes: Vec<Persist>, write: impl FnOnce(Vec<Persist>)) -> Option<Ticket> {
         let newest = Ticket(writes.last()?.ticket);
         // A snapshot replaces entries that were durable, so it must be durable too.

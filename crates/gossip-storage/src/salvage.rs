@@ -17,9 +17,9 @@ pub struct Salvaged {
     pub identity: Option<Identity>,
     /// A snapshot, and the entries that follow it without a gap.
     pub recovered: Recovered,
-    /// Each damage that was found, in one line.
+    /// One line for each corruption that was found.
     pub damage: Vec<String>,
-    /// What is not in `recovered`.
+    /// The entries that could not be recovered.
     pub loss: Loss,
 }
 
@@ -42,16 +42,16 @@ pub fn salvage(dir: impl Into<DataDir>) -> Result<Salvaged, StoreError> {
             damage.push(format!("{} is missing", dir.join(identity::FILE).display()));
             None
         }
-        Ok(_) => return Err(StoreError::Foreign(format!("{dir} holds no node's data"))),
+        Ok(_) => return Err(StoreError::Foreign(format!("{dir} contains no node data"))),
         Err(error) => return Err(error),
     };
     let _lock = dir.lock()?;
     if !has_database {
-        return Err(StoreError::Damaged(format!("the database in {dir} is gone")));
+        return Err(StoreError::Damaged(format!("the database in {dir} is missing")));
     }
     let db = Db::open(&dir)?;
     let mut reader = Reader { dir: &dir, salvage: Salvage::default(), damage, last_write: None };
-    let life = reader.ok(db.meta(OWNER)).flatten().or(identity.as_ref().map(|identity| identity.life));
+    let folder_id = reader.ok(db.meta(OWNER)).flatten().or(identity.as_ref().map(|identity| identity.life));
     let format = reader.ok(db.meta::<u32>(FORMAT)).flatten();
     if let Some(unknown) = format.filter(|format| !(VERSION..=JOURNALED).contains(format)) {
         return Err(StoreError::Foreign(format!("data folder {dir} has format {unknown}: use a newer build")));
@@ -61,7 +61,7 @@ pub fn salvage(dir: impl Into<DataDir>) -> Result<Salvaged, StoreError> {
     }
     // A damaged database may have fallen back to the time before the journal was created.
     if format == Some(JOURNALED) || journal::list_segments(&dir).is_ok_and(|segments| !segments.is_empty()) {
-        reader.read_journal(life.unwrap_or_default());
+        reader.read_journal(folder_id.unwrap_or_default());
     }
     reader.check_witness();
     let Reader { salvage, mut damage, .. } = reader;
@@ -108,10 +108,12 @@ impl Reader<'_> {
         self.last_write = self.ok(db.meta(WRITES)).flatten();
     }
 
-    fn read_journal(&mut self, life: u64) {
+    fn read_journal(&mut self, folder_id: u64) {
         let folder = self.dir.join(journal::FOLDER);
         let segments = self.ok(journal::list_segments(self.dir)).unwrap_or_default();
-        let Some(&first) = segments.first() else { return self.gap(format!("{} is gone or empty", folder.display())) };
+        let Some(&first) = segments.first() else {
+            return self.gap(format!("{} is missing or empty", folder.display()));
+        };
         let mut next = first;
         let mut oldest = first;
         if self.last_write.is_some_and(|last| last + 1 < first) {
@@ -125,7 +127,7 @@ impl Reader<'_> {
             self.missing(next, segment);
             next = next.max(segment);
             let mut rest = &bytes[..];
-            while let Some((offset, frame)) = frame::find(rest, life, next) {
+            while let Some((offset, frame)) = frame::find(rest, folder_id, next) {
                 if offset > 0 && self.read_corrupt_frame(&rest[..offset]) && frame.number == next + 1 {
                     self.damage.push(format!("write {next} is corrupt"));
                 } else {
@@ -149,7 +151,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The records in a corrupt frame have checksums of their own, but its removals do not. Returns whether all its records were found.
+    /// The records in a corrupt frame have checksums of their own, but its removals do not. Returns whether all its
+    /// records were found.
     fn read_corrupt_frame(&mut self, bytes: &[u8]) -> bool {
         let mut end = 0;
         for (key, value) in frame::changes(bytes).take_while(|(key, _)| !key.is_empty()) {
@@ -158,7 +161,7 @@ impl Reader<'_> {
                 self.salvage.change(key, Some(value));
                 end = range.end;
             } else {
-                end = end.max(frame::HEAD) + frame::LENGTHS + key.len();
+                end = end.max(frame::HEADER_LEN) + frame::LENGTHS + key.len();
             }
         }
         end == bytes.len()

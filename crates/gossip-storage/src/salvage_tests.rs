@@ -89,7 +89,7 @@ fn an_older_snapshot_and_the_compacted_entries_replace_a_lost_snapshot() {
 }
 
 #[test]
-fn entries_that_a_lost_write_may_have_replaced_are_not_continued() {
+fn salvage_stops_at_entries_that_a_lost_write_may_have_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let mut disk = store(folder.path());
     append(&mut disk, vec![entry(12, 2)]);
@@ -100,7 +100,7 @@ fn entries_that_a_lost_write_may_have_replaced_are_not_continued() {
 }
 
 #[test]
-fn the_snapshot_is_saved_without_identity_and_journal() {
+fn snapshot_is_salvaged_without_identity_and_journal() {
     let folder = tempfile::tempdir().unwrap();
     drop(store(folder.path()));
     fs::write(folder.path().join("identity"), "0\n{}").unwrap();

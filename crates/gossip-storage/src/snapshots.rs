@@ -1,4 +1,5 @@
-//! The data of snapshots. It is written to the database in parts, and only takes effect when a later write of the log refers to it.
+//! The data of snapshots. It is written to the database in parts, and only takes effect when a later write of the log
+//! refers to it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,12 +23,12 @@ pub struct Snapshots {
 struct Indexes {
     /// A restart would read this snapshot or a newer one.
     current: u64,
-    /// The snapshots from that one on whose data is only in the database.
+    /// The snapshots from `current` on whose data is in the database but not in memory.
     encoded: BTreeMap<u64, Stored>,
 }
 
 impl Snapshots {
-    /// Removes what earlier processes wrote of snapshots after the `current` one.
+    /// Removes snapshot parts newer than `current`, which earlier processes may have left.
     pub(crate) fn new(db: &Db, current: u64) -> Result<Self, StoreError> {
         for key in db.keys(part_keys(current.saturating_add(1)..u64::MAX)) {
             db.remove(key?)?;
@@ -40,7 +41,8 @@ impl Snapshots {
         self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a thread that encodes each state that it receives, writes its data, and calls `done`. It ends when the sender is dropped.
+    /// Starts a thread that encodes each state that it receives, writes its data, and calls `done`. It ends when the
+    /// sender is dropped.
     ///
     /// # Errors
     /// The thread cannot be started.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use gossip_core::mutants::Planted;
-use gossip_core::starts::{Start, Starts as Book};
+use gossip_core::starts::{Start, Starts as Record};
 
 use crate::checked_json::{read, write};
 use crate::dir::DataDir;
@@ -16,7 +16,7 @@ const FILE: &str = "starts";
 #[derive(Debug)]
 pub(crate) struct Starts {
     dir: DataDir,
-    book: Mutex<Book>,
+    record: Mutex<Record>,
 }
 
 impl Starts {
@@ -25,17 +25,17 @@ impl Starts {
     /// # Errors
     /// The folder was rolled back, is damaged, or cannot be written.
     pub(crate) fn begin(dir: &DataDir) -> Result<Self, StoreError> {
-        let mut book: Book = read(dir, FILE)?.unwrap_or_default();
-        if let Some(why) = book.set_back {
+        let mut record: Record = read(dir, FILE)?.unwrap_or_default();
+        if let Some(why) = record.set_back {
             return Err(StoreError::Foreign(why));
         }
-        book.begin(dir.backend.random() | 1);
-        write(dir, FILE, &book)?;
-        Ok(Starts { dir: dir.clone(), book: Mutex::new(book) })
+        record.begin(dir.backend.random() | 1);
+        write(dir, FILE, &record)?;
+        Ok(Starts { dir: dir.clone(), record: Mutex::new(record) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Book> {
-        self.book.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Record> {
+        self.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn own(&self) -> Start {
@@ -47,24 +47,25 @@ impl Starts {
         self.lock().knows(node, start)
     }
 
-    /// Records a start of `node`, and forgets nodes that are not in `known`. Returns `false` if that node's folder was rolled back.
+    /// Records a start of `node`, and forgets nodes that are not in `known`. Returns `false` if that node's folder was
+    /// rolled back.
     pub(crate) fn meet(&self, node: u64, start: &Start, known: &BTreeMap<u64, u64>) -> Result<bool, StoreError> {
-        let mut book = self.lock();
-        if !book.meet(node, start, Planted::NONE) {
+        let mut record = self.lock();
+        if !record.meet(node, start, Planted::NONE) {
             return Ok(false);
         }
         if start.count > 0 {
-            book.keep(|node| known.contains_key(&node));
-            write(&self.dir, FILE, &*book)?;
+            record.keep(|node| known.contains_key(&node));
+            write(&self.dir, FILE, &*record)?;
         }
         Ok(true)
     }
 
     /// Marks this folder as rolled back, so that it is never used again.
     pub(crate) fn give_up(&self, why: &str) -> Result<(), StoreError> {
-        let mut book = self.lock();
-        book.set_back = Some(why.to_owned());
-        write(&self.dir, FILE, &*book)
+        let mut record = self.lock();
+        record.set_back = Some(why.to_owned());
+        write(&self.dir, FILE, &*record)
     }
 }
 
@@ -78,7 +79,7 @@ mod tests {
 
     const N3: u64 = 3;
 
-    fn lives() -> BTreeMap<u64, u64> {
+    fn known_peers() -> BTreeMap<u64, u64> {
         [(N3, 1)].into()
     }
 
@@ -87,33 +88,38 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_was_set_back_is_recognised_however_often_it_starts() {
-        let (n2, n3, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let witness = Starts::begin(&n2.path().into()).unwrap();
+    fn rolled_back_folder_is_detected_after_any_number_of_starts() {
+        let n2 = tempfile::tempdir().unwrap();
+        let n3 = tempfile::tempdir().unwrap();
+        let old = tempfile::tempdir().unwrap();
+        let observer = Starts::begin(&n2.path().into()).unwrap();
         let start = || Starts::begin(&n3.path().into()).unwrap().own();
-        assert!(witness.meet(N3, &start(), &lives()).unwrap());
+        assert!(observer.meet(N3, &start(), &known_peers()).unwrap());
         copy(n3.path(), old.path());
-        // Starts that nobody met, and one that n2 meets.
-        let (_, newest) = (start(), start());
+        // One start that no peer sees, and one that n2 sees.
+        let _ = start();
+        let newest = start();
         assert!(
-            !witness.knows(N3, &newest) && witness.meet(N3, &newest, &lives()).unwrap() && witness.knows(N3, &newest)
+            !observer.knows(N3, &newest)
+                && observer.meet(N3, &newest, &known_peers()).unwrap()
+                && observer.knows(N3, &newest)
         );
         copy(old.path(), n3.path());
-        let witness = Starts::begin(&n2.path().into()).unwrap();
+        let observer = Starts::begin(&n2.path().into()).unwrap();
         for _ in 0..MARKS {
-            assert!(!witness.meet(N3, &start(), &lives()).unwrap());
+            assert!(!observer.meet(N3, &start(), &known_peers()).unwrap());
         }
         // The first release does not report its starts, so it cannot be checked.
-        assert!(witness.knows(N3, &Start::default()));
+        assert!(observer.knows(N3, &Start::default()));
     }
 
     #[test]
     fn a_rolled_back_folder_is_refused_at_each_start() {
         let folder = tempfile::tempdir().unwrap();
-        Starts::begin(&folder.path().into()).unwrap().give_up("n2 has met it later").unwrap();
+        Starts::begin(&folder.path().into()).unwrap().give_up("n2 has seen a later start").unwrap();
         for _ in 0..2 {
             let refused = Starts::begin(&folder.path().into()).unwrap_err();
-            assert!(matches!(refused, StoreError::Foreign(why) if why == "n2 has met it later"));
+            assert!(matches!(refused, StoreError::Foreign(why) if why == "n2 has seen a later start"));
         }
     }
 }

@@ -62,7 +62,7 @@ fn entry(index: u64, bytes: usize) -> Entry {
     Entry { index, term: 1, data: data.into(), ..Entry::default() }
 }
 
-/// A round as the core makes it: entries of all sizes, then a snapshot that takes their place.
+/// Writes as the core does: entries of various sizes, then a snapshot that replaces them.
 fn round(disk: &mut Disk, number: u64) {
     const ENTRIES: u64 = 8;
     let first = number * ENTRIES + 1;
@@ -86,7 +86,7 @@ fn round(disk: &mut Disk, number: u64) {
 }
 
 #[test]
-fn large_values_that_are_replaced_leave_nothing_behind() {
+fn replaced_large_values_free_their_disk_space() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();
         let mut disk = new_disk(folder.path(), level);
@@ -96,8 +96,8 @@ fn large_values_that_are_replaced_leave_nothing_behind() {
             sizes.push(size(folder.path()) >> 20);
         }
         let blobs = fs::read_dir(folder.path().join("db/blobs")).unwrap().count();
-        assert_eq!(blobs, 0, "sled keeps values in files of their own");
-        // 8.6 MiB come and go in each round.
+        assert_eq!(blobs, 0, "sled must not store values in blob files");
+        // Each round writes and removes 8.6 MiB.
         assert!(sizes[39] <= sizes[12] * 3 / 2, "MiB on disk after each round: {sizes:?}");
         drop(disk);
         let opened = opened_again(folder.path());
@@ -106,7 +106,7 @@ fn large_values_that_are_replaced_leave_nothing_behind() {
 }
 
 #[test]
-fn entries_that_are_replaced_in_the_middle_of_a_chunk_are_found_as_they_are() {
+fn entries_overwritten_in_the_middle_of_a_chunk_are_recovered() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();
         let mut disk = new_disk(folder.path(), level);
@@ -122,7 +122,7 @@ fn entries_that_are_replaced_in_the_middle_of_a_chunk_are_found_as_they_are() {
 }
 
 #[test]
-fn a_database_that_lost_a_durable_vote_is_damaged() {
+fn lost_durable_vote_is_detected() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();
         let vote = |vote| Persist {
@@ -135,8 +135,8 @@ fn a_database_that_lost_a_durable_vote_is_damaged() {
         disk.write(&[vote(0)]).unwrap();
         drop(disk);
         let mut disk = opened_again(folder.path()).disk;
-        let (database, older) =
-            (folder.path().join(if level.has_journal() { "journal" } else { "db" }), folder.path().join("older"));
+        let database = folder.path().join(if level.has_journal() { "journal" } else { "db" });
+        let older = folder.path().join("older");
         copy(&database, &older);
         disk.write(&[vote(3)]).unwrap();
         drop(disk);
@@ -186,13 +186,13 @@ fn append(index: u64) -> Persist {
 }
 
 #[test]
-fn the_log_moves_into_a_journal_when_the_level_rises_also_after_a_crash_in_the_move() {
+fn log_migrates_to_the_journal_even_after_an_interrupted_migration() {
     let folder = tempfile::tempdir().unwrap();
     let mut disk = new_disk(folder.path(), Level(0));
     round(&mut disk, 0);
     disk.write(&[append(9)]).unwrap();
     drop(disk);
-    assert!(!folder.path().join("journal").exists(), "the release before could not read this folder");
+    assert!(!folder.path().join("journal").exists(), "the previous release must be able to read this folder");
     let life = look(folder.path()).unwrap().unwrap().life;
     Journal::create(&folder.path().into(), life).unwrap().append(99, &[]).unwrap();
     let Opened { mut disk, card, recovered: mut expected } = opened_again(folder.path());
@@ -206,7 +206,7 @@ fn the_log_moves_into_a_journal_when_the_level_rises_also_after_a_crash_in_the_m
 }
 
 #[test]
-fn a_snapshot_that_the_log_never_named_does_not_count_and_is_removed() {
+fn unreferenced_snapshot_is_ignored_and_removed() {
     for level in LEVELS {
         let folder = tempfile::tempdir().unwrap();
         let mut disk = new_disk(folder.path(), level);
@@ -224,12 +224,13 @@ fn a_snapshot_that_the_log_never_named_does_not_count_and_is_removed() {
     }
 }
 
-/// A group at entry 1 with so many runs of 10 KiB.
+/// A group at entry 1 with `runs` runs of 10 KiB each.
 fn group(runs: u64) -> Group<State> {
     let empty = State::new(Default::default(), Planted::NONE);
     let mut state = empty.clone();
     for number in 0..runs {
-        let (tenant, run) = (TenantId::parse("", "t").unwrap(), RunId::parse("", &format!("r{number}")).unwrap());
+        let tenant = TenantId::parse("", "t").unwrap();
+        let run = RunId::parse("", &format!("r{number}")).unwrap();
         let op = Op::CreateRun { metadata: entry(number, 10 << 10).data.to_vec() };
         state.apply(1, Stamp(0), &Command { tenant, run, op_id: OpId(1), op }).unwrap();
     }
@@ -244,10 +245,12 @@ fn store_snapshot(disk: &mut Disk, group: &Group<State>) {
 }
 
 #[test]
-fn a_state_that_is_encoded_into_the_store_comes_back_for_a_peer_and_after_a_restart() {
+fn stored_snapshot_is_readable_for_a_peer_and_after_a_restart() {
     for (level, runs) in LEVELS.into_iter().flat_map(|level| [(level, 0), (level, 100)]) {
-        let (folder, group) = (tempfile::tempdir().unwrap(), group(runs));
-        let (mut disk, whole) = (new_disk(folder.path(), level), group.image().unwrap());
+        let folder = tempfile::tempdir().unwrap();
+        let group = group(runs);
+        let mut disk = new_disk(folder.path(), level);
+        let whole = group.image().unwrap();
         store_snapshot(&mut disk, &group);
         let snapshots = disk.snapshots();
         let read = snapshots.read(1, 30_000).map(|(size, pieces)| (size, pieces.flat_map(Result::unwrap).collect()));
@@ -258,7 +261,7 @@ fn a_state_that_is_encoded_into_the_store_comes_back_for_a_peer_and_after_a_rest
 }
 
 #[test]
-fn a_missing_part_is_damage_unless_a_newer_snapshot_has_replaced_it() {
+fn missing_part_is_an_error_unless_the_snapshot_was_replaced() {
     let folder = tempfile::tempdir().unwrap();
     let mut disk = new_disk(folder.path(), Level::NEWEST);
     store_snapshot(&mut disk, &group(3));

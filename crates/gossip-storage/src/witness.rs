@@ -1,8 +1,9 @@
 //! A small file with the number of the last durable write.
 //!
-//! sled and the journal cannot tell a corrupt last record from a torn one, and drop it. A flipped bit could so remove an acknowledged entry
-//! or vote unnoticed. Therefore every write has a number, which is copied into this file once the write is durable. The file is not
-//! synced: after a power loss it may hold an older number, but never a newer one.
+//! sled and the journal cannot tell a corrupt last record from a torn one, and drop it. A flipped bit could thus
+//! silently remove an acknowledged entry or vote. Therefore every write has a number, which is copied into this file
+//! once the write is durable. The file is not synced: after a power loss it may hold an older number, but never a newer
+//! one.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;
@@ -102,12 +103,12 @@ mod tests {
     }
 
     #[test]
-    fn a_database_that_lost_a_durable_write_is_noticed() {
+    fn lost_durable_write_is_detected() {
         let folder = tempfile::tempdir().unwrap();
         let mut witness = Witness::open(&folder.path().into()).unwrap();
         witness.record(9).unwrap();
         assert!(witness.check(9).is_ok());
-        assert!(witness.check(10).is_ok(), "a write that need not be durable may be there");
+        assert!(witness.check(10).is_ok(), "the store may be ahead of the witness");
         assert!(witness.check(8).is_err());
     }
 }

@@ -179,7 +179,7 @@ mod tests {
     fn a_file_that_is_cut_changed_or_something_else_is_refused_in_one_line() {
         let good = file();
         for length in [20, 60, 500, good.len() / 2, good.len() - 1] {
-            assert!(problem(&good[..length]).starts_with("cut short"), "{length}");
+            assert!(problem(&good[..length]).starts_with("truncated"), "{length}");
         }
         for at in [400, good.len() / 2, good.len() - 40, good.len() - 1] {
             let mut torn = good.clone();
@@ -187,12 +187,12 @@ mod tests {
             assert_eq!(problem(&torn), "damaged: its checksum does not match", "{at}");
         }
         assert!(problem(&[&good[..], b"\n"].concat()).starts_with("too long"));
-        assert_eq!(problem(b""), "no backup of gossip-rs");
-        assert_eq!(problem(b"PK\x03\x04"), "no backup of gossip-rs");
-        assert_eq!(problem(&[0x1f, 0x8b, 8, 0]), "packed with gzip: unpack it first");
+        assert_eq!(problem(b""), "not a gossip-rs backup");
+        assert_eq!(problem(b"PK\x03\x04"), "not a gossip-rs backup");
+        assert_eq!(problem(&[0x1f, 0x8b, 8, 0]), "compressed with gzip: decompress it first");
         let newer = [b"gossip-rs backup 2\n{}\n", &good[..]].concat();
         assert_eq!(problem(&newer), "it has format 2, this build reads format 1: use the build that wrote it");
-        assert!(Backup::read(Path::new("/dev/zero")).unwrap_err().ends_with("it is no backup of gossip-rs"));
+        assert!(Backup::read(Path::new("/dev/zero")).unwrap_err().ends_with("it is not a gossip-rs backup"));
         assert!(Backup::read(Path::new("/nowhere/b")).unwrap_err().starts_with("/nowhere/b: "));
     }
 }

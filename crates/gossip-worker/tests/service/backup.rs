@@ -146,9 +146,9 @@ async fn what_cannot_be_restored_is_refused_in_one_line_and_changes_nothing() {
     };
     let other = cluster.folder.path().join("other");
     for (bytes, words) in [
-        (good[..good.len() - 9].to_vec(), "cut short"),
+        (good[..good.len() - 9].to_vec(), "truncated"),
         ([&good[..good.len() - 40], &[0; 40]].concat(), "checksum does not match"),
-        (b"\x7fELF".to_vec(), "no backup of gossip-rs"),
+        (b"\x7fELF".to_vec(), "not a gossip-rs backup"),
         ([b"gossip-rs backup 2", &good[18..]].concat(), "has format 2"),
     ] {
         fs::write(&other, bytes).unwrap();
@@ -162,7 +162,7 @@ async fn what_cannot_be_restored_is_refused_in_one_line_and_changes_nothing() {
     let identity = fs::read(data.join("identity")).unwrap();
     refused(&file, &data, &peers, "is that of node n1: a backup needs an empty one");
     assert_eq!(fs::read(data.join("identity")).unwrap(), identity);
-    refused(&file, cluster.folder.path(), &peers, "it must be empty or a node's own");
+    refused(&file, cluster.folder.path(), &peers, "it must be empty or belong to a node");
 }
 
 /// Takes a backup through the first node.

@@ -103,7 +103,7 @@ async fn a_data_folder_of_an_unsupported_level_is_left_unchanged() {
     fs::write(&path, &text).unwrap();
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(2));
-    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 4: start another build"));
+    assert!(cluster.nodes[0].log().contains("has format 9, this build reads 2 to 4: use a build that supports it"));
     assert_eq!(fs::read_to_string(&path).unwrap(), text);
 }
 

@@ -152,9 +152,9 @@ fn a_folder_that_is_no_nodes() {
     fs::create_dir(&photos).unwrap();
     fs::write(photos.join("photo.jpg"), "not a log").unwrap();
     let before = contents(folder.path());
-    start(&photos, "no identity of a node");
+    start(&photos, "but no identity file");
     start(&photos.join("photo.jpg"), "is not a folder");
-    start(Path::new("/proc/gossip"), "cannot make data folder");
+    start(Path::new("/proc/gossip"), "cannot create data folder");
     assert!(contents(folder.path()) == before, "a refused start changed the folder");
 }
 
@@ -175,7 +175,7 @@ async fn a_database_that_is_gone_or_anothers_is_not_replaced() {
         assert!(cluster.nodes[0].log().lines().last().unwrap_or_default().contains(with), "{}", cluster.nodes[0].log());
         let _ = fs::remove_dir_all(folder.join("db"));
     };
-    ends("is gone, or was replaced", 3);
+    ends("is missing or was replaced", 3);
     let other = tempfile::tempdir().unwrap();
     let free = &free_addresses(1)[0];
     let mut node = Node::new(other.path(), "n1", free, &["--peers", &format!("n1={free}")]);
@@ -183,7 +183,7 @@ async fn a_database_that_is_gone_or_anothers_is_not_replaced() {
     node.signal(Signal::SIGTERM);
     node.ended();
     fs::rename(other.path().join("n1/db"), folder.join("db")).unwrap();
-    ends("is that of another node's folder", 2);
+    ends("belongs to another node's data folder", 2);
     fs::rename(&kept, folder.join("db")).unwrap();
     cluster.nodes[0].start();
     cluster.ready().await;
