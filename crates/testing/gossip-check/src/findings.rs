@@ -1,15 +1,15 @@
-//! What judges find.
+//! The results of the checks.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::history::Call;
 
-/// False beats unknown beats true.
+/// The outcome of a check. When merging, `False` overrides `Unknown`, which overrides `True`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Validity {
     True,
-    /// There was nothing to judge by, or the judge gave up.
+    /// There was nothing to check, or the checker gave up.
     Unknown,
     False,
 }
@@ -20,7 +20,7 @@ impl Validity {
         all.into_iter().max().unwrap_or(Self::Unknown)
     }
 
-    /// As Jepsen exits: 0 valid, 1 invalid, 2 unknown.
+    /// Jepsen's exit code: 0 valid, 1 invalid, 2 unknown.
     pub fn exit_code(self) -> u8 {
         match self {
             Self::True => 0,
@@ -29,7 +29,7 @@ impl Validity {
         }
     }
 
-    /// As in reports.
+    /// The label used in reports.
     pub fn word(self) -> &'static str {
         match self {
             Self::True => "PASS",
@@ -39,7 +39,7 @@ impl Validity {
     }
 }
 
-/// As in Jepsen's `:valid?`.
+/// Formats the value like Jepsen's `:valid?`.
 impl fmt::Display for Validity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -54,9 +54,9 @@ impl fmt::Display for Validity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub message: String,
-    /// Indices of the ops that show it, ascending; the last is the culprit.
+    /// The indices of the ops involved, ascending. The last one is the offending op.
     pub ops: Vec<u64>,
-    /// Of the culprit, in nanoseconds of the recorder.
+    /// The time of the offending op, in nanoseconds on the recorder's clock.
     pub time: i64,
 }
 
@@ -66,14 +66,14 @@ pub struct Linearizability {
     pub validity: Validity,
     /// `replay`, `wgl`, `knossos`.
     pub checker: String,
-    /// Operations that were ordered; none makes it unknown.
+    /// The number of operations checked. Zero makes the result unknown.
     pub count: u64,
     /// Shards whose history has no linearization.
     pub anomalies: Vec<Violation>,
     pub note: Option<String>,
 }
 
-/// What an invariant's check found.
+/// The result of checking one invariant.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
     /// How many comparisons were made.
@@ -82,27 +82,27 @@ pub(crate) struct Tally {
 }
 
 impl Tally {
-    /// One comparison, and the violation that it found.
+    /// Counts one comparison, and records its violation if it found one.
     pub(crate) fn add(&mut self, outcome: Option<Violation>) {
         self.count += 1;
         self.violations.extend(outcome);
     }
 }
 
-/// The result of comparing a recording's answers with the model.
+/// The result of comparing a history's responses with the model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
     pub broken: Vec<Broken>,
-    /// What could not be decided.
+    /// Descriptions of the cases that could not be decided.
     pub unsure: Vec<String>,
-    /// Answers that were checked.
+    /// The number of responses checked.
     pub count: u64,
-    /// Answers checked for each invariant.
+    /// The number of responses checked for each invariant.
     pub counts: BTreeMap<&'static str, u64>,
 }
 
 impl Findings {
-    /// A recording with no checked answer is unknown.
+    /// A history with no checked response is unknown.
     pub fn validity(&self) -> Validity {
         match (self.broken.is_empty(), self.unsure.is_empty() && self.count > 0) {
             (false, _) => Validity::False,
@@ -111,10 +111,10 @@ impl Findings {
         }
     }
 
-    /// Counts one answer for each of these invariants.
-    pub(crate) fn checked(&mut self, promises: &[&'static str]) {
+    /// Counts one response for each of these invariants.
+    pub(crate) fn checked(&mut self, invariants: &[&'static str]) {
         self.count += 1;
-        promises.iter().for_each(|id| *self.counts.entry(id).or_default() += 1);
+        invariants.iter().for_each(|id| *self.counts.entry(id).or_default() += 1);
     }
 
     pub(crate) fn violations(&self, of: &str) -> impl Iterator<Item = Violation> {
@@ -122,27 +122,27 @@ impl Findings {
         broken.map(|Broken { message, ops, time, .. }| Violation { message, ops, time })
     }
 
-    /// `doubt` says why this checker leaves things undecided.
-    pub(crate) fn linearizability(&self, checker: &str, doubt: &str) -> Linearizability {
+    /// `undecided_reason` explains why this checker leaves cases undecided.
+    pub(crate) fn linearizability(&self, checker: &str, undecided_reason: &str) -> Linearizability {
         Linearizability {
             validity: self.validity(),
             checker: checker.to_owned(),
             count: self.count,
             anomalies: self.violations("L").collect(),
-            note: (!self.unsure.is_empty()).then(|| format!("{doubt}: {}", self.unsure.join("; "))),
+            note: (!self.unsure.is_empty()).then(|| format!("{undecided_reason}: {}", self.unsure.join("; "))),
         }
     }
 }
 
-/// An answer that cannot be right.
+/// A response that contradicts the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// The promise that it breaks: `S1` to `S8`, or `L`.
+    /// The violated guarantee: `S1` to `S8`, or `L`.
     pub id: &'static str,
     pub message: String,
-    /// Indices of the ops that show it, ascending; the last is the culprit.
+    /// The indices of the ops involved, ascending. The last one is the offending op.
     pub ops: Vec<u64>,
-    /// Of the culprit, in nanoseconds of the recorder.
+    /// The time of the offending op, in nanoseconds on the recorder's clock.
     pub time: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Histories, models, judges and reports. Shares no code with what it judges.
+//! Histories, models, checkers and reports. This crate shares no code with the system under test.
 //!
 //! [`history`] reads and writes recordings in Jepsen's format. [`judge`] replays the log through a model of the
 //! [`service`]. If a recording has no log indexes, [`search`] looks for an order on the same model. [`invariants`] has

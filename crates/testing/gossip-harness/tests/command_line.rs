@@ -97,7 +97,7 @@ fn a_full_machine_is_not_blamed_on_the_service() {
     let output = run_with_n2("echo 'gossip-worker: No space left on device (os error 28)' >&2; exit 3", store.path());
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     let report = String::from_utf8_lossy(&output.stdout);
-    assert!(report.contains("Trouble of the harness") && !report.contains("Trouble of the nodes"), "{report}");
+    assert!(report.contains("Harness problems") && !report.contains("Node failures"), "{report}");
 }
 
 /// A terminal that is closed tells its shell, which tells its jobs once more.
@@ -179,7 +179,7 @@ fn a_node_that_dies_at_its_start_fails_the_run_with_a_report() {
     let output = verify(&arguments, store.path());
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     let report = std::fs::read_to_string(store.path().join("latest/report.txt")).expect("a report");
-    assert!(report.contains("Result: FAIL") && report.contains("Trouble of the nodes"), "{report}");
+    assert!(report.contains("Result: FAIL") && report.contains("Node failures"), "{report}");
     assert!(report.contains(&format!("--worker {worker}")), "{report}");
 }
 

@@ -1,4 +1,6 @@
 //! An EDN parser. It is our own because a history has millions of ops, and because an error must name the op's field.
+//! `gossip-bench --only judge` compares it with `clojure-reader`.
+//!
 //! No check reads regular expressions, ratios, big integers or vars, so they are kept as strings or symbols.
 
 use std::collections::BTreeSet;
@@ -16,7 +18,7 @@ const FEW_KEYS: usize = 16;
 
 const AN_OP: &str = "a history holds ops in EDN, such as {:process 0, :type :invoke, :f :acquire, :value {}, :time 0}";
 
-/// What is wrong with a text, and at which byte.
+/// A syntax error and its byte offset.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct SyntaxError {
@@ -35,7 +37,7 @@ pub(super) struct Parser<'a> {
     depth: usize,
 }
 
-/// One form, with nothing but blanks and comments around it.
+/// Parses exactly one form, ignoring surrounding whitespace and comments.
 impl std::str::FromStr for Value {
     type Err = SyntaxError;
 
@@ -44,7 +46,7 @@ impl std::str::FromStr for Value {
         let value = parser.value()?;
         match parser.skip_blank()? {
             None => Ok(value),
-            Some(_) => Err(parser.bad("goes on after the value".to_owned())),
+            Some(_) => Err(parser.bad("has trailing text after the value".to_owned())),
         }
     }
 }
@@ -58,7 +60,7 @@ impl<'a> Parser<'a> {
         self.at
     }
 
-    /// Skips blanks, commas, comments and discarded forms. Returns the next byte, none at the end of the text.
+    /// Skips whitespace, commas, comments and discarded forms. Returns the next byte, or `None` at the end of the text.
     pub(super) fn skip_blank(&mut self) -> Result<Option<u8>> {
         loop {
             match self.peek() {
@@ -78,7 +80,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The next form.
+    /// Parses the next form.
     pub(super) fn value(&mut self) -> Result<Value> {
         let Some(byte) = self.skip_blank()? else {
             return Err(self.incomplete("ends where a value is expected"));
@@ -93,7 +95,7 @@ impl<'a> Parser<'a> {
             b'(' => self.sequence(b')').map(Value::List),
             b'\\' => self.character(),
             b'#' => self.dispatch(),
-            b'}' | b']' | b')' => Err(self.bad(format!("has a {} that closes nothing", char::from(byte)))),
+            b'}' | b']' | b')' => Err(self.bad(format!("has an unmatched {}", char::from(byte)))),
             _ => self.symbol(),
         }
     }
@@ -126,7 +128,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes this prefix if the text goes on with it.
+    /// Consumes `prefix` if it comes next.
     pub(super) fn take(&mut self, prefix: &[u8]) -> bool {
         let found = self.text[self.at..].starts_with(prefix);
         if found {
@@ -222,7 +224,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What follows a backslash in a string.
+    /// Parses the escape sequence after a backslash in a string.
     fn escape(&mut self) -> Result<char> {
         let Some(byte) = self.peek() else {
             return Err(self.incomplete("ends within a string"));
@@ -287,7 +289,7 @@ impl<'a> Parser<'a> {
         Ok(Value::Symbol(format!("\\{token}")))
     }
 
-    /// What follows `#"`: a regular expression, in which a backslash stands for itself.
+    /// Parses the regular expression after `#"`, in which backslashes are literal.
     fn regex(&mut self) -> Result<Value> {
         let start = self.at + 1;
         let mut end = start;

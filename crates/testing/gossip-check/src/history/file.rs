@@ -1,4 +1,4 @@
-//! A history as people keep it in a file: plain or in gzip, in UTF-8 or UTF-16, whole or broken off.
+//! Loads history files: plain or gzipped, UTF-8 or UTF-16, complete or truncated.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -10,11 +10,11 @@ use flate2::bufread::MultiGzDecoder;
 
 use super::{HistoryError, Op, Reader, read};
 
-/// What a file holds.
+/// The contents of a history file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Recording {
     pub ops: Vec<Op>,
-    /// Where the recording breaks off, and how: its recorder was ended, or its disk was full.
+    /// Where and how the file is truncated, as happens when the recorder is killed or its disk is full.
     pub broken_off: Option<String>,
 }
 
@@ -22,7 +22,7 @@ impl Recording {
     /// The warning for a truncated recording.
     pub fn trouble(&self) -> Option<String> {
         let how = self.broken_off.as_ref()?;
-        Some(format!("the recording breaks off, and was judged up to that point: {how}"))
+        Some(format!("the history is truncated, and was checked up to that point: {how}"))
     }
 }
 
@@ -35,11 +35,11 @@ pub enum FileError {
     History { path: PathBuf, source: HistoryError },
 }
 
-/// Reads a history as far as it goes.
+/// Reads a history, tolerating a truncated end.
 ///
 /// # Errors
 ///
-/// A file that is not there, is no history, or breaks off before the first op ends.
+/// The file is missing, is not a history, or is truncated within the first op.
 pub fn load(path: &Path) -> Result<Recording, FileError> {
     let mut recording = Recording { ops: Vec::new(), broken_off: None };
     for op in open(path)? {
@@ -54,22 +54,22 @@ pub fn load(path: &Path) -> Result<Recording, FileError> {
     Ok(recording)
 }
 
-/// The ops of a file, one by one.
+/// Opens a history file for streaming.
 ///
 /// # Errors
 ///
-/// A file that is not there, or is packed in a way that is not known here.
+/// The file is missing, or uses an unsupported compression format.
 pub fn open(path: &Path) -> Result<Reader<Box<dyn BufRead>>, FileError> {
     let cannot = |source| FileError::Open { path: path.to_owned(), source };
     let file = File::open(path).map_err(cannot)?;
     if path.is_dir() {
-        return Err(cannot(io::Error::other("it is a folder: name the history file in it, such as history.edn")));
+        return Err(cannot(io::Error::other("it is a folder: pass the history file inside it, such as history.edn")));
     }
     text(BufReader::new(file)).map(read).map_err(cannot)
 }
 
 /// Magic numbers of unsupported archive formats.
-const PACKED: [(&[u8], &str); 6] = [
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 6] = [
     (b"\x28\xb5\x2f\xfd", "zstd"),
     (b"\xfd7zXZ\0", "xz"),
     (b"BZh", "bzip2"),
@@ -105,12 +105,10 @@ fn peek(mut input: impl BufRead) -> io::Result<(Vec<u8>, impl BufRead)> {
 }
 
 fn decoded(start: &[u8], input: impl BufRead + 'static) -> io::Result<Box<dyn BufRead>> {
-    let packer = PACKED.iter().find(|(magic, _)| start.starts_with(magic)).map(|(_, packer)| *packer);
+    let kind = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| start.starts_with(magic)).map(|(_, kind)| *kind);
     let tar = start.get(TAR.0..).is_some_and(|rest| rest == TAR.1).then_some("tar");
-    if let Some(packer) = packer.or(tar) {
-        return Err(io::Error::other(format!(
-            "it is packed by {packer}: unpack it first (only gzip is read as it is)"
-        )));
+    if let Some(kind) = kind.or(tar) {
+        return Err(io::Error::other(format!("it is a {kind} file: unpack it first (only gzip is supported)")));
     }
     Ok(match utf16(start) {
         None => Box::new(input),
@@ -121,7 +119,7 @@ fn decoded(start: &[u8], input: impl BufRead + 'static) -> io::Result<Box<dyn Bu
     })
 }
 
-/// UTF-16, by its byte-order mark or by the zeros beside plain letters.
+/// Detects UTF-16 by its byte-order mark, or by the zero bytes next to ASCII characters.
 fn utf16(start: &[u8]) -> Option<&'static Encoding> {
     match start {
         [0xff, 0xfe, ..] => Some(UTF_16LE),

@@ -1,8 +1,9 @@
 //! Histories in Jepsen's EDN form: one op per line, `{:process 0, :type :invoke, :f :acquire, :value {...}, :time 17,
 //! :index 0}`, with `:error [reason detail]` on an op that failed or stayed open.
 //!
-//! Every tier writes this form and every judge reads it. Ops may carry Jepsen's tag (`#jepsen.history.Op{...}`), may stretch
-//! over several lines, and may stand all together in one vector or list; what is written here never does.
+//! Every test tier writes this format, and every checker reads it. The reader also accepts Jepsen's tag
+//! (`#jepsen.history.Op{...}`), ops that span several lines, and a vector or list around all ops. The writer uses none
+//! of these.
 
 mod calls;
 mod edn;
@@ -26,13 +27,13 @@ pub use write::{Writer, write};
 /// One line of a history.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Op {
-    /// Place in the history, from 0. Strictly increasing, but with gaps in a part of a history.
+    /// The position in the history, from 0. Strictly increasing, but an excerpt has gaps.
     pub index: u64,
     /// Nanoseconds of the recorder's monotonic clock.
     pub time: i64,
     pub process: Process,
     pub typ: OpType,
-    /// What is done, without the colon: `acquire`, `read-shard`, `start-partition`.
+    /// The operation's name, without the colon: `acquire`, `read-shard`, `start-partition`.
     pub f: String,
     pub value: Value,
     /// `[reason detail]`, with `reason` from the error table.
@@ -63,6 +64,11 @@ impl Op {
         self.error.is_some() || self.typ == OpType::Fail
     }
 
+    /// For an op that ends a fault: whether it failed. `no-effect` only means that the fault had affected no traffic.
+    pub(crate) fn is_failed_repair(&self) -> bool {
+        self.has_failed() && self.reason().as_deref() != Some("no-effect")
+    }
+
     /// The reason in `:error`, lower case with dashes, however the recorder spelled it (`LEASE_HELD`, `:lease-held`).
     pub fn reason(&self) -> Option<String> {
         let error = self.error.as_ref()?;
@@ -74,7 +80,7 @@ impl Op {
     }
 }
 
-/// Gives ops the indices 0, 1, 2, ...
+/// Assigns the indices 0, 1, 2, ...
 pub fn number(ops: &mut [Op]) {
     for (op, index) in ops.iter_mut().zip(0..) {
         op.index = index;
@@ -86,7 +92,7 @@ pub enum OpType {
     Invoke,
     /// It took effect.
     Ok,
-    /// It definitely took none.
+    /// It definitely had no effect.
     Fail,
     /// It may take effect at any later time, or never.
     Info,
@@ -103,7 +109,7 @@ impl OpType {
     }
 }
 
-/// Who did it: a client's logical thread, or the nemesis.
+/// The source of an op: a client's logical thread, or the nemesis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Process {
     Client(i64),
@@ -119,7 +125,7 @@ impl fmt::Display for Process {
     }
 }
 
-/// Why a text is no history.
+/// An error in a history's text or structure.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {}{message}", field.as_ref().map(|f| format!(":{f} ")).unwrap_or_default())]
 pub struct HistoryError {
@@ -127,7 +133,7 @@ pub struct HistoryError {
     pub line: u64,
     /// Set for an op that parses but contradicts earlier ops.
     pub index: Option<u64>,
-    /// The op's field that is wrong, without the colon; none when the op as a whole is.
+    /// The invalid field, without the colon. `None` if the error concerns the whole op.
     pub field: Option<String>,
     pub message: String,
     /// The text ends within an op. The ops before it are usable.

@@ -1,4 +1,4 @@
-//! Reading a history as a stream: one op after the other, in memory that does not grow with the file.
+//! A streaming history reader, whose memory use does not grow with the file.
 
 use std::io::{BufRead, ErrorKind};
 
@@ -11,7 +11,7 @@ const OP_TAG: &[u8] = b"#jepsen.history.Op";
 /// Every op has this key.
 const PROCESS: &[u8] = b":process";
 
-/// What some editors put before a text.
+/// Some editors start a UTF-8 file with this.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Fields that must be integers. Otherwise a malformed value would count as omitted, and pass every check.
@@ -20,7 +20,7 @@ const NUMBERS: [&str; 7] = ["fence", "granted", "deadline", "believed-until", "e
 /// A longer op means that the file is not a history.
 const MAX_OP_BYTES: usize = 64 << 20;
 
-/// The ops of a history, read one by one. After an error there are no more.
+/// Returns an iterator over the ops of a history. It ends after the first error.
 pub fn read<R: BufRead>(input: R) -> Reader<R> {
     Reader {
         input,
@@ -28,14 +28,14 @@ pub fn read<R: BufRead>(input: R) -> Reader<R> {
         at: 0,
         line: 1,
         is_first_line: true,
-        all_in: None,
+        closing_bracket: None,
         failed: false,
         next_index: 0,
         op_line: 0,
     }
 }
 
-/// All ops of a text.
+/// Parses all ops of a text.
 pub fn read_str(text: &str) -> Result<Vec<Op>, HistoryError> {
     read(text.as_bytes()).collect()
 }
@@ -44,14 +44,14 @@ pub fn read_str(text: &str) -> Result<Vec<Op>, HistoryError> {
 #[derive(Debug)]
 pub struct Reader<R> {
     input: R,
-    /// The lines read last; used up as far as `at`.
+    /// The most recently read lines, consumed up to `at`.
     buffer: Vec<u8>,
     at: usize,
-    /// The line of the file on which the place `at` is.
+    /// The line number at offset `at`.
     line: u64,
     is_first_line: bool,
     /// The closing bracket, if all ops are in one vector or list.
-    all_in: Option<u8>,
+    closing_bracket: Option<u8>,
     failed: bool,
     next_index: u64,
     op_line: u64,
@@ -81,7 +81,7 @@ impl<R: BufRead> Reader<R> {
     fn next_op(&mut self) -> Result<Option<Op>, HistoryError> {
         loop {
             if self.at == self.buffer.len() && !self.read_line()? {
-                return match self.all_in {
+                return match self.closing_bracket {
                     None => Ok(None),
                     Some(_) => Err(self.broken_off("ends within the list of all ops")),
                 };
@@ -100,21 +100,22 @@ impl<R: BufRead> Reader<R> {
                     }
                     // Reading more drops the consumed part of the buffer.
                     let start = start - (before - self.at);
-                    let place = if syntax.incomplete { start } else { syntax.at };
-                    let found = fault(self.line_of(place), field, syntax.message);
+                    let offset = if syntax.incomplete { start } else { syntax.at };
+                    let found = fault(self.line_of(offset), field, syntax.message);
                     return Err(HistoryError { breaks_off: self.breaks_off(start)?, ..found });
                 }
             }
         }
     }
 
-    /// The op at this place; none where only blanks, or the brackets around all ops, are left of the buffer.
+    /// Parses the op at the current offset. Returns `None` if it consumed only whitespace or the bracket around all
+    /// ops.
     fn parse_op(&mut self) -> Result<(Option<(Draft, usize)>, usize), FieldError> {
         let mut parser = Parser::new(&self.buffer, self.at);
         let next = parser.skip_blank()?;
         let past = parser.at() + 1;
-        if next.is_some() && next == self.all_in {
-            self.all_in = None;
+        if next.is_some() && next == self.closing_bracket {
+            self.closing_bracket = None;
             return Ok((None, past));
         }
         let closes = match next {
@@ -122,10 +123,10 @@ impl<R: BufRead> Reader<R> {
             Some(b'(') => b')',
             _ => return parse_op(&self.buffer, self.at),
         };
-        if self.next_index > 0 || self.all_in.is_some() {
+        if self.next_index > 0 || self.closing_bracket.is_some() {
             return parse_op(&self.buffer, self.at);
         }
-        self.all_in = Some(closes);
+        self.closing_bracket = Some(closes);
         Ok((None, past))
     }
 
@@ -134,7 +135,7 @@ impl<R: BufRead> Reader<R> {
         self.at = to;
     }
 
-    /// Appends a line to the buffer and forgets what has been used up. False at the end of the input.
+    /// Appends a line to the buffer and drops the consumed part. Returns `false` at the end of the input.
     fn read_line(&mut self) -> Result<bool, HistoryError> {
         self.buffer.drain(..self.at);
         self.at = 0;
@@ -151,7 +152,8 @@ impl<R: BufRead> Reader<R> {
             Err(source) => {
                 // A gzip stream ends early if its writer was killed.
                 let breaks_off = source.kind() == ErrorKind::UnexpectedEof;
-                let (line, message) = (self.line_of(self.buffer.len()), format!("cannot be read: {source}"));
+                let line = self.line_of(self.buffer.len());
+                let message = format!("cannot be read: {source}");
                 Err(HistoryError { line, index: None, field: None, message, breaks_off, source: Some(source) })
             }
         }
@@ -171,7 +173,7 @@ impl<R: BufRead> Reader<R> {
         balance.scan(begun);
         // UTF-16 may end within a character.
         let is_begun = OP_TAG.starts_with(begun) || begun == "\u{fffd}".as_bytes() || !balance.is_closed();
-        // An op with a bracket too few goes on into the next one.
+        // An op that lacks a closing bracket runs into the next one. That is corruption, not truncation.
         let has_one_op = begun.windows(PROCESS.len()).filter(|word| *word == PROCESS).count() <= 1;
         if !is_begun || !has_one_op {
             return Ok(false);
@@ -187,8 +189,8 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    /// Reads on until the brackets of the op that has begun match, so that a long op is not parsed after each of its lines.
-    /// False if there was nothing more to read.
+    /// Reads until the current op's brackets are balanced, so that a long op is not reparsed after each line. Returns
+    /// `false` if there was no more input.
     fn read_to_balance(&mut self) -> Result<bool, HistoryError> {
         let mut balance = Balance::default();
         balance.scan(&self.buffer[self.at..]);
@@ -206,20 +208,20 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
-    fn line_of(&self, place: usize) -> u64 {
-        self.line + count_lines(&self.buffer[self.at..place.clamp(self.at, self.buffer.len())])
+    fn line_of(&self, offset: usize) -> u64 {
+        self.line + count_lines(&self.buffer[self.at..offset.clamp(self.at, self.buffer.len())])
     }
 
     fn finish(&mut self, draft: Draft, line: u64) -> Result<Op, HistoryError> {
         let missing = |field: &str| fault(line, Some(field.to_owned()), "is missing".to_owned());
         let index = draft.index.unwrap_or(self.next_index);
         if index < self.next_index {
-            let message = format!("must rise from op to op, is {index} after {}", self.next_index - 1);
+            let message = format!("must be strictly increasing, is {index} after {}", self.next_index - 1);
             return Err(fault(line, Some("index".to_owned()), message));
         }
         self.next_index = index + 1;
         if let Some((field, value)) = unreadable_number(&draft) {
-            return Err(fault(line, Some(field.to_owned()), format!("must be an integer of 64 bits, is {value}")));
+            return Err(fault(line, Some(field.to_owned()), format!("must be a 64-bit integer, is {value}")));
         }
         if let Some(value) = unreadable_status(&draft) {
             return Err(fault(line, Some("status".to_owned()), format!("must be a keyword or a string, is {value}")));
@@ -279,7 +281,7 @@ struct Draft {
     value: Value,
     error: Option<Value>,
     ext: std::collections::BTreeMap<String, Value>,
-    /// Which of the usual fields were given, by bit.
+    /// A bit set of the standard fields that were present.
     given: u8,
 }
 
@@ -287,9 +289,9 @@ impl Draft {
     /// Marks a field as present. Returns false if it already was.
     fn is_first(&mut self, name: &str) -> bool {
         let usual = ["process", "type", "f", "value", "time", "index", "error"];
-        let Some(place) = usual.iter().position(|usual| *usual == name) else { return !self.ext.contains_key(name) };
-        let first = self.given & (1 << place) == 0;
-        self.given |= 1 << place;
+        let Some(bit) = usual.iter().position(|usual| *usual == name) else { return !self.ext.contains_key(name) };
+        let first = self.given & (1 << bit) == 0;
+        self.given |= 1 << bit;
         first
     }
 }
@@ -297,7 +299,7 @@ impl Draft {
 #[derive(Debug)]
 struct FieldError {
     field: Option<String>,
-    /// Where the op begins.
+    /// The op's start offset.
     start: usize,
     syntax: SyntaxError,
 }
@@ -308,7 +310,7 @@ impl From<SyntaxError> for FieldError {
     }
 }
 
-/// Parses the next op. Returns it with its start offset, or `None` if only blanks are left, and the end offset.
+/// Parses the next op. Returns it with its start offset, or `None` if only whitespace is left, and the end offset.
 fn parse_op(text: &[u8], at: usize) -> Result<(Option<(Draft, usize)>, usize), FieldError> {
     let mut parser = Parser::new(text, at);
     if parser.skip_blank()?.is_none() {

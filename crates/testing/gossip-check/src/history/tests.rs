@@ -23,7 +23,7 @@ fn reads_the_fields_of_an_op() {
 }
 
 #[test]
-fn a_number_that_cannot_be_read_is_an_error() {
+fn malformed_number_is_an_error() {
     let op = |value: &str| format!("; before\n{{:process 0 :type :ok :f :acquire :time 0 :value {value}}}");
     for (value, field) in [
         ("{:fence 1.0}", "fence"),
@@ -42,14 +42,14 @@ fn a_number_that_cannot_be_read_is_an_error() {
 }
 
 #[test]
-fn a_byte_order_mark_is_passed_over() {
+fn byte_order_mark_is_skipped() {
     assert_eq!(one(&format!("\u{feff}{INVOKE}")).f, "acquire");
     assert_eq!(error(&format!("\n\u{feff}{INVOKE}")).line, 2);
 }
 
 /// A quadratic search for duplicates would not finish.
 #[test]
-fn a_map_of_very_many_keys_is_read_and_a_key_that_comes_twice_is_found() {
+fn large_map_is_parsed_and_duplicate_keys_are_detected() {
     let keys = |count: usize| (0..count).map(|i| format!(":k{i} {i} ")).collect::<String>();
     let op = |keys: &str| format!("{{:process 0 :type :invoke :f :x :time 0 :value {{{keys}}}}}");
     assert_eq!(one(&op(&keys(300_000))).value.as_map().map(Map::len), Some(300_000));
@@ -72,7 +72,7 @@ fn reads_jepsens_tag_the_nemesis_errors_and_unknown_fields() {
 }
 
 #[test]
-fn takes_an_op_over_several_lines_and_several_on_one() {
+fn reads_multi_line_ops_and_several_ops_per_line() {
     let spread = INVOKE.replace(", ", ",\n  ; a } comment\n  ");
     assert_eq!(one(&spread), one(INVOKE));
     let two = format!("\n{} {}\n\n", INVOKE.replace(":index 4", ""), INVOKE);
@@ -82,7 +82,7 @@ fn takes_an_op_over_several_lines_and_several_on_one() {
 }
 
 #[test]
-fn what_clojure_prints_of_no_use_to_a_history_is_read_and_written_back() {
+fn unused_clojure_forms_round_trip() {
     let op = one(r##"{:process 0 :type :info :f :x :time 0 :value nil
         :thread #object[java.lang.Thread 0x1f36e637 "Thread[#1,main]"] :ratio 1/3 :big 99999999999999999999N
         :pattern #"a\"\d}" :octal "\0\101x" :char \o101 :pair "\ud83d\ude00!" :half "\ud83dx" :var #'user/x :odd \foo
@@ -146,13 +146,13 @@ fn an_error_names_line_and_field() {
 }
 
 #[test]
-fn an_index_must_rise() {
+fn index_must_increase() {
     let twice = format!("{INVOKE}\n{INVOKE}\n");
     let mut reader = read(twice.as_bytes());
     assert!(reader.next().unwrap().is_ok());
     let found = reader.next().unwrap().unwrap_err();
     assert_eq!((found.line, found.field.as_deref()), (2, Some("index")));
-    assert!(reader.next().is_none(), "nothing comes after an error");
+    assert!(reader.next().is_none(), "the reader stops after an error");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn hex_keys_are_bytes() {
 }
 
 #[test]
-fn what_is_written_is_one_line_and_reads_back() {
+fn written_op_is_one_line_and_round_trips() {
     let mut op = one(INVOKE).with_error("timeout", "line one\nline \"two\" \\ \t");
     op.ext.set("node", "\\newline".parse().unwrap());
     let mut out = Vec::new();
@@ -253,19 +253,19 @@ mod any {
     proptest! {
 
         #[test]
-        fn values_survive_being_written_and_read(value in values()) {
+        fn values_round_trip(value in values()) {
             let op = Op::new(Process::Client(1), OpType::Ok, "x", value, 5);
             prop_assert_eq!(one(&op.to_string()), op);
         }
 
         #[test]
-        fn no_text_is_a_panic(text in "[ -~\\n]{0,80}") {
+        fn arbitrary_text_does_not_panic(text in "[ -~\\n]{0,80}") {
             let _ = read_str(&text);
             let _ = read_str(&format!("{{:process 0 :type :ok :f :x :time 0 :value {text}}}"));
         }
 
         #[test]
-        fn no_bytes_are_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
             for op in read(&bytes[..]) {
                 let _ = op;
             }
@@ -274,7 +274,7 @@ mod any {
 }
 
 #[test]
-fn a_status_that_is_none_is_an_error_with_line_and_field() {
+fn malformed_status_is_an_error_with_line_and_field() {
     let op = |value: &str| format!("\n{{:process 0 :type :ok :f :read-run :value {value} :time 1}}");
     for (value, printed) in [("{:status 5}", "5"), ("{:status :open :shards [{:status true}]}", "true")] {
         let error = error(&op(value)).to_string();

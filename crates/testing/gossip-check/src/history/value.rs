@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A value of EDN. Order of a map's or set's members is kept, but does not count for equality.
+/// An EDN value. Maps and sets keep their order, but equality ignores it.
 #[derive(Debug, Clone, Default)]
 pub enum Value {
     #[default]
@@ -22,7 +22,7 @@ pub enum Value {
     Tagged(String, Box<Value>),
 }
 
-/// Pairs in the order in which they were written. Maps of histories have few keys, so that a scan is the fastest look-up.
+/// Key-value pairs in insertion order. Maps in histories are small, so a linear scan is the fastest lookup.
 #[derive(Debug, Clone, Default)]
 pub struct Map(Vec<(Value, Value)>);
 
@@ -35,7 +35,8 @@ impl Map {
         Self(pairs)
     }
 
-    /// Without room to spare, since a history holds millions. Copied: an allocator need not give back what is shrunk in place.
+    /// Drops spare capacity, because a history holds millions of maps. It copies, since shrinking in place may not free
+    /// memory.
     pub(crate) fn tight(mut self) -> Self {
         let mut pairs = Vec::with_capacity(self.len());
         pairs.append(&mut self.0);
@@ -64,7 +65,7 @@ impl Map {
         self.0.iter().find(|(k, _)| k == key).map(|(_, v)| v)
     }
 
-    /// Puts or replaces.
+    /// Inserts or replaces a value.
     pub fn insert(&mut self, key: Value, value: Value) {
         match self.0.iter_mut().find(|(k, _)| *k == key) {
             Some((_, old)) => *old = value,
@@ -114,7 +115,7 @@ impl Value {
         Self::Map(Map(pairs.into_iter().map(|(k, v)| (Self::keyword(k), v.into())).collect()))
     }
 
-    /// This map with one more pair, or with another value at that keyword. Anything but a map becomes one.
+    /// Sets the value for a keyword. A value that is not a map is replaced by an empty map first.
     #[must_use]
     pub fn with(self, keyword: &str, value: impl Into<Value>) -> Self {
         let mut map = match self {
@@ -177,31 +178,20 @@ impl Value {
         matches!(self, Self::Nil)
     }
 
-    /// Neither nil nor false, as Clojure sees it.
+    /// Clojure's truthiness: anything but nil and false.
     pub fn is_truthy(&self) -> bool {
         !matches!(self, Self::Nil | Self::Bool(false))
     }
 
-    /// The bytes of a key, which is a string of hex digits; none for anything else, `nil` (infinity) included.
+    /// Decodes a key from a hex string. Returns `None` for any other value, including `nil` (infinity).
     pub fn as_hex_key(&self) -> Option<Vec<u8>> {
-        let digits = self.as_str()?.as_bytes();
-        if !digits.len().is_multiple_of(2) {
-            return None;
-        }
-        digits.chunks_exact(2).map(|pair| Some(nibble(pair[0])? << 4 | nibble(pair[1])?)).collect()
+        hex::decode(self.as_str()?).ok()
     }
 
-    /// A key as the string of hex digits that histories carry.
+    /// Encodes a key as a hex string, as histories store it.
     pub fn hex_key(bytes: &[u8]) -> Self {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
-        let text =
-            bytes.iter().flat_map(|b| [DIGITS[usize::from(b >> 4)], DIGITS[usize::from(b & 15)]]).map(char::from);
-        Self::Str(text.collect())
+        Self::Str(hex::encode(bytes))
     }
-}
-
-fn nibble(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|d| u8::try_from(d).ok())
 }
 
 impl fmt::Display for Value {

@@ -1,11 +1,11 @@
-//! Printing ops as EDN, one a line, the usual fields first.
+//! Writes ops as EDN, one per line, with the standard fields first.
 
 use std::fmt;
 use std::io;
 
 use super::{Op, Value};
 
-/// Writes ops one after the other and numbers them from 0.
+/// Writes ops sequentially, and numbers them from 0.
 #[derive(Debug)]
 pub struct Writer<W> {
     out: W,
@@ -14,12 +14,12 @@ pub struct Writer<W> {
 }
 
 impl<W: io::Write> Writer<W> {
-    /// `out` gets one small write for each op: buffer it, unless each op must be seen at once.
+    /// Each op causes one small write to `out`. Buffer it, unless ops must be visible immediately.
     pub fn new(out: W) -> Self {
         Self { out, line: String::with_capacity(256), next: 0 }
     }
 
-    /// Writes the op with the next index, which is returned, whatever index it carries.
+    /// Writes the op with the next index, ignoring its own, and returns that index.
     pub fn append(&mut self, op: &Op) -> io::Result<u64> {
         let index = self.next;
         self.line(op, index)?;
@@ -39,7 +39,7 @@ impl<W: io::Write> Writer<W> {
     }
 }
 
-/// Writes ops with the indices that they carry.
+/// Writes ops with their existing indices.
 pub fn write(out: impl io::Write, ops: &[Op]) -> io::Result<()> {
     let mut writer = Writer::new(io::BufWriter::new(out));
     for op in ops {

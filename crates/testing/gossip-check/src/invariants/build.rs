@@ -17,7 +17,7 @@ impl TestCall {
         Self { f, input, out: Value::Nil, typ: OpType::Ok, reason: None, process: 0 }
     }
 
-    /// Something that the answer adds.
+    /// Adds a field to the response.
     pub(crate) fn out(mut self, key: &str, value: impl Into<Value>) -> Self {
         self.out = self.out.with(key, value);
         self
@@ -61,23 +61,23 @@ impl TestCall {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Part {
+pub(crate) enum TestStep {
     One(TestCall),
     Nemesis(&'static str, Value),
 }
 
-impl From<TestCall> for Part {
+impl From<TestCall> for TestStep {
     fn from(call: TestCall) -> Self {
         Self::One(call)
     }
 }
 
-pub(crate) fn history(parts: &[Part]) -> Vec<Op> {
+pub(crate) fn history(steps: &[TestStep]) -> Vec<Op> {
     let mut ops = Vec::new();
-    for part in parts {
-        match part {
-            Part::One(call) => ops.extend(call.ops()),
-            Part::Nemesis(f, value) => ops.push(Op::new(Process::Nemesis, OpType::Info, *f, value.clone(), 0)),
+    for step in steps {
+        match step {
+            TestStep::One(call) => ops.extend(call.ops()),
+            TestStep::Nemesis(f, value) => ops.push(Op::new(Process::Nemesis, OpType::Info, *f, value.clone(), 0)),
         }
     }
     number(&mut ops);
@@ -96,7 +96,7 @@ pub(crate) fn register(shards: &[(&str, Option<&str>, Option<&str>)]) -> TestCal
     TestCall::new("register", Value::map([("run", Value::from("r")), ("shards", Value::Vec(shards))]))
 }
 
-/// Of shard `s`, with a lease of a thousand milliseconds from a thousand times the fence on.
+/// Acquires shard `s` with a lease of 1000 ms that starts at `1000 * fence`.
 pub(crate) fn acquire(worker: &str, fence: i64) -> TestCall {
     acquire_at(worker, fence, 1000 * fence, 1000 * (fence + 1))
 }

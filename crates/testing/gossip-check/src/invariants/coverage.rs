@@ -12,14 +12,14 @@ use crate::facts::{Facts, is_grant};
 use crate::findings::Tally;
 use crate::history::{Call, Op, Process};
 
-/// Something that must have happened in a run.
+/// An event that a run must contain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MustHappen {
     /// A nemesis op with one of these names, without the colon: `pause`, `start-partition`.
     Fault(BTreeSet<String>),
-    /// A lease ran out and its shard was granted again.
+    /// A lease expired and its shard was granted again.
     LeaseExpiry,
-    /// The same, and the holder's belief ended while something was in force: between `start` and the next `stop`.
+    /// Like `LeaseExpiry`, and the holder's own deadline fell between a nemesis op `start` and the next `stop`.
     LeaseExpiryDuring { start: String, stop: String },
     /// A lease was granted after the last of these faults began, and before the nemesis op `before`, if there is one.
     GrantAfterFaults { faults: BTreeSet<String>, before: String },
@@ -35,7 +35,7 @@ impl MustHappen {
     }
 }
 
-/// Returns the count, and a message for each thing that did not happen.
+/// Returns the number of matching events, and a message for each requirement that has none.
 pub(crate) fn check(facts: &Facts<'_>, wanted: &[MustHappen]) -> (Tally, Vec<String>) {
     let mut tally = Tally::default();
     let mut missing = Vec::new();
@@ -43,7 +43,7 @@ pub(crate) fn check(facts: &Facts<'_>, wanted: &[MustHappen]) -> (Tally, Vec<Str
         let (count, what) = match wanted {
             MustHappen::Fault(fs) => {
                 let names: Vec<&str> = fs.iter().map(String::as_str).collect();
-                (faults(facts, fs), format!("no {} took hold", names.join(" or ")))
+                (faults(facts, fs), format!("no {} took effect", names.join(" or ")))
             }
             MustHappen::LeaseExpiry => (expiries(facts).count() as u64, "no lease expired".to_owned()),
             MustHappen::LeaseExpiryDuring { start, stop } => {
@@ -82,7 +82,7 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
         }
         let ops = facts.ops[..last_call].iter().filter(|op| op.process == Process::Nemesis && op.f == *f);
         let (failed, clean): (Vec<_>, Vec<_>) = ops.partition(|op| op.has_failed());
-        // A fault that failed has a clean op too: the one that started it.
+        // A failed fault also has a successful op, which records its start.
         count += clean.len().saturating_sub(failed.len()) as u64;
     }
     count
@@ -99,33 +99,35 @@ fn confirming_stop(f: &str) -> Option<&'static str> {
 
 /// Counts the faults whose stop op confirms an effect.
 fn ended(ops: &[Op], start: &str, end: &str) -> u64 {
-    let (mut count, mut under_way) = (0, 0_u64);
+    let mut count = 0;
+    let mut active = 0_u64;
     let mut steps = ops.iter().filter(|op| op.process == Process::Nemesis).peekable();
     while let Some(op) = steps.next() {
         let fails = steps.peek().is_some_and(|next| next.f == op.f && next.has_failed());
         if op.f == start {
-            // One that failed has a clean op too: the one that started it.
-            under_way = if op.has_failed() { under_way.saturating_sub(1) } else { under_way + 1 };
+            // A failed fault also has a successful op, which records its start.
+            active = if op.has_failed() { active.saturating_sub(1) } else { active + 1 };
         } else if op.f == end && !fails {
             if !op.has_failed() {
-                count += under_way;
+                count += active;
             } else if op.reason().as_deref() != Some("no-effect") {
                 continue;
             }
-            under_way = 0;
+            active = 0;
         }
     }
     count
 }
 
-/// Leases that ran out, each with the moment at which its holder's belief ended, in real time.
+/// For each expired lease, the real time until which its holder believed it valid.
 fn expiries(facts: &Facts<'_>) -> impl Iterator<Item = Option<i64>> {
     let mut ended = Vec::new();
     for leases in facts.leases.values() {
         let mut timed: Vec<_> = leases.iter().filter_map(|l| Some((l.granted?, l))).collect();
         timed.sort_by_key(|(granted, lease)| (*granted, lease.fence));
         for pair in timed.windows(2) {
-            let ((_, a), (granted, b)) = (pair[0], pair[1]);
+            let (_, a) = pair[0];
+            let (granted, b) = pair[1];
             if !a.given_up_before(b) && a.first_deadline.is_some() && a.known_deadline <= granted {
                 ended.push(a.answers.iter().chain(&a.renewals).filter_map(|c| c.output_int("believed-until")).max());
             }
@@ -139,7 +141,7 @@ fn nemesis_ops<'a>(facts: &'a Facts<'_>) -> impl Iterator<Item = (usize, &'a Op)
     ops.filter(|(_, op)| op.process == Process::Nemesis && !op.has_failed())
 }
 
-/// The stretches of real time between each `start` and the `stop` that follows it.
+/// The real-time intervals from each `start` to the next `stop`.
 fn spans(facts: &Facts<'_>, start: &str, stop: &str) -> Vec<RangeInclusive<i64>> {
     let mut spans = Vec::new();
     let mut open: Option<i64> = None;
@@ -165,14 +167,16 @@ mod tests {
     use super::*;
     use crate::history;
 
-    /// Whether what is wanted happened in a history of these lines.
+    /// Whether the history in `text` satisfies `wanted`.
     fn happened(wanted: MustHappen, text: &str) -> bool {
         let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
         check(&Facts::new(&ops, None).unwrap(), &[wanted]).1.is_empty()
     }
 
     fn grant(process: u32, fence: u32, granted: u32, deadline: u32, from_s: f64, believed_s: f64) -> String {
-        let (from, to, until) = (from_s * 1e9, from_s * 1e9 + 1e6, believed_s * 1e9);
+        let from = from_s * 1e9;
+        let to = from_s * 1e9 + 1e6;
+        let until = believed_s * 1e9;
         let asked = format!(":shard \"s\" :worker \"w{process}\" :op-id \"{fence}\"");
         format!(
             "{{:process {process} :type :invoke :f :acquire :value {{{asked}}} :time {from:.0}}}\n\
@@ -186,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn an_operation_must_have_ended_in_the_way_that_is_asked_for() {
+    fn operation_must_end_with_the_required_outcome() {
         let ended = |how: &str| {
             format!(
                 "{{:process 0 :type :invoke :f :delete-run :value {{:run \"r\"}} :time 1}}\n\
@@ -199,12 +203,12 @@ mod tests {
         assert!(happened(success(), &ended(":ok")) && !happened(success(), &refused));
         assert!(happened(refusal(), &refused) && !happened(refusal(), &ended(":ok")));
         assert!(!happened(refusal(), &ended(":fail :error [:run-not-found \"\"]")), "for another reason");
-        assert!(!happened(refusal(), &ended(":info :error [:run-not-ended \"\"]")), "it is open what became of it");
+        assert!(!happened(refusal(), &ended(":info :error [:run-not-ended \"\"]")), "the outcome is indeterminate");
         assert!(!happened(MustHappen::Success("acquire".into()), &ended(":ok")), "another operation");
     }
 
     #[test]
-    fn an_expiry_counts_only_if_the_belief_ended_during_the_pause() {
+    fn expiry_counts_only_if_the_holders_deadline_is_within_the_pause() {
         let wanted = || MustHappen::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() };
         let run = |pause: f64, resume: f64| {
             grant(0, 1, 0, 2000, 0.1, 1.9)
@@ -213,12 +217,12 @@ mod tests {
                 + &{ grant(1, 2, 4000, 6000, 4.0, 5.8) }
         };
         assert!(happened(wanted(), &run(1.0, 3.0)));
-        assert!(!happened(wanted(), &run(2.0, 3.0)), "it had ended before");
+        assert!(!happened(wanted(), &run(2.0, 3.0)), "the lease ended before the pause");
         assert!(happened(MustHappen::LeaseExpiry, &run(2.0, 3.0)));
     }
 
     #[test]
-    fn a_partition_or_a_clients_fault_took_hold_only_if_its_end_says_so() {
+    fn partition_or_client_fault_counts_only_if_its_stop_op_confirms_it() {
         let error = |f: &str, reason: &str| {
             nemesis(f, 2.0).replace("{:process", &format!("{{:error [:{reason} \"\"] :process"))
         };
@@ -226,13 +230,19 @@ mod tests {
         for (start, stop) in [("start-partition", "stop-partition"), ("start-client-fault", "stop-client-fault")] {
             let held = |ends: &str| happened(MustHappen::fault(start), &(nemesis(start, 1.0) + ends + &after));
             assert!(held(&nemesis(stop, 2.0)));
-            assert!(held(&(nemesis(stop, 2.0) + &nemesis(stop, 2.0))), "noted as Jepsen does");
-            assert!(!held(&nemesis("heal", 2.0)), "its end was cut off");
+            assert!(held(&(nemesis(stop, 2.0) + &nemesis(stop, 2.0))), "recorded twice, as by Jepsen");
+            assert!(!held(&nemesis("heal", 2.0)), "the stop op is missing");
             assert!(!held(&(nemesis(stop, 2.0) + &error(stop, "no-effect"))));
             assert!(!held(&(nemesis(stop, 2.0) + &error(stop, "failed") + &nemesis("heal", 3.0))));
-            assert!(!held(&(error(start, "no-effect") + &nemesis(stop, 2.0))), "as the local tier says it");
-            assert!(!held(&(nemesis(stop, 2.0) + &error(stop, "no-effect") + &nemesis(stop, 3.0))), "it was over");
-            assert!(held(&(nemesis(stop, 2.0) + &error(stop, "failed") + &nemesis(stop, 3.0))), "counted at last");
+            assert!(!held(&(error(start, "no-effect") + &nemesis(stop, 2.0))), "as recorded by the local tier");
+            assert!(
+                !held(&(nemesis(stop, 2.0) + &error(stop, "no-effect") + &nemesis(stop, 3.0))),
+                "the fault had already ended"
+            );
+            assert!(
+                held(&(nemesis(stop, 2.0) + &error(stop, "failed") + &nemesis(stop, 3.0))),
+                "the retried stop confirms it"
+            );
         }
         assert!(happened(MustHappen::fault("kill"), &(nemesis("kill", 1.0) + &nemesis("heal", 2.0) + &after)));
     }

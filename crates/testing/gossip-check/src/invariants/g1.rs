@@ -4,7 +4,7 @@
 //! views must be equal, and must have every published fact at its version or a later one. A node that was asked for its
 //! view must answer at least once.
 //!
-//! Neither the views nor the facts of nodes that were not mended at the end are looked at ([`crate::facts::healing`]).
+//! The views and facts of nodes that were not healed at the end are ignored ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,7 +12,7 @@ use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 
-/// A node's facts: the version at which a view shows a node's key.
+/// The version of each fact in a view, by node and key.
 pub(super) type Versions<'a> = HashMap<(Name<'a>, Name<'a>), Option<i64>>;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
@@ -43,10 +43,10 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
     tally
 }
 
-/// A view without the nodes in `but`.
-fn entries<'a>(view: &Call<'a>, but: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
+/// A view without the nodes in `excluded`.
+fn entries<'a>(view: &Call<'a>, excluded: &BTreeSet<Name<'_>>) -> BTreeMap<Name<'a>, &'a Value> {
     let nodes = view.output("view").and_then(Value::as_map).into_iter().flat_map(|v| v.iter());
-    nodes.map(|(node, entries)| (name(node), entries)).filter(|(node, _)| !but.contains(node)).collect()
+    nodes.map(|(node, entries)| (name(node), entries)).filter(|(node, _)| !excluded.contains(node)).collect()
 }
 
 /// Nodes that were asked for their view and never answered.
@@ -75,7 +75,7 @@ pub(super) fn versions<'a>(view: &Call<'a>) -> Versions<'a> {
     versions
 }
 
-/// Published facts that a node's view lacks or shows older.
+/// Reports published facts that are missing or outdated in a node's view.
 fn missing(facts: &Facts<'_>, reader: &str, view: &Call<'_>, tally: &mut Tally) {
     let versions = versions(view);
     for publish in facts.calls.iter().filter(|c| c.f() == "publish" && c.ok() && c.end() < view.at) {

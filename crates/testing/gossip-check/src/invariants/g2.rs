@@ -1,14 +1,16 @@
-//! G2, speed of the gossip: a published fact is seen within a bound by every node that it can reach, and never goes back.
+//! G2, gossip latency: a published fact arrives within a bound at every reachable node, and its version never
+//! decreases.
 //!
 //! A view may lack a published version only within the bound. The time counts from the publication, or from when the
-//! nodes began to [reach](reach) each other, whichever is later. Facts from before their owner's last restart do not count.
+//! nodes began to [reach](reach) each other, whichever is later. Facts from before their owner's last restart do not
+//! count.
 //!
 //! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node counts
 //! from the beginning, and its old facts may still be in transit.
 //!
 //! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed
 //! fault counts in full, because it may have been applied in part. A failed repair does not count. After a heal,
-//! unmended nodes still count as down ([`crate::facts::healing`]).
+//! nodes that were not healed still count as down ([`crate::facts::healing`]).
 
 mod reach;
 #[cfg(test)]
@@ -25,15 +27,15 @@ use crate::history::{Call, Name, Op, Process, name};
 
 /// A fact: its owner and its key.
 type Fact<'a> = (Name<'a>, Name<'a>);
-/// Its publications, by rising version: version, moment, place in the history.
+/// Each fact's publications, sorted by version, as (version, time, position in the history).
 type Published<'a> = BTreeMap<Fact<'a>, Vec<(i64, i64, usize)>>;
 
-/// How long a fact may take, in nanoseconds.
+/// The time limits for a fact to arrive, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) healthy: i64,
-    /// While a node is down or a link is cut, exchanges with that peer are wasted. Without this bound, `healthy` applies
-    /// throughout, and every repair restarts it for all nodes.
+    /// While a node is down or a link is cut, exchanges with that peer are wasted. Without this bound, `healthy`
+    /// applies throughout, and every repair restarts it for all nodes.
     pub(crate) degraded: Option<i64>,
 }
 
@@ -61,7 +63,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
                 last_restart = Some(at);
             }
             // A fault that began during the read excuses it too.
-            if may_have_taken_hold(op) {
+            if may_have_taken_effect(op) {
                 reach.take(op);
             }
         }
@@ -98,7 +100,7 @@ fn published<'a>(facts: &Facts<'a>) -> Published<'a> {
     published
 }
 
-/// Facts that the view shows too old for their age.
+/// Reports facts that have not reached the view within the bound.
 fn late<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
@@ -160,7 +162,7 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
     std::iter::from_fn(move || {
         loop {
             let (at, op) = ops.next()?;
-            let repair_failed = ops.peek().is_some_and(|(_, next)| next.f == op.f && is_failed_repair(next));
+            let repair_failed = ops.peek().is_some_and(|(_, next)| next.f == op.f && leaves_fault_active(next));
             if !repair_failed {
                 return Some((at, op));
             }
@@ -168,16 +170,16 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
     })
 }
 
-/// A failed fault may have been applied in part. A failed heal lists what it did not mend.
-fn may_have_taken_hold(op: &Op) -> bool {
+/// A failed fault may have been applied in part. A failed heal lists the nodes that it did not repair.
+fn may_have_taken_effect(op: &Op) -> bool {
     matches!(&*op.f, "start-partition" | "kill" | "power-loss" | "pause" | "shrink" | "heal" | "upgrade" | "downgrade")
         || !op.has_failed()
 }
 
-/// Whether a repair failed. `no-effect` only means that the fault had affected no traffic.
-fn is_failed_repair(op: &Op) -> bool {
+/// Whether the op should have ended a fault, but did not. A heal that only reports `not-serving` did end it.
+fn leaves_fault_active(op: &Op) -> bool {
     let ends = matches!(&*op.f, "stop-partition" | "heal" | "start" | "resume" | "grow");
-    ends && has_failed(op) && op.reason().as_deref() != Some("no-effect")
+    ends && has_failed(op) && op.is_failed_repair()
 }
 
 /// Whether the step may have restarted a node, even if it failed.

@@ -18,7 +18,7 @@ use std::fmt;
 use crate::facts::Facts;
 use crate::findings::Tally;
 
-/// What is judged, in the order of the report.
+/// The invariants, in report order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Invariant {
     S1,
@@ -31,11 +31,11 @@ pub enum Invariant {
     S8,
     S9,
     G1,
-    /// Judged where a bound is set.
+    /// Checked only if a bound is set.
     G2,
-    /// That the nemesis did what the schedule's name says.
+    /// The planned faults took effect.
     Faults,
-    /// That each name stands for one thing; reported only where it does not.
+    /// Each name in the history is unambiguous. Reported only if one is not.
     Names,
 }
 
@@ -76,8 +76,8 @@ impl Invariant {
             Self::S9 => "Scanned exactly once",
             Self::G1 => "Gossip convergence",
             Self::G2 => "Gossip speed",
-            Self::Faults => "Faults took hold",
-            Self::Names => "Names told apart",
+            Self::Faults => "Faults took effect",
+            Self::Names => "Unambiguous names",
         }
     }
 

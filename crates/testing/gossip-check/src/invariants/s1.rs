@@ -1,11 +1,12 @@
-//! S1, lease exclusivity as believed: no two holders count on one shard at the same time.
+//! S1, lease exclusivity from the holders' point of view: no two workers rely on the same shard at the same time.
 //!
-//! A holder believes in its lease from the answer until `:believed-until`, or until it sends a call that gives the
-//! lease up. Times are the recorder's. A section is work done under that belief, and must not overlap another holder's
-//! section or belief. It counts only up to its own `:believed-until`: later work is at the holder's risk.
+//! A holder believes its lease valid from the response until `:believed-until`, or until it sends a request that gives
+//! the lease up. Times are on the recorder's clock. A section is work done in that interval, and must not overlap
+//! another holder's section or interval. It counts only up to its own `:believed-until`: later work is at the holder's
+//! risk.
 //!
-//! The check is skipped if clock rates left the drift margin. Then beliefs may overlap, and only the fence (S2)
-//! protects the shard.
+//! The check is skipped if clock rates exceeded the drift margin. The intervals may then overlap, and only the fence
+//! (S2) protects the shard.
 
 use crate::facts::Facts;
 use crate::facts::leases::Lease;
@@ -22,7 +23,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
     tally
 }
 
-/// A stretch of real time, in nanoseconds of the recorder.
+/// An interval of real time, in nanoseconds on the recorder's clock.
 struct Interval<'a> {
     from: i64,
     to: i64,
@@ -43,8 +44,8 @@ impl Interval<'_> {
     }
 }
 
-/// Intervals of different leases must be disjoint. It is enough to compare each with the one before it that reaches furthest: if
-/// that is of the same lease, whatever else it meets has met that one already.
+/// Intervals of different leases must be disjoint. It suffices to compare each with the earlier interval that ends
+/// last: if that belongs to the same lease, any other overlap has already been reported against it.
 fn interval_overlaps(facts: &Facts<'_>, shard: &str, mut intervals: Vec<Interval<'_>>, tally: &mut Tally) {
     intervals.sort_by_key(|i| (i.from, i.to));
     let mut reach: Option<&Interval<'_>> = None;

@@ -1,11 +1,12 @@
-//! S6, progress: after the faults heal, every node serves and every shard can be driven to a terminal state within a bound.
+//! S6, progress: after the faults heal, every node serves and every shard can be driven to a terminal state within a
+//! bound.
 //!
 //! The run enforces the time bound. This check looks at the final reads:
 //!
-//! - Each node that was asked for a shard or run must answer at least once. "Not found" counts; views and stale reads
+//! - Each node that was asked for a shard or run must respond at least once. "Not found" counts; views and stale reads
 //!   do not.
 //! - Every shard in a final read must be terminal.
-//! - Every shard that an answer mentioned before the last final read must be in a final read.
+//! - Every shard that a response mentioned before the last final read must be in a final read.
 //! - Every scan must finish.
 //!
 //! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
@@ -50,7 +51,7 @@ pub(super) fn is_unfinished_scan(call: &Call<'_>) -> bool {
     call.f() == "read-report" && is_final(call) && call.reason().as_deref() == Some("unfinished")
 }
 
-/// A view is answered without the group, and so is a stale read: neither shows that a node serves.
+/// Views and stale reads are served without Raft, so neither shows that a node is available.
 fn shows_service(call: &Call<'_>) -> bool {
     matches!(call.f(), "read-run" | "read-shard") && is_fresh(call)
 }
@@ -69,9 +70,10 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
     }
 }
 
-/// Shards that are known and in no final read.
+/// Reports known shards that appear in no final read.
 fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Tally) {
-    let (mut last, mut absent_runs) = (None::<&Call<'_>>, HashSet::new());
+    let mut last = None::<&Call<'_>>;
+    let mut absent_runs = HashSet::new();
     // A read without shards counts as the last read too. Otherwise a service that lost everything would pass.
     for call in facts.calls.iter().filter(|c| is_final(c) && shows_service(c)) {
         let absent = finds_nothing(call);
@@ -85,7 +87,8 @@ fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Ta
     }
     let Some(last) = last else { return };
     for (shard, known) in facts.known_shards() {
-        let (run, exists) = (facts.runs.of(&shard), known.end());
+        let run = facts.runs.of(&shard);
+        let exists = known.end();
         let is_answered = seen.contains(&shard) || absent_runs.contains(&run);
         if last.at < exists || is_answered || facts.may_be_deleted(&run, OPEN_END) {
             continue;

@@ -1,4 +1,4 @@
-//! S9, scanned exactly once: the report of a shared scan names each file once, and each secret in it once, whichever workers died.
+//! S9, scanned exactly once: the report of a shared scan lists each file and each secret once, even if workers crashed.
 //!
 //! `:plant` lists each file's versions, and the secrets in each version. A file that changes during the scan may match
 //! any one version. The last successful `:read-report` lists what was scanned and found. The check counts files that
@@ -29,7 +29,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         let asked: Vec<&Call<'_>> = facts.calls.iter().filter(is_of_it).collect();
         match asked.iter().rfind(|call| call.ok()) {
             Some(report) => compare(facts, planted, report, &mut tally),
-            None => never_came(facts, planted, &asked, &mut tally),
+            None => missing_report(facts, planted, &asked, &mut tally),
         }
     }
     tally
@@ -39,19 +39,19 @@ fn scan<'a>(planted: &Call<'a>) -> Name<'a> {
     planted.output("scan").map(name).unwrap_or_default()
 }
 
-fn never_came(facts: &Facts<'_>, planted: &Call<'_>, asked: &[&Call<'_>], tally: &mut Tally) {
+fn missing_report(facts: &Facts<'_>, planted: &Call<'_>, asked: &[&Call<'_>], tally: &mut Tally) {
     let Some(last) = asked.last().filter(|last| !is_unfinished_scan(last)) else { return };
     let error = last.completion.and_then(|op| op.error.as_ref());
     let why = error.map_or_else(String::new, |error| format!(": {error}"));
     let places = [planted.end(), last.completed_at.unwrap_or(last.at)];
-    tally.add(Some(facts.violation(format!("{} never gave a whole report{why}", scan(planted)), places)));
+    tally.add(Some(facts.violation(format!("{} never produced a complete report{why}", scan(planted)), places)));
 }
 
-/// What is wrong, by kind: how often, and where first.
+/// Discrepancies by kind, with their count and the first examples.
 #[derive(Default)]
-struct Wrong(BTreeMap<&'static str, (usize, Vec<String>)>);
+struct Discrepancies(BTreeMap<&'static str, (usize, Vec<String>)>);
 
-impl Wrong {
+impl Discrepancies {
     fn add(&mut self, kind: &'static str, times: usize, place: impl FnOnce() -> String) {
         if times > 0 {
             let (count, examples) = self.0.entry(kind).or_default();
@@ -63,7 +63,7 @@ impl Wrong {
     }
 }
 
-/// How often each thing is in a list.
+/// The number of occurrences of each name.
 type Counts<'a> = HashMap<Name<'a>, usize>;
 
 fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut Tally) {
@@ -76,36 +76,36 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut
         let Some([file, place]) = pair.items() else { continue };
         *found.entry(name(file)).or_default().entry(name(place)).or_default() += 1;
     }
-    let mut wrong = Wrong::default();
+    let mut discrepancies = Discrepancies::default();
     let files = planted.output("files").and_then(Value::as_map);
     for (file, versions) in files.into_iter().flat_map(|files| files.iter()) {
         let file = name(file);
         let times = scanned.remove(&file).unwrap_or_default();
-        wrong.add("never scanned", usize::from(times == 0), || file.to_string());
-        wrong.add("scanned more than once", usize::from(times > 1), || file.to_string());
+        discrepancies.add("never scanned", usize::from(times == 0), || file.to_string());
+        discrepancies.add("scanned more than once", usize::from(times > 1), || file.to_string());
         let found = found.remove(&file).unwrap_or_default();
         tally.count += 1 + found.len() as u64;
         let versions = versions.items().unwrap_or_default().iter().map(|version| Difference::of(version, &found));
         // Assume that the scanner read the version that fits best.
         let Some(Difference { missed, twice, invented }) = versions.min_by_key(Difference::len) else { continue };
         for (kind, places) in [("missed", missed), ("reported twice", twice), ("invented", invented)] {
-            places.iter().for_each(|place| wrong.add(kind, 1, || format!("{file} {place}")));
+            places.iter().for_each(|place| discrepancies.add(kind, 1, || format!("{file} {place}")));
         }
     }
     for (file, times) in scanned {
-        wrong.add("scanned but never planted", times, || file.to_string());
+        discrepancies.add("scanned but never planted", times, || file.to_string());
     }
     for (file, places) in found {
-        places.iter().for_each(|(place, times)| wrong.add("invented", *times, || format!("{file} {place}")));
+        places.iter().for_each(|(place, times)| discrepancies.add("invented", *times, || format!("{file} {place}")));
     }
-    for (kind, (count, mut examples)) in wrong.0 {
+    for (kind, (count, mut examples)) in discrepancies.0 {
         examples.sort_unstable();
         let message = format!("{}: {count} {kind}, such as {}", scan(planted), examples.join(", "));
         tally.violations.push(facts.violation(message, [planted.end(), report.end()]));
     }
 }
 
-/// A file's findings against the truth of one version.
+/// The differences between a file's findings and the secrets planted in one of its versions.
 #[derive(Default)]
 struct Difference<'a> {
     missed: Vec<Name<'a>>,

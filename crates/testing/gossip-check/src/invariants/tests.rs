@@ -1,29 +1,29 @@
-//! Each invariant: what it must accept, what it must reject, and that it says so when there was nothing to check.
+//! For each invariant: histories that pass, histories that fail, and histories with nothing to check.
 
 use super::Invariant::{self, *};
 use super::build::*;
 use crate::history::{Op, Value, read_str};
 use crate::judge::{MustHappen, Options, Validity, judge};
 
-fn verdict(id: Invariant, parts: &[Part]) -> Validity {
-    let ops = history(parts);
+fn verdict(id: Invariant, steps: &[TestStep]) -> Validity {
+    let ops = history(steps);
     judge(&ops, &Options::only(id)).unwrap().check(id).unwrap().validity
 }
 
-macro_rules! parts {
-    ($($part:expr),* $(,)?) => { [$(Part::from($part)),*] };
+macro_rules! steps {
+    ($($part:expr),* $(,)?) => { [$(TestStep::from($part)),*] };
 }
 
 macro_rules! accepts {
-    ($id:ident: $($part:expr),* $(,)?) => { assert_eq!(verdict($id, &parts![$($part),*]), Validity::True) };
+    ($id:ident: $($part:expr),* $(,)?) => { assert_eq!(verdict($id, &steps![$($part),*]), Validity::True) };
 }
 
 macro_rules! rejects {
-    ($id:ident: $($part:expr),* $(,)?) => { assert_eq!(verdict($id, &parts![$($part),*]), Validity::False) };
+    ($id:ident: $($part:expr),* $(,)?) => { assert_eq!(verdict($id, &steps![$($part),*]), Validity::False) };
 }
 
 macro_rules! has_nothing_for {
-    ($id:ident: $($part:expr),* $(,)?) => { assert_eq!(verdict($id, &parts![$($part),*]), Validity::Unknown) };
+    ($id:ident: $($part:expr),* $(,)?) => { assert_eq!(verdict($id, &steps![$($part),*]), Validity::Unknown) };
 }
 
 fn leaf(shard: &str, state: &str, start: Option<&str>, end: Option<&str>) -> Value {
@@ -39,13 +39,13 @@ fn nothing_to_check_is_unknown() {
 }
 
 #[test]
-fn false_beats_unknown_beats_true() {
+fn merge_keeps_the_worst_validity() {
     use Validity::{False, True, Unknown};
     assert_eq!(Validity::merge([True, True]), True);
     assert_eq!(Validity::merge([True, Unknown]), Unknown);
     assert_eq!(Validity::merge([True, Unknown, False]), False);
     assert_eq!(Validity::merge([]), Unknown);
-    let ops = history(&parts![acquire("a", 1), acquire("b", 2)]);
+    let ops = history(&steps![acquire("a", 1), acquire("b", 2)]);
     assert_eq!(judge(&ops, &Options::default()).unwrap().validity, True);
     let options = Options { required: [S1, G1].into(), ..Options::default() };
     assert_eq!(judge(&ops, &options).unwrap().validity, Unknown);
@@ -54,13 +54,13 @@ fn false_beats_unknown_beats_true() {
 /// The highest clock rate within the drift margin, in ppm.
 const FASTEST: i64 = 1_000_000 + crate::DRIFT_MARGIN_PPM as i64;
 
-fn skew(rate_ppm: i64) -> Part {
-    Part::Nemesis("skew", Value::map([("n1", Value::map([("wall-ms", 0), ("rate-ppm", rate_ppm)]))]))
+fn skew(rate_ppm: i64) -> TestStep {
+    TestStep::Nemesis("skew", Value::map([("n1", Value::map([("wall-ms", 0), ("rate-ppm", rate_ppm)]))]))
 }
 
 #[test]
 fn s1_beliefs_must_not_overlap_in_real_time() {
-    // a's answer comes at 1 ms, b's at 3 ms.
+    // The response to a arrives at 1 ms, the one to b at 3 ms.
     let a = |until: i64| acquire_at("a", 1, 0, 1000).out("believed-until", until);
     let b = |until: i64| acquire_at("b", 2, 1000, 2000).out("believed-until", until);
     accepts!(S1: a(2_000_000), b(9_000_000));
@@ -68,10 +68,10 @@ fn s1_beliefs_must_not_overlap_in_real_time() {
     rejects!(S1: a(3_000_001), b(9_000_000));
     // A holder stops believing when it sends the release.
     accepts!(S1: a(9_000_000), write("release", "a", 1), b(9_900_000));
-    // Up to the drift margin rates are sane; beyond it beliefs may overlap.
+    // Overlaps are violations up to the drift margin, and are allowed beyond it.
     rejects!(S1: skew(FASTEST), a(9_000_000), b(9_900_000));
     accepts!(S1: skew(FASTEST + 1), a(9_000_000), b(9_900_000));
-    let ops = history(&parts![a(9_000_000), b(9_900_000)]);
+    let ops = history(&steps![a(9_000_000), b(9_900_000)]);
     let skewed = Options { rates_are_sane: Some(false), ..Options::only(S1) };
     let verdict = judge(&ops, &skewed).unwrap();
     assert_eq!(verdict.validity, Validity::True);
@@ -83,16 +83,17 @@ fn s1_sections_of_different_leases_must_not_overlap() {
     let section = |worker: &str, fence, entered: i64, left: i64| {
         write("section", worker, fence).out("entered", entered).out("left", left)
     };
-    let (a, b) = (acquire_at("a", 1, 0, 1000), acquire_at("b", 2, 1000, 2000));
+    let a = acquire_at("a", 1, 0, 1000);
+    let b = acquire_at("b", 2, 1000, 2000);
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 10, 20), section("b", 2, 20, 30));
     rejects!(S1: a.clone(), b.clone(), section("a", 1, 10, 21), section("b", 2, 20, 30));
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 10, 21), section("a", 1, 20, 30));
-    // b believes from its answer at 3 ms on.
+    // b's interval starts with its response at 3 ms.
     let b = b.out("believed-until", 9_000_000);
     rejects!(S1: a.clone(), b.clone(), section("a", 1, 2_000_000, 3_000_001));
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 2_000_000, 3_000_000));
     accepts!(S1: a.clone(), b.clone(), section("b", 2, 4_000_000, 9_500_000));
-    // One that was left late counts for as long as its holder believed.
+    // A section that ends late counts only until its holder's `:believed-until`.
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 2_000_000, 3_000_001).out("believed-until", 2_900_000));
     rejects!(S1: a, b, section("a", 1, 2_000_000, 3_000_001).out("believed-until", 3_000_001));
 }
@@ -100,7 +101,7 @@ fn s1_sections_of_different_leases_must_not_overlap() {
 #[test]
 fn rates_are_read_in_every_form_of_a_skew() {
     let sane = |value: &str| {
-        let skew = Part::Nemesis("skew", value.parse().unwrap());
+        let skew = TestStep::Nemesis("skew", value.parse().unwrap());
         judge(&history(&[skew]), &Options::default()).unwrap().rates_are_sane
     };
     for (value, expected) in [
@@ -159,21 +160,21 @@ fn g1_views_converge() {
 }
 
 #[test]
-fn violations_name_their_places() {
-    let ops = history(&parts![acquire("a", 1), acquire("b", 2), checkpoint("a", 1, "05")]);
+fn violations_list_their_op_indices() {
+    let ops = history(&steps![acquire("a", 1), acquire("b", 2), checkpoint("a", 1, "05")]);
     let verdict = judge(&ops, &Options::default()).unwrap();
     let violation = &verdict.check(S2).unwrap().violations[0];
     assert_eq!(violation.ops, [1, 3, 5]);
     assert_eq!(violation.time, 5_000_000);
     assert!(violation.message.starts_with("shard s: no order explains the checkpoint"));
-    // In a part of a history places are the ops' own indices.
+    // In an excerpt, violations use the ops' own indices.
     let part: Vec<Op> = ops[2..].to_vec();
     let verdict = judge(&part, &Options::only(S2)).unwrap();
     assert_eq!(verdict.check(S2).unwrap().violations[0].ops, [3, 5]);
 }
 
 #[test]
-fn ops_that_are_no_history_are_an_error() {
+fn ill_formed_history_is_an_error() {
     let lines = |text: &str| judge(&read_str(text).unwrap(), &Options::default());
     let twice = "{:process 0 :type :invoke :f :x :time 0}\n{:process 0 :type :invoke :f :y :time 0}";
     assert_eq!(
@@ -184,9 +185,9 @@ fn ops_that_are_no_history_are_an_error() {
     assert_eq!(lines(never).unwrap_err().to_string(), "line 1: :process 3 completes :x, which it never invoked");
 }
 
-fn faults(parts: &[Part], must_happen: Vec<MustHappen>) -> (Validity, u64, Validity) {
+fn faults(steps: &[TestStep], must_happen: Vec<MustHappen>) -> (Validity, u64, Validity) {
     let options = Options { must_happen, ..Options::default() };
-    let verdict = judge(&history(parts), &options).unwrap();
+    let verdict = judge(&history(steps), &options).unwrap();
     let check = verdict.check(Faults).unwrap();
     (check.validity, check.count, verdict.validity)
 }
@@ -194,31 +195,32 @@ fn faults(parts: &[Part], must_happen: Vec<MustHappen>) -> (Validity, u64, Valid
 #[test]
 fn a_schedule_that_did_nothing_is_unknown() {
     use Validity::{True, Unknown};
-    let (a, b) = (acquire_at("a", 1, 0, 1000), acquire_at("b", 2, 1000, 2000));
-    let pause = || Part::Nemesis("pause", Value::from(vec!["n1"]));
+    let a = acquire_at("a", 1, 0, 1000);
+    let b = acquire_at("b", 2, 1000, 2000);
+    let pause = || TestStep::Nemesis("pause", Value::from(vec!["n1"]));
     let wanted = || vec![MustHappen::fault("pause")];
-    assert_eq!(faults(&parts![a.clone(), pause(), b.clone()], wanted()), (True, 1, True));
-    assert_eq!(faults(&parts![a.clone(), b.clone()], wanted()), (Unknown, 0, Unknown));
+    assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], wanted()), (True, 1, True));
+    assert_eq!(faults(&steps![a.clone(), b.clone()], wanted()), (Unknown, 0, Unknown));
     assert_eq!(
-        faults(&parts![a.clone(), b.clone(), pause()], wanted()),
+        faults(&steps![a.clone(), b.clone(), pause()], wanted()),
         (Unknown, 0, Unknown),
         "no call came after it"
     );
     let either = || vec![MustHappen::Fault(["kill".to_owned(), "pause".to_owned()].into())];
-    assert_eq!(faults(&parts![a.clone(), pause(), b.clone()], either()).0, True);
+    assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], either()).0, True);
     let both = || vec![MustHappen::fault("kill"), MustHappen::fault("pause")];
-    assert_eq!(faults(&parts![a.clone(), pause(), b.clone()], both()).0, Unknown);
+    assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], both()).0, Unknown);
     let expiry = || vec![MustHappen::LeaseExpiry];
-    assert_eq!(faults(&parts![a.clone(), b.clone()], expiry()), (True, 1, True));
-    assert_eq!(faults(&parts![a, write("release", "a", 1), b], expiry()), (Unknown, 0, Unknown));
+    assert_eq!(faults(&steps![a.clone(), b.clone()], expiry()), (True, 1, True));
+    assert_eq!(faults(&steps![a, write("release", "a", 1), b], expiry()), (Unknown, 0, Unknown));
 }
 
 #[test]
-fn a_fault_that_failed_did_not_take_hold() {
-    let mut ops = history(&parts![
+fn failed_fault_does_not_count() {
+    let mut ops = history(&steps![
         acquire("a", 1),
-        Part::Nemesis("kill", Value::Nil),
-        Part::Nemesis("kill", Value::Nil),
+        TestStep::Nemesis("kill", Value::Nil),
+        TestStep::Nemesis("kill", Value::Nil),
         acquire("b", 2)
     ]);
     let options = Options { must_happen: vec![MustHappen::fault("kill")], ..Options::default() };
@@ -226,5 +228,5 @@ fn a_fault_that_failed_did_not_take_hold() {
     ops[3] = ops[3].clone().with_error("ssh", "no route");
     let verdict = judge(&ops, &options).unwrap();
     assert_eq!(verdict.validity, Validity::Unknown);
-    assert_eq!(verdict.check(Faults).unwrap().note.as_deref(), Some("no kill took hold"));
+    assert_eq!(verdict.check(Faults).unwrap().note.as_deref(), Some("no kill took effect"));
 }

@@ -1,4 +1,4 @@
-//! Runs the catalogue of invariants over a history. Pure: ops in, a verdict out.
+//! Checks a history against all invariants, and produces a verdict.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -31,35 +31,35 @@ pub struct Check {
     pub id: Invariant,
     pub name: &'static str,
     pub validity: Validity,
-    /// How many comparisons were made; none makes it unknown.
+    /// The number of comparisons. Zero makes the result unknown.
     pub count: u64,
-    /// The run's verdict is unknown while this is.
+    /// Whether an unknown result makes the run's verdict unknown.
     pub required: bool,
     pub violations: Vec<Violation>,
-    /// What a reader should know, such as a part that was not judged.
+    /// A remark for the report, such as a part that was not checked.
     pub note: Option<String>,
 }
 
-/// How a history is judged. The default judges by all invariants and linearizability, requires none, and takes the clocks'
-/// sanity from the history.
+/// Options for checking a history. The default checks all invariants and linearizability, requires none, and reads the
+/// clock rates from the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
     pub invariants: BTreeSet<Invariant>,
-    /// Invariants that must have had something to check; a history that gives one nothing is unknown.
+    /// Invariants that need at least one comparison. Otherwise the verdict is unknown.
     pub required: BTreeSet<Invariant>,
-    /// Whether the rates of monotonic clocks kept within the drift margin, so that what holders believed counts for S1.
+    /// Whether monotonic clock rates stayed within the drift margin. If not, S1 ignores the holders' own deadlines.
     pub rates_are_sane: Option<bool>,
-    /// What must have happened, or else the run did not test what its name says and is unknown.
+    /// Events that the run must contain. Otherwise it did not test its scenario, and the verdict is unknown.
     pub must_happen: Vec<MustHappen>,
-    /// Within how many nanoseconds a published fact must be seen wherever it can go; none leaves the gossip's speed unjudged.
+    /// The time in which a published fact must arrive at every reachable node, in nanoseconds. `None` skips G2.
     pub gossip_bound_ns: Option<i64>,
     /// A longer bound for facts that travel while a node is down or a link is cut.
     pub gossip_degraded_bound_ns: Option<i64>,
     /// When the machine was starved of CPU. A deadline that was missed because of that is unknown.
     pub starvation: Starvation,
-    /// When the search for a linearization gives up.
+    /// The time and memory limits of the linearizability search.
     pub limits: Limits,
-    /// The recording ends before the run did, so final reads are not required.
+    /// The history is truncated, so final reads are not required.
     pub broken_off: bool,
     /// Whether to replay a recording that has log indexes. Turn it off for an excerpt, which cannot be replayed.
     pub replay: bool,
@@ -92,16 +92,16 @@ impl Options {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
     pub validity: Validity,
-    /// In the order of the report.
+    /// In report order.
     pub checks: Vec<Check>,
-    /// Whether what holders believed was judged.
+    /// Whether the holders' own deadlines were checked.
     pub rates_are_sane: bool,
     pub linearizability: Option<Linearizability>,
     /// Each checker's own verdict, if several checked the history.
     pub checkers: Vec<Checker>,
-    /// Why nothing was judged, where nothing was.
+    /// If nothing could be checked, the reason.
     pub reason: Option<String>,
-    /// Taken in by [`Verdict::with_troubles`].
+    /// Set by [`Verdict::with_troubles`].
     pub troubles: Troubles,
 }
 
@@ -110,7 +110,7 @@ impl Verdict {
         self.checks.iter().find(|c| c.id == id)
     }
 
-    /// Whether anything at all was judged.
+    /// Whether any check has a result or is required.
     fn has_verdict(&self) -> bool {
         self.checks.iter().any(|c| c.validity != Validity::Unknown || c.required)
     }
@@ -122,13 +122,13 @@ impl Verdict {
             || search.is_some_and(|l| l.validity == Validity::Unknown && l.note.is_some())
     }
 
-    /// Every violation, with the id of what it violates; those of linearizability last, as `L`.
+    /// Every violation, with its invariant's id. Linearizability violations come last, with the id `L`.
     pub fn violations(&self) -> impl Iterator<Item = (&'static str, &Violation)> {
         let invariants = self.checks.iter().flat_map(|c| c.violations.iter().map(|v| (c.id.id(), v)));
         invariants.chain(self.linearizability.iter().flat_map(|l| l.anomalies.iter().map(|v| ("L", v))))
     }
 
-    /// How many things are wrong: violations and node failures. A failed run has at least one.
+    /// The number of violations and node failures. A failed run has at least one.
     pub fn anomalies(&self) -> usize {
         let found = self.violations().count() + self.troubles.system.len();
         found.max(usize::from(self.validity == Validity::False))
@@ -146,16 +146,16 @@ impl Verdict {
     }
 }
 
-/// Judges a history. Where each answer says its place in the log, the log is replayed ([`crate::replay`]); otherwise an order is
-/// searched for ([`crate::search`]).
+/// Checks a history. If the responses carry log indexes, the log is replayed ([`crate::replay`]). Otherwise a
+/// linearization is searched for ([`crate::search`]).
 ///
-/// The search can also judge an excerpt: it uses the order of the slice, not the ops' indices. It skips runs with
+/// The search can also check an excerpt: it uses the order of the slice, not the ops' indices. It skips runs with
 /// ambiguous names, and lists them under [`Invariant::Names`]. [`Invariant::S6`] lists nodes that still have faults. In
 /// both cases the verdict is unknown at best.
 ///
 /// # Errors
 ///
-/// Ops that are no history, such as a process with two calls at a time.
+/// The history is ill-formed, for example because a process has two concurrent calls.
 pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let mut facts = Facts::new(ops, options.rates_are_sane)?;
     if options.broken_off {
@@ -163,7 +163,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     }
     let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
     let is_searched = replayed.is_none();
-    let (found, checker, doubt) = match replayed {
+    let (found, checker, undecided_reason) = match replayed {
         Some(found) => (found, "replay", "undecided because of unanswered calls"),
         None => (Parts::of(&facts)?.search(options.limits), "wgl", "gave up"),
     };
@@ -174,7 +174,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         tally.violations.extend(found.violations(id.id()));
         let mut check = finish(id, tally, options.required.contains(&id), note(id, &facts));
         if id == Invariant::S6 {
-            check = without_unmended(check, &facts);
+            check = limit_after_failed_heal(check, &facts);
         }
         if matches!(id, Invariant::S6 | Invariant::G1) {
             check = options.starvation.excuse(check, Starvation::RECOVERY_NS);
@@ -204,18 +204,18 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let checkers = Vec::new();
     let mut verdict =
         Verdict { validity, checks, rates_are_sane, linearizability: None, checkers, reason: None, troubles };
-    verdict = verdict.with_linearizability(found.linearizability(checker, doubt));
+    verdict = verdict.with_linearizability(found.linearizability(checker, undecided_reason));
     if verdict.validity == Validity::Unknown && !verdict.explains_unknown() {
         verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
     }
     Ok(verdict)
 }
 
-/// Reads a history of any tier and judges it. One that breaks off is judged as far as it goes, and cannot pass.
+/// Reads and checks a history file of any tier. A truncated history is checked up to its end, and cannot pass.
 ///
 /// # Errors
 ///
-/// A file that is not there or is no history.
+/// The file is missing or is not a history.
 pub fn check_file(path: &Path, options: &Options) -> Result<(Vec<Op>, Verdict), FileError> {
     let recording = match history::load(path) {
         Ok(recording) => recording,
@@ -231,20 +231,20 @@ pub fn check_file(path: &Path, options: &Options) -> Result<(Vec<Op>, Verdict), 
     Ok((ops, verdict.with_troubles(Troubles { harness, ..Troubles::default() })))
 }
 
-/// Damage in the middle of a file does not hide a violation before it. Without one the file is refused.
+/// Corruption in the middle of a file must not hide an earlier violation. If there is none, the file is rejected.
 fn violation_before(path: &Path, options: &Options, damage: FileError) -> Result<(Vec<Op>, Verdict), FileError> {
     let Ok(ops) = history::open(path) else { return Err(damage) };
     let ops: Vec<Op> = ops.map_while(Result::ok).collect();
     match judge(&ops, &Options { broken_off: true, ..options.clone() }) {
         Ok(verdict) if verdict.validity == Validity::False => {
-            let harness = vec![format!("only the ops before the damage were judged: {damage}")];
+            let harness = vec![format!("only the ops before the corruption were checked: {damage}")];
             Ok((ops, verdict.with_troubles(Troubles { harness, ..Troubles::default() })))
         }
         _ => Err(damage),
     }
 }
 
-/// The line of the file that an error of its ops is about. Looked up in the file once more, so that ops need not carry it.
+/// The line number of the op that caused an error. It rereads the file, so that ops need not store their lines.
 fn line_of(path: &Path, error: &HistoryError) -> u64 {
     let Some((index, mut ops)) = error.index.zip(history::open(path).ok()) else { return error.line };
     while let Some(Ok(op)) = ops.next() {
@@ -278,7 +278,7 @@ fn gossip_speed(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Che
 }
 
 /// After a failed heal, progress is unknown at best.
-fn without_unmended(check: Check, facts: &Facts<'_>) -> Check {
+fn limit_after_failed_heal(check: Check, facts: &Facts<'_>) -> Check {
     match healing::left_out(facts.ops, &facts.healing) {
         None => check,
         Some(note) => Check {

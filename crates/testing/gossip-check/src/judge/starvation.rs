@@ -9,7 +9,7 @@ use super::{Check, Validity};
 pub struct Starvation(pub Vec<RangeInclusive<i64>>);
 
 impl Starvation {
-    /// The longest that the phases after the faults take: recovery, finishing the shards, and the final reads.
+    /// The maximum total duration of the phases after the faults: recovery, finishing the shards, and the final reads.
     pub const RECOVERY_NS: i64 = 180_000_000_000;
 
     /// If the machine was starved in the `window` before `time`, returns `missed` with that reason.

@@ -2,10 +2,10 @@
 
 use super::{Validity, Verdict};
 
-/// What went wrong beside the history.
+/// Problems and measurements that the history does not record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Troubles {
-    /// The system's: a node that died by itself, a panic, an error in a log. The run has failed.
+    /// Failures of the nodes: an unexpected exit, a panic, an error in a log. They fail the run.
     pub system: Vec<String>,
     /// Problems of the harness or its machine. The run cannot pass.
     pub harness: Vec<String>,
@@ -14,19 +14,15 @@ pub struct Troubles {
 }
 
 impl Troubles {
-    /// With the titles that reports give them.
+    /// The non-empty lists, with their report headings.
     pub(crate) fn sections(&self) -> impl Iterator<Item = (&'static str, &[String])> {
-        let all = [
-            ("Trouble of the nodes", &self.system[..]),
-            ("Trouble of the harness", &self.harness),
-            ("Measured", &self.notes),
-        ];
+        let all = [("Node failures", &self.system[..]), ("Harness problems", &self.harness), ("Measured", &self.notes)];
         all.into_iter().filter(|(_, lines)| !lines.is_empty())
     }
 }
 
 impl Verdict {
-    /// Trouble of the system makes the verdict invalid. Trouble of the harness makes it unknown at best.
+    /// A node failure makes the verdict invalid. A harness problem makes it unknown at best.
     #[must_use]
     pub fn with_troubles(self, troubles: Troubles) -> Self {
         let validity = match &troubles {

@@ -1,4 +1,4 @@
-//! `results.edn`: the verdict for machines.
+//! `results.edn`: the machine-readable verdict.
 
 use super::RunInfo;
 use crate::history::{Map, Value};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::facts::is_of_service;
 use crate::history::{Name, Op, Process, name};
 
-/// What begins a fault and what ends it. To heal ends all.
+/// The nemesis ops that start and end each fault. `heal` ends all faults.
 const PAIRS: [(&str, &str); 13] = [
     ("power-loss", "start"),
     ("slow-sync", "reset-sync"),
@@ -24,21 +24,21 @@ const PAIRS: [(&str, &str); 13] = [
 
 /// A fault that took place.
 pub(super) struct Fault<'a> {
-    /// What began it.
+    /// The op that started it.
     pub(super) op: &'a Op,
-    /// What ended it, if anything did.
+    /// The op that ended it, if any.
     pub(super) end: Option<&'a Op>,
     /// The nodes that it still affects.
     nodes: BTreeSet<Name<'a>>,
 }
 
 impl Fault<'_> {
-    /// An op that names no nodes ends the fault for all. Workers are paused and resumed apart from nodes.
+    /// An op that names no nodes ends the fault on all of them. Workers are paused and resumed separately from nodes.
     fn is_ended_by(&self, end: &Op) -> bool {
         let named = nodes(end);
         end.f == "heal"
             || (PAIRS.contains(&(&*self.op.f, &*end.f))
-                && !is_failed_repair(end)
+                && !end.is_failed_repair()
                 && is_of_workers(self.op) == is_of_workers(end)
                 && (named.is_empty() || self.nodes.is_subset(&named)))
     }
@@ -107,7 +107,7 @@ pub fn overlap(ops: &[Op]) -> Overlap {
     Overlap { node_faults: faults.len(), overlapping: overlapping.into_iter().filter(|overlaps| *overlaps).count() }
 }
 
-/// The faults under way just before the op numbered `index`; where there is none, the last thing that the nemesis did.
+/// The faults that are active just before op `index`, or the last nemesis op if there are none.
 pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
     let earlier = || ops.iter().filter(|op| op.index < index);
     let open: Vec<&Op> = faults(earlier()).iter().filter(|fault| fault.end.is_none()).map(|fault| fault.op).collect();
@@ -119,10 +119,6 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
 fn completes(before: &Op, op: &Op) -> bool {
     let same_step = op.ext.get("step").is_some_and(|step| before.ext.get("step") == Some(step));
     before.f == op.f && (same_step || before.value == op.value || before.value.to_string().contains(":leader"))
-}
-
-fn is_failed_repair(op: &Op) -> bool {
-    op.has_failed() && op.reason().as_deref() != Some("no-effect")
 }
 
 fn is_of_workers(op: &Op) -> bool {
@@ -155,7 +151,9 @@ mod tests {
             let Overlap { node_faults, overlapping } = overlap(&history(steps));
             (overlapping, node_faults)
         };
-        let (kill, start, pause) = (("kill", "[\"n1\"]"), ("start", "nil"), ("pause", "[\"n2\"]"));
+        let kill = ("kill", "[\"n1\"]");
+        let start = ("start", "nil");
+        let pause = ("pause", "[\"n2\"]");
         assert_eq!(count(&[kill, start, pause]), (0, 2));
         assert_eq!(count(&[kill, pause, ("resume", "nil"), start, kill]), (2, 3));
         assert_eq!(count(&[kill, ("pause", "{:workers [1]}"), ("skew", "{}")]), (0, 1));
@@ -172,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_under_way_is_shown_and_nothing_that_has_ended() {
+    fn only_active_faults_are_shown() {
         let cut = ("start-partition", "{:cut [[\"n1\" \"n2\"]]}");
         assert_eq!(active(&[]), Vec::<String>::new());
         assert_eq!(active(&[cut, ("pause", "[\"n1\"]")]), ["start-partition 0", "pause 1"]);
@@ -189,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn where_all_has_ended_the_last_step_is_shown() {
+    fn last_step_is_shown_if_no_fault_is_active() {
         assert_eq!(active(&[("kill", "[\"n1\"]"), ("start", "[\"n1\"]")]), ["start 1"]);
         assert_eq!(active(&[("kill", "[\"n1\"]"), ("skew", "nil"), ("heal", "nil")]), ["heal 2"]);
     }

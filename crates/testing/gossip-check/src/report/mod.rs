@@ -26,12 +26,12 @@ pub struct RunInfo {
     pub nemesis: String,
     /// Names of the nodes.
     pub nodes: Vec<String>,
-    /// Seconds for which the load ran.
+    /// The duration of the load, in seconds.
     pub duration_s: f64,
     /// Client threads.
     pub concurrency: usize,
     pub seed: u64,
-    /// Of the schedule of faults, in hex.
+    /// A digest of the fault schedule, in hex.
     pub schedule_digest: String,
     /// The command that repeats the run.
     pub repro: String,

@@ -5,7 +5,7 @@
 use std::fmt::Display;
 use std::io::{Write, stderr};
 
-/// Prints a line, if that can be done.
+/// Prints a line, and ignores write errors.
 pub fn line(line: impl Display) {
     let _ = writeln!(stderr().lock(), "{line}");
 }

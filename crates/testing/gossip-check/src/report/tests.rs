@@ -25,7 +25,7 @@ fn bad() -> Vec<Op> {
         register(&[("s", None, Some("40")), ("t", Some("40"), None)]).into(),
         other.into(),
         acquire("a", 1).into(),
-        Part::Nemesis("pause", Value::from(vec!["n1"])),
+        TestStep::Nemesis("pause", Value::from(vec!["n1"])),
         acquire("b", 2).into(),
         checkpoint("a", 1, "05").into(),
     ])
@@ -47,14 +47,14 @@ fn lines(ops: &[Op]) -> Vec<String> {
 }
 
 #[test]
-fn a_seed_that_is_too_long_for_its_column_stays_apart() {
+fn long_seed_is_separated_from_the_next_column() {
     let ops = [];
     let report = text(&RunInfo { seed: i64::MAX as u64, ..run() }, &judged(&ops), &ops);
     assert!(report.contains("Seed: 9223372036854775807  Schedule: 9f3c"), "{report}");
 }
 
 #[test]
-fn the_head_is_that_of_every_tier() {
+fn report_header_has_the_standard_layout() {
     let expected = [
         "JEPSEN REPORT — lease-exclusivity",
         "═════════════════════════════════",
@@ -75,7 +75,7 @@ fn the_head_is_that_of_every_tier() {
 }
 
 #[test]
-fn what_had_nothing_to_check_is_no_pass() {
+fn check_without_comparisons_does_not_pass() {
     assert!(lines(&bad()).contains(&"│ Gossip convergence (G1)      │ -      │      0 │".to_owned()));
     let options = Options {
         required: [Invariant::G1].into(),
@@ -85,14 +85,14 @@ fn what_had_nothing_to_check_is_no_pass() {
     let ops = bad();
     let report = text(&run(), &judge(&ops[..6], &options).unwrap(), &ops[..6]);
     assert!(report.contains("│ Gossip convergence (G1)      │ UNKN   │      0 │"), "{report}");
-    assert!(report.contains("│ Faults took hold (F)         │ UNKN   │      0 │"), "{report}");
+    assert!(report.contains("│ Faults took effect (F)       │ UNKN   │      0 │"), "{report}");
     assert!(report.contains("Result: UNKNOWN"), "{report}");
-    assert!(report.contains("  Faults took hold (F): no kill took hold\n"), "{report}");
+    assert!(report.contains("  Faults took effect (F): no kill took effect\n"), "{report}");
     assert!(report.contains("  Gossip convergence (G1): required, but there was nothing to check\n"), "{report}");
 }
 
 #[test]
-fn the_trace_is_small_and_marks_the_culprit() {
+fn trace_is_small_and_marks_the_offending_op() {
     let lines = lines(&bad());
     let trace: Vec<&String> =
         lines.iter().skip_while(|l| *l != "Failing operations:").skip(1).take_while(|l| l.starts_with("  ")).collect();
@@ -103,12 +103,12 @@ fn the_trace_is_small_and_marks_the_culprit() {
 }
 
 #[test]
-fn a_trace_that_needs_more_than_the_named_calls_gets_it() {
-    // The range stands in the registration, which the violation does not name.
-    let mut parts: Vec<Part> = vec![register(&[("s", Some("10"), Some("20"))]).into(), acquire("a", 1).into()];
-    parts.extend((0..300).map(|i| Part::from(checkpoint("a", 1, &format!("11{i:04x}")))));
-    parts.push(checkpoint("a", 1, "30").into());
-    let ops = history(&parts);
+fn trace_includes_the_calls_needed_to_reproduce_the_violation() {
+    // The range is in the registration, which the violation does not list.
+    let mut steps: Vec<TestStep> = vec![register(&[("s", Some("10"), Some("20"))]).into(), acquire("a", 1).into()];
+    steps.extend((0..300).map(|i| TestStep::from(checkpoint("a", 1, &format!("11{i:04x}")))));
+    steps.push(checkpoint("a", 1, "30").into());
+    let ops = history(&steps);
     let verdict = judge(&ops, &Options::default()).unwrap();
     let violation = &verdict.check(Invariant::S7).unwrap().violations[0];
     let trace = failing_trace(&ops, &verdict, "S7", violation);
@@ -121,15 +121,15 @@ fn a_trace_that_needs_more_than_the_named_calls_gets_it() {
 
 #[test]
 fn a_trace_that_does_not_fail_alone_says_so() {
-    // That the lease had run out shows on another shard alone.
+    // Only a call on another shard shows that the lease had expired.
     let calls = [acquire("a", 1), acquire("b", 5).input("shard", "t"), checkpoint("a", 1, "20")];
-    let ops = history(&calls.map(Part::from));
+    let ops = history(&calls.map(TestStep::from));
     let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
     assert!(report.contains("VIOLATION S1") && report.contains("(excerpt:"), "{report}");
 }
 
 #[test]
-fn a_run_without_fault_has_no_trace() {
+fn passing_run_has_no_trace() {
     let ops = history(&[acquire("a", 1).into(), acquire("b", 2).into()]);
     let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
     assert!(!report.contains("Failing operations") && !report.contains("Notes"));
@@ -138,7 +138,7 @@ fn a_run_without_fault_has_no_trace() {
 
 #[test]
 fn every_violation_is_listed_unless_results_are_stored() {
-    let again = |i: i64| Part::from(acquire("a", 1).input("op-id", i).input("shard", i / 2));
+    let again = |i: i64| TestStep::from(acquire("a", 1).input("op-id", i).input("shard", i / 2));
     let ops = history(&(0..60).map(again).collect::<Vec<_>>());
     let verdict = judge(&ops, &Options::default()).unwrap();
     let all = verdict.violations().count();
@@ -169,15 +169,15 @@ fn results_are_edn() {
 }
 
 #[test]
-fn of_calls_that_were_never_answered_a_trace_has_none_that_it_does_not_need() {
-    let lost = |i: i64| Part::One(acquire("c", 2).input("op-id", format!("lost {i}")).lost().by(100 + i));
-    let mut parts: Vec<Part> = vec![register(&[("s", None, None)]).into(), acquire("a", 1).into()];
+fn trace_omits_unneeded_indeterminate_calls() {
+    let lost = |i: i64| TestStep::One(acquire("c", 2).input("op-id", format!("lost {i}")).lost().by(100 + i));
+    let mut steps: Vec<TestStep> = vec![register(&[("s", None, None)]).into(), acquire("a", 1).into()];
     // One of them must have created fence 2.
-    parts.extend((0..500).map(lost));
-    parts.push(acquire("b", 3).into());
+    steps.extend((0..500).map(lost));
+    steps.push(acquire("b", 3).into());
     // There was no cursor yet.
-    parts.push(read_shard(Value::map([("cursor", "1f")])).into());
-    let ops = history(&parts);
+    steps.push(read_shard(Value::map([("cursor", "1f")])).into());
+    let ops = history(&steps);
     let verdict = judge(&ops, &Options::default()).unwrap();
     let violation = &verdict.check(Invariant::S7).unwrap().violations[0];
     let trace = failing_trace(&ops, &verdict, "S7", violation);

@@ -1,14 +1,14 @@
-//! The JEPSEN REPORT: the same text at every tier.
+//! The text report, which is the same for every tier.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use super::trace::NOT_ALONE;
+use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
 use crate::history::{Op, OpType, Process, Value};
 use crate::judge::{Check, Checker, Linearizability, Validity, Verdict};
 
-/// Widths of the first two columns of the head.
+/// The widths of the header's first two columns.
 const HEAD: [usize; 2] = [20, 23];
 
 /// Widths of the columns of the table, without the lines between them.
@@ -38,10 +38,12 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     })
 }
 
-/// Client operations: all, and those that ended as ok, as fail, and open.
+/// Counts client operations: total, ok, failed and indeterminate.
 pub(super) fn counts(ops: &[Op]) -> [usize; 4] {
     let of = |typ| ops.iter().filter(|op| op.is_client() && op.typ == typ).count();
-    let (all, ok, fail) = (of(OpType::Invoke), of(OpType::Ok), of(OpType::Fail));
+    let all = of(OpType::Invoke);
+    let ok = of(OpType::Ok);
+    let fail = of(OpType::Fail);
     [all, ok, fail, all.saturating_sub(ok + fail)]
 }
 
@@ -141,16 +143,17 @@ fn trace(verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     if violation.ops.is_empty() {
         lines.push(format!("  VIOLATION {id}: {}", violation.message));
     } else if !trace.fails_alone {
-        lines.push(format!("  {NOT_ALONE}"));
+        lines.push(format!("  {EXCERPT_NOTE}"));
     }
     lines
 }
 
-/// Every violation but the one with the trace. Where they are stored as well, one of each invariant is enough.
+/// Lists the violations other than the traced one. If they are also in `results.edn`, lists only one per invariant.
 fn others(verdict: &Verdict, stored: bool) -> Vec<String> {
     let mut violations = verdict.violations();
     let mut named: BTreeSet<&str> = violations.next().map(|(id, _)| id).into_iter().collect();
-    let (mut lines, mut more) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut more = 0;
     for (id, violation) in violations {
         if named.insert(id) || !stored {
             let at = violation.ops.last().map_or_else(String::new, |op| format!(" at op {op}"));

@@ -9,13 +9,13 @@ use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
 /// Printed under a trace that does not fail by itself.
-pub(super) const NOT_ALONE: &str = "(excerpt: these calls fail only together with the rest of the history)";
+pub(super) const EXCERPT_NOTE: &str = "(excerpt: these calls fail only together with the rest of the history)";
 
-/// A part of a history.
+/// An excerpt of a history.
 #[derive(Debug, Clone)]
 pub struct Trace<'a> {
     pub ops: Vec<&'a Op>,
-    /// It violates the invariant by itself. Otherwise it shows the calls that the violation names.
+    /// Whether the excerpt violates the invariant by itself. If not, it has only the calls that the violation lists.
     pub fails_alone: bool,
 }
 
@@ -36,14 +36,14 @@ pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: 
             |other: &Call<'_>| other.shard() == call.shard() && other.input("fence") == call.output("fence");
         is_earlier(call) && is_grant(call.f()) && named.iter().any(is_under_it)
     });
-    let makers = chosen(&|call| {
+    let creations = chosen(&|call| {
         is_earlier(call)
             && made(call).any(|(shard, _)| named.iter().any(|other| other.shard().as_ref() == Some(&shard)))
     });
     let limits = Limits { time: Duration::from_secs(1), ..Limits::default() };
     let options = Options { rates_are_sane: Some(verdict.rates_are_sane), limits, replay: false, ..Options::default() };
     let mut part = Vec::new();
-    for more in [&named, &grants, &makers] {
+    for more in [&named, &grants, &creations] {
         part.extend(more);
         let alone: Vec<Op> = sorted(&part).into_iter().cloned().collect();
         let is_same = |(of, again): (&str, &Violation)| of == id && again.ops.last() == violation.ops.last();
@@ -61,7 +61,7 @@ fn sorted<'a>(calls: &[Call<'a>]) -> Vec<&'a Op> {
     ops
 }
 
-/// The calls' ops, the faults between them, and those under way when they began.
+/// The calls' ops, plus the nemesis ops between them and the faults that were active when they began.
 fn with_faults<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Vec<&'a Op> {
     let mut excerpt = sorted(calls);
     let (Some(first), Some(last)) = (excerpt.first().map(|op| op.index), excerpt.last().map(|op| op.index)) else {

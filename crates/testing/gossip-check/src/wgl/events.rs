@@ -1,27 +1,27 @@
-//! The history as a doubly linked list of invocations and answers in real-time order, from which operations can be lifted
-//! and put back in constant time as long as the last one lifted is the first put back.
+//! The history as a doubly linked list of invocations and responses in real-time order. Operations can be lifted out
+//! and put back in constant time, in LIFO order.
 
 use super::Entry;
 
-/// A place in the list: below `n` the invocation of that operation, below `2n` the answer of operation `place - n`.
-pub(super) type Place = usize;
+/// A list position. For `n` operations, `i` is the invocation of operation `i`, and `n + i` is its response.
+pub(super) type Position = usize;
 
 #[derive(Debug)]
 pub(super) struct Events {
     operations: usize,
     next: Vec<u32>,
     previous: Vec<u32>,
-    /// Rank of each answer in real time; zero for operations that have none.
+    /// The real-time rank of each operation's response, or zero if it has none.
     rank: Vec<u32>,
     unanswered: Vec<bool>,
-    /// Answers still in the list.
+    /// The number of responses still in the list.
     answers: usize,
 }
 
 impl Events {
     pub(super) fn new<I, O>(entries: &[Entry<I, O>]) -> Self {
         let n = entries.len();
-        assert!(n < u32::MAX as usize / 2, "more operations than places");
+        assert!(n < u32::MAX as usize / 2, "too many operations");
         let mut order: Vec<(u64, bool, usize)> = Vec::with_capacity(2 * n);
         for (i, entry) in entries.iter().enumerate() {
             order.push((entry.invoked, false, i));
@@ -41,52 +41,52 @@ impl Events {
             answers: 0,
         };
         let mut last = events.head();
-        for (_, is_answer, place) in order {
-            events.link(last, place);
-            last = place;
+        for (_, is_answer, position) in order {
+            events.link(last, position);
+            last = position;
             if is_answer {
                 events.answers += 1;
-                events.rank[place - n] = events.answers as u32;
+                events.rank[position - n] = events.answers as u32;
             }
         }
         events.link(last, events.head());
         events
     }
 
-    fn link(&mut self, before: Place, after: Place) {
+    fn link(&mut self, before: Position, after: Position) {
         self.next[before] = after as u32;
         self.previous[after] = before as u32;
     }
 
-    /// Stands before the first event and behind the last one.
-    pub(super) fn head(&self) -> Place {
+    /// The sentinel before the first event and after the last.
+    pub(super) fn head(&self) -> Position {
         2 * self.operations
     }
 
-    pub(super) fn first(&self) -> Place {
+    pub(super) fn first(&self) -> Position {
         self.next(self.head())
     }
 
-    pub(super) fn next(&self, place: Place) -> Place {
-        self.next[place] as usize
+    pub(super) fn next(&self, position: Position) -> Position {
+        self.next[position] as usize
     }
 
-    /// Whether the place is an invocation.
-    pub(super) fn is_invocation(&self, place: Place) -> bool {
-        place < self.operations
+    /// Whether this position is an invocation.
+    pub(super) fn is_invocation(&self, position: Position) -> bool {
+        position < self.operations
     }
 
-    /// The operation that an answer belongs to; none for the head.
-    pub(super) fn answered(&self, place: Place) -> Option<usize> {
-        place.checked_sub(self.operations).filter(|op| *op < self.operations)
+    /// The operation whose response is at this position, or `None` for the sentinel.
+    pub(super) fn answered(&self, position: Position) -> Option<usize> {
+        position.checked_sub(self.operations).filter(|op| *op < self.operations)
     }
 
-    /// The rank of an operation's answer in real time, from 1.
+    /// The real-time rank of an operation's response, from 1.
     pub(super) fn rank(&self, operation: usize) -> u32 {
         self.rank[operation]
     }
 
-    /// Whether every operation that was answered has been lifted.
+    /// Whether every completed operation has been lifted.
     pub(super) fn all_answers_lifted(&self) -> bool {
         self.answers == 0
     }
@@ -107,15 +107,17 @@ impl Events {
         self.relink(operation);
     }
 
-    fn unlink(&mut self, place: Place) {
-        let (before, after) = (self.previous[place], self.next[place]);
+    fn unlink(&mut self, position: Position) {
+        let before = self.previous[position];
+        let after = self.next[position];
         self.next[before as usize] = after;
         self.previous[after as usize] = before;
     }
 
-    fn relink(&mut self, place: Place) {
-        let (before, after) = (self.previous[place], self.next[place]);
-        self.next[before as usize] = place as u32;
-        self.previous[after as usize] = place as u32;
+    fn relink(&mut self, position: Position) {
+        let before = self.previous[position];
+        let after = self.next[position];
+        self.next[before as usize] = position as u32;
+        self.previous[after as usize] = position as u32;
     }
 }

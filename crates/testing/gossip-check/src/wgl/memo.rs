@@ -1,28 +1,28 @@
-//! The memory of configurations: which operations are placed, and the state that led to.
+//! The cache of visited configurations. A configuration is a set of linearized operations and the resulting state.
 
 use std::hash::{BuildHasher, Hash, Hasher};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-/// A state that was met, by number.
+/// The id of an interned state.
 pub(super) type StateId = u32;
 
-/// Which operations are placed. Answered ones are numbered in order of invocation, so that all but a short window of them
-/// is full or empty; open ones have words of their own, since they would keep that window open for ever.
+/// The set of linearized operations. Completed ones are numbered in invocation order, so the bit set is all ones or all
+/// zeros outside a short window. Open ones are stored separately, because they would keep that window from advancing.
 #[derive(Debug)]
-pub(super) struct Placed {
+pub(super) struct Linearized {
     answered: Vec<u64>,
     open: Vec<bool>,
-    /// The placed open operations that are not spent, ascending. Spent ones cannot affect later steps.
+    /// The linearized open operations that are not spent ([`super::Model::is_spent`]), ascending.
     live: Vec<usize>,
     /// The first word of `answered` that is not full.
     base: usize,
-    /// How many answered operations are placed.
+    /// The number of linearized completed operations.
     count: u32,
 }
 
-impl Placed {
+impl Linearized {
     pub(super) fn new(answered: usize, open: usize) -> Self {
         Self {
             answered: vec![0; answered.div_ceil(64) + 1],
@@ -47,9 +47,9 @@ impl Placed {
         self.base = self.base.min(bit / 64);
     }
 
-    pub(super) fn set_open(&mut self, bit: usize, is_placed: bool) {
-        self.open[bit] = is_placed;
-        self.set_live(bit, is_placed);
+    pub(super) fn set_open(&mut self, bit: usize, is_linearized: bool) {
+        self.open[bit] = is_linearized;
+        self.set_live(bit, is_linearized);
     }
 
     pub(super) fn has_open(&self, bit: usize) -> bool {
@@ -64,7 +64,7 @@ impl Placed {
         }
     }
 
-    /// The open operations that are placed and not spent, by bit.
+    /// The bits of the linearized open operations that are not spent.
     pub(super) fn live(&self) -> &[usize] {
         &self.live
     }
@@ -95,7 +95,7 @@ struct Config {
     state: StateId,
 }
 
-/// Configurations are kept whole, not as hashes: a collision would turn a valid history into an invalid one.
+/// Stores whole configurations, not hashes: a collision would make a valid history fail.
 #[derive(Debug)]
 pub(super) struct Memo<S> {
     hasher: FixedState,
@@ -118,7 +118,7 @@ impl<S: Eq + Hash> Memo<S> {
         }
     }
 
-    /// The number of a state; equal states have the same.
+    /// Interns a state. Equal states get the same id.
     pub(super) fn state_id(&mut self, state: S) -> StateId {
         let hash = self.hasher.hash_one(&state);
         let states = &self.states;
@@ -127,7 +127,8 @@ impl<S: Eq + Hash> Memo<S> {
         }
         let id = states.len() as StateId;
         self.states.push(state);
-        let (states, hasher) = (&self.states, &self.hasher);
+        let states = &self.states;
+        let hasher = &self.hasher;
         self.state_ids.insert_unique(hash, id, |id| hasher.hash_one(&states[*id as usize]));
         id
     }
@@ -136,17 +137,18 @@ impl<S: Eq + Hash> Memo<S> {
         &self.states[id as usize]
     }
 
-    /// Whether the configuration is new.
-    pub(super) fn insert(&mut self, placed: &Placed, state: StateId) -> bool {
+    /// Records a configuration. Returns whether it is new.
+    pub(super) fn insert(&mut self, linearized: &Linearized, state: StateId) -> bool {
         self.scratch.clear();
-        placed.words(&mut self.scratch);
+        linearized.words(&mut self.scratch);
         let mut hasher = self.hasher.build_hasher();
         hasher.write_u32(state);
         for word in &self.scratch {
             hasher.write_u64(*word);
         }
         let hash = hasher.finish();
-        let (words, scratch) = (&self.words, &self.scratch);
+        let words = &self.words;
+        let scratch = &self.scratch;
         let same = |c: &Config| {
             c.hash == hash && c.state == state && words[c.start..c.start + c.words as usize] == scratch[..]
         };
@@ -159,7 +161,7 @@ impl<S: Eq + Hash> Memo<S> {
         true
     }
 
-    /// Bytes held, not counting what states own elsewhere.
+    /// Memory use in bytes, excluding the states' own heap allocations.
     pub(super) fn bytes(&self) -> usize {
         self.configs.capacity() * (size_of::<Config>() + 1)
             + self.words.capacity() * size_of::<u64>()

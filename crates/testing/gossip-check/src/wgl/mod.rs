@@ -1,10 +1,10 @@
-//! Linearizability: is there an order of operations that each took effect between its invocation and its answer, and that a
-//! sequential [`Model`] allows?
+//! A linearizability checker. It searches for an order of the operations that a sequential [`Model`] allows, in which
+//! each takes effect between its invocation and its response.
 //!
-//! The search is Wing and Gong's with Lowe's improvements: a doubly linked list of events from which an operation is lifted
-//! when it is placed and put back when that led nowhere, and a memory of the configurations already tried (which operations
-//! are placed, which state that led to). Operations that were never answered stay open for ever: they may take effect at
-//! any time after their invocation, or never. The search stops at a limit of time or memory and then says *unknown*.
+//! The algorithm is Wing and Gong's with Lowe's improvements: a doubly linked list of events, from which an operation
+//! is lifted when it is linearized and put back on backtracking, and a cache of visited configurations. Operations
+//! without a response stay open: they may take effect at any time after their invocation, or never. The result is
+//! *unknown* if the search exceeds its time or memory limit.
 //!
 //! J. M. Wing, C. Gong, "Testing and Verifying Concurrent Objects", 1993. G. Lowe, "Testing for Linearizability", 2017.
 
@@ -28,8 +28,8 @@ pub trait Model {
 
     fn init(&self) -> Self::State;
 
-    /// The state after an operation, or none if it cannot happen in this state. An operation without output was never
-    /// answered; it may have had any.
+    /// The state after an operation, or `None` if it is illegal in this state. A missing `output` means that the
+    /// operation had no response, and matches any result.
     fn step(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Self::State>;
 
     /// Whether the operation only reads the state. This makes the search faster.
@@ -44,21 +44,21 @@ pub trait Model {
     }
 }
 
-/// An operation of a history. Times are in any unit that orders them; places in the history do.
+/// An operation of a history. Times can be in any unit that preserves order, such as positions in the history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry<I, O> {
     pub invoked: u64,
-    /// None: open for ever.
+    /// `None` if the operation never completed.
     pub answered: Option<u64>,
     pub input: I,
     pub output: Option<O>,
 }
 
-/// When to give up.
+/// Resource limits for the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     pub time: Duration,
-    /// Bytes of remembered configurations.
+    /// The size limit of the configuration cache, in bytes.
     pub memory: usize,
 }
 
@@ -76,22 +76,22 @@ pub enum Exhausted {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome<S> {
-    /// Places in the entries, in the order of a linearization. Open operations that need not have happened are missing.
+    /// Entry indices in linearization order. Open operations that need not have taken effect are omitted.
     Linearizable(Vec<usize>),
     Illegal(Failure<S>),
     Unknown(Exhausted),
 }
 
-/// Why a history has no linearization. Operations are places in the entries.
+/// Why a history has no linearization. Operations are given as entry indices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure<S> {
-    /// The operation whose answer no order explains; up to this answer the history is linearizable.
+    /// The first operation whose response no order explains. The history is linearizable before this response.
     pub stuck: usize,
-    /// A linearization of what was answered before it, as long as one was found.
+    /// A linearization of the operations that completed before it.
     pub prefix: Vec<usize>,
     /// The last operation of `prefix` that made `stuck` impossible. `None` if it never was possible.
     pub blocker: Option<usize>,
-    /// States in which everything before that answer could have left the object, at most [`MAX_STATES`].
+    /// Up to [`MAX_STATES`] possible states just before that response.
     pub states: Vec<S>,
 }
 

@@ -1,4 +1,4 @@
-//! The search: places one operation after the other, takes back what leads nowhere.
+//! The backtracking search for a linearization.
 
 use std::hash::Hash;
 
@@ -6,11 +6,11 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::budget::Budget;
-use super::events::{Events, Place};
-use super::memo::{Memo, Placed, StateId};
+use super::events::{Events, Position};
+use super::memo::{Linearized, Memo, StateId};
 use super::{Entry, Exhausted, Failure, MAX_STATES, Model, Outcome};
 
-/// The latest answer that the search has reached.
+/// The latest response that the search has reached.
 #[derive(Debug, Default)]
 struct Furthest {
     rank: u32,
@@ -22,20 +22,20 @@ struct Furthest {
     states: Vec<StateId>,
 }
 
-/// The bit of an operation.
+/// An operation's position in the [`Linearized`] set.
 #[derive(Debug, Clone, Copy)]
 enum Bit {
     Answered(usize),
-    /// With an equal operation invoked earlier, if there is one: of equals only the first unplaced is tried.
+    /// Also has the bit of the previous identical operation, if any. Identical operations are only tried in order.
     Open(usize, Option<usize>),
 }
 
-/// An operation that was placed.
+/// An operation on the current search path.
 #[derive(Debug)]
 struct Step {
     operation: usize,
     before: StateId,
-    /// Open operations placed earlier that are spent since, by bit.
+    /// The bits of earlier open operations that this step made spent.
     spent: Vec<usize>,
     /// How many open operations had been set aside before.
     aside: usize,
@@ -48,11 +48,11 @@ pub(super) struct Search<'a, M: Model> {
     bits: Vec<Bit>,
     /// The open operations, by bit.
     open: Vec<usize>,
-    placed: Placed,
+    linearized: Linearized,
     memo: Memo<M::State>,
     state: StateId,
     path: Vec<Step>,
-    /// Spent open operations that were never placed. They are taken off the list, so that scans skip them.
+    /// Spent open operations that were never linearized. They are removed from the list, so that scans skip them.
     aside: Vec<usize>,
     budget: Budget,
     furthest: Furthest,
@@ -71,7 +71,7 @@ impl<'a, M: Model> Search<'a, M> {
             entries,
             events: Events::new(entries),
             bits,
-            placed: Placed::new(answered, open.len()),
+            linearized: Linearized::new(answered, open.len()),
             state: memo.state_id(model.init()),
             memo,
             open,
@@ -83,34 +83,34 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     pub(super) fn run(mut self) -> Result<Outcome<M::State>, Exhausted> {
-        let mut place = self.events.first();
+        let mut position = self.events.first();
         while !self.events.all_answers_lifted() {
-            match self.advance(place)? {
-                Some(next) => place = next,
+            match self.advance(position)? {
+                Some(next) => position = next,
                 None => return Ok(Outcome::Illegal(self.failure())),
             }
         }
         Ok(Outcome::Linearizable(self.path.iter().map(|step| step.operation).collect()))
     }
 
-    /// One step at a place of the list: the place to go on from, or none when everything has been tried.
-    fn advance(&mut self, place: Place) -> Result<Option<Place>, Exhausted> {
+    /// Performs one step at a list position. Returns the next position, or `None` when the search is exhausted.
+    fn advance(&mut self, position: Position) -> Result<Option<Position>, Exhausted> {
         self.budget.work(1)?;
-        if self.events.is_invocation(place) {
-            if self.try_place(place)? {
+        if self.events.is_invocation(position) {
+            if self.try_linearize(position)? {
                 return Ok(Some(self.events.first()));
             }
-            // An operation that was just set aside still knows its place.
-            return Ok(Some(self.events.next(place)));
+            // An operation that was just unlinked still points to its successor.
+            return Ok(Some(self.events.next(position)));
         }
-        // An answer, or the end: what was invoked before it has been tried.
-        if let Some(operation) = self.events.answered(place) {
+        // At a response or the end of the list, all earlier invocations have been tried.
+        if let Some(operation) = self.events.answered(position) {
             self.note_stuck(operation);
         }
-        Ok(self.take_back())
+        Ok(self.backtrack())
     }
 
-    fn try_place(&mut self, operation: usize) -> Result<bool, Exhausted> {
+    fn try_linearize(&mut self, operation: usize) -> Result<bool, Exhausted> {
         let entry = &self.entries[operation];
         let is_open = entry.answered.is_none();
         let before = self.memo.state(self.state);
@@ -119,22 +119,22 @@ impl<'a, M: Model> Search<'a, M> {
             self.aside.push(operation);
             return Ok(false);
         }
-        if let Bit::Open(_, Some(twin)) = self.bits[operation]
-            && !self.placed.has_open(twin)
+        if let Bit::Open(_, Some(previous_identical)) = self.bits[operation]
+            && !self.linearized.has_open(previous_identical)
         {
             return Ok(false);
         }
         let Some(after) = self.model.step(before, &entry.input, entry.output.as_ref()) else { return Ok(false) };
-        // Placing an open operation that changes nothing gains nothing.
+        // Linearizing an open operation that changes nothing cannot help.
         if is_open && after == *before {
             return Ok(false);
         }
         let after = self.memo.state_id(after);
-        let spent = self.place(operation, after)?;
-        let is_new = self.memo.insert(&self.placed, after);
+        let spent = self.mark(operation, after)?;
+        let is_new = self.memo.insert(&self.linearized, after);
         let step = Step { operation, before: self.state, spent, aside: self.aside.len() };
         if !is_new {
-            self.unplace(&step);
+            self.unmark(&step);
             return Ok(false);
         }
         self.budget.memory(self.memo.bytes())?;
@@ -144,49 +144,49 @@ impl<'a, M: Model> Search<'a, M> {
         Ok(true)
     }
 
-    /// Counts the operation among those placed. Gives the open ones, by bit, that are spent in the state that it leads to.
-    fn place(&mut self, operation: usize, after: StateId) -> Result<Vec<usize>, Exhausted> {
+    /// Marks the operation as linearized. Returns the bits of the open operations that are spent in the new state.
+    fn mark(&mut self, operation: usize, after: StateId) -> Result<Vec<usize>, Exhausted> {
         let mut spent = Vec::new();
         match self.bits[operation] {
-            Bit::Answered(bit) => self.placed.set_answered(bit),
-            Bit::Open(bit, _) => self.placed.set_open(bit, true),
+            Bit::Answered(bit) => self.linearized.set_answered(bit),
+            Bit::Open(bit, _) => self.linearized.set_open(bit, true),
         }
         if after != self.state {
-            self.budget.work(self.placed.live().len())?;
+            self.budget.work(self.linearized.live().len())?;
             let state = self.memo.state(after);
             let is_spent = |bit: &usize| {
                 let entry = &self.entries[self.open[*bit]];
                 self.model.is_spent(state, &entry.input, entry.output.as_ref())
             };
-            spent.extend(self.placed.live().iter().copied().filter(is_spent));
-            spent.iter().for_each(|bit| self.placed.set_live(*bit, false));
+            spent.extend(self.linearized.live().iter().copied().filter(is_spent));
+            spent.iter().for_each(|bit| self.linearized.set_live(*bit, false));
         }
         Ok(spent)
     }
 
-    fn unplace(&mut self, step: &Step) {
-        step.spent.iter().for_each(|bit| self.placed.set_live(*bit, true));
+    fn unmark(&mut self, step: &Step) {
+        step.spent.iter().for_each(|bit| self.linearized.set_live(*bit, true));
         match self.bits[step.operation] {
-            Bit::Answered(bit) => self.placed.clear_answered(bit),
-            Bit::Open(bit, _) => self.placed.set_open(bit, false),
+            Bit::Answered(bit) => self.linearized.clear_answered(bit),
+            Bit::Open(bit, _) => self.linearized.set_open(bit, false),
         }
     }
 
     /// Backtracks to the last step that has an alternative.
-    fn take_back(&mut self) -> Option<Place> {
+    fn backtrack(&mut self) -> Option<Position> {
         loop {
             let step = self.path.pop()?;
             self.furthest.shared = self.furthest.shared.min(self.path.len());
-            // In the opposite order of lifting, as the list needs it.
+            // The list requires the reverse order of lifting.
             while self.aside.len() > step.aside {
                 let operation = self.aside.pop()?;
                 self.events.put_back(operation);
             }
             let was_idle = self.state == step.before;
             self.events.put_back(step.operation);
-            self.unplace(&step);
+            self.unmark(&step);
             self.state = step.before;
-            // A read that fits blocks nothing, so placing it later cannot help.
+            // A legal read blocks nothing, so linearizing it later cannot help.
             if !(was_idle && self.model.is_read(&self.entries[step.operation].input)) {
                 return Some(self.events.next(step.operation));
             }
@@ -194,7 +194,8 @@ impl<'a, M: Model> Search<'a, M> {
     }
 
     fn note_stuck(&mut self, operation: usize) {
-        let (rank, furthest) = (self.events.rank(operation), &mut self.furthest);
+        let rank = self.events.rank(operation);
+        let furthest = &mut self.furthest;
         if rank > furthest.rank {
             // Copying the whole path each time would take quadratic time.
             furthest.prefix.truncate(furthest.shared);
@@ -220,7 +221,8 @@ impl<'a, M: Model> Search<'a, M> {
             self.model.step(state, &entry.input, entry.output.as_ref())
         };
         let allows_stuck = |state: &M::State| step(state, self.furthest.operation).is_some();
-        let (mut state, mut found) = (self.model.init(), None);
+        let mut state = self.model.init();
+        let mut found = None;
         for &operation in &self.furthest.prefix {
             let next = step(&state, operation)?;
             if allows_stuck(&state) && !allows_stuck(&next) {
@@ -232,10 +234,10 @@ impl<'a, M: Model> Search<'a, M> {
     }
 }
 
-/// Bits, how many operations were answered, which are open.
+/// Each operation's bit, the number of completed operations, and the open operations.
 type Numbered = (Vec<Bit>, usize, Vec<usize>);
 
-/// Numbers the operations.
+/// Assigns each operation its bit, in invocation order.
 fn number<I: Eq + Hash, O: Eq + Hash>(entries: &[Entry<I, O>], budget: &mut Budget) -> Result<Numbered, Exhausted> {
     let mut order: Vec<usize> = (0..entries.len()).collect();
     order.sort_by_key(|i| entries[*i].invoked);
@@ -251,8 +253,8 @@ fn number<I: Eq + Hash, O: Eq + Hash>(entries: &[Entry<I, O>], budget: &mut Budg
             answered += 1;
             continue;
         }
-        let twin = last.insert((&entry.input, entry.output.as_ref()), open.len());
-        bits[i] = Bit::Open(open.len(), twin);
+        let previous_identical = last.insert((&entry.input, entry.output.as_ref()), open.len());
+        bits[i] = Bit::Open(open.len(), previous_identical);
         open.push(i);
     }
     Ok((bits, answered, open))

@@ -1,4 +1,4 @@
-//! Histories as people keep them: judged, or refused in words that name the cause.
+//! History files in common formats are either checked, or rejected with an error that names the cause.
 
 use std::io::Write;
 
@@ -49,7 +49,7 @@ fn utf16(text: &str, bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
-fn every_form_in_which_a_history_is_kept_is_judged_alike() {
+fn all_file_formats_give_the_same_verdict() {
     for (lines, expected) in [(good(), Validity::True), (bad(), Validity::False)] {
         let plain = lines.join("\n") + "\n";
         let forms: Vec<(&str, Vec<u8>)> = vec![
@@ -69,7 +69,7 @@ fn every_form_in_which_a_history_is_kept_is_judged_alike() {
             ("gzip", gzip(plain.as_bytes())),
             ("gzip in two members", [gzip(lines[0].as_bytes()), gzip(lines[1..].join("\n").as_bytes())].concat()),
             ("UTF-16", utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes)),
-            ("UTF-16, the other way", utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes)),
+            ("UTF-16, big endian", utf16(&format!("\u{feff}{plain}"), u16::to_be_bytes)),
             ("UTF-16 without a mark", utf16(&plain, u16::to_le_bytes)),
             ("UTF-16 in gzip", gzip(&utf16(&format!("\u{feff}{plain}"), u16::to_le_bytes))),
         ];
@@ -81,7 +81,7 @@ fn every_form_in_which_a_history_is_kept_is_judged_alike() {
 
 /// A truncated recording can fail, but cannot pass.
 #[test]
-fn a_recording_that_breaks_off_is_judged_as_far_as_it_goes() {
+fn truncated_history_is_checked_up_to_its_end() {
     let torn = |lines: Vec<String>| {
         let next = "#jepsen.history.Op{:process 7, :type :invoke, :f :acquire, :value {:shard \"s é\", :wor";
         let whole = lines.join("\n") + "\n";
@@ -102,18 +102,18 @@ fn a_recording_that_breaks_off_is_judged_as_far_as_it_goes() {
             let (ops, verdict) = checked(&bytes).unwrap();
             let content = String::from_utf8_lossy(&bytes).into_owned();
             assert_eq!((ops.len(), verdict.validity), (4, expected), "{content}");
-            assert!(verdict.troubles.harness[0].contains("breaks off"), "{content}");
+            assert!(verdict.troubles.harness[0].contains("is truncated"), "{content}");
         }
     }
     let many = grants(1).into_iter().chain((30..9000).map(|i| {
         format!("{{:process :nemesis, :type :info, :f :note, :value {}, :time {i}}}", i64::wrapping_mul(i, i << 40))
     }));
     let packed = gzip(many.collect::<Vec<_>>().join("\n").as_bytes());
-    assert_eq!(validity(&packed[..packed.len() / 2]), Validity::False, "a gzip that breaks off");
+    assert_eq!(validity(&packed[..packed.len() / 2]), Validity::False, "truncated gzip");
 }
 
 #[test]
-fn what_is_no_history_is_refused_by_its_cause() {
+fn invalid_file_is_rejected_with_its_cause() {
     let lines = good();
     let broken = [&lines[0], "{:process 1, :type :invoke, :f :acquire, :value {:shard", &lines[2]].join("\n");
     let json = r#"[{"process": 0, "type": "invoke", "f": "acquire", "value": null, "time": 1}]"#;
@@ -121,10 +121,10 @@ fn what_is_no_history_is_refused_by_its_cause() {
     for (bytes, words) in [
         (broken.as_bytes(), "line 2:"),
         (json.as_bytes(), "as in JSON"),
-        (b"\x28\xb5\x2f\xfd\0\0\0\0", "packed by zstd"),
-        (b"PK\x03\x04\0\0\0\0", "packed by zip"),
-        (&tar, "packed by tar"),
-        (&gzip(&tar), "packed by tar"),
+        (b"\x28\xb5\x2f\xfd\0\0\0\0", "is a zstd file"),
+        (b"PK\x03\x04\0\0\0\0", "is a zip file"),
+        (&tar, "is a tar file"),
+        (&gzip(&tar), "is a tar file"),
         (b"0\t:invoke\t:write\t3\n", "is not a map: a history holds ops in EDN"),
     ] {
         let error = checked(bytes).unwrap_err();
@@ -141,10 +141,10 @@ fn an_empty_verdict_has_a_reason() {
     };
     let call = |f: &str, value: &str| op("invoke", f, value, 1) + &op("ok", f, value, 2);
     for (text, words) in [
-        (call("write", "3") + &call("read", "7"), "none of its operations is known here (:read, :write)"),
+        (call("write", "3") + &call("read", "7"), "only unknown operations (:read, :write)"),
         (call("acquire", "nil") + &call("release", "nil"), "name no shard, run or node"),
         (op("invoke", "acquire", "{:shard \"s\"}", 1), "0 of 1 operations were answered"),
-        ("; nothing\n".to_owned(), "no operation of a client"),
+        ("; nothing\n".to_owned(), "no client operations"),
     ] {
         let (_, verdict) = checked(text.as_bytes()).unwrap();
         assert_eq!(verdict.validity, Validity::Unknown);
@@ -153,7 +153,7 @@ fn an_empty_verdict_has_a_reason() {
 }
 
 #[test]
-fn damage_in_the_middle_does_not_hide_a_violation_before_it() {
+fn corruption_does_not_hide_an_earlier_violation() {
     let damaged = |lines: Vec<String>| [lines.join("\n"), "Killed".into(), good().join("\n")].join("\n");
     let (_, verdict) = checked(damaged(bad()).as_bytes()).unwrap();
     assert_eq!(verdict.validity, Validity::False);

@@ -1,4 +1,4 @@
-//! Generated histories are linearizable and must pass. With one false answer they must fail at that answer.
+//! Generated histories are linearizable and must pass. With one wrong response they must fail at that response.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ fn checked(ops: &[Op]) -> Findings {
     Parts::new(ops).unwrap().search(Limits::default())
 }
 
-/// The answers of one kind, by place.
+/// The positions of the responses of one kind.
 fn answers(ops: &[Op], f: &str, typ: OpType) -> Vec<usize> {
     (0..ops.len()).filter(|i| ops[*i].f == f && ops[*i].typ == typ).collect()
 }
@@ -26,7 +26,7 @@ fn add(op: &mut Op, key: &str, by: i64) {
 }
 
 #[test]
-fn what_is_true_is_never_accused() {
+fn valid_histories_pass() {
     for seed in 0..300 {
         let ops = generate::shards(&Shape { seed, ..SHAPE });
         let checked = checked(&ops);
@@ -38,7 +38,7 @@ fn what_is_true_is_never_accused() {
 }
 
 #[test]
-fn a_generated_history_has_everything_in_it() {
+fn generated_history_covers_all_operations_and_outcomes() {
     let ops = generate::shards(&Shape { operations: 2_000, ..SHAPE });
     for f in ["acquire", "renew", "checkpoint", "release", "read-shard"] {
         assert!(!answers(&ops, f, OpType::Ok).is_empty(), "no {f} was answered");
@@ -48,67 +48,68 @@ fn a_generated_history_has_everything_in_it() {
     assert_eq!(ops.iter().filter(|op| op.typ == OpType::Invoke).count(), 2_002);
 }
 
-/// Where the call was invoked that is answered at this place.
+/// The position of the invocation that belongs to this response.
 fn invoked(ops: &[Op], answered: usize) -> usize {
     ops[..answered].iter().rposition(|op| op.process == ops[answered].process).unwrap()
 }
 
-/// Falsifies one answer for each seed. The violation must point at it, or at an answer that overlaps its call.
-fn every_lie_is_found(f: &str, lie: impl Fn(&mut Op)) {
+/// Corrupts one response for each seed. The violation must point at it, or at a response that overlaps its call.
+fn assert_corruption_is_found(f: &str, corrupt: impl Fn(&mut Op)) {
     for seed in 0..100 {
         let mut ops = generate::shards(&Shape { seed, shards: 1, lost: 0, ..SHAPE });
         let answers = answers(&ops, f, OpType::Ok);
-        let liar = answers[answers.len() / 2 + seed as usize % (answers.len() / 2)];
-        lie(&mut ops[liar]);
+        let corrupted = answers[answers.len() / 2 + seed as usize % (answers.len() / 2)];
+        corrupt(&mut ops[corrupted]);
         let checked = checked(&ops);
         let [anomaly] = &checked.broken[..] else { panic!("seed {seed}: {:?}", checked.broken) };
         let stuck = *anomaly.ops.last().unwrap() as usize;
-        assert!((invoked(&ops, liar)..=liar).contains(&stuck), "seed {seed}: {stuck} and not {liar}");
+        assert!((invoked(&ops, corrupted)..=corrupted).contains(&stuck), "seed {seed}: {stuck} and not {corrupted}");
     }
 }
 
 #[test]
 fn a_wrong_fence_or_lease_clock_is_found() {
-    every_lie_is_found("read-shard", |op| add(op, "fence", 100));
-    every_lie_is_found("acquire", |op| add(op, "fence", 100));
-    every_lie_is_found("acquire", |op| add(op, "granted", -1_000_000));
+    assert_corruption_is_found("read-shard", |op| add(op, "fence", 100));
+    assert_corruption_is_found("acquire", |op| add(op, "fence", 100));
+    assert_corruption_is_found("acquire", |op| add(op, "granted", -1_000_000));
 }
 
 #[test]
 fn a_read_that_forgets_the_cursor_is_found() {
-    // Where there was a cursor; before the first checkpoint it is no lie.
+    // The shard must have a cursor by then. Before the first checkpoint, nil would be correct.
     for seed in 0..100 {
         let mut ops = generate::shards(&Shape { seed, lost: 0, shards: 1, ..SHAPE });
-        let Some(liar) = answers(&ops, "read-shard", OpType::Ok).pop() else { continue };
-        assert!(ops[liar].value.some("cursor").is_some());
-        ops[liar].value = std::mem::take(&mut ops[liar].value).with("cursor", Value::Nil);
+        let Some(corrupted) = answers(&ops, "read-shard", OpType::Ok).pop() else { continue };
+        assert!(ops[corrupted].value.some("cursor").is_some());
+        ops[corrupted].value = std::mem::take(&mut ops[corrupted].value).with("cursor", Value::Nil);
         assert_eq!(checked(&ops).validity(), Validity::False, "seed {seed}");
     }
 }
 
 #[test]
-fn lies_of_a_register_are_found() {
+fn wrong_register_reads_are_found() {
     for seed in 0..100 {
         let mut entries = generate::register(&Shape { seed, ..SHAPE });
         let is_read = |i: &usize| entries[*i].input == RegisterInput::Read && entries[*i].answered.is_some();
-        let liar = (0..entries.len()).filter(is_read).nth(seed as usize % 20).unwrap();
-        entries[liar].output = Some(RegisterOutput::Read(Some(99)));
+        let corrupted = (0..entries.len()).filter(is_read).nth(seed as usize % 20).unwrap();
+        entries[corrupted].output = Some(RegisterOutput::Read(Some(99)));
         match check(&Register::default(), &entries, Limits::default()) {
-            Outcome::Illegal(failure) => assert_eq!(failure.stuck, liar),
+            Outcome::Illegal(failure) => assert_eq!(failure.stuck, corrupted),
             other => panic!("seed {seed}: {other:?}"),
         }
     }
 }
 
 #[test]
-fn many_shards_come_to_the_same_on_many_threads() {
+fn parallel_search_is_deterministic() {
     let shape = Shape { shards: 40, operations: 12_000, lost: 1, ..SHAPE };
     let mut ops = generate::shards(&shape);
     assert_eq!(checked(&ops).validity(), Validity::True);
-    for liar in answers(&ops, "read-shard", OpType::Ok).into_iter().step_by(500) {
-        add(&mut ops[liar], "fence", 100);
+    for corrupted in answers(&ops, "read-shard", OpType::Ok).into_iter().step_by(500) {
+        add(&mut ops[corrupted], "fence", 100);
     }
-    let (first, second) = (checked(&ops), checked(&ops));
+    let first = checked(&ops);
+    let second = checked(&ops);
     assert!(first.broken.len() > 3);
     assert_eq!(first, second);
     assert!(first.broken.is_sorted_by_key(|a| a.ops.last()));

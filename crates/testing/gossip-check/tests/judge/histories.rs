@@ -1,4 +1,4 @@
-//! The histories in `histories/`, which every judge must agree on, against the table beside them.
+//! Checks the histories in `histories/` against their expected verdicts, which every checker must agree on.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ fn expected() -> BTreeMap<String, Expected> {
     table.as_map().unwrap().iter().map(row).collect()
 }
 
-/// Relative paths of all histories there are.
+/// The relative paths of all histories.
 fn files() -> BTreeSet<String> {
     let mut files = BTreeSet::new();
     for kind in ["good", "bad", "unknown"] {
@@ -72,7 +72,7 @@ fn every_verdict_is_as_expected() {
     assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.concat());
 }
 
-/// The comment at the head of a file counts, as do blank lines.
+/// Line numbers include comments and blank lines.
 #[test]
 fn an_error_names_the_line_of_the_file() {
     let path = std::env::temp_dir().join(format!("gossip-check-line-of-error-{}.edn", std::process::id()));
@@ -83,7 +83,8 @@ fn an_error_names_the_line_of_the_file() {
     assert!(error.contains("line 4: :process 0 invokes :renew"), "{error}");
 }
 
-/// A bad history is named for what it violates. Each invariant that the model does not judge alone has at least five.
+/// A bad history is named after the invariant that it violates. Each invariant with checks outside the model has at
+/// least five.
 #[test]
 fn each_invariant_is_violated_by_histories_named_for_it() {
     let mut named: BTreeMap<String, usize> = BTreeMap::new();

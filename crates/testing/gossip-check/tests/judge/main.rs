@@ -1,4 +1,4 @@
-//! The judge on whole histories, and the search for a linearization beside slower ways to the same answer.
+//! Tests of the checker on whole histories, and of the linearizability search against brute force.
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
 mod files;

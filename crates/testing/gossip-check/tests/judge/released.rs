@@ -1,4 +1,4 @@
-//! Recordings of release db78c04 have no log indexes. They must keep the verdict that its judge gave.
+//! Histories of release db78c04 have no log indexes. They must keep the verdict that its checker gave.
 
 use std::path::Path;
 

@@ -11,7 +11,7 @@ type Op = Entry<In, Out>;
 
 const REGISTER: Register = Register { init: Some(0) };
 
-/// A register that refuses to fall, as fences and cursors do: a write that it has passed is spent.
+/// A monotonic register, like a fence or cursor. A write at or below its value is spent.
 struct Rising;
 
 impl Model for Rising {
@@ -41,7 +41,7 @@ fn brute_force<M: Model<Input = In, Output = Out>>(model: &M, ops: &[Op], state:
     })
 }
 
-/// The order fits the model and real time, and has every operation that was answered before `until`.
+/// Asserts that the order is consistent with the model and real time, and has every operation completed before `until`.
 fn assert_linearization(model: &impl Model<Input = In, Output = Out>, ops: &[Op], order: &[usize], until: u64) {
     let answered_before = |i: &usize, time| ops[*i].answered.is_some_and(|at| at < time);
     let mut state = model.init();
@@ -74,7 +74,9 @@ fn is_valid(model: &impl Model<Input = In, Output = Out>, ops: &[Op]) -> bool {
 fn random_history(seed: u64) -> Vec<Op> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let draw = |_| {
-        let (a, b, invoked) = (random.random_range(0..3), random.random_range(0..3), random.random_range(0..24));
+        let a = random.random_range(0..3);
+        let b = random.random_range(0..3);
+        let invoked = random.random_range(0..24);
         let (input, output) = match random.random_range(0..3) {
             0 => (In::Write(a), Out::Written),
             1 => (In::Read, Out::Read(Some(a))),
@@ -117,7 +119,7 @@ fn compare_and_set_swaps_only_the_expected_value() {
 }
 
 #[test]
-fn equal_lost_writes_count_one_each() {
+fn each_identical_lost_write_takes_effect_at_most_once() {
     let then = [read(5), write(7), read(5), write(7), read(5)];
     assert!(is_valid(&REGISTER, &history([5; 3], &then)));
     assert!(!is_valid(&REGISTER, &history([5; 2], &then)));

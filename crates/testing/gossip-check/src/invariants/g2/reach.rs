@@ -1,7 +1,7 @@
 //! Which nodes reach each other, and since when.
 //!
-//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. After a fault ends, the
-//! nodes that it separated get the bound a second time, to start and reconnect.
+//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. After a fault ends,
+//! the nodes that it separated get the bound a second time, to start and reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -44,28 +44,32 @@ fn only_published_facts_of_reachable_nodes_are_checked() {
 }
 
 #[test]
-fn a_fact_has_the_bound_to_arrive() {
+fn fact_must_arrive_within_the_bound() {
     let early = publish(7, 1.0) + &view("n2", 3, 5.9);
     assert_eq!(violations(&early), Vec::<String>::new());
     let late = violations(&(early + &view("n2", 3, 6.1)));
     assert!(late[0].contains("n2 has not seen applied of n1 at version 7 for 5.1 s"), "{late:?}");
-    assert_eq!(violations(&(publish(7, 1.0) + &view("n2", 9, 20.0))), Vec::<String>::new(), "a newer one will do");
+    assert_eq!(
+        violations(&(publish(7, 1.0) + &view("n2", 9, 20.0))),
+        Vec::<String>::new(),
+        "a newer version also counts"
+    );
 }
 
 #[test]
-fn no_fact_passes_a_cut_but_by_way_of_a_third_node() {
+fn fact_must_cross_a_cut_only_if_a_third_node_bridges_it() {
     let third = view("n3", 7, 1.5);
     let apart = cut("[\"n1\" \"n2\"] [\"n1\" \"n3\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
-    assert_eq!(violations(&apart), Vec::<String>::new(), "no node hears n1");
+    assert_eq!(violations(&apart), Vec::<String>::new(), "n1 is isolated");
     let bridge = cut("[\"n1\" \"n2\"] [\"n2\" \"n1\"]", 0.5) + &publish(7, 1.0) + &third + &view("n2", 3, 20.0);
-    assert_eq!(violations(&bridge).len(), 1, "n3 hears both");
+    assert_eq!(violations(&bridge).len(), 1, "n3 reaches both");
     let healed = apart + &line(":nemesis", "info", "stop-partition", "nil", 20.5);
     assert_eq!(violations(&(healed.clone() + &view("n2", 3, 30.0))), Vec::<String>::new());
-    assert_eq!(violations(&(healed + &view("n2", 3, 31.0))).len(), 1, "it heals, and still nothing comes");
+    assert_eq!(violations(&(healed + &view("n2", 3, 31.0))).len(), 1, "the fact is still missing after healing");
 }
 
 #[test]
-fn a_node_that_is_down_sees_nothing_and_has_the_bound_again_when_it_is_up() {
+fn restarted_node_gets_a_new_deadline() {
     let killed = publish(7, 1.0) + &line(":nemesis", "info", "kill", "[\"n2\"]", 1.1);
     let back = killed + &line(":nemesis", "info", "start", "[\"n2\"]", 9.0);
     assert_eq!(violations(&(back.clone() + &view("n2", 3, 18.5))), Vec::<String>::new());
@@ -73,7 +77,7 @@ fn a_node_that_is_down_sees_nothing_and_has_the_bound_again_when_it_is_up() {
 }
 
 #[test]
-fn a_view_never_goes_back_unless_a_node_began_a_new_life() {
+fn version_may_decrease_only_after_a_restart() {
     let first = publish(7, 1.0) + &view("n2", 7, 2.0);
     let back = violations(&(first.clone() + &view("n2", 6, 2.5)));
     assert!(back[0].contains("at version 7, then at 6"), "{back:?}");
@@ -83,19 +87,19 @@ fn a_view_never_goes_back_unless_a_node_began_a_new_life() {
 }
 
 #[test]
-fn what_was_done_in_part_took_away_all_that_it_was_to() {
+fn failed_fault_counts_as_fully_applied() {
     let count = |f: &str, value: &str| {
         let failed = line(":nemesis", "info", f, value, 0.6).replace("{:process", "{:error [:failed \"\"] :process");
         violations(&(failed + &publish(7, 1.0) + &view("n2", 3, 20.0))).len()
     };
-    assert_eq!(count("start-partition", "{:cut [[\"n1\" \"n2\"]]}"), 0, "laid on one node of two");
+    assert_eq!(count("start-partition", "{:cut [[\"n1\" \"n2\"]]}"), 0, "applied on only one of two nodes");
     assert_eq!(count("start-partition", "{:cut [:node :leader]}"), 1, "no node was cut off");
     assert_eq!(count("pause", "[\"n2\"]"), 0);
     assert_eq!(count("skew", "[\"n2\"]"), 1);
 }
 
 #[test]
-fn what_was_not_mended_owes_no_fact() {
+fn unhealed_node_need_not_receive_facts() {
     let count = |f: &str, value: &str, reason: &str| {
         let failed = line(":nemesis", "info", f, value, 3.0)
             .replace("{:process", &format!("{{:error [:{reason} \"\"] :process"));
@@ -103,7 +107,7 @@ fn what_was_not_mended_owes_no_fact() {
         violations(&(cut("[\"n1\" \"n2\"]", 0.5) + &publish(7, 1.0) + &plan + &failed + &view("n2", 3, 20.0))).len()
     };
     assert_eq!(count("stop-partition", "nil", "failed"), 0);
-    assert_eq!(count("stop-partition", "nil", "no-effect"), 1, "its filters are gone");
+    assert_eq!(count("stop-partition", "nil", "no-effect"), 1, "the partition was removed");
     assert_eq!(count("heal", "nil", "heal-failed"), 0);
     assert_eq!(count("heal", "{:unmended [\"n2\"]}", "heal-failed"), 0);
     assert_eq!(count("heal", "{:unmended []}", "heal-failed"), 1);

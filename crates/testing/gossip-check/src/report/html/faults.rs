@@ -1,4 +1,4 @@
-//! When faults were under way.
+//! The time spans of faults.
 
 use super::super::faults;
 use crate::history::Op;
@@ -11,7 +11,7 @@ pub(super) struct Fault {
     pub(super) to: i64,
 }
 
-/// The faults of a history in order of their beginning. One that was never ended lasts as long as the history.
+/// The faults of a history, sorted by start time. A fault that never ended lasts until the end of the history.
 pub(super) fn faults(ops: &[Op]) -> Vec<Fault> {
     let last = ops.last().map_or(0, |op| op.time);
     let spans = faults::faults(ops).into_iter().map(|faults::Fault { op, end, .. }| Fault {

@@ -1,5 +1,5 @@
-//! The report as one page that needs no network: verdict, the leases of each shard over time, traces of the violations with
-//! what the nodes logged then, latency and rate.
+//! The report as a self-contained HTML page: the verdict, a lease timeline for each shard, violation traces with the
+//! nodes' logs, and latency and throughput plots.
 
 mod faults;
 mod plots;
@@ -11,21 +11,21 @@ use std::collections::{BTreeSet, HashSet};
 use std::fmt::Write as _;
 
 use super::text::{counts, op_line, status_word};
-use super::trace::NOT_ALONE;
+use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
 use crate::facts::Facts;
 use crate::history::{HistoryError, Op};
 use crate::judge::{Verdict, Violation};
-use timeline::Stage;
+use timeline::TimelineInput;
 
-/// Violations that get a trace of their own; the others are named.
-const MOST_TRACES: usize = 10;
-/// How far from a violation's ops log lines are shown, in nanoseconds.
+/// The number of violations shown with a trace. The rest are only listed.
+const MAX_TRACES: usize = 10;
+/// How long before and after a violation log lines are shown, in nanoseconds.
 const LOG_MARGIN: i64 = 1_000_000_000;
-/// Log lines of one node around one violation.
-const MOST_LOG_LINES: usize = 60;
+/// The maximum number of log lines per node and violation.
+const MAX_LOG_LINES: usize = 60;
 
-/// What a node logged.
+/// One node's log.
 #[derive(Debug, Clone, Default)]
 pub struct NodeLog {
     pub node: String,
@@ -35,25 +35,25 @@ pub struct NodeLog {
 
 type Found<'v> = Vec<(&'static str, &'v Violation)>;
 
-/// The whole page.
+/// Renders the page.
 ///
 /// # Errors
 ///
-/// Ops that are no history.
+/// The history is ill-formed.
 pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> Result<String, HistoryError> {
     let facts = Facts::new(ops, Some(verdict.rates_are_sane))?;
     let faults = faults::faults(ops);
     let violations: Found<'_> = verdict.violations().collect();
-    let stage = Stage { facts: &facts, faults: &faults, violations: &violations };
+    let input = TimelineInput { facts: &facts, faults: &faults, violations: &violations };
     let mut page = head(run, verdict, ops);
     page.push_str(&checkers(verdict));
-    page.push_str(&beside(verdict));
+    page.push_str(&remarks(verdict));
     page.push_str(&checks(verdict, &violations));
     page.push_str(
-        "<h2>Leases</h2>\n<p class=soft>Colours are workers, numbers fences, shaded stretches faults. Granted \
-                   times are of the lease clock, laid on real time by the answers.</p>\n",
+        "<h2>Leases</h2>\n<p class=soft>Colors identify workers, numbers are fences, and shaded areas are faults. Grant \
+         times are on the lease clock, mapped to real time using the responses.</p>\n",
     );
-    page.push_str(&timeline::timelines(&stage));
+    page.push_str(&timeline::timelines(&input));
     page.push_str(&articles(&violations, verdict, ops, logs));
     for (title, plot) in
         [("Latency", plots::latency(&facts.calls, &faults)), ("Rate", plots::rate(&facts.calls, &faults))]
@@ -125,8 +125,8 @@ fn checks(verdict: &Verdict, violations: &Found<'_>) -> String {
     out
 }
 
-/// The verdict's reason, troubles and measurements.
-fn beside(verdict: &Verdict) -> String {
+/// The verdict's reason, problems and measurements.
+fn remarks(verdict: &Verdict) -> String {
     let mut out = verdict.reason.iter().fold(String::new(), |out, reason| out + "<p>" + &escape(reason) + "</p>\n");
     for (title, lines) in verdict.troubles.sections() {
         let lines: String = lines.iter().map(|line| format!("<li>{}\n", escape(line))).collect();
@@ -135,14 +135,14 @@ fn beside(verdict: &Verdict) -> String {
     out
 }
 
-/// The violations: a few with their traces, one of each invariant first, and the others in a list that is folded.
+/// Renders the violations. A few get traces, starting with one per invariant; the rest go into a collapsed list.
 fn articles(violations: &Found<'_>, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
     if violations.is_empty() {
         return String::new();
     }
     let mut ids = HashSet::new();
     let (first, again): (Vec<usize>, Vec<usize>) = (0..violations.len()).partition(|&n| ids.insert(violations[n].0));
-    let traced: BTreeSet<usize> = first.into_iter().chain(again).take(MOST_TRACES).collect();
+    let traced: BTreeSet<usize> = first.into_iter().chain(again).take(MAX_TRACES).collect();
     let mut out = "<h2>Violations</h2>\n".to_owned();
     for &n in &traced {
         let (id, violation) = violations[n];
@@ -161,17 +161,17 @@ fn articles(violations: &Found<'_>, verdict: &Verdict, ops: &[Op], logs: &[NodeL
 
 fn article(n: usize, id: &str, violation: &Violation, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
     let mut out = format!("<article id=violation-{n}>\n<p><b>{id}</b> {}</p>\n", escape(&violation.message));
-    let culprit = violation.ops.last();
+    let offending = violation.ops.last();
     let trace = failing_trace(ops, verdict, id, violation);
     out.push_str("<pre>");
     for op in &trace.ops {
         let line = escape(&op_line(op));
-        let marked = if culprit == Some(&op.index) { format!("<mark>{line}</mark>") } else { line };
+        let marked = if offending == Some(&op.index) { format!("<mark>{line}</mark>") } else { line };
         let _ = writeln!(out, "{:>7}  {marked}", op.index);
     }
     out.push_str("</pre>\n");
     if !trace.fails_alone {
-        let _ = writeln!(out, "<p>{NOT_ALONE}</p>");
+        let _ = writeln!(out, "<p>{EXCERPT_NOTE}</p>");
     }
     let times = trace.ops.iter().map(|op| op.time);
     if let (Some(from), Some(to)) = (times.clone().min(), times.max()) {
@@ -181,7 +181,7 @@ fn article(n: usize, id: &str, violation: &Violation, verdict: &Verdict, ops: &[
     out
 }
 
-/// Each node's log lines in a time span. Only the last are kept, because they are nearest to the culprit.
+/// Each node's log lines in a time span. Only the last are kept, because they are nearest to the offending op.
 fn logged(logs: &[NodeLog], from: i64, to: i64) -> String {
     let mut out = String::new();
     for log in logs {
@@ -195,7 +195,7 @@ fn logged(logs: &[NodeLog], from: i64, to: i64) -> String {
             escape(&log.node),
             lines.len()
         );
-        for (at, line) in lines.iter().skip(lines.len().saturating_sub(MOST_LOG_LINES)) {
+        for (at, line) in lines.iter().skip(lines.len().saturating_sub(MAX_LOG_LINES)) {
             let _ = writeln!(out, "{:>9.3}s  {}", nanos(*at), escape(line));
         }
         out.push_str("</pre></details>\n");

@@ -10,7 +10,7 @@ use crate::history::Call;
 
 const SIZE: (u32, u32) = (1000, 280);
 /// Above this many points, only a sample is drawn.
-const MOST_POINTS: usize = 4000;
+const MAX_POINTS: usize = 4000;
 const WINDOWS: usize = 60;
 
 const OK: RGBColor = RGBColor(46, 125, 84);
@@ -18,13 +18,13 @@ const FAIL: RGBColor = RGBColor(200, 135, 20);
 const INFO: RGBColor = RGBColor(178, 60, 60);
 const SHADE: RGBColor = RGBColor(230, 214, 196);
 
-/// How a call ended, as plotted.
+/// The legend label and color of each outcome.
 const ENDS: [(&str, RGBColor); 3] = [("ok", OK), ("fail", FAIL), ("info", INFO)];
 
 type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type DrawError<'a> = DrawingAreaErrorKind<<SVGBackend<'a> as DrawingBackend>::ErrorType>;
 
-/// When it was invoked in seconds, its latency in milliseconds, and its place in [`ENDS`].
+/// One call: its invocation time in seconds, its latency in milliseconds, and its outcome as an index into [`ENDS`].
 struct Point {
     at: f64,
     latency: f64,
@@ -48,21 +48,21 @@ fn span(points: &[Point]) -> Option<(f64, f64)> {
     Some((from, to.max(from + 0.001)))
 }
 
-/// Latency of each call on a logarithmic scale, with quantiles over windows of time. None without answered calls.
+/// Plots each call's latency on a log scale, with quantiles per time window. `None` if no call completed.
 pub(super) fn latency(calls: &[Call<'_>], faults: &[Fault]) -> Option<String> {
     let points = points(calls);
     let span = span(&points)?;
     svg(|area| draw_latency(area, &points, span, faults))
 }
 
-/// Calls a second by how they ended. None without answered calls.
+/// Plots calls per second by outcome. `None` if no call completed.
 pub(super) fn rate(calls: &[Call<'_>], faults: &[Fault]) -> Option<String> {
     let points = points(calls);
     let span = span(&points)?;
     svg(|area| draw_rate(area, &points, span, faults))
 }
 
-/// A drawing that cannot be made is left out: the page says the same in words.
+/// Returns `None` if drawing fails. The page then shows a text instead.
 fn svg(draw: impl for<'a> FnOnce(&Area<'a>) -> Result<(), DrawError<'a>>) -> Option<String> {
     let mut text = String::new();
     {
@@ -94,7 +94,7 @@ fn draw_latency<'a>(
         .y_label_formatter(&|ms| format!("{ms:.1}"))
         .y_desc("latency, ms")
         .draw()?;
-    let step = points.len().div_ceil(MOST_POINTS).max(1);
+    let step = points.len().div_ceil(MAX_POINTS).max(1);
     for (end, (name, color)) in ENDS.iter().enumerate() {
         let own = points.iter().filter(|p| p.end == end).step_by(step);
         chart
@@ -148,7 +148,12 @@ fn draw_rate<'a>(area: &Area<'a>, points: &[Point], span: (f64, f64), faults: &[
         .y_label_area_size(60)
         .build_cartesian_2d(span.0..span.1, 0.0..high)?;
     shade(&mut chart, faults, span, (0.0, high))?;
-    chart.configure_mesh().disable_mesh().x_label_formatter(&|s| format!("{s:.1}s")).y_desc("calls a second").draw()?;
+    chart
+        .configure_mesh()
+        .disable_mesh()
+        .x_label_formatter(&|s| format!("{s:.1}s"))
+        .y_desc("calls per second")
+        .draw()?;
     for (counts, (name, color)) in counts.iter().zip(ENDS) {
         let line = counts.iter().enumerate().map(|(w, rate)| (middle(w, span), *rate));
         chart

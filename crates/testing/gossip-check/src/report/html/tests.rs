@@ -5,25 +5,25 @@ use crate::invariants::build::*;
 use crate::judge::{Options, Troubles, judge};
 use crate::report::tests::run;
 
-fn page(parts: &[Part], logs: &[NodeLog]) -> String {
-    let ops = history(parts);
+fn page(steps: &[TestStep], logs: &[NodeLog]) -> String {
+    let ops = history(steps);
     let run = RunInfo { nemesis: "<none>".to_owned(), repro: "repeat --seed 7 && done".to_owned(), ..run() };
     html(&run, &judge(&ops, &Options::default()).unwrap(), &ops, logs).unwrap()
 }
 
-fn parts() -> Vec<Part> {
+fn steps() -> Vec<TestStep> {
     vec![
         acquire_at("a", 1, 0, 1000).out("believed-until", 3_000_000).into(),
-        Part::Nemesis("pause", Value::from(vec!["n1"])),
+        TestStep::Nemesis("pause", Value::from(vec!["n1"])),
         acquire_at("b", 2, 1000, 2000).out("believed-until", 9_000_000).into(),
-        Part::Nemesis("resume", Value::from(vec!["n1"])),
+        TestStep::Nemesis("resume", Value::from(vec!["n1"])),
         checkpoint("a", 1, "05").into(),
     ]
 }
 
 #[test]
 fn a_page_shows_leases_faults_and_violations() {
-    let page = page(&parts(), &[]);
+    let page = page(&steps(), &[]);
     assert!(page.starts_with("<!doctype html>") && page.ends_with("</html>\n"));
     for expected in [
         "<title>FAIL: JEPSEN REPORT — lease-exclusivity</title>",
@@ -35,23 +35,24 @@ fn a_page_shows_leases_faults_and_violations() {
         "<rect class=\"fault\"",
         "<title>pause [&quot;n1&quot;]</title>",
         "latency, ms",
-        "calls a second",
+        "calls per second",
         "repeat --seed 7 &amp;&amp; done",
     ] {
         assert!(page.contains(expected), "{expected} is not in {page}");
     }
-    assert_eq!(page.matches("<mark>").count(), 1, "the culprit is marked");
+    assert_eq!(page.matches("<mark>").count(), 1, "the offending op is marked");
 }
 
 #[test]
-fn many_violations_do_not_bury_the_timeline() {
+fn timeline_precedes_a_collapsed_list_of_many_violations() {
     let again =
-        |i: i64| Part::from(acquire("a", 1).input("op-id", i).out("believed-until", i64::MAX).input("worker", i));
-    let parts: Vec<Part> = (0..300).map(again).chain([acquire("b", 3).into()]).collect();
-    let page = page(&parts, &[]);
-    let (timeline, violations) = (page.find("<svg class=\"timeline\""), page.find("<h2>Violations</h2>"));
+        |i: i64| TestStep::from(acquire("a", 1).input("op-id", i).out("believed-until", i64::MAX).input("worker", i));
+    let steps: Vec<TestStep> = (0..300).map(again).chain([acquire("b", 3).into()]).collect();
+    let page = page(&steps, &[]);
+    let timeline = page.find("<svg class=\"timeline\"");
+    let violations = page.find("<h2>Violations</h2>");
     assert!(timeline.is_some() && timeline < violations, "{timeline:?} {violations:?}");
-    assert_eq!(page.matches("<article").count(), MOST_TRACES);
+    assert_eq!(page.matches("<article").count(), MAX_TRACES);
     let folded = page.split_once(" more</summary>").unwrap().1;
     assert!(folded.matches("<li id=violation-").count() > 200);
     let marks = page.matches("<line class=\"violation\"").count();
@@ -59,35 +60,35 @@ fn many_violations_do_not_bury_the_timeline() {
 }
 
 #[test]
-fn a_page_fits_a_phone_and_shows_the_leases_of_a_run_that_passed() {
+fn page_has_a_mobile_viewport_and_shows_leases_of_a_passing_run() {
     let page = page(&[acquire("a", 1).into(), acquire("b", 2).into()], &[]);
     assert!(page.contains("<meta name=viewport content=\"width=device-width\">"));
     assert!(page.contains("<details open><summary>s "), "{page}");
 }
 
 #[test]
-fn a_page_lists_troubles() {
+fn page_lists_node_failures() {
     let ops = history(&[acquire("a", 1).into()]);
     let troubles = Troubles { system: vec!["n3 <ended>".to_owned()], ..Troubles::default() };
     let verdict = judge(&ops, &Options::default()).unwrap().with_troubles(troubles);
     let page = html(&run(), &verdict, &ops, &[]).unwrap();
-    assert!(page.contains("<title>FAIL") && page.contains("<h2>Trouble of the nodes</h2>"), "{page}");
+    assert!(page.contains("<title>FAIL") && page.contains("<h2>Node failures</h2>"), "{page}");
     assert!(page.contains("<li>n3 &lt;ended&gt;"), "{page}");
 }
 
 #[test]
-fn a_page_needs_nothing_from_elsewhere() {
-    let page = page(&parts(), &[]).replace("http://www.w3.org/2000/svg", "");
+fn page_is_self_contained() {
+    let page = page(&steps(), &[]).replace("http://www.w3.org/2000/svg", "");
     for outside in ["http:", "https:", "<script", "<link", "@import", "url("] {
         assert!(!page.contains(outside), "{outside}");
     }
 }
 
 #[test]
-fn what_nodes_logged_near_a_violation_is_shown() {
+fn log_lines_near_a_violation_are_shown() {
     let lines = vec![(4_000_000, "lost <leadership>".to_owned()), (60_000_000_000, "long after".to_owned())];
     let log = NodeLog { node: "n1".to_owned(), lines };
-    let page = page(&parts(), &[log]);
+    let page = page(&steps(), &[log]);
     assert!(page.contains("lost &lt;leadership&gt;") && !page.contains("long after"));
 }
 
@@ -98,7 +99,7 @@ fn a_run_without_calls_has_a_page() {
 }
 
 #[test]
-fn a_fault_lasts_until_what_ends_it() {
+fn fault_lasts_until_its_stop_op() {
     let spans = |steps: &[&str]| -> Vec<(i64, i64)> {
         let line = |(time, step)| format!("{{:process :nemesis :type :info :time {time} :f :{step}}}\n");
         let ops = read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap();

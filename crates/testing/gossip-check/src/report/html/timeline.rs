@@ -1,4 +1,4 @@
-//! The leases of each shard on one line of time: as granted and as believed, with sections, faults and violations.
+//! Each shard's timeline: leases as granted and as seen by their holders, with sections, faults and violations.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;
@@ -14,20 +14,20 @@ const WIDTH: f64 = 1000.0;
 const GUTTER: f64 = 90.0;
 const LANE: f64 = 18.0;
 
-/// Shards that are drawn, those with violations first.
-const MOST_SHARDS: usize = 100;
-/// Drawings that are not folded.
-const MOST_OPEN: usize = 10;
+/// The maximum number of shards drawn. Those with violations come first.
+const MAX_SHARDS: usize = 100;
+/// The number of timelines that start expanded.
+const MAX_EXPANDED: usize = 10;
 /// The width of a violation's label.
 const MARK: f64 = 20.0;
-/// Bars drawn for one shard at most.
-const MOST_BARS: usize = 2000;
+/// The maximum number of bars per shard.
+const MAX_BARS: usize = 2000;
 
-/// What the page has for drawing.
-pub(super) struct Stage<'s, 'a> {
+/// The input of the timelines.
+pub(super) struct TimelineInput<'s, 'a> {
     pub(super) facts: &'s Facts<'a>,
     pub(super) faults: &'s [Fault],
-    /// In the order of the page, with their ids.
+    /// In page order, with their invariant ids.
     pub(super) violations: &'s [(&'static str, &'s Violation)],
 }
 
@@ -41,22 +41,22 @@ struct Bar {
 }
 
 /// One drawing for each shard that was ever leased, those with violations first.
-pub(super) fn timelines(stage: &Stage<'_, '_>) -> String {
-    let scale = Scale::new(stage.facts);
-    let clock = LeaseClock::new(stage.facts);
-    let marked = marked_shards(stage);
+pub(super) fn timelines(input: &TimelineInput<'_, '_>) -> String {
+    let scale = Scale::new(input.facts);
+    let clock = LeaseClock::new(input.facts);
+    let marked = marked_shards(input);
     let mut shards: Vec<(&Name<'_>, &Vec<Lease<'_>>)> =
-        stage.facts.leases.iter().filter(|(_, l)| !l.is_empty()).collect();
+        input.facts.leases.iter().filter(|(_, l)| !l.is_empty()).collect();
     shards.sort_by_key(|(shard, _)| (!marked.contains(shard.as_ref()), *shard));
     let mut out = String::new();
-    for (n, (shard, leases)) in shards.iter().take(MOST_SHARDS).enumerate() {
-        let open = if n < MOST_OPEN { " open" } else { "" };
+    for (n, (shard, leases)) in shards.iter().take(MAX_SHARDS).enumerate() {
+        let open = if n < MAX_EXPANDED { " open" } else { "" };
         let _ =
             write!(out, "<details{open}><summary>{} <small>{} leases</small></summary>", escape(shard), leases.len());
-        out.push_str(&timeline(stage, shard, leases, &scale, &clock));
+        out.push_str(&timeline(input, shard, leases, &scale, &clock));
         out.push_str("</details>\n");
     }
-    if let Some(left_out) = shards.get(MOST_SHARDS..).filter(|left_out| !left_out.is_empty()) {
+    if let Some(left_out) = shards.get(MAX_SHARDS..).filter(|left_out| !left_out.is_empty()) {
         let bad = left_out.iter().filter(|(shard, _)| marked.contains(shard.as_ref())).count();
         let _ = writeln!(out, "<p>{} more shards are not drawn, {bad} of them with violations.</p>", left_out.len());
     }
@@ -64,28 +64,34 @@ pub(super) fn timelines(stage: &Stage<'_, '_>) -> String {
 }
 
 /// Shards that a violation's ops touch.
-fn marked_shards(stage: &Stage<'_, '_>) -> BTreeSet<String> {
-    let by_index: HashMap<u64, usize> = stage
+fn marked_shards(input: &TimelineInput<'_, '_>) -> BTreeSet<String> {
+    let by_index: HashMap<u64, usize> = input
         .facts
         .calls
         .iter()
         .enumerate()
         .flat_map(|(i, c)| std::iter::once(c.invoke).chain(c.completion).map(move |op| (op.index, i)))
         .collect();
-    let ops = stage.violations.iter().flat_map(|(_, v)| &v.ops);
-    let calls = ops.filter_map(|index| by_index.get(index)).map(|&i| &stage.facts.calls[i]);
+    let ops = input.violations.iter().flat_map(|(_, v)| &v.ops);
+    let calls = ops.filter_map(|index| by_index.get(index)).map(|&i| &input.facts.calls[i]);
     calls.filter_map(|call| call.shard().map(Name::into_owned)).collect()
 }
 
-fn timeline(stage: &Stage<'_, '_>, shard: &str, leases: &[Lease<'_>], scale: &Scale, clock: &LeaseClock) -> String {
+fn timeline(
+    input: &TimelineInput<'_, '_>,
+    shard: &str,
+    leases: &[Lease<'_>],
+    scale: &Scale,
+    clock: &LeaseClock,
+) -> String {
     let mut bars: Vec<Bar> = leases.iter().flat_map(|lease| lease_bars(lease, clock)).collect();
-    bars.extend(section_bars(stage.facts, shard));
-    let left_out = bars.len().saturating_sub(MOST_BARS);
-    bars.truncate(MOST_BARS);
+    bars.extend(section_bars(input.facts, shard));
+    let left_out = bars.len().saturating_sub(MAX_BARS);
+    bars.truncate(MAX_BARS);
     let lanes = if bars.iter().any(|b| b.lane == 2) { 3 } else { 2 };
     let height = LANE * (lanes as f64 + 1.0) + 6.0;
     let mut svg = format!("<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">");
-    for fault in stage.faults {
+    for fault in input.faults {
         let (x, width) = scale.stretch(fault.from, fault.to);
         let title = escape(&fault.what);
         let _ = write!(
@@ -100,7 +106,7 @@ fn timeline(stage: &Stage<'_, '_>, shard: &str, leases: &[Lease<'_>], scale: &Sc
         draw(&mut svg, bar, scale);
     }
     axis(&mut svg, scale, height - 4.0);
-    marks(&mut svg, stage, shard, scale, height);
+    marks(&mut svg, input, shard, scale, height);
     svg.push_str("</svg>");
     if left_out > 0 {
         let _ = write!(svg, "<p>{left_out} later bars are not drawn.</p>");
@@ -135,7 +141,8 @@ fn lease_bars(lease: &Lease<'_>, clock: &LeaseClock) -> Vec<Bar> {
     for (from, to, call) in lease.beliefs() {
         let title =
             format!("{worker} believed in fence {fence} from {from} to {to} ns, after op {}", call.invoke.index);
-        let (from, to) = (super::nanos(from), super::nanos(to));
+        let from = super::nanos(from);
+        let to = super::nanos(to);
         bars.push(Bar { lane: 1, from, to, class: class.clone(), title, label: fence.to_string() });
     }
     bars
@@ -146,7 +153,8 @@ fn section_bars(facts: &Facts<'_>, shard: &str) -> Vec<Bar> {
     let sections = facts.shard_calls(places).filter(|c| c.f() == "section" && c.ok());
     sections
         .filter_map(|call| {
-            let (from, to) = (call.output_int("entered")?, call.output_int("left")?);
+            let from = call.output_int("entered")?;
+            let to = call.output_int("left")?;
             let worker = call.output("worker").map(crate::history::name).unwrap_or_default();
             let title = format!("{worker} was in a section from {from} to {to} ns");
             let class = format!("w{}", worker_color(&worker));
@@ -156,7 +164,8 @@ fn section_bars(facts: &Facts<'_>, shard: &str) -> Vec<Bar> {
 }
 
 fn draw(svg: &mut String, bar: &Bar, scale: &Scale) {
-    let (x, y) = (scale.x(bar.from), lane_top(bar.lane));
+    let x = scale.x(bar.from);
+    let y = lane_top(bar.lane);
     let width = (scale.x(bar.to) - x).max(1.0);
     let Bar { class, title, label, .. } = bar;
     let title = escape(title);
@@ -177,24 +186,25 @@ fn axis(svg: &mut String, scale: &Scale, y: f64) {
     }
 }
 
-/// A line at each violation that touches the shard, linked to its trace. Those too near for a label of their own share the first one's line.
-fn marks(svg: &mut String, stage: &Stage<'_, '_>, shard: &str, scale: &Scale, height: f64) {
-    let places = stage.facts.by_shard.get(shard).map(Vec::as_slice).unwrap_or_default();
-    let indices: BTreeSet<u64> = stage
+/// Draws a line for each violation on the shard, linked to its trace. Violations whose labels would overlap share one
+/// line.
+fn marks(svg: &mut String, input: &TimelineInput<'_, '_>, shard: &str, scale: &Scale, height: f64) {
+    let places = input.facts.by_shard.get(shard).map(Vec::as_slice).unwrap_or_default();
+    let indices: BTreeSet<u64> = input
         .facts
         .shard_calls(places)
         .flat_map(|c| std::iter::once(c.invoke).chain(c.completion).map(|op| op.index))
         .collect();
-    let touching = (0..stage.violations.len())
-        .filter(|&n| stage.violations[n].1.ops.iter().any(|op| indices.contains(op)))
-        .map(|n| (scale.x(super::nanos(stage.violations[n].1.time)), n));
+    let touching = (0..input.violations.len())
+        .filter(|&n| input.violations[n].1.ops.iter().any(|op| indices.contains(op)))
+        .map(|n| (scale.x(super::nanos(input.violations[n].1.time)), n));
     let mut marks: Vec<(f64, usize)> = touching.collect();
     marks.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
     let mut rest = &marks[..];
     while let Some(&(x, n)) = rest.first() {
         let near = rest.partition_point(|(other, _)| *other < x + MARK);
         rest = &rest[near..];
-        let (id, violation) = stage.violations[n];
+        let (id, violation) = input.violations[n];
         let title = escape(&violation.message);
         let more = if near > 1 { format!(" (and {} more here)", near - 1) } else { String::new() };
         let _ = write!(
@@ -206,12 +216,12 @@ fn marks(svg: &mut String, stage: &Stage<'_, '_>, shard: &str, scale: &Scale, he
     }
 }
 
-/// Workers get one of eight colours, by name and so the same in every drawing.
+/// Picks one of eight colors from the worker's name, so that it is the same in every timeline.
 fn worker_color(worker: &str) -> u32 {
     worker.bytes().fold(0u32, |sum, b| sum.wrapping_mul(31).wrapping_add(u32::from(b))) % 8
 }
 
-/// Seconds of the recorder to places on the page.
+/// Maps the recorder's time, in seconds, to x coordinates.
 struct Scale {
     from: f64,
     to: f64,
@@ -220,7 +230,8 @@ struct Scale {
 impl Scale {
     fn new(facts: &Facts<'_>) -> Self {
         let times = facts.ops.iter().map(|op| op.time);
-        let (from, to) = (times.clone().min().unwrap_or(0), times.max().unwrap_or(0));
+        let from = times.clone().min().unwrap_or(0);
+        let to = times.max().unwrap_or(0);
         Self { from: super::nanos(from), to: super::nanos(to.max(from + 1)) }
     }
 
@@ -235,7 +246,7 @@ impl Scale {
     }
 }
 
-/// Maps the lease clock to real time. Each grant's answer gives one point, and times between points are interpolated.
+/// Maps the lease clock to real time. Each grant's response gives one point, and times between points are interpolated.
 /// The mapping keeps order, so leases that overlap on the lease clock overlap on the page.
 struct LeaseClock {
     /// Milliseconds of the lease clock and seconds of real time, both ascending.
