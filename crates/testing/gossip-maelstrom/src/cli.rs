@@ -1,4 +1,4 @@
-//! The command line of `maelstrom_gossip`: a node on stdin and stdout with its log on stderr, or the report of a run.
+//! The command line of `maelstrom_gossip`. It runs a node on stdin and stdout, or prints the report of a run.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Parser, Subcommand};
 
-use crate::launcher::nothing_added;
-use crate::report::{Bounds, Circumstances, Report, Verdict};
+use crate::launcher::empty_value;
+use crate::report::{Bounds, Report, RunSettings, Verdict};
 use crate::{Node, Settings};
 
-/// A Maelstrom node for every workload that the core can serve; it learns from the requests which one it is.
+/// A Maelstrom node for all supported workloads. It detects the workload from the requests.
 #[derive(Debug, Parser)]
 #[command(name = "maelstrom_gossip", version)]
 struct Options {
-    /// Milliseconds for which a broadcast value, an element or a delta is held on its way, so that others can join it [default: 300].
+    /// The batching delay for broadcast values, set elements and counter deltas, in milliseconds [default: 300].
     #[arg(long, global = true, env = "GOSSIP_BATCH_MS")]
     #[arg(value_parser = clap::value_parser!(u64).range(0..=60_000))]
     batch_ms: Option<u64>,
@@ -25,35 +25,35 @@ struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Print the MAELSTROM REPORT of a run. Exits 0 if it was valid, 1 if not, 2 if unknown, 255 if it cannot be read.
+    /// Print the MAELSTROM REPORT of a run. Exits with 0 if it is valid, 1 if invalid, 2 if unknown, 255 if unreadable.
     Report {
         /// The results folder, for example `store/latest`.
         folder: PathBuf,
-        /// What to call the run; its workload if not given.
+        /// The run's name in the report. Defaults to its workload.
         #[arg(long)]
         name: Option<String>,
-        /// What was done to the nodes from outside Maelstrom.
+        /// The name of a fault that was injected from outside Maelstrom.
         #[arg(long)]
         nemesis: Option<String>,
-        /// Maelstrom was to cut the network: a run in which it did not is unknown.
+        /// Require a network partition. A run without one is unknown.
         #[arg(long)]
         partition: bool,
-        /// The latency between servers, in milliseconds, where the run's own log does not say it.
+        /// The latency between servers, in milliseconds, if the run's log does not record it.
         #[arg(long)]
         latency_ms: Option<u64>,
-        /// Most messages between servers for each operation.
+        /// The maximum number of server messages per operation (inclusive).
         #[arg(long)]
         messages: Option<f64>,
-        /// Messages between servers for each operation must be fewer than this.
+        /// The limit on server messages per operation (exclusive).
         #[arg(long)]
         messages_below: Option<f64>,
-        /// The median of the milliseconds until a value is stable must be below this.
+        /// The limit on the median time until a value is stable, in milliseconds (exclusive).
         #[arg(long)]
         median_ms: Option<f64>,
-        /// Every value must be stable in fewer milliseconds than this.
+        /// The limit on the longest time until a value is stable, in milliseconds (exclusive).
         #[arg(long)]
         max_ms: Option<f64>,
-        /// The line that repeats the run, printed if it failed.
+        /// The command that reproduces the run. Printed if the run does not pass.
         #[arg(long)]
         command: Option<String>,
         /// Also write the result to this file, as JSON.
@@ -84,7 +84,7 @@ pub fn main() -> ExitCode {
             let latency = latency_ms.map(Duration::from_millis);
             report(
                 &folder,
-                Circumstances { bounds, name, nemesis, partition, latency, batch, command },
+                RunSettings { bounds, name, nemesis, partition, latency, batch, command },
                 result_file.as_deref(),
             )
         }
@@ -93,9 +93,9 @@ pub fn main() -> ExitCode {
 }
 
 fn run(batch: Duration) -> ExitCode {
-    let life = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |age| age.as_millis() as u64);
-    let nothing_added = nothing_added().unwrap_or_else(|| 0.into());
-    match crate::run(Node::new(Settings { batch, life, nothing_added })) {
+    let incarnation = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |age| age.as_millis() as u64);
+    let empty_value = empty_value().unwrap_or_else(|| 0.into());
+    match crate::run(Node::new(Settings { batch, incarnation, empty_value })) {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             eprintln!("maelstrom_gossip: {e}");
@@ -104,8 +104,8 @@ fn run(batch: Duration) -> ExitCode {
     }
 }
 
-fn report(folder: &Path, circumstances: Circumstances, result_file: Option<&Path>) -> ExitCode {
-    match Report::read(folder, circumstances) {
+fn report(folder: &Path, settings: RunSettings, result_file: Option<&Path>) -> ExitCode {
+    match Report::read(folder, settings) {
         Ok(report) => {
             // A closed pipe does not change the verdict.
             let _ = write!(std::io::stdout(), "{report}");

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::replica::{Request, Service};
-use super::wire::{Body, Code, Fault, body, canonical, field, parse};
+use super::wire::{Body, Code, ErrorReply, body, canonical, field, parse};
 
 /// Keys and values are canonical JSON.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub(super) enum Answer {
     Written,
     Swapped,
     Missing,
-    /// The present value.
+    /// The comparison failed. Holds the current value.
     Differs(String),
 }
 
@@ -65,7 +65,7 @@ impl StateMachine for Kv {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(&self.registers).expect("our own types can be encoded into memory")
+        postcard::to_stdvec(&self.registers).expect("serializing into memory cannot fail")
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
@@ -78,7 +78,7 @@ impl Service for Kv {
     const NAME: &'static str = "kv";
     const WINDOW: Duration = Duration::ZERO;
 
-    fn request(kind: &str, body: &Body) -> Result<Request<Self>, Fault> {
+    fn request(kind: &str, body: &Body) -> Result<Request<Self>, ErrorReply> {
         let text = |name| field(body, name).map(canonical);
         let key = text("key")?;
         Ok(match kind {
@@ -88,17 +88,19 @@ impl Service for Kv {
         })
     }
 
-    fn answered(answer: Answer) -> Result<Body, Fault> {
+    fn answered(answer: Answer) -> Result<Body, ErrorReply> {
         match answer {
             Answer::Written => Ok(body(json!({ "type": "write_ok" }))),
             Answer::Swapped => Ok(body(json!({ "type": "cas_ok" }))),
-            Answer::Missing => Err(Fault::new(Code::KeyDoesNotExist, "key: was never written")),
-            Answer::Differs(value) => Err(Fault::new(Code::PreconditionFailed, format!("from: the value is {value}"))),
+            Answer::Missing => Err(ErrorReply::new(Code::KeyDoesNotExist, "key: was never written")),
+            Answer::Differs(value) => {
+                Err(ErrorReply::new(Code::PreconditionFailed, format!("from: the value is {value}")))
+            }
         }
     }
 
-    fn viewed(view: Option<String>) -> Result<Body, Fault> {
-        let value = view.ok_or_else(|| Fault::new(Code::KeyDoesNotExist, "key: was never written"))?;
+    fn viewed(view: Option<String>) -> Result<Body, ErrorReply> {
+        let value = view.ok_or_else(|| ErrorReply::new(Code::KeyDoesNotExist, "key: was never written"))?;
         Ok(body(json!({ "type": "read_ok", "value": parse(&value) })))
     }
 }

@@ -1,14 +1,14 @@
-//! What the command line of the Maelstrom that started this node says.
+//! Reads the command line of the parent Maelstrom process.
 
 use std::fs;
 use std::os::unix::process::parent_id;
 
 use serde_json::{Value, json};
 
-/// What a read shows while nothing was added, where the parent process is a Maelstrom that names its workload.
+/// The result of a read before any add, if the parent process is Maelstrom and its arguments name the workload.
 ///
-/// A set and a counter are read with the same words, so no message tells a node which of them is meant.
-pub(crate) fn nothing_added() -> Option<Value> {
+/// Sets and counters use the same read request, so the workload cannot be inferred from it.
+pub(crate) fn empty_value() -> Option<Value> {
     let command = fs::read(format!("/proc/{}/cmdline", parent_id())).ok()?;
     let command = String::from_utf8_lossy(&command);
     match option(command.split('\0'), &["-w", "--workload"])? {

@@ -1,8 +1,8 @@
-//! The third driver of the core: one Maelstrom node for every workload that the core can serve.
+//! A Maelstrom node for all workloads that the core can serve.
 //!
-//! | workload | rides on |
+//! | workload | implementation |
 //! |---|---|
-//! | `echo`, `unique-ids` | nothing, and the client's op ids: no message between nodes |
+//! | `echo`, `unique-ids` | local, using the client library's op ids; no messages between nodes |
 //! | `broadcast`, `g-set`, `g-counter`, `pn-counter` | [`broadcast`] |
 //! | `lin-kv`, `txn-list-append`, `kafka` | [`gossip_core::consensus::Group`], each with its own state machine |
 //!
@@ -10,17 +10,17 @@
 
 pub mod broadcast;
 pub mod cli;
+mod crdt;
 mod kv;
 mod launcher;
 mod logs;
 mod node;
 mod replica;
 pub mod report;
-mod spread;
 mod stdio;
 mod txn;
 mod wire;
 
 pub use node::{Node, Settings};
 pub use stdio::{Stopped, run};
-pub use wire::{Body, Caller, Code, Envelope, Fault};
+pub use wire::{Body, Caller, Code, Envelope, ErrorReply};

@@ -1,8 +1,8 @@
 //! `kafka`: append-only logs with committed offsets.
 //!
-//! Sends and committed offsets are answered when the group has committed them, and committed offsets are read by ReadIndex: who
-//! asks for them after an answer finds them, on any node. A poll shows what this node has applied, which only grows; the workload
-//! asks for no more.
+//! Sends and offset commits are acknowledged once Raft has committed them. Committed offsets are read with ReadIndex,
+//! so a later read on any node sees them. A poll returns this node's applied state, which only grows; the workload
+//! requires no more.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::replica::{Request, Service};
-use super::wire::{Body, Code, Fault, body, canonical, field, list, object, parse, text};
+use super::wire::{Body, Code, ErrorReply, body, canonical, field, list, object, parse, text};
 
-/// How many messages of one log a poll gives at most.
+/// The maximum number of messages that a poll returns per log.
 const POLL: usize = 1000;
 
 /// A log's messages are canonical JSON; offsets count from 0.
@@ -43,7 +43,7 @@ pub(super) enum Answer {
 
 #[derive(Clone, Debug)]
 pub(super) enum Query {
-    /// From these offsets on.
+    /// The start offset for each log.
     Poll(BTreeMap<String, u64>),
     Committed(Vec<String>),
 }
@@ -101,7 +101,7 @@ impl StateMachine for Logs {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("our own types can be encoded into memory")
+        postcard::to_stdvec(self).expect("serializing into memory cannot fail")
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
@@ -114,30 +114,32 @@ impl Service for Logs {
     const NAME: &'static str = "logs";
     const WINDOW: Duration = Duration::from_millis(5);
 
-    fn request(kind: &str, request: &Body) -> Result<Request<Self>, Fault> {
+    fn request(kind: &str, request: &Body) -> Result<Request<Self>, ErrorReply> {
         Ok(match kind {
             "send" => {
-                let (key, message) = (text(request, "key")?.to_owned(), canonical(field(request, "msg")?));
+                let key = text(request, "key")?.to_owned();
+                let message = canonical(field(request, "msg")?);
                 Request::Command(Command::Send { key, message })
             }
             "poll" => Request::Query(Query::Poll(offsets(request)?), Consistency::Stale),
             "commit_offsets" => Request::Command(Command::Commit(offsets(request)?)),
             _ => {
                 let keys = list(request, "keys")?.iter().map(|key| key.as_str().map(str::to_owned));
-                let keys = keys.collect::<Option<_>>().ok_or_else(|| Fault::malformed("keys", "are not strings"))?;
+                let keys =
+                    keys.collect::<Option<_>>().ok_or_else(|| ErrorReply::malformed("keys", "must be strings"))?;
                 Request::Query(Query::Committed(keys), Consistency::Linearizable)
             }
         })
     }
 
-    fn answered(answer: Answer) -> Result<Body, Fault> {
+    fn answered(answer: Answer) -> Result<Body, ErrorReply> {
         Ok(body(match answer {
             Answer::Sent(offset) => json!({ "type": "send_ok", "offset": offset }),
             Answer::Committed => json!({ "type": "commit_offsets_ok" }),
         }))
     }
 
-    fn viewed(view: View) -> Result<Body, Fault> {
+    fn viewed(view: View) -> Result<Body, ErrorReply> {
         Ok(body(match view {
             View::Messages(messages) => {
                 let pairs = |log: Vec<(u64, String)>| -> Vec<Value> {
@@ -150,20 +152,20 @@ impl Service for Logs {
         }))
     }
 
-    /// Committed offsets never fall, so one that is reached already stays reached.
+    /// Committed offsets never decrease, so a commit at or below them needs no log entry.
     fn settled(&self, command: &Command) -> Option<Answer> {
         let Command::Commit(offsets) = command else { return None };
         let reached = |(key, offset): (&String, &u64)| self.committed.get(key).is_some_and(|known| known >= offset);
         offsets.iter().all(reached).then_some(Answer::Committed)
     }
 
-    /// A consumer commits what it has processed. Maelstrom's goes on behind that after an error that says that nothing happened,
-    /// as if the poll before it had never been, and then finds messages skipped. After one that leaves it open it starts again
-    /// from the offsets that the group holds.
-    fn untaken(command: &Command) -> Fault {
+    /// A failed commit must be reported as indefinite. After a definite error, Maelstrom's consumer keeps its position
+    /// but discards the preceding poll, and then reports skipped messages. After an indefinite one it restarts from the
+    /// committed offsets.
+    fn unavailable(command: &Command) -> ErrorReply {
         match command {
-            Command::Send { .. } => Fault::new(Code::TemporarilyUnavailable, "no leader is known"),
-            Command::Commit(_) => Fault::new(Code::Timeout, "no leader recorded the offsets in time"),
+            Command::Send { .. } => ErrorReply::new(Code::TemporarilyUnavailable, "no leader is known"),
+            Command::Commit(_) => ErrorReply::new(Code::Timeout, "no leader recorded the offsets in time"),
         }
     }
 }
@@ -175,8 +177,8 @@ fn raise(offsets: &mut BTreeMap<String, u64>, to: &BTreeMap<String, u64>) {
     }
 }
 
-fn offsets(request: &Body) -> Result<BTreeMap<String, u64>, Fault> {
+fn offsets(request: &Body) -> Result<BTreeMap<String, u64>, ErrorReply> {
     let offset = |(key, value): (&String, &Value)| Some((key.clone(), value.as_u64()?));
     let offsets = object(request, "offsets")?.iter().map(offset).collect::<Option<_>>();
-    offsets.ok_or_else(|| Fault::malformed("offsets", "are not whole numbers from 0 on"))
+    offsets.ok_or_else(|| ErrorReply::malformed("offsets", "must be non-negative integers"))
 }

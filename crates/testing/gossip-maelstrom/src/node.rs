@@ -1,4 +1,4 @@
-//! The node: lines in, envelopes out, sans-IO like the core that it drives, but for the ids that `generate` draws.
+//! The Maelstrom node. It is sans-IO like the core, except for the random ids of `generate`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -8,43 +8,44 @@ use gossip_client::OpId;
 use gossip_core::time::Time;
 use serde_json::{Value, json};
 
+use super::crdt::{Counter, Crdt, ReplicatedCrdt, Values};
 use super::kv::Kv;
 use super::logs::Logs;
 use super::replica::{Effect, Replica, Service};
-use super::spread::{Counter, Spread, Sum, Values};
 use super::txn::Lists;
-use super::wire::{Body, Caller, Code, Envelope, Fault, body, field, text};
+use super::wire::{Body, Caller, Code, Envelope, ErrorReply, body, field, text};
 
-/// What a node is started with.
+/// The settings of a node.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// How long a broadcast value, an element or a delta is held on its way so that others can join it.
+    /// The batching delay for broadcast values, set elements and counter deltas.
     pub batch: Duration,
-    /// A number that this node never had before, for example the time of its start.
-    pub life: u64,
-    /// What a read without a key shows while nothing was added anywhere: `[]` for a set, `0` for a counter.
-    pub nothing_added: Value,
+    /// The incarnation: a number that differs on each start, such as the start time.
+    pub incarnation: u64,
+    /// The result of a keyless read before any add: `[]` for a set, `0` for a counter.
+    pub empty_value: Value,
 }
 
 #[derive(Debug)]
 struct Identity {
     name: String,
-    /// This node's place among them.
+    /// This node's index in `nodes`.
     index: NodeIndex,
     nodes: Vec<String>,
 }
 
-/// A Maelstrom node. Hand in each line of stdin, write each [`Node::poll`] to stdout; wake it at [`Node::deadline`].
+/// A Maelstrom node. Pass it each line of stdin, write each [`Node::poll`] result to stdout, and wake it at
+/// [`Node::deadline`].
 ///
-/// It learns from the requests which workload it serves; a workload that is not asked for costs nothing.
+/// Each workload's component is created on its first request.
 #[derive(Debug)]
 pub struct Node {
     settings: Settings,
     now: Time,
     identity: Option<Identity>,
     broadcasts: bool,
-    values: Option<Spread<Values>>,
-    counter: Option<Spread<Counter>>,
+    values: Option<ReplicatedCrdt<Values>>,
+    counter: Option<ReplicatedCrdt<Counter>>,
     kv: Option<Replica<Kv>>,
     lists: Option<Replica<Lists>>,
     logs: Option<Replica<Logs>>,
@@ -72,22 +73,22 @@ impl Node {
         }
     }
 
-    /// What this node was started with.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// What to write to stdout next.
+    /// The next message for stdout.
     pub fn poll(&mut self) -> Option<Envelope> {
         self.out.pop_front()
     }
 
-    /// What to write to stderr since the last call.
+    /// Takes the pending log lines for stderr.
     pub fn take_log(&mut self) -> Vec<String> {
         std::mem::take(&mut self.log)
     }
 
-    /// Why this node cannot go on: its process must end with this line once it has written what [`Self::poll`] still gives.
+    /// A fatal error, if any. The process must write the remaining output of [`Self::poll`], and exit with this
+    /// message.
     pub fn failed(&self) -> Option<&str> {
         self.failed.as_deref()
     }
@@ -95,8 +96,8 @@ impl Node {
     /// When [`Node::wake`] is due at the latest.
     pub fn deadline(&self) -> Time {
         let all = [
-            self.values.as_ref().map(Spread::deadline),
-            self.counter.as_ref().map(Spread::deadline),
+            self.values.as_ref().map(ReplicatedCrdt::deadline),
+            self.counter.as_ref().map(ReplicatedCrdt::deadline),
             self.kv.as_ref().map(Replica::deadline),
             self.lists.as_ref().map(Replica::deadline),
             self.logs.as_ref().map(Replica::deadline),
@@ -104,7 +105,7 @@ impl Node {
         all.into_iter().flatten().min().unwrap_or(Time::MAX)
     }
 
-    /// Time has passed.
+    /// Fires the timers that are due.
     pub fn wake(&mut self, now: Time) {
         self.now = self.now.max(now);
         let now = self.now;
@@ -117,28 +118,28 @@ impl Node {
             self.spread::<Counter>(sends);
         }
         let effects = self.kv.as_mut().map(|r| r.wake(now)).unwrap_or_default();
-        self.carry_out::<Kv>(effects);
+        self.apply_effects::<Kv>(effects);
         let effects = self.lists.as_mut().map(|r| r.wake(now)).unwrap_or_default();
-        self.carry_out::<Lists>(effects);
+        self.apply_effects::<Lists>(effects);
         let effects = self.logs.as_mut().map(|r| r.wake(now)).unwrap_or_default();
-        self.carry_out::<Logs>(effects);
+        self.apply_effects::<Logs>(effects);
     }
 
-    /// A line of stdin, which need not be text.
+    /// Handles a line of stdin, which may be invalid UTF-8.
     pub fn line(&mut self, now: Time, line: &[u8]) {
         match serde_json::from_slice::<Envelope>(line) {
             Ok(envelope) => self.receive(now, envelope),
-            Err(e) => self.log.push(format!("not an envelope: {e}")),
+            Err(e) => self.log.push(format!("invalid message: {e}")),
         }
     }
 
-    /// A message.
+    /// Handles a parsed message.
     pub fn receive(&mut self, now: Time, envelope: Envelope) {
         self.now = self.now.max(now);
         let Envelope { src, body, .. } = envelope;
         let kind = match text(&body, "type") {
             Ok(kind) => kind.to_owned(),
-            Err(fault) => return self.refuse(&src, &body, fault),
+            Err(error) => return self.refuse(&src, &body, error),
         };
         let peer = self.identity.as_ref().and_then(|i| i.nodes.iter().position(|n| *n == src));
         let result = match (kind.as_str(), peer) {
@@ -146,14 +147,14 @@ impl Node {
             ("group", Some(peer)) => self.peer_group(peer as u64 + 1, &body),
             _ => return self.request(&src, &kind, &body),
         };
-        if let Err(fault) = result {
-            self.log.push(format!("message of {src} dropped: {}", fault.text));
+        if let Err(error) = result {
+            self.log.push(format!("dropped a message from {src}: {}", error.text));
         }
     }
 
     fn request(&mut self, src: &str, kind: &str, request: &Body) {
         let Some(msg_id) = request.get("msg_id").and_then(Value::as_u64) else {
-            return self.refuse(src, request, Fault::malformed("msg_id", "is not a whole number from 0 on"));
+            return self.refuse(src, request, ErrorReply::malformed("msg_id", "must be a non-negative integer"));
         };
         let caller = Caller { name: src.into(), msg_id };
         if kind == "init" {
@@ -161,8 +162,8 @@ impl Node {
             return self.reply(&caller, result);
         }
         if self.identity.is_none() {
-            let fault = Fault::new(Code::TemporarilyUnavailable, "not initialized");
-            return self.reply(&caller, Err(fault));
+            let error = ErrorReply::new(Code::TemporarilyUnavailable, "not initialized");
+            return self.reply(&caller, Err(error));
         }
         match kind {
             "read" if request.contains_key("key") => self.ask::<Kv>(caller, kind, request),
@@ -176,8 +177,8 @@ impl Node {
         }
     }
 
-    /// Requests that are answered on the spot.
-    fn answer(&mut self, kind: &str, request: &Body) -> Result<Body, Fault> {
+    /// Handles the requests that need no Raft round trip.
+    fn answer(&mut self, kind: &str, request: &Body) -> Result<Body, ErrorReply> {
         match kind {
             "read" => self.view(),
             "echo" => Ok(body(json!({ "type": "echo_ok", "echo": field(request, "echo")? }))),
@@ -189,70 +190,72 @@ impl Node {
             "broadcast" => {
                 let message = field(request, "message")?.clone();
                 self.broadcasts = true;
-                self.give::<Values>(message)?;
+                self.update::<Values>(message)?;
                 Ok(body(json!({ "type": "broadcast_ok" })))
             }
             "add" => {
                 match (request.get("element"), request.get("delta")) {
-                    (Some(element), None) => self.give::<Values>(element.clone())?,
+                    (Some(element), None) => self.update::<Values>(element.clone())?,
                     (None, Some(delta)) => {
-                        let delta = delta.as_i64().ok_or_else(|| Fault::malformed("delta", "is not a whole number"))?;
-                        self.give::<Counter>(delta)?;
+                        let delta =
+                            delta.as_i64().ok_or_else(|| ErrorReply::malformed("delta", "must be an integer"))?;
+                        self.update::<Counter>(delta)?;
                     }
-                    _ => return Err(Fault::malformed("element, delta", "exactly one must be given")),
+                    _ => return Err(ErrorReply::malformed("element, delta", "exactly one must be given")),
                 }
                 Ok(body(json!({ "type": "add_ok" })))
             }
             "generate" => {
-                // The product's own idempotency keys: 128 random bits, so neither nodes nor their lives need to know of each other.
+                // The client library's idempotency keys are 128 random bits, so nodes and restarts need no
+                // coordination.
                 Ok(body(json!({ "type": "generate_ok", "id": OpId::random().to_string() })))
             }
-            _ => Err(Fault::new(Code::NotSupported, format!("type: no request is called {kind:?}"))),
+            _ => Err(ErrorReply::new(Code::NotSupported, format!("type: unknown request type {kind:?}"))),
         }
     }
 
-    fn init(&mut self, request: &Body) -> Result<Body, Fault> {
+    fn init(&mut self, request: &Body) -> Result<Body, ErrorReply> {
         let name = text(request, "node_id")?.to_owned();
         let nodes = super::wire::list(request, "node_ids")?;
         let nodes: Option<Vec<String>> = nodes.iter().map(|n| n.as_str().map(str::to_owned)).collect();
-        let nodes = nodes.ok_or_else(|| Fault::malformed("node_ids", "are not strings"))?;
+        let nodes = nodes.ok_or_else(|| ErrorReply::malformed("node_ids", "must be strings"))?;
         if nodes.iter().collect::<BTreeSet<_>>().len() < nodes.len() {
-            return Err(Fault::malformed("node_ids", "name a node twice"));
+            return Err(ErrorReply::malformed("node_ids", "must not contain duplicates"));
         }
         let index = nodes.iter().position(|n| *n == name);
-        let index = index.ok_or_else(|| Fault::malformed("node_ids", "node_id is not among them"))?;
+        let index = index.ok_or_else(|| ErrorReply::malformed("node_ids", "must contain node_id"))?;
         match &self.identity {
             Some(known) if known.name != name || known.nodes != nodes => {
-                return Err(Fault::malformed("node_id", "this node was initialized as another"));
+                return Err(ErrorReply::malformed("node_id", "this node was already initialized with different ids"));
             }
             _ => self.identity = Some(Identity { name, index: index as NodeIndex, nodes }),
         }
         Ok(body(json!({ "type": "init_ok" })))
     }
 
-    /// What a read without a key shows.
-    fn view(&self) -> Result<Body, Fault> {
-        let values = || self.values.as_ref().map(|v| json!(v.sum.list));
+    /// The response to a read without a key.
+    fn view(&self) -> Result<Body, ErrorReply> {
+        let values = || self.values.as_ref().map(|v| json!(v.state.list));
         if self.broadcasts {
             return Ok(body(json!({ "type": "read_ok", "messages": values().unwrap_or_else(|| json!([])) })));
         }
         let value = match &self.counter {
-            Some(counter) => json!(counter.sum.value()?),
-            None => values().unwrap_or_else(|| self.settings.nothing_added.clone()),
+            Some(counter) => json!(counter.state.value()?),
+            None => values().unwrap_or_else(|| self.settings.empty_value.clone()),
         };
         Ok(body(json!({ "type": "read_ok", "value": value })))
     }
 
-    fn reply(&mut self, caller: &Caller, result: Result<Body, Fault>) {
+    fn reply(&mut self, caller: &Caller, result: Result<Body, ErrorReply>) {
         let me = self.identity.as_ref().map_or("", |i| i.name.as_str());
         self.out.push_back(caller.answer(me, result));
     }
 
-    /// The error reply to what is no request, or a line if there is nobody to answer.
-    fn refuse(&mut self, src: &str, body: &Body, fault: Fault) {
+    /// Replies to a malformed request with an error, or logs it if it has no `msg_id`.
+    fn refuse(&mut self, src: &str, body: &Body, error: ErrorReply) {
         match body.get("msg_id").and_then(Value::as_u64) {
-            Some(msg_id) => self.reply(&Caller { name: src.into(), msg_id }, Err(fault)),
-            None => self.log.push(format!("message of {src} dropped: {}", fault.text)),
+            Some(msg_id) => self.reply(&Caller { name: src.into(), msg_id }, Err(error)),
+            None => self.log.push(format!("dropped a message from {src}: {}", error.text)),
         }
     }
 
@@ -264,14 +267,14 @@ impl Node {
     }
 }
 
-/// The parts of the node by type.
-trait Part: Sized {
+/// Finds a node's component by its type.
+trait Component: Sized {
     fn of(node: &mut Node) -> &mut Option<Self>;
 }
 
-macro_rules! parts {
-    ($($field:ident: $part:ty,)*) => {
-        $(impl Part for $part {
+macro_rules! components {
+    ($($field:ident: $component:ty,)*) => {
+        $(impl Component for $component {
             fn of(node: &mut Node) -> &mut Option<Self> {
                 &mut node.$field
             }
@@ -279,42 +282,44 @@ macro_rules! parts {
     };
 }
 
-parts! {
-    values: Spread<Values>,
-    counter: Spread<Counter>,
+components! {
+    values: ReplicatedCrdt<Values>,
+    counter: ReplicatedCrdt<Counter>,
     kv: Replica<Kv>,
     lists: Replica<Lists>,
     logs: Replica<Logs>,
 }
 
 impl Node {
-    /// The part that spreads this kind of sum, started if it is not there yet. `None` before `init`.
-    fn spreader<S: Sum>(&mut self) -> Option<&mut Spread<S>>
+    /// The broadcast component for `S`, created on first use. `None` before `init`.
+    fn crdt<S: Crdt>(&mut self) -> Option<&mut ReplicatedCrdt<S>>
     where
-        Spread<S>: Part,
+        ReplicatedCrdt<S>: Component,
     {
         let identity = self.identity.as_ref()?;
-        let (index, nodes) = (identity.index, identity.nodes.len() as NodeIndex);
+        let index = identity.index;
+        let nodes = identity.nodes.len() as NodeIndex;
         let config = Config { batch: self.settings.batch, ..Config::default() };
-        let (life, now) = (self.settings.life, self.now);
-        Some(Part::of(self).get_or_insert_with(|| Spread::new(index, nodes, life, config, now)))
+        let incarnation = self.settings.incarnation;
+        let now = self.now;
+        Some(Component::of(self).get_or_insert_with(|| ReplicatedCrdt::new(index, nodes, incarnation, config, now)))
     }
 
-    fn give<S: Sum>(&mut self, given: S::Payload) -> Result<(), Fault>
+    fn update<S: Crdt>(&mut self, update: S::Payload) -> Result<(), ErrorReply>
     where
-        Spread<S>: Part,
+        ReplicatedCrdt<S>: Component,
     {
         let now = self.now;
-        let sends = self.spreader::<S>().map(|s| s.give(now, given)).transpose()?.unwrap_or_default();
+        let sends = self.crdt::<S>().map(|s| s.update(now, update)).transpose()?.unwrap_or_default();
         self.spread::<S>(sends);
         Ok(())
     }
 
-    fn spread<S: Sum>(&mut self, sends: Vec<(NodeIndex, Value)>)
+    fn spread<S: Crdt>(&mut self, sends: Vec<(NodeIndex, Value)>)
     where
-        Spread<S>: Part,
+        ReplicatedCrdt<S>: Component,
     {
-        if let Some(epoch) = Part::of(self).as_mut().and_then(Spread::<S>::new_role) {
+        if let Some(epoch) = Component::of(self).as_mut().and_then(ReplicatedCrdt::<S>::new_role) {
             let name = self.identity.as_ref().map_or("", |i| i.name.as_str());
             self.log.push(format!("{name} is the hub of epoch {epoch}"));
         }
@@ -323,65 +328,68 @@ impl Node {
         }
     }
 
-    fn peer_spread(&mut self, from: NodeIndex, message: &Body) -> Result<(), Fault> {
+    fn peer_spread(&mut self, from: NodeIndex, message: &Body) -> Result<(), ErrorReply> {
         match text(message, "of")? {
             Values::KIND => self.peer_spread_of::<Values>(from, message),
             Counter::KIND => self.peer_spread_of::<Counter>(from, message),
-            _ => Err(Fault::malformed("of", "is neither values nor counter")),
+            _ => Err(ErrorReply::malformed("of", "must be values or counter")),
         }
     }
 
-    fn peer_spread_of<S: Sum>(&mut self, from: NodeIndex, message: &Body) -> Result<(), Fault>
+    fn peer_spread_of<S: Crdt>(&mut self, from: NodeIndex, message: &Body) -> Result<(), ErrorReply>
     where
-        Spread<S>: Part,
+        ReplicatedCrdt<S>: Component,
     {
-        let (now, message) = (self.now, field(message, "message")?);
-        let sends = self.spreader::<S>().map(|s| s.receive(now, from, message)).transpose()?.unwrap_or_default();
+        let now = self.now;
+        let message = field(message, "message")?;
+        let sends = self.crdt::<S>().map(|s| s.receive(now, from, message)).transpose()?.unwrap_or_default();
         self.spread::<S>(sends);
         Ok(())
     }
 
-    /// The replica of this state machine, started if it is not there yet. `None` before `init`.
+    /// The replica of this state machine, created on first use. `None` before `init`.
     fn replica<M: Service>(&mut self) -> Option<&mut Replica<M>>
     where
-        Replica<M>: Part,
+        Replica<M>: Component,
     {
         let identity = self.identity.as_ref()?;
-        let (me, nodes) = (u64::from(identity.index) + 1, identity.nodes.len() as u64);
-        let (seed, now) = (self.settings.life ^ me, self.now);
-        Some(Part::of(self).get_or_insert_with(|| Replica::new(me, nodes, seed, now)))
+        let me = u64::from(identity.index) + 1;
+        let nodes = identity.nodes.len() as u64;
+        let seed = self.settings.incarnation ^ me;
+        let now = self.now;
+        Some(Component::of(self).get_or_insert_with(|| Replica::new(me, nodes, seed, now)))
     }
 
     fn ask<M: Service>(&mut self, caller: Caller, kind: &str, request: &Body)
     where
-        Replica<M>: Part,
+        Replica<M>: Component,
     {
         let now = self.now;
         let effects = self.replica::<M>().map(|r| r.request(now, caller, kind, request)).unwrap_or_default();
-        self.carry_out::<M>(effects);
+        self.apply_effects::<M>(effects);
     }
 
-    fn peer_group(&mut self, from: u64, message: &Body) -> Result<(), Fault> {
+    fn peer_group(&mut self, from: u64, message: &Body) -> Result<(), ErrorReply> {
         let packet = field(message, "packet")?;
         match text(message, "of")? {
             Kv::NAME => self.peer_packet::<Kv>(from, packet),
             Lists::NAME => self.peer_packet::<Lists>(from, packet),
             Logs::NAME => self.peer_packet::<Logs>(from, packet),
-            _ => return Err(Fault::malformed("of", "is neither kv nor lists nor logs")),
+            _ => return Err(ErrorReply::malformed("of", "must be kv, lists or logs")),
         }
         Ok(())
     }
 
     fn peer_packet<M: Service>(&mut self, from: u64, packet: &Value)
     where
-        Replica<M>: Part,
+        Replica<M>: Component,
     {
         let now = self.now;
         let effects = self.replica::<M>().map(|r| r.receive(now, from, packet)).unwrap_or_default();
-        self.carry_out::<M>(effects);
+        self.apply_effects::<M>(effects);
     }
 
-    fn carry_out<M: Service>(&mut self, effects: Vec<Effect>) {
+    fn apply_effects<M: Service>(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Reply(caller, result) => self.reply(&caller, result),

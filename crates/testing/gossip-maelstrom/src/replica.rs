@@ -1,8 +1,8 @@
-//! A small state machine on the Raft group: requests in, answers and packets for other nodes out.
+//! Runs a small state machine on a Raft group, and translates between it and Maelstrom messages.
 //!
-//! Only the leader takes commands, so other nodes forward them. Nothing is forwarded twice unless the leader said that it did
-//! not take it; what got no answer stays unknown. Everything for one node within [`Service::WINDOW`] goes in one packet. Nothing
-//! is written to a disk: Maelstrom stops no process.
+//! Only the leader accepts commands, so other nodes forward them. A command is forwarded again only if the leader
+//! definitely rejected it; without a response its outcome stays unknown. All messages to one node within
+//! [`Service::WINDOW`] share a packet. Nothing is written to disk, because Maelstrom never kills a process.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
@@ -21,52 +21,52 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::wire::{Body, Caller, Code, Fault};
+use super::wire::{Body, Caller, Code, ErrorReply};
 
-/// How long a command waits for a leader to be known: less than the shortest time-out of a Maelstrom client, one second.
-const HOLD: Duration = Duration::from_millis(700);
-/// How long the answer to a forwarded command is waited for.
-const FORWARDED: Duration = Duration::from_secs(5);
+/// How long a command waits for a leader. It is below the shortest timeout of a Maelstrom client, one second.
+const LEADER_WAIT: Duration = Duration::from_millis(700);
+/// The timeout for the response to a forwarded command.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A request as the state machine takes it.
+/// A parsed client request.
 #[derive(Debug)]
 pub(super) enum Request<M: StateMachine> {
     Command(M::Command),
     Query(M::Query, Consistency),
 }
 
-/// A state machine with Maelstrom's words around it.
+/// A state machine with its Maelstrom request and response formats.
 pub(super) trait Service: StateMachine<Answer: Serialize + DeserializeOwned> + Default {
-    /// Names it in packets.
+    /// Identifies the service in packets.
     const NAME: &'static str;
-    /// How long what is for another node waits for more.
+    /// The batching delay for messages to other nodes.
     const WINDOW: Duration;
 
-    fn request(kind: &str, body: &Body) -> Result<Request<Self>, Fault>;
-    fn answered(answer: Self::Answer) -> Result<Body, Fault>;
-    fn viewed(view: Self::View) -> Result<Body, Fault>;
+    fn request(kind: &str, body: &Body) -> Result<Request<Self>, ErrorReply>;
+    fn answered(answer: Self::Answer) -> Result<Body, ErrorReply>;
+    fn viewed(view: Self::View) -> Result<Body, ErrorReply>;
 
-    /// The answer to a command that would change nothing here, now or later: it needs no entry in the log.
+    /// The response to a command that can have no effect, now or later, and therefore needs no log entry.
     fn settled(&self, _: &Self::Command) -> Option<Self::Answer> {
         None
     }
 
-    /// What a client gets whose command no leader took in time.
-    fn untaken(_: &Self::Command) -> Fault {
-        Fault::new(Code::TemporarilyUnavailable, "no leader is known")
+    /// The error for a command that no leader accepted in time.
+    fn unavailable(_: &Self::Command) -> ErrorReply {
+        ErrorReply::new(Code::TemporarilyUnavailable, "no leader is known")
     }
 }
 
-/// What one node sends another.
+/// A batch of messages from one node to another.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Packet {
     /// Raft messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     raft: Vec<String>,
-    /// Commands for the leader, under the sender's numbers.
+    /// Commands for the leader, with the sender's request numbers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     forward: Vec<(u64, String)>,
-    /// What became of the receiver's commands.
+    /// The outcomes of commands that the receiver forwarded.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     outcomes: Vec<(u64, Outcome)>,
 }
@@ -75,15 +75,15 @@ struct Packet {
 #[serde(rename_all = "lowercase")]
 enum Outcome {
     Answer(String),
-    /// Not taken, and never will be.
+    /// Definitely not applied.
     Refused,
     Unknown,
 }
 
-/// Who waits for an outcome.
+/// The source of a pending request.
 #[derive(Debug)]
 enum Origin<M: StateMachine> {
-    /// With the command and how long it may wait for a leader that takes it; without one it is a read.
+    /// A client. For a command, also holds it and the deadline for finding a leader. `None` for a read.
     Client(Caller, Option<(M::Command, Time)>),
     Node(NodeId, u64),
 }
@@ -95,15 +95,15 @@ struct Held<M: StateMachine> {
     command: M::Command,
 }
 
-/// What a replica wants done.
+/// An output of a replica.
 #[derive(Debug)]
 pub(super) enum Effect {
-    Reply(Caller, Result<Body, Fault>),
+    Reply(Caller, Result<Body, ErrorReply>),
     /// A packet for the node with this number.
     Packet(NodeId, Value),
     /// A line for the log.
     Log(String),
-    /// The group cannot go on: the process must end with this line.
+    /// A fatal error. The process must exit with this message.
     Fatal(String),
 }
 
@@ -114,7 +114,7 @@ pub(super) struct Replica<M: Service> {
     group: Group<M>,
     tokens: u64,
     pending: BTreeMap<Token, Origin<M>>,
-    /// When forwarded commands are given up, in order.
+    /// The deadlines of forwarded commands, in order.
     expiries: VecDeque<(Time, Token)>,
     held: VecDeque<Held<M>>,
     outbox: BTreeMap<NodeId, (Time, Packet)>,
@@ -132,7 +132,7 @@ impl<M: Service> Replica<M> {
             tick: Duration::from_millis(25),
             heartbeat_ticks: 4,
             election_ticks: 20,
-            read_timeout: HOLD,
+            read_timeout: LEADER_WAIT,
             seed,
             ..Config::default()
         };
@@ -163,10 +163,10 @@ impl<M: Service> Replica<M> {
     pub(super) fn request(&mut self, now: Time, caller: Caller, kind: &str, body: &Body) -> Vec<Effect> {
         self.now = now;
         match M::request(kind, body) {
-            Err(fault) => self.effects.push(Effect::Reply(caller, Err(fault))),
+            Err(error) => self.effects.push(Effect::Reply(caller, Err(error))),
             Ok(Request::Command(command)) => match self.group.machine().settled(&command) {
                 Some(answer) => self.effects.push(Effect::Reply(caller, M::answered(answer))),
-                None => self.route(caller, command, now + HOLD),
+                None => self.route(caller, command, now + LEADER_WAIT),
             },
             Ok(Request::Query(query, consistency)) => {
                 let token = self.remember(Origin::Client(caller, None));
@@ -176,12 +176,12 @@ impl<M: Service> Replica<M> {
         self.finish()
     }
 
-    /// A packet of the node `from`.
+    /// Handles a packet from node `from`.
     pub(super) fn receive(&mut self, now: Time, from: NodeId, packet: &Value) -> Vec<Effect> {
         self.now = now;
         match Packet::deserialize(packet) {
             Ok(packet) => self.unpack(from, packet),
-            Err(e) => self.effects.push(Effect::Log(format!("packet of node {from} dropped: {e}"))),
+            Err(e) => self.effects.push(Effect::Log(format!("dropped a packet from node {from}: {e}"))),
         }
         self.finish()
     }
@@ -194,7 +194,7 @@ impl<M: Service> Replica<M> {
 
     fn finish(&mut self) -> Vec<Effect> {
         self.pump();
-        self.tend();
+        self.expire();
         self.pump();
         self.flush();
         std::mem::take(&mut self.effects)
@@ -210,7 +210,7 @@ impl<M: Service> Replica<M> {
         self.group.status().leader
     }
 
-    /// Gives a client's command to the leader, or keeps it for one until then.
+    /// Submits a client's command to the leader. If there is none, queues it until `until`.
     fn route(&mut self, caller: Caller, command: M::Command, until: Time) {
         match self.leader() {
             Some(leader) => {
@@ -228,7 +228,7 @@ impl<M: Service> Replica<M> {
         }
         let bytes = encode(&command);
         self.packet(leader).forward.push((token.0, bytes));
-        self.expiries.push_back((self.now + FORWARDED, token));
+        self.expiries.push_back((self.now + FORWARD_TIMEOUT, token));
     }
 
     fn packet(&mut self, to: NodeId) -> &mut Packet {
@@ -241,7 +241,7 @@ impl<M: Service> Replica<M> {
         for text in packet.raft {
             match BASE64_STANDARD.decode(text).map(|bytes| eraftpb::Message::parse_from_bytes(&bytes)) {
                 Ok(Ok(message)) if message.from == from => inputs.push(Input::Message(Box::new(message))),
-                _ => self.effects.push(Effect::Log(format!("a Raft message of node {from} cannot be read"))),
+                _ => self.effects.push(Effect::Log(format!("cannot decode a Raft message from node {from}"))),
             }
         }
         for (number, text) in packet.forward {
@@ -257,7 +257,7 @@ impl<M: Service> Replica<M> {
         }
     }
 
-    /// Takes what the group has to say. Everything is durable at once.
+    /// Drains the group's outputs. Writes count as durable immediately.
     fn pump(&mut self) {
         let mut durable = None;
         loop {
@@ -266,7 +266,7 @@ impl<M: Service> Replica<M> {
                     Output::Persist(persist) => durable = Some(Ticket(persist.ticket)),
                     Output::Send { message, .. } => match message.write_to_bytes() {
                         Ok(bytes) => self.packet(message.to).raft.push(BASE64_STANDARD.encode(bytes)),
-                        Err(e) => self.effects.push(Effect::Log(format!("a Raft message cannot be written: {e}"))),
+                        Err(e) => self.effects.push(Effect::Log(format!("cannot encode a Raft message: {e}"))),
                     },
                     Output::Applied { token, answer, .. } => self.applied(token, answer),
                     Output::Read { token, view, .. } => {
@@ -278,7 +278,7 @@ impl<M: Service> Replica<M> {
                     Output::Changed { .. } => {}
                     Output::Encode(_) => unreachable!("this group encodes its own snapshots"),
                     Output::BadMessage { from, problem } => {
-                        self.effects.push(Effect::Log(format!("a Raft message of node {from} dropped: {problem}")));
+                        self.effects.push(Effect::Log(format!("dropped a Raft message from node {from}: {problem}")));
                     }
                     Output::Fatal(line) => return self.fail(line),
                 }
@@ -301,7 +301,7 @@ impl<M: Service> Replica<M> {
         }
     }
 
-    /// Nobody will answer any more what waits here.
+    /// Fails all pending client requests after a fatal error.
     fn fail(&mut self, line: String) {
         let waiting = std::mem::take(&mut self.pending).into_values();
         let pending = waiting.filter_map(|origin| match origin {
@@ -309,8 +309,8 @@ impl<M: Service> Replica<M> {
             Origin::Node(..) => None,
         });
         for caller in pending.chain(self.held.drain(..).map(|held| held.caller)) {
-            let fault = Fault::new(Code::Crash, "this node cannot go on");
-            self.effects.push(Effect::Reply(caller, Err(fault)));
+            let error = ErrorReply::new(Code::Crash, "this node stopped after a fatal error");
+            self.effects.push(Effect::Reply(caller, Err(error)));
         }
         self.effects.push(Effect::Fatal(line));
     }
@@ -320,13 +320,13 @@ impl<M: Service> Replica<M> {
         self.settle(token, outcome);
     }
 
-    /// The outcome of a command that this node did not apply itself.
+    /// Handles the outcome of a command that this node did not apply itself.
     fn settle(&mut self, token: Token, outcome: Outcome) {
         let Some(origin) = self.pending.remove(&token) else { return };
         match (origin, outcome) {
             (Origin::Node(node, number), outcome) => self.packet(node).outcomes.push((number, outcome)),
             (Origin::Client(caller, _), Outcome::Answer(text)) => {
-                let lost = || Fault::new(Code::Crash, "the leader's answer cannot be read");
+                let lost = || ErrorReply::new(Code::Crash, "cannot decode the leader's response");
                 let result = decode(&text).ok_or_else(lost).and_then(M::answered);
                 self.effects.push(Effect::Reply(caller, result));
             }
@@ -334,21 +334,21 @@ impl<M: Service> Replica<M> {
                 self.held.push_back(Held { until, caller, command });
             }
             (Origin::Client(caller, None), Outcome::Refused | Outcome::Unknown) => {
-                let fault = Fault::new(Code::TemporarilyUnavailable, "no leader confirmed the read");
-                self.effects.push(Effect::Reply(caller, Err(fault)));
+                let error = ErrorReply::new(Code::TemporarilyUnavailable, "no leader confirmed the read");
+                self.effects.push(Effect::Reply(caller, Err(error)));
             }
             (Origin::Client(caller, Some(_)), Outcome::Unknown) => {
-                let fault = Fault::new(Code::Crash, "leadership was lost before the outcome was known");
-                self.effects.push(Effect::Reply(caller, Err(fault)));
+                let error = ErrorReply::new(Code::Crash, "leadership was lost before the outcome was known");
+                self.effects.push(Effect::Reply(caller, Err(error)));
             }
         }
     }
 
-    /// What is due: commands that waited for a leader, or for its answer.
-    fn tend(&mut self) {
+    /// Retries or fails the commands that wait for a leader, and times out forwarded ones.
+    fn expire(&mut self) {
         for Held { until, caller, command } in std::mem::take(&mut self.held) {
             if until <= self.now {
-                self.effects.push(Effect::Reply(caller, Err(M::untaken(&command))));
+                self.effects.push(Effect::Reply(caller, Err(M::unavailable(&command))));
             } else {
                 self.route(caller, command, until);
             }
@@ -356,8 +356,8 @@ impl<M: Service> Replica<M> {
         while self.expiries.front().is_some_and(|(at, _)| *at <= self.now) {
             let Some((_, token)) = self.expiries.pop_front() else { break };
             if let Some(Origin::Client(caller, _)) = self.pending.remove(&token) {
-                let fault = Fault::new(Code::Timeout, "the leader did not answer");
-                self.effects.push(Effect::Reply(caller, Err(fault)));
+                let error = ErrorReply::new(Code::Timeout, "the leader did not respond");
+                self.effects.push(Effect::Reply(caller, Err(error)));
             }
         }
     }
@@ -367,7 +367,7 @@ impl<M: Service> Replica<M> {
         let ready: Vec<NodeId> = self.outbox.iter().filter(|(_, entry)| due(entry)).map(|(to, _)| *to).collect();
         for to in ready {
             if let Some((_, packet)) = self.outbox.remove(&to) {
-                let packet = serde_json::to_value(packet).expect("our own packets are JSON");
+                let packet = serde_json::to_value(packet).expect("packets are always serializable");
                 self.effects.push(Effect::Packet(to, packet));
             }
         }
@@ -375,7 +375,7 @@ impl<M: Service> Replica<M> {
 }
 
 fn encode<T: Serialize>(value: &T) -> String {
-    BASE64_STANDARD.encode(postcard::to_stdvec(value).expect("our own types can be encoded into memory"))
+    BASE64_STANDARD.encode(postcard::to_stdvec(value).expect("serializing into memory cannot fail"))
 }
 
 fn decode<T: DeserializeOwned>(text: &str) -> Option<T> {

@@ -1,4 +1,4 @@
-//! The driver: stdin, stdout, stderr and the clock around a [`Node`].
+//! Connects a [`Node`] to stdin, stdout, stderr and the clock.
 
 use std::io::{self, BufRead, Write};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -9,24 +9,24 @@ use gossip_core::time::Time;
 
 use super::node::Node;
 
-/// Why the process must end before its input does.
+/// Why the node stopped before the end of its input.
 #[derive(Debug, thiserror::Error)]
 pub enum Stopped {
-    /// Stdin cannot be read or stdout not be written.
+    /// Reading stdin or writing stdout failed.
     #[error(transparent)]
     Pipe(#[from] io::Error),
-    /// The node cannot go on.
+    /// The node had a fatal error.
     #[error("{0}")]
     Node(String),
 }
 
-/// Pumps `node` until stdin ends.
+/// Runs `node` until stdin ends.
 ///
 /// # Errors
-/// It had to stop before.
+/// An I/O error, or a fatal error of the node.
 pub fn run(mut node: Node) -> Result<(), Stopped> {
-    say(format_args!("process {}", std::process::id()));
-    say(format_args!("batch {} ms", node.settings().batch.as_millis()));
+    log_line(format_args!("process {}", std::process::id()));
+    log_line(format_args!("batch {} ms", node.settings().batch.as_millis()));
     let start = Instant::now();
     let lines = read_lines();
     let mut stdout = io::BufWriter::new(io::stdout().lock());
@@ -43,7 +43,7 @@ pub fn run(mut node: Node) -> Result<(), Stopped> {
         }
         stdout.flush()?;
         for line in node.take_log() {
-            say(format_args!("{line}"));
+            log_line(format_args!("{line}"));
         }
         if let Some(line) = node.failed() {
             return Err(Stopped::Node(line.to_owned()));
@@ -51,12 +51,12 @@ pub fn run(mut node: Node) -> Result<(), Stopped> {
     }
 }
 
-/// A line for people. Where nobody can read it, the node goes on without.
-fn say(line: std::fmt::Arguments<'_>) {
+/// Logs a line to stderr, and ignores write errors.
+fn log_line(line: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-/// The next line, or [`RecvTimeoutError::Timeout`] at once when the node is due, however many lines wait.
+/// The next line. Returns [`RecvTimeoutError::Timeout`] if a timer is due, even if lines are waiting.
 fn next(lines: &Receiver<io::Result<Vec<u8>>>, within: Duration) -> Result<io::Result<Vec<u8>>, RecvTimeoutError> {
     if within.is_zero() {
         return Err(RecvTimeoutError::Timeout);
@@ -64,7 +64,7 @@ fn next(lines: &Receiver<io::Result<Vec<u8>>>, within: Duration) -> Result<io::R
     lines.recv_timeout(within.min(Duration::from_secs(3600)))
 }
 
-/// Lines as bytes: one that is no text is the node's to complain of, and no reason to stop reading.
+/// Reads lines as bytes, so that invalid UTF-8 is logged by the node and does not stop the reader.
 fn read_lines() -> Receiver<io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {

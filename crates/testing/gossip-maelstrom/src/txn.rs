@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::replica::{Request, Service};
-use super::wire::{Body, Fault, body, canonical, list, parse};
+use super::wire::{Body, ErrorReply, body, canonical, list, parse};
 
 /// Keys and elements are canonical JSON.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl StateMachine for Lists {
         txn.iter().map(|op| (op.clone(), run(op))).collect()
     }
 
-    /// Appends are left out: [`Service::request`] makes queries of reads alone.
+    /// Ignores appends. [`Service::request`] only creates queries for read-only transactions.
     fn read(&self, txn: &Vec<Op>) -> Self::View {
         let seen = |op: &Op| match op {
             Op::Read(key) => Some((op.clone(), self.lists.get(key).cloned())),
@@ -58,7 +58,7 @@ impl StateMachine for Lists {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        postcard::to_stdvec(&self.lists).expect("our own types can be encoded into memory")
+        postcard::to_stdvec(&self.lists).expect("serializing into memory cannot fail")
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
@@ -71,13 +71,13 @@ impl Service for Lists {
     const NAME: &'static str = "lists";
     const WINDOW: Duration = Duration::ZERO;
 
-    fn request(_: &str, body: &Body) -> Result<Request<Self>, Fault> {
+    fn request(_: &str, body: &Body) -> Result<Request<Self>, ErrorReply> {
         let txn: Vec<Op> = list(body, "txn")?.iter().map(op).collect::<Result<_, _>>()?;
         let reads_only = txn.iter().all(|op| matches!(op, Op::Read(_)));
         Ok(if reads_only { Request::Query(txn, Consistency::Linearizable) } else { Request::Command(txn) })
     }
 
-    fn answered(answer: Self::Answer) -> Result<Body, Fault> {
+    fn answered(answer: Self::Answer) -> Result<Body, ErrorReply> {
         let done = |(op, seen): (Op, Seen)| match op {
             Op::Read(key) => json!(["r", parse(&key), seen.map(|s| s.iter().map(|e| parse(e)).collect::<Vec<_>>())]),
             Op::Append(key, element) => json!(["append", parse(&key), parse(&element)]),
@@ -86,15 +86,18 @@ impl Service for Lists {
         Ok(body(json!({ "type": "txn_ok", "txn": txn })))
     }
 
-    fn viewed(view: Self::View) -> Result<Body, Fault> {
+    fn viewed(view: Self::View) -> Result<Body, ErrorReply> {
         Self::answered(view)
     }
 }
 
-fn op(value: &Value) -> Result<Op, Fault> {
+fn op(value: &Value) -> Result<Op, ErrorReply> {
     match value.as_array().map(Vec::as_slice) {
         Some([Value::String(f), key, _]) if f == "r" => Ok(Op::Read(canonical(key))),
         Some([Value::String(f), key, element]) if f == "append" => Ok(Op::Append(canonical(key), canonical(element))),
-        _ => Err(Fault::malformed("txn", "an operation is neither [\"r\", key, null] nor [\"append\", key, element]")),
+        _ => Err(ErrorReply::malformed(
+            "txn",
+            "an operation is neither [\"r\", key, null] nor [\"append\", key, element]",
+        )),
     }
 }

@@ -1,9 +1,9 @@
-//! Maelstrom's envelopes, replies and error codes, as of its `doc/protocol.md`.
+//! Maelstrom's envelopes, replies and error codes, as specified in its `doc/protocol.md`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-/// What a message says.
+/// The body of a message.
 pub type Body = Map<String, Value>;
 
 /// One line on stdin or stdout.
@@ -11,18 +11,17 @@ pub type Body = Map<String, Value>;
 pub struct Envelope {
     /// The node or client that sent it.
     pub src: String,
-    /// The node or client that it is for.
+    /// The recipient node or client.
     pub dest: String,
-    /// What it says.
     pub body: Body,
 }
 
-/// Maelstrom's error codes, as far as this node uses them.
+/// The Maelstrom error codes that this node uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Code {
     /// Indefinite: a forwarded command got no response in 5 s, or no leader recorded a committed offset.
     Timeout = 0,
-    /// Definite: no such request here.
+    /// Definite: the request type is unknown.
     NotSupported = 10,
     /// Definite: there is no leader, or the node is not yet initialised.
     TemporarilyUnavailable = 11,
@@ -40,20 +39,19 @@ pub enum Code {
 
 /// An error reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
-    /// Its code.
+pub struct ErrorReply {
     pub code: Code,
-    /// For people.
+    /// A human-readable message.
     pub text: String,
 }
 
-impl Fault {
+impl ErrorReply {
     pub(super) fn new(code: Code, text: impl Into<String>) -> Self {
-        Fault { code, text: text.into() }
+        ErrorReply { code, text: text.into() }
     }
 
     pub(super) fn malformed(field: &str, problem: &str) -> Self {
-        Fault::new(Code::MalformedRequest, format!("{field}: {problem}"))
+        ErrorReply::new(Code::MalformedRequest, format!("{field}: {problem}"))
     }
 
     fn body(&self) -> Body {
@@ -61,7 +59,7 @@ impl Fault {
     }
 }
 
-/// Whom to answer, and to which of its messages.
+/// The client and message id that a reply goes to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub(super) name: String,
@@ -69,15 +67,15 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// The envelope of an answer from the node `me`.
-    pub(super) fn answer(&self, me: &str, result: Result<Body, Fault>) -> Envelope {
-        let mut body = result.unwrap_or_else(|fault| fault.body());
+    /// Builds the reply from node `me`.
+    pub(super) fn answer(&self, me: &str, result: Result<Body, ErrorReply>) -> Envelope {
+        let mut body = result.unwrap_or_else(|error| error.body());
         body.insert("in_reply_to".into(), self.msg_id.into());
         Envelope { src: me.into(), dest: self.name.clone(), body }
     }
 }
 
-/// The map of a JSON object that was written down in code.
+/// Unwraps a `json!` object literal.
 pub(super) fn body(value: Value) -> Body {
     match value {
         Value::Object(map) => map,
@@ -85,23 +83,23 @@ pub(super) fn body(value: Value) -> Body {
     }
 }
 
-pub(super) fn field<'a>(body: &'a Body, name: &str) -> Result<&'a Value, Fault> {
-    body.get(name).ok_or_else(|| Fault::malformed(name, "is missing"))
+pub(super) fn field<'a>(body: &'a Body, name: &str) -> Result<&'a Value, ErrorReply> {
+    body.get(name).ok_or_else(|| ErrorReply::malformed(name, "is missing"))
 }
 
-pub(super) fn text<'a>(body: &'a Body, name: &str) -> Result<&'a str, Fault> {
-    field(body, name)?.as_str().ok_or_else(|| Fault::malformed(name, "is not a string"))
+pub(super) fn text<'a>(body: &'a Body, name: &str) -> Result<&'a str, ErrorReply> {
+    field(body, name)?.as_str().ok_or_else(|| ErrorReply::malformed(name, "is not a string"))
 }
 
-pub(super) fn list<'a>(body: &'a Body, name: &str) -> Result<&'a [Value], Fault> {
-    field(body, name)?.as_array().map(Vec::as_slice).ok_or_else(|| Fault::malformed(name, "is not an array"))
+pub(super) fn list<'a>(body: &'a Body, name: &str) -> Result<&'a [Value], ErrorReply> {
+    field(body, name)?.as_array().map(Vec::as_slice).ok_or_else(|| ErrorReply::malformed(name, "is not an array"))
 }
 
-pub(super) fn object<'a>(body: &'a Body, name: &str) -> Result<&'a Body, Fault> {
-    field(body, name)?.as_object().ok_or_else(|| Fault::malformed(name, "is not an object"))
+pub(super) fn object<'a>(body: &'a Body, name: &str) -> Result<&'a Body, ErrorReply> {
+    field(body, name)?.as_object().ok_or_else(|| ErrorReply::malformed(name, "is not an object"))
 }
 
-/// A JSON value as text, the same for equal values: how keys and values stand in logs and maps.
+/// A JSON value's text, which is the same for equal values. State machines store keys and values in this form.
 pub(super) fn canonical(value: &Value) -> String {
     value.to_string()
 }

@@ -1,4 +1,4 @@
-//! The words between the dissemination and its driver, and between its nodes.
+//! The inputs, outputs, messages and settings of the broadcast protocol.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use serde::{Deserialize, Serialize};
 
 use super::versions::{Origin, Versions};
 
-/// A node's place in the list of nodes, the same list on every node.
+/// A node's index in the node list, which is the same on every node.
 pub type NodeIndex = u32;
 
-/// Who is the hub. Of two views the later epoch holds, then the lower hub.
+/// The current hub. The view with the higher epoch wins; on a tie, the one with the lower hub.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
-    /// Raised by whoever takes the role; 0: nobody has yet.
+    /// Incremented by each node that becomes the hub. 0 means that there is no hub yet.
     pub epoch: u64,
-    /// Who has the role; without meaning in epoch 0.
+    /// The hub. Meaningless in epoch 0.
     pub hub: NodeIndex,
 }
 
@@ -24,76 +24,78 @@ impl View {
     }
 }
 
-/// What the sender wants of the receiver, at once.
+/// The immediate response that a message requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Ask {
-    /// Nothing.
+pub enum Solicit {
+    /// No response.
     #[default]
     None,
-    /// A sign of life.
+    /// Any response, to show that the receiver is alive.
     Reply,
-    /// What it lacks; its versions are exact, whatever was sent to it before.
+    /// The payloads that the sender is missing. Its version vector overrides the receiver's record of what was sent.
     Pull,
-    /// Whether the receiver hears the hub.
+    /// Whether the receiver is in contact with the hub.
     Hub,
 }
 
 /// Consecutive payloads of one origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run<P> {
-    /// Who published them.
+    /// The publisher.
     pub origin: Origin,
     /// The version of the first one.
     pub first: u64,
-    /// At least one, in order of their versions.
+    /// At least one payload, in version order.
     pub payloads: Vec<P>,
 }
 
-/// What nodes send each other. There is one kind: payloads, if any, under a header that tells how the sender stands.
+/// The only message type: a header with the sender's state, and any payloads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Message<P> {
-    /// The sender's life, see [`Origin::life`].
-    pub life: u64,
+    /// The sender's incarnation, see [`Origin::incarnation`].
+    #[serde(rename = "life")]
+    pub incarnation: u64,
     /// The hub as the sender knows it.
     pub view: View,
-    /// Whether the sender is the hub or heard from it lately.
+    /// Whether the sender is the hub or recently received a message from it.
     pub hears_hub: bool,
-    /// Whether the receiver is the node through which the sender hears everything.
+    /// Whether the receiver is the sender's parent, which forwards all payloads to it.
     pub parent: bool,
-    /// What the sender wants at once.
-    pub ask: Ask,
-    /// Everything the sender has, `runs` included: an acknowledgement.
+    /// The requested response.
+    pub ask: Solicit,
+    /// The sender's version vector, including `runs`. It serves as an acknowledgement.
     pub versions: Versions,
-    /// New payloads, as far as the sender can tell.
+    /// The payloads that the receiver is believed to be missing.
     pub runs: Vec<Run<P>>,
 }
 
-/// What is kept of an origin's payloads.
+/// Which of an origin's payloads are retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
-    /// All of them, delivered in order of their versions.
+    /// All of them, delivered in version order.
     All,
-    /// The newest one: each payload stands for all before it.
+    /// Only the newest, which supersedes all earlier ones.
     Newest,
 }
 
-/// The settings. Nodes may differ in them.
+/// Protocol settings. They may differ between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// How long a payload is held on its way in all, so that others can join it: a fifth of it at a leaf, the rest at the hub.
+    /// The total batching delay of a payload: one fifth at the leaf, and the rest at the hub.
     pub batch: Duration,
-    /// A leaf acknowledges after this if it had nothing to send meanwhile.
+    /// A leaf sends a separate acknowledgement if it had no message to piggyback it on for this long.
     pub ack_delay: Duration,
-    /// The least time after which a leaf gives up on a hub that does not acknowledge, beyond [`Config::batch`].
+    /// The minimum time, in addition to [`Config::batch`], that a leaf waits for the hub's acknowledgement before
+    /// failover.
     pub min_failover: Duration,
-    /// The longest time between two probes of a node that does not answer.
+    /// The maximum interval between probes of an unresponsive node.
     pub max_probe: Duration,
-    /// Time between two digests to a random node.
+    /// The interval between anti-entropy digests to a random node.
     pub digest: Duration,
-    /// How many nodes a leaf asks whether they hear the hub.
-    pub asks: usize,
+    /// The number of peers that a leaf asks whether they can reach the hub.
+    pub failover_peers: usize,
 }
 
 impl Default for Config {
@@ -104,14 +106,14 @@ impl Default for Config {
             min_failover: Duration::from_secs(1),
             max_probe: Duration::from_secs(2),
             digest: Duration::from_secs(10),
-            asks: 3,
+            failover_peers: 3,
         }
     }
 }
 
 impl Config {
-    /// The longest time after a partition heals until a node tries again to reach another one: at its next probe, or when a
-    /// message that the partition dropped times out.
+    /// The longest time after a partition heals until a node tries again to reach another one: at its next probe, or
+    /// when a message that the partition dropped times out.
     pub fn reconnect_time(&self) -> Duration {
         self.max_probe.max(self.min_failover + self.batch + self.ack_delay)
     }
@@ -125,39 +127,35 @@ impl Config {
     }
 }
 
-/// What the driver tells the node.
+/// An input from the driver.
 #[derive(Clone, Debug)]
 pub enum Input<P> {
-    /// Nothing but that time has passed: due when [`super::Broadcast::deadline`] is reached.
+    /// A timer tick. Send it when [`super::Broadcast::deadline`] is reached.
     Wake,
-    /// A payload of this node. It is there for this node at once; there is no [`Output::Deliver`] for it.
+    /// Publishes a payload. It is stored locally at once, without an [`Output::Deliver`].
     Publish(P),
-    /// A message of another node.
+    /// A message from a peer.
     Message {
-        /// Who sent it.
+        /// The sender.
         from: NodeIndex,
-        /// What it sent.
         message: Message<P>,
     },
 }
 
-/// What the node tells the driver.
+/// An output for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output<P> {
-    /// Send this. Loss, delay, duplication and reordering are allowed for.
+    /// Send a message. The protocol tolerates loss, delay, duplication and reordering.
     Send {
-        /// To whom.
+        /// The recipient.
         to: NodeIndex,
-        /// What.
         message: Message<P>,
     },
-    /// Another node's payload, once for each version that is kept.
+    /// Delivers a peer's payload, once for each retained version.
     Deliver {
-        /// Who published it.
+        /// The publisher.
         origin: Origin,
-        /// Its version.
         version: u64,
-        /// The payload.
         payload: P,
     },
 }

@@ -1,4 +1,4 @@
-//! The node: inputs in, outputs out.
+//! The broadcast state machine.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -7,23 +7,24 @@ use std::time::Duration;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use super::api::{Ask, Config, History, Input, Message, NodeIndex, Output, View};
-use super::failover::{Doubt, Said};
+use super::api::{Config, History, Input, Message, NodeIndex, Output, Solicit, View};
+use super::failover::{ParentCheck, Received};
 use super::peer::{AckDelay, Peer};
 use super::store::Store;
 use super::versions::{Origin, Versions};
 use gossip_core::mutants::{Mutant, Planted};
 use gossip_core::time::Time;
 
-/// A node that is behind its parent's message waits this long at least before it pulls: messages overtake each other.
+/// The minimum delay before pulling missing payloads, because they may only have been reordered.
 const MIN_PULL_DELAY: Duration = Duration::from_millis(50);
 
-/// A parent that leaves so many pulls in a row unanswered does not hear them.
+/// After this many consecutive unanswered pulls, the parent is considered unreachable.
 const MAX_PULLS: u32 = 3;
 
-/// One node's part in the dissemination. See the module for the protocol.
+/// One node of the broadcast protocol, which the module documentation describes.
 ///
-/// Hand in one [`Input`] with the time, then take every [`Output`] until there is none; call again at [`Self::deadline`].
+/// Pass one [`Input`] with the current time, then poll until there is no [`Output`] left. Call again at
+/// [`Self::deadline`].
 #[derive(Debug)]
 pub struct Broadcast<P> {
     pub(super) me: Origin,
@@ -33,9 +34,9 @@ pub struct Broadcast<P> {
     pub(super) store: Store<P>,
     pub(super) peers: Vec<Peer>,
     pub(super) view: View,
-    /// Through whom a leaf hears everything: the hub, or a node that hears it.
+    /// The node that forwards all payloads to this leaf: the hub, or a relay that can reach it.
     pub(super) parent: Option<NodeIndex>,
-    pub(super) doubt: Doubt,
+    pub(super) parent_check: ParentCheck,
     pub(super) ack_delay: AckDelay,
     flush_at: Option<Time>,
     digest_at: Time,
@@ -44,24 +45,25 @@ pub struct Broadcast<P> {
 }
 
 impl<P: Clone + Debug> Broadcast<P> {
-    /// The node `me` of `nodes`, in a life that it never had before, which also seeds its randomness.
+    /// Creates node `me` of `nodes`. `incarnation` must differ from all its earlier incarnations, and also seeds its
+    /// randomness.
     ///
     /// # Panics
     /// When `me` is not below `nodes`.
     pub fn new(
         me: NodeIndex,
         nodes: NodeIndex,
-        life: u64,
+        incarnation: u64,
         history: History,
         config: Config,
         planted: Planted,
         now: Time,
     ) -> Self {
         assert!(me < nodes, "node {me} of {nodes}");
-        let mut random = ChaCha8Rng::seed_from_u64(life.rotate_left(32) ^ u64::from(me));
+        let mut random = ChaCha8Rng::seed_from_u64(incarnation.rotate_left(32) ^ u64::from(me));
         let digest_at = now + config.digest.mul_f64(random.random_range(0.5..1.5));
         Broadcast {
-            me: Origin { node: me, life },
+            me: Origin { node: me, incarnation },
             config,
             now,
             random,
@@ -69,7 +71,7 @@ impl<P: Clone + Debug> Broadcast<P> {
             peers: vec![Peer::default(); nodes as usize],
             view: View::default(),
             parent: None,
-            doubt: Doubt::default(),
+            parent_check: ParentCheck::default(),
             ack_delay: AckDelay::default(),
             flush_at: None,
             digest_at,
@@ -78,7 +80,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         }
     }
 
-    /// Takes one input; then [`Self::poll`] until it gives `None`.
+    /// Handles one input. Call [`Self::poll`] afterwards until it returns `None`.
     pub fn handle(&mut self, now: Time, input: Input<P>) {
         self.now = self.now.max(now);
         match input {
@@ -98,29 +100,29 @@ impl<P: Clone + Debug> Broadcast<P> {
     pub fn deadline(&self) -> Time {
         let peers = self.others().flat_map(|p| {
             let peer = self.peer(p);
-            let resend = peer.unacked.as_ref().map(|(since, _)| *since + self.patience(p));
+            let resend = peer.unacked.as_ref().map(|(since, _)| *since + self.ack_timeout(p));
             [peer.ack_at, peer.pull_at, self.probe_at(p), resend]
         });
-        let own = [self.flush_at, self.doubt.deadline(), self.digest_due()];
+        let own = [self.flush_at, self.parent_check.deadline(), self.digest_due()];
         peers.chain(own).flatten().min().unwrap_or(Time::MAX)
     }
 
-    /// Who is the hub, as this node knows.
+    /// The hub, as known to this node.
     pub fn view(&self) -> View {
         self.view
     }
 
-    /// What this node has.
+    /// This node's version vector.
     pub fn versions(&self) -> &Versions {
         self.store.versions()
     }
 
-    /// After how long without an acknowledgement this node gives up on its parent.
+    /// How long this node waits for its parent's acknowledgement before it starts a failover.
     pub fn failover_after(&self) -> Duration {
         (self.config.min_failover + self.config.batch).max(self.ack_delay.timeout())
     }
 
-    /// How long it then waits for somebody who hears the hub, who would answer without any window.
+    /// How long it then waits for a peer that can reach the hub. Such responses are not delayed by batching.
     pub(super) fn asking_time(&self) -> Duration {
         (self.config.min_failover / 2).max(self.ack_delay.timeout().saturating_sub(self.config.batch))
     }
@@ -142,7 +144,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         &mut self.peers[p as usize]
     }
 
-    /// Whether this node pushes what is new to that one.
+    /// Whether this node pushes new payloads to `p`.
     fn linked(&self, p: NodeIndex) -> bool {
         self.is_hub() || self.parent == Some(p) || self.peer(p).child
     }
@@ -159,50 +161,51 @@ impl<P: Clone + Debug> Broadcast<P> {
         if from == self.me.node || from as usize >= self.peers.len() {
             return;
         }
-        let Message { life, view, hears_hub, parent, ask, versions, runs } = message;
+        let Message { incarnation, view, hears_hub, parent, ask, versions, runs } = message;
         let now = self.now;
         let silent = self.peer(from).probe.is_some();
-        let delay = self.peer_mut(from).hear(now, life, &versions, ask == Ask::Pull);
+        let delay = self.peer_mut(from).hear(now, incarnation, &versions, ask == Solicit::Pull);
         if let (Some(delay), true) = (delay, self.parent == Some(from)) {
             self.ack_delay.sample(delay);
         }
         self.peer_mut(from).child = parent;
-        let brought = !runs.is_empty();
-        // Nobody has more of this node's payloads than the node itself.
+        let has_payloads = !runs.is_empty();
+        // No peer can have newer payloads of this node than the node itself.
         for run in runs.into_iter().filter(|run| run.origin != self.me) {
             let origin = run.origin;
             for (version, payload) in self.store.merge(run) {
                 self.outputs.push_back(Output::Deliver { origin, version, payload });
             }
         }
-        self.notice_gap(from, &versions);
+        self.detect_gap(from, &versions);
         let linked = self.linked(from);
-        if brought && linked {
-            self.owe_ack(from);
+        if has_payloads && linked {
+            self.schedule_ack(from);
         }
         if linked && silent && self.lacks(from) {
-            self.send(from, Ask::None);
+            self.send(from, Solicit::None);
         }
         // The other nodes need the payloads that a reconnected node brings, even if nothing is published later.
-        if brought || (linked && self.lacks(from)) {
+        if has_payloads || (linked && self.lacks(from)) {
             self.schedule_flush();
         }
-        self.heard_from(from, view, Said { hears_hub, brought, probes: ask == Ask::Reply });
+        self.heard_from(from, view, Received { hears_hub, has_payloads, probes: ask == Solicit::Reply });
         match ask {
-            Ask::None if parent && self.view.beats(view) => self.send(from, Ask::None),
-            Ask::None => {}
-            Ask::Reply | Ask::Hub if !self.linked(from) => self.send_header(from, Ask::None),
-            Ask::Reply | Ask::Pull | Ask::Hub => self.send(from, Ask::None),
+            Solicit::None if parent && self.view.beats(view) => self.send(from, Solicit::None),
+            Solicit::None => {}
+            Solicit::Reply | Solicit::Hub if !self.linked(from) => self.send_header(from, Solicit::None),
+            Solicit::Reply | Solicit::Pull | Solicit::Hub => self.send(from, Solicit::None),
         }
     }
 
-    fn notice_gap(&mut self, from: NodeIndex, versions: &Versions) {
+    fn detect_gap(&mut self, from: NodeIndex, versions: &Versions) {
         let delay = if self.parent == Some(from) || self.is_hub() {
             self.config.leaf_window().max(MIN_PULL_DELAY)
         } else {
             self.failover_after()
         };
-        let (at, behind) = (self.now + delay, !self.store.versions().covers(versions));
+        let at = self.now + delay;
+        let behind = !self.store.versions().covers(versions);
         let peer = self.peer_mut(from);
         peer.pull_at = behind.then(|| peer.pull_at.map_or(at, |known| known.min(at)));
         if !behind {
@@ -210,8 +213,8 @@ impl<P: Clone + Debug> Broadcast<P> {
         }
     }
 
-    fn owe_ack(&mut self, to: NodeIndex) {
-        // A leaf that waits for a hub's acknowledgement longer than for a window takes it for gone.
+    fn schedule_ack(&mut self, to: NodeIndex) {
+        // Acknowledge to a leaf within one window, or it would assume that the hub has failed.
         let delay =
             if self.linked(to) && self.parent != Some(to) { self.config.hub_window() } else { self.config.ack_delay };
         let at = self.now + delay;
@@ -229,19 +232,19 @@ impl<P: Clone + Debug> Broadcast<P> {
         self.peer(p).known.as_ref().is_none_or(|(_, known)| self.store.versions().covers(known))
     }
 
-    /// Whether something was never sent to a node that is there to take it.
+    /// Whether `p` is responsive and has payloads that were not sent to it yet.
     fn lacks(&self, p: NodeIndex) -> bool {
         let peer = self.peer(p);
         peer.known.is_some() && peer.probe.is_none() && !peer.sent.covers(self.store.versions())
     }
 
     fn tick(&mut self) {
-        self.tick_doubt();
+        self.tick_parent_check();
         if self.flush_at.is_some_and(|at| at <= self.now) {
             self.flush_at = None;
             for p in self.others() {
                 if self.linked(p) && self.lacks(p) {
-                    self.send(p, Ask::None);
+                    self.send(p, Solicit::None);
                 }
             }
         }
@@ -251,7 +254,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         if self.digest_due().is_some_and(|at| at <= self.now) {
             self.digest_at = self.now + self.config.digest.mul_f64(self.random.random_range(0.5..1.5));
             if let Some(p) = self.pick(1, |_| true).first() {
-                self.send_header(*p, Ask::None);
+                self.send_header(*p, Solicit::None);
             }
         }
     }
@@ -261,8 +264,9 @@ impl<P: Clone + Debug> Broadcast<P> {
     }
 
     fn tick_peer(&mut self, p: NodeIndex) {
-        let (now, patience) = (self.now, self.patience(p));
-        if self.peer(p).unacked.as_ref().is_some_and(|(since, _)| *since + patience <= now) {
+        let now = self.now;
+        let ack_timeout = self.ack_timeout(p);
+        if self.peer(p).unacked.as_ref().is_some_and(|(since, _)| *since + ack_timeout <= now) {
             if self.parent == Some(p) {
                 self.lose_parent(true);
             } else {
@@ -270,15 +274,15 @@ impl<P: Clone + Debug> Broadcast<P> {
             }
         }
         if self.peer(p).pull_at.is_some_and(|at| at <= now) {
-            // What was missing may have come by another way meanwhile.
+            // The missing payloads may have arrived from another node in the meantime.
             let missing = !self.has_all_of(p);
             let peer = self.peer_mut(p);
-            peer.pull_at = missing.then(|| now + patience);
+            peer.pull_at = missing.then(|| now + ack_timeout);
             peer.pulls = if missing { peer.pulls + 1 } else { 0 };
             if peer.pulls > MAX_PULLS && self.parent == Some(p) {
                 self.lose_parent(true);
             } else if missing {
-                self.send_header(p, Ask::Pull);
+                self.send_header(p, Solicit::Pull);
             }
         }
         if self.probe_at(p).is_some_and(|at| at <= now) {
@@ -286,20 +290,20 @@ impl<P: Clone + Debug> Broadcast<P> {
             if let Some((at, wait)) = &mut self.peer_mut(p).probe {
                 (*at, *wait) = (now + *wait, (*wait * 2).min(max));
             }
-            self.send_header(p, Ask::Reply);
+            self.send_header(p, Solicit::Reply);
         }
         if self.peer(p).ack_at.is_some_and(|at| at <= now) {
-            self.send(p, Ask::None);
+            self.send(p, Solicit::None);
         }
     }
 
-    /// How long an acknowledgement of that node may take.
-    fn patience(&self, p: NodeIndex) -> Duration {
+    /// The timeout for an acknowledgement from `p`.
+    fn ack_timeout(&self, p: NodeIndex) -> Duration {
         let slack = if self.parent == Some(p) { Duration::ZERO } else { self.config.ack_delay };
         self.failover_after() + slack
     }
 
-    /// Only the hub looks after those who do not answer; a leaf asks others instead.
+    /// Only the hub probes unresponsive nodes. A leaf asks its peers instead.
     fn probe_at(&self, p: NodeIndex) -> Option<Time> {
         let (at, _) = self.peer(p).probe?;
         self.is_hub().then_some(at)
@@ -317,8 +321,8 @@ impl<P: Clone + Debug> Broadcast<P> {
         from
     }
 
-    /// Sends what that node lacks, or the header alone if that is nothing or not known.
-    pub(super) fn send(&mut self, to: NodeIndex, ask: Ask) {
+    /// Sends the payloads that `to` is missing, or only the header if there are none or its state is unknown.
+    pub(super) fn send(&mut self, to: NodeIndex, ask: Solicit) {
         let peer = self.peer(to);
         let runs = if peer.known.is_some() { self.store.beyond(&peer.sent) } else { Vec::new() };
         if !runs.is_empty() {
@@ -330,14 +334,14 @@ impl<P: Clone + Debug> Broadcast<P> {
         self.emit(to, ask, runs);
     }
 
-    pub(super) fn send_header(&mut self, to: NodeIndex, ask: Ask) {
+    pub(super) fn send_header(&mut self, to: NodeIndex, ask: Solicit) {
         self.emit(to, ask, Vec::new());
     }
 
-    fn emit(&mut self, to: NodeIndex, ask: Ask, runs: Vec<super::api::Run<P>>) {
+    fn emit(&mut self, to: NodeIndex, ask: Solicit, runs: Vec<super::api::Run<P>>) {
         self.peer_mut(to).ack_at = None;
         let message = Message {
-            life: self.me.life,
+            incarnation: self.me.incarnation,
             view: self.view,
             hears_hub: self.hears_hub(),
             parent: self.parent == Some(to),

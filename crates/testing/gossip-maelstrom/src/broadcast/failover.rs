@@ -1,72 +1,74 @@
-//! Who is the hub and through whom a leaf hears it: views, doubts, fail-over.
+//! Hub election, parent selection and failover.
 
 use std::fmt::Debug;
 use std::time::Duration;
 
-use super::api::{Ask, NodeIndex, View};
+use super::api::{NodeIndex, Solicit, View};
 use super::engine::Broadcast;
 use super::peer::FIRST_PROBE;
 use gossip_core::mutants::Mutant;
 use gossip_core::time::Time;
 
-/// How long a node that did not acknowledge is not taken as parent again: it may be heard and yet not hear.
+/// How long a node that failed to acknowledge is not chosen as a parent. Its link may work in one direction only.
 const AVOID: Duration = Duration::from_secs(5);
 
-/// How far a leaf is with its doubt in its parent.
+/// The state of a leaf's liveness check of its parent.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Doubt {
+pub(super) enum ParentCheck {
     #[default]
     None,
-    /// The parent sent something; if it is silent until then, ask for a sign of life.
+    /// The parent sent payloads. Probe it if it stays silent until this time.
     Listening(Time),
-    /// Asked for a sign of life, until then.
+    /// The parent was probed, and must respond by this time.
     Waiting(Time),
-    /// Asked others whether they hear the hub, until then.
+    /// Peers were asked whether they can reach the hub, and must respond by this time.
     Asking(Time),
 }
 
-impl Doubt {
+impl ParentCheck {
     pub(super) fn deadline(self) -> Option<Time> {
         match self {
-            Doubt::None => None,
-            Doubt::Listening(at) | Doubt::Waiting(at) | Doubt::Asking(at) => Some(at),
+            ParentCheck::None => None,
+            ParentCheck::Listening(at) | ParentCheck::Waiting(at) | ParentCheck::Asking(at) => Some(at),
         }
     }
 }
 
-/// What a message says beside its payloads.
+/// The properties of a received message that failover depends on.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Said {
+pub(super) struct Received {
     pub(super) hears_hub: bool,
-    /// There were payloads in it.
-    pub(super) brought: bool,
-    /// Its sender does not hear this node.
+    /// The message contained payloads.
+    pub(super) has_payloads: bool,
+    /// The message is a probe, so its sender is not receiving from this node.
     pub(super) probes: bool,
 }
 
 impl<P: Clone + Debug> Broadcast<P> {
     pub(super) fn hears_hub(&self) -> bool {
-        // Under load a hub speaks once in a window. Who takes an older word for a sign of life delays the fail-over.
-        let lately = self.config.hub_window() + self.config.min_failover / 2;
+        // Under load the hub sends once per window. Counting older messages as contact would delay a failover.
+        let recent = self.config.hub_window() + self.config.min_failover / 2;
         let hub = self.view.hub;
-        self.is_hub() || (self.view.epoch > 0 && self.peer(hub).heard.is_some_and(|at| self.now < at + lately))
+        self.is_hub() || (self.view.epoch > 0 && self.peer(hub).heard.is_some_and(|at| self.now < at + recent))
     }
 
-    /// What a message says about who leads and who is there.
-    pub(super) fn heard_from(&mut self, from: NodeIndex, view: View, said: Said) {
+    /// Updates the view, the parent and the liveness check from a received message.
+    pub(super) fn heard_from(&mut self, from: NodeIndex, view: View, received: Received) {
         if (view.hub as usize) < self.peers.len() && view.beats(self.view) {
             return self.adopt(view, from);
         }
-        let asking = matches!(self.doubt, Doubt::Asking(_));
-        let hub_again = from == self.view.hub && self.view.epoch > 0 && self.parent != Some(from) && !said.probes;
+        let asking = matches!(self.parent_check, ParentCheck::Asking(_));
+        let hub_again = from == self.view.hub && self.view.epoch > 0 && self.parent != Some(from) && !received.probes;
         let usable = !self.is_hub() && view == self.view && !self.peer(from).avoided(self.now);
-        if usable && (hub_again || (asking && said.hears_hub)) {
+        if usable && (hub_again || (asking && received.hears_hub)) {
             return self.attach(from);
         }
         if self.parent == Some(from) && !asking {
-            self.doubt = match self.doubt {
-                _ if said.brought => Doubt::Listening(self.now + self.failover_after() + self.config.hub_window()),
-                Doubt::Waiting(_) => Doubt::None,
+            self.parent_check = match self.parent_check {
+                _ if received.has_payloads => {
+                    ParentCheck::Listening(self.now + self.failover_after() + self.config.hub_window())
+                }
+                ParentCheck::Waiting(_) => ParentCheck::None,
                 other => other,
             };
         }
@@ -81,27 +83,27 @@ impl<P: Clone + Debug> Broadcast<P> {
         self.attach(if direct { view.hub } else { from });
     }
 
-    /// Takes a parent, which learns of it at once, and with it everything that it lacks.
+    /// Switches to a new parent, and immediately notifies it and sends it any missing payloads.
     fn attach(&mut self, parent: NodeIndex) {
         let old = self.parent.replace(parent);
-        self.doubt = Doubt::None;
+        self.parent_check = ParentCheck::None;
         let peer = self.peer_mut(parent);
         (peer.probe, peer.pulls) = (None, 0);
         if let Some(old) = old.filter(|old| *old != parent && *old != self.view.hub) {
-            // A relay need not feed this node any longer.
-            self.send_header(old, Ask::None);
+            // Tell the previous relay to stop forwarding.
+            self.send_header(old, Solicit::None);
         }
-        self.send(parent, Ask::None);
+        self.send(parent, Solicit::None);
         if self.peer(parent).known.is_none() {
-            self.doubt = Doubt::Waiting(self.now + self.failover_after());
+            self.parent_check = ParentCheck::Waiting(self.now + self.failover_after());
         }
     }
 
-    /// Takes the hub's role.
+    /// Becomes the hub in a new epoch.
     pub(super) fn take_over(&mut self) {
         if self.view.epoch > 0 && self.planted.is(Mutant::HubNeverReplaced) {
-            // The planted bug: the first hub of all keeps the role.
-            self.doubt = Doubt::None;
+            // The planted bug: the first hub is never replaced.
+            self.parent_check = ParentCheck::None;
             return;
         }
         self.view = View { epoch: self.view.epoch.saturating_add(1), hub: self.me.node };
@@ -110,46 +112,46 @@ impl<P: Clone + Debug> Broadcast<P> {
 
     fn lead(&mut self) {
         self.parent = None;
-        self.doubt = Doubt::None;
+        self.parent_check = ParentCheck::None;
         let probe = (self.now + FIRST_PROBE.max(self.config.hub_window()), FIRST_PROBE);
         for p in self.others() {
-            self.send_header(p, Ask::None);
+            self.send_header(p, Solicit::None);
             let peer = self.peer_mut(p);
             (peer.probe, peer.child) = (Some(probe), false);
         }
     }
 
-    pub(super) fn tick_doubt(&mut self) {
-        if self.doubt.deadline().is_none_or(|at| at > self.now) {
+    pub(super) fn tick_parent_check(&mut self) {
+        if self.parent_check.deadline().is_none_or(|at| at > self.now) {
             return;
         }
-        match (self.doubt, self.parent) {
-            (Doubt::Listening(_), Some(parent)) => {
-                self.doubt = Doubt::Waiting(self.now + self.failover_after());
-                self.send(parent, Ask::Reply);
+        match (self.parent_check, self.parent) {
+            (ParentCheck::Listening(_), Some(parent)) => {
+                self.parent_check = ParentCheck::Waiting(self.now + self.failover_after());
+                self.send(parent, Solicit::Reply);
             }
-            (Doubt::Waiting(_), _) => self.lose_parent(false),
-            (Doubt::Asking(_), _) => self.take_over(),
-            (Doubt::None | Doubt::Listening(_), _) => self.doubt = Doubt::None,
+            (ParentCheck::Waiting(_), _) => self.lose_parent(false),
+            (ParentCheck::Asking(_), _) => self.take_over(),
+            (ParentCheck::None | ParentCheck::Listening(_), _) => self.parent_check = ParentCheck::None,
         }
     }
 
-    /// The parent is silent, or does not acknowledge although it may be heard (`deaf`).
-    pub(super) fn lose_parent(&mut self, deaf: bool) {
+    /// Starts a failover. `unacknowledged` means that the parent may still be sending, but does not acknowledge.
+    pub(super) fn lose_parent(&mut self, unacknowledged: bool) {
         let Some(parent) = self.parent.take() else { return };
         let now = self.now;
         self.peer_mut(parent).give_up(now);
-        if deaf {
+        if unacknowledged {
             self.peer_mut(parent).avoid_until = Some(now + AVOID);
         }
         let hub = self.view.hub;
-        let asked = self.pick(self.config.asks, |p| p != parent && p != hub);
+        let asked = self.pick(self.config.failover_peers, |p| p != parent && p != hub);
         if asked.is_empty() {
             return self.take_over();
         }
-        self.doubt = Doubt::Asking(now + self.asking_time());
+        self.parent_check = ParentCheck::Asking(now + self.asking_time());
         for p in asked {
-            self.send_header(p, Ask::Hub);
+            self.send_header(p, Solicit::Hub);
         }
     }
 }

@@ -1,23 +1,23 @@
-//! Dissemination of payloads to every node, sans-IO: each node publishes, every node ends up with everything.
+//! Reliable broadcast, sans-IO: any node can publish, and every node eventually receives every payload.
 //!
-//! The overlay is a star that nobody configures. The first node with something to say, or the first to find the hub gone, takes
-//! the hub's role in a new epoch; on a tie the lower number wins. A leaf gathers what it published for a window and sends it to
-//! the hub; the hub gathers what the leaves sent for a window and sends it to everybody else. With `n` nodes under load that is
-//! at most `n - 1` messages up and `n - 1` down in one window, however many payloads there are.
+//! The overlay is a self-configuring star. The first node to publish, or to detect that the hub has failed, becomes the
+//! hub in a new epoch; on a tie the lower index wins. A leaf batches its payloads for one window and sends them to the
+//! hub. The hub batches the leaves' payloads for one window and sends them to all other nodes. With `n` nodes, a window
+//! thus costs at most `n - 1` messages in each direction, regardless of the number of payloads.
 //!
-//! * **Acknowledgements ride on the next message.** Every message carries its sender's version vector, the highest gap-free
-//!   version of each origin (Parker et al. 1983), which says at once what it has and what it lacks. A message for an
-//!   acknowledgement alone is sent only after [`Config::ack_delay`] without any other.
-//! * **Loss shows in the vector.** A node that is behind a sender after taking its message asks for the rest; an unacknowledged
-//!   tail is sent again.
-//! * **Fail-over.** A leaf whose hub does not acknowledge within [`Broadcast::failover_after`] asks a few random nodes whether they
-//!   hear the hub. If one does, only this leaf's own link is broken and it goes on through that node; if none does within half a
-//!   second more ([`Config::min_failover`] / 2, longer where acknowledgements take long), it takes the role over. Both sides of a
-//!   partition do so, and the views merge by epoch when it heals: a hub keeps probing whom it cannot reach.
-//! * **Anti-entropy.** In addition each node sends its vector to one random node every [`Config::digest`], which repairs what
-//!   no rule above foresaw. Otherwise nothing is sent while nobody lacks anything.
+//! * **Piggybacked acknowledgements.** Every message carries its sender's version vector: the highest contiguous
+//!   version of each origin (Parker et al. 1983). A separate acknowledgement is sent only after [`Config::ack_delay`]
+//!   without any other message.
+//! * **Loss detection.** A node that is still behind a sender's vector after its message pulls the missing payloads.
+//!   Unacknowledged payloads are retransmitted.
+//! * **Failover.** If the hub does not acknowledge within [`Broadcast::failover_after`], a leaf asks a few random peers
+//!   whether they can reach it. If one can, the leaf uses that peer as a relay. If none responds within
+//!   [`Config::min_failover`] / 2 (longer if acknowledgements are slow), the leaf becomes the hub. Each side of a
+//!   partition thus has a hub. Hubs keep probing unreachable nodes, so the views merge by epoch after healing.
+//! * **Anti-entropy.** Every [`Config::digest`], each node sends its vector to a random peer, which repairs any
+//!   remaining gap. An idle cluster sends nothing else.
 //!
-//! Time-outs adapt to measured acknowledgement delays by RFC 6298's estimator.
+//! Timeouts adapt to the measured acknowledgement delay, using the estimator of RFC 6298.
 
 mod api;
 mod engine;
@@ -26,6 +26,6 @@ mod peer;
 mod store;
 mod versions;
 
-pub use api::{Ask, Config, History, Input, Message, NodeIndex, Output, Run, View};
+pub use api::{Config, History, Input, Message, NodeIndex, Output, Run, Solicit, View};
 pub use engine::Broadcast;
 pub use versions::{Origin, Versions};

@@ -1,4 +1,4 @@
-//! What a node knows about another, and how long acknowledgements take.
+//! Per-peer protocol state, and the estimator of acknowledgement delays.
 
 use std::time::Duration;
 
@@ -7,36 +7,36 @@ use gossip_core::time::Time;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
-    /// Its life, and what it has: from its own messages. `None`: never heard.
+    /// The peer's incarnation and version vector, from its messages. `None` before the first one.
     pub(super) known: Option<(u64, Versions)>,
-    /// What it has if nothing that was sent to it is lost: never behind `known`.
+    /// The peer's version vector if no message to it was lost. Never behind `known`.
     pub(super) sent: Versions,
-    /// The oldest push that it has not acknowledged, and what it must have to do so.
+    /// The time of the oldest unacknowledged push, and the vector that would acknowledge it.
     pub(super) unacked: Option<(Time, Versions)>,
     pub(super) heard: Option<Time>,
-    /// When an acknowledgement is due to it unless one rides on something else before.
+    /// When to send a separate acknowledgement, unless one is piggybacked earlier.
     pub(super) ack_at: Option<Time>,
-    /// When to ask it for what it has and this node lacks.
+    /// When to pull the payloads that the peer has and this node is missing.
     pub(super) pull_at: Option<Time>,
-    /// How often in a row it was asked without getting this node level with it.
+    /// The number of consecutive pulls after which this node was still behind.
     pub(super) pulls: u32,
-    /// It does not answer: when to probe it next, and how long to wait after that.
+    /// For an unresponsive peer: the time of the next probe, and the backoff after it.
     pub(super) probe: Option<(Time, Duration)>,
-    /// Not to be taken as parent before this: it did not acknowledge.
+    /// The peer failed to acknowledge, and must not be chosen as a parent before this time.
     pub(super) avoid_until: Option<Time>,
-    /// It hears everything through this node.
+    /// Whether this node is the peer's parent.
     pub(super) child: bool,
 }
 
 impl Peer {
-    /// Takes the header of a message. Gives the delay of an acknowledgement if there was one.
-    pub(super) fn hear(&mut self, now: Time, life: u64, versions: &Versions, exact: bool) -> Option<Duration> {
+    /// Handles a message's header. Returns the measured delay if it acknowledges a push.
+    pub(super) fn hear(&mut self, now: Time, incarnation: u64, versions: &Versions, exact: bool) -> Option<Duration> {
         self.heard = Some(now);
         self.probe = None;
         match &mut self.known {
-            Some((known_life, known)) if *known_life == life && !exact => known.merge(versions),
+            Some((known_life, known)) if *known_life == incarnation && !exact => known.merge(versions),
             known => {
-                *known = Some((life, versions.clone()));
+                *known = Some((incarnation, versions.clone()));
                 self.sent = versions.clone();
                 self.unacked = None;
             }
@@ -52,12 +52,12 @@ impl Peer {
             return None;
         }
         let delay = now - *since;
-        // Later pushes are measured from now on: a little late, never too strict.
+        // Time later pushes from now. That makes their timeout slightly late, but never early.
         self.unacked = (!known.covers(&self.sent)).then(|| (now, self.sent.clone()));
         Some(delay)
     }
 
-    /// Notes that everything in `versions` was sent to it, something new among it. `acknowledges`: it will say so.
+    /// Records a push of everything up to `versions`. If `acknowledges` is set, starts waiting for its acknowledgement.
     pub(super) fn pushed(&mut self, now: Time, versions: &Versions, acknowledges: bool) {
         self.sent.merge(versions);
         if self.unacked.is_none() && acknowledges {
@@ -65,7 +65,7 @@ impl Peer {
         }
     }
 
-    /// Forgets what was sent beyond what it acknowledged, and starts to probe it.
+    /// Treats all unacknowledged payloads as lost, and starts probing the peer.
     pub(super) fn give_up(&mut self, now: Time) {
         self.unacked = None;
         self.sent = self.known.as_ref().map(|(_, known)| known.clone()).unwrap_or_default();

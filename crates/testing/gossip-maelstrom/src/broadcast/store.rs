@@ -1,4 +1,4 @@
-//! What was published, by origin and version.
+//! The published payloads, by origin and version.
 
 use std::collections::BTreeMap;
 
@@ -35,10 +35,11 @@ impl<P: Clone> Store<P> {
         self.append(origin, version, payload);
     }
 
-    /// Takes what is new of a run; gives it back with its versions. A run that begins after a gap is left for a later pull.
+    /// Stores the new payloads of a run, and returns them with their versions. A run after a gap is left for a later
+    /// pull.
     pub(super) fn merge(&mut self, run: Run<P>) -> Vec<(u64, P)> {
         let first = run.first.max(1);
-        // The version after the last one is counted on too. A range without an end would step beyond it.
+        // The version after the last one must also fit into a `u64`, because later code computes it.
         let Some(end) = first.checked_add(run.payloads.len() as u64) else { return Vec::new() };
         let have = self.versions.get(run.origin);
         let payloads: Vec<(u64, P)> = (first..end).zip(run.payloads).filter(|(v, _)| *v > have).collect();
@@ -56,7 +57,7 @@ impl<P: Clone> Store<P> {
         new
     }
 
-    /// Everything here that is beyond `known`.
+    /// All stored payloads that are newer than `known`.
     pub(super) fn beyond(&self, known: &Versions) -> Vec<Run<P>> {
         let run = |(origin, log): (&Origin, &Log<P>)| {
             let missing = usize::try_from(log.last.checked_sub(known.get(*origin))?).unwrap_or(usize::MAX);

@@ -6,44 +6,44 @@ use serde::{Deserialize, Serialize};
 
 use super::api::NodeIndex;
 
-/// Who published: a node in one of its lives. A node that forgot what it published starts a new life.
+/// A publisher: one incarnation of a node. A node that has lost its state starts a new incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Origin {
-    /// The node.
     pub node: NodeIndex,
-    /// Differs from life to life of the node.
-    pub life: u64,
+    /// The node's incarnation, which differs after each restart.
+    #[serde(rename = "life")]
+    pub incarnation: u64,
 }
 
-/// For each origin the highest version up to which everything is there; versions count from 1.
+/// For each origin, the highest version up to which all payloads are present. Versions start at 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Vec<(NodeIndex, u64, u64)>", into = "Vec<(NodeIndex, u64, u64)>")]
 pub struct Versions(BTreeMap<Origin, u64>);
 
 impl From<Vec<(NodeIndex, u64, u64)>> for Versions {
     fn from(list: Vec<(NodeIndex, u64, u64)>) -> Self {
-        Versions(list.into_iter().map(|(node, life, version)| (Origin { node, life }, version)).collect())
+        Versions(list.into_iter().map(|(node, incarnation, version)| (Origin { node, incarnation }, version)).collect())
     }
 }
 
 impl From<Versions> for Vec<(NodeIndex, u64, u64)> {
     fn from(versions: Versions) -> Self {
-        versions.0.into_iter().map(|(origin, version)| (origin.node, origin.life, version)).collect()
+        versions.0.into_iter().map(|(origin, version)| (origin.node, origin.incarnation, version)).collect()
     }
 }
 
 impl Versions {
-    /// The version of one origin, 0 if nothing of it is known.
+    /// The version of one origin, or 0 if it is unknown.
     pub fn get(&self, origin: Origin) -> u64 {
         self.0.get(&origin).copied().unwrap_or(0)
     }
 
-    /// Whether nothing of anybody is known.
+    /// Whether no origin is known.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether everything that `other` has is here.
+    /// Whether this vector is at least as new as `other` for every origin.
     pub fn covers(&self, other: &Versions) -> bool {
         other.0.iter().all(|(origin, version)| self.get(*origin) >= *version)
     }

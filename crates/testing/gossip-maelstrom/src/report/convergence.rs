@@ -1,4 +1,5 @@
-//! How long values stay missing from reads while the network is whole. Times are nanoseconds since the start of the history.
+//! Measures how long values are missing from reads outside partitions. Times are nanoseconds since the start of the
+//! history.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -12,17 +13,17 @@ struct Period {
     end: Option<i64>,
 }
 
-/// A read that began while the network was whole.
+/// A read that began outside a partition.
 #[derive(Clone, Copy, Debug)]
 struct Read {
     began: i64,
-    /// Of its period.
+    /// The heal that started this read's period.
     healed: Option<i64>,
     /// When the oldest value that it lacks was acknowledged.
     oldest_missing: Option<i64>,
 }
 
-/// Takes the events of a history in their order.
+/// Consumes the events of a history, in order.
 #[derive(Clone, Debug)]
 pub(super) struct Convergence {
     periods: Vec<Period>,
@@ -44,7 +45,7 @@ impl Convergence {
         }
     }
 
-    /// Maelstrom also heals a network that is whole. That does not start a new period.
+    /// Maelstrom also heals when there is no partition. That does not start a new period.
     pub(super) fn healed(&mut self, time: i64) {
         if self.periods.last().is_some_and(|period| period.end.is_some()) {
             self.periods.push(Period { healed: Some(time), end: None });
@@ -70,8 +71,8 @@ impl Convergence {
         self.reads.iter().filter_map(|read| Some(between(read.healed?, read.began)))
     }
 
-    /// The longest time for which a read shows a value to be overdue. A value is due once it is acknowledged, but not before the
-    /// nodes have had `reconnect` to find each other after a heal. `None` if nothing was read after a heal.
+    /// The longest time for which a read shows a value to be overdue. A value is due once it is acknowledged, but not
+    /// before the nodes have had `reconnect` to find each other after a heal. `None` if nothing was read after a heal.
     pub(super) fn slowest(&self, reconnect: Duration) -> Option<Duration> {
         self.reads_after_heals().next()?;
         let overdue = |read: &Read| {

@@ -1,23 +1,31 @@
 //! Access to EDN values.
 
-use clojure_reader::edn::Edn;
+use gossip_check::history::Value;
 
-pub(super) fn is_key(edn: &Edn<'_>, name: &str) -> bool {
-    matches!(edn, Edn::Key(key) if key.trim_start_matches(':') == name)
+pub(super) fn is_key(edn: &Value, name: &str) -> bool {
+    matches!(edn, Value::Keyword(key) if key == name)
 }
 
-pub(super) fn get<'a, 'e>(edn: &'a Edn<'e>, path: &[&str]) -> Option<&'a Edn<'e>> {
-    path.iter().try_fold(edn, |at, name| {
-        let Edn::Map(map) = at else { return None };
-        map.iter().find(|(key, _)| is_key(key, name)).map(|(_, value)| value)
-    })
+pub(super) fn get<'a>(edn: &'a Value, path: &[&str]) -> Option<&'a Value> {
+    path.iter().try_fold(edn, |map, name| map.get(name))
 }
 
-pub(super) fn number(edn: &Edn<'_>) -> Option<f64> {
+/// A map's entries, sorted by key, so that the report does not depend on Clojure's hash order.
+pub(super) fn sorted_entries(edn: &Value) -> Vec<(&Value, &Value)> {
+    let mut entries: Vec<_> = edn.as_map().into_iter().flat_map(|map| map.iter()).collect();
+    entries.sort_by_cached_key(|(key, _)| key.to_string());
+    entries
+}
+
+pub(super) fn number(edn: &Value) -> Option<f64> {
     match edn {
-        Edn::Int(n) => Some(*n as f64),
-        Edn::Double(n) => Some(n.0),
-        Edn::Rational((n, d)) => Some(*n as f64 / *d as f64),
+        Value::Int(n) => Some(*n as f64),
+        Value::Float(n) => Some(*n),
+        // The parser keeps a ratio, such as `3/4`, as a symbol.
+        Value::Symbol(ratio) => {
+            let (numerator, denominator) = ratio.split_once('/')?;
+            Some(numerator.parse::<i64>().ok()? as f64 / denominator.parse::<i64>().ok()? as f64)
+        }
         _ => None,
     }
 }

@@ -1,8 +1,8 @@
-//! What the report takes from `history.edn`.
+//! Extracts the report's figures from `history.edn`.
 
 use std::collections::BTreeMap;
 
-use clojure_reader::edn::Edn;
+use gossip_check::history::Value;
 
 use super::convergence::Convergence;
 use super::edn::{get, is_key};
@@ -23,24 +23,24 @@ pub(super) struct History {
 }
 
 impl History {
-    /// An error names the line.
+    /// Parses a history. Errors include the line number.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut history = History::default();
         let mut open = BTreeMap::new();
         let mut delays = Vec::new();
         for (line, op) in text.lines().enumerate().filter(|(_, op)| !op.trim().is_empty()) {
             let malformed = |problem: String| format!("line {}: {problem}", line + 1);
-            let op = clojure_reader::edn::read_string(op).map_err(|e| malformed(e.to_string()))?;
+            let op = op.parse::<Value>().map_err(|e| malformed(e.to_string()))?;
             let field = |name| get(&op, &[name]).ok_or_else(|| malformed(format!(":{name} is missing")));
-            let &Edn::Int(time) = field("time")? else { return Err(malformed(":time is not a whole number".into())) };
+            let &Value::Int(time) = field("time")? else { return Err(malformed(":time is not an integer".into())) };
             let kind = field("type")?;
             history.nanos = history.nanos.max(time);
             match field("process")? {
-                Edn::Int(process) if is_key(kind, "invoke") => {
+                Value::Int(process) if is_key(kind, "invoke") => {
                     history.operations += 1;
                     open.insert(*process, time);
                 }
-                Edn::Int(process) => {
+                Value::Int(process) => {
                     let began = open.remove(process);
                     let answered = is_key(kind, "ok") || (is_key(kind, "fail") && is_answer(&op));
                     history.answered += u64::from(answered);
@@ -57,15 +57,16 @@ impl History {
         Ok(history)
     }
 
-    fn add_success(&mut self, op: &Edn<'_>, began: i64, ended: i64) {
+    fn add_success(&mut self, op: &Value, began: i64, ended: i64) {
         let Some(value) = get(op, &["value"]) else { return };
         if is_function(op, "broadcast") || is_function(op, "add") {
             self.convergence.acknowledged(value.to_string(), ended);
         } else if is_function(op, "read") {
             let values = match value {
-                Edn::Vector(values) | Edn::List(values) => values.iter().map(Edn::to_string).collect(),
-                Edn::Set(values) => values.iter().map(Edn::to_string).collect(),
-                Edn::Nil => Default::default(),
+                Value::Vec(values) | Value::List(values) | Value::Set(values) => {
+                    values.iter().map(Value::to_string).collect()
+                }
+                Value::Nil => Default::default(),
                 // A counter or a register.
                 _ => return,
             };
@@ -73,20 +74,20 @@ impl History {
         }
     }
 
-    /// Each operation of the nemesis appears twice: as it is requested, and with its result.
-    fn add_nemesis(&mut self, op: &Edn<'_>, time: i64) {
+    /// Each nemesis operation appears twice: as a request, and with its result.
+    fn add_nemesis(&mut self, op: &Value, time: i64) {
         let value = get(op, &["value"]);
         if is_function(op, "start-partition") {
             // The result lists which nodes are cut off from which.
-            self.partitioned |= matches!(value, Some(Edn::Vector(_)));
+            self.partitioned |= matches!(value, Some(Value::Vec(_)));
             self.convergence.partitioned(time);
         } else if is_function(op, "stop-partition") && value.is_some_and(|value| is_key(value, "network-healed")) {
             self.convergence.healed(time);
         }
     }
 
-    /// The nodes that did not respond to their last request. Client processes are assigned to the nodes in turn, and the
-    /// successor of a crashed process has the same node.
+    /// The nodes that did not respond to their last request. Client processes are assigned to the nodes in turn, and
+    /// the successor of a crashed process has the same node.
     pub(super) fn silent(&self, nodes: usize) -> Vec<String> {
         let mut last = BTreeMap::new();
         for (process, answered) in &self.last {
@@ -96,13 +97,13 @@ impl History {
     }
 }
 
-fn is_function(op: &Edn<'_>, name: &str) -> bool {
+fn is_function(op: &Value, name: &str) -> bool {
     get(op, &["f"]).is_some_and(|f| is_key(f, name))
 }
 
 /// Whether an operation failed in a way that its workload expects: a `cas` with another value, or a missing key.
-fn is_answer(op: &Edn<'_>) -> bool {
-    let Some(Edn::Vector(error)) = get(op, &["error"]) else { return false };
+fn is_answer(op: &Value) -> bool {
+    let Some(Value::Vec(error)) = get(op, &["error"]) else { return false };
     let answers = ["precondition-failed", "key-does-not-exist"];
     error.first().is_some_and(|name| answers.iter().any(|answer| is_key(name, answer)))
 }

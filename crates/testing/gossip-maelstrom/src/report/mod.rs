@@ -1,4 +1,4 @@
-//! The MAELSTROM REPORT: what a run's results folder says, on one screen.
+//! The MAELSTROM REPORT: a one-screen summary of a run's results folder.
 
 mod convergence;
 mod edn;
@@ -10,10 +10,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clojure_reader::edn::Edn;
+use gossip_check::history::Value;
 
 use self::convergence::Convergence;
-use self::edn::{get, is_key, number};
+use self::edn::{get, is_key, number, sorted_entries};
 use self::history::{History, Quantiles};
 use crate::broadcast::Config;
 use crate::launcher::option;
@@ -21,9 +21,9 @@ use crate::launcher::option;
 /// Limits that a run must stay within to pass, in addition to the bound on convergence.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Bounds {
-    /// Most messages between servers for each operation.
+    /// The maximum number of server messages per operation (inclusive).
     pub messages: Option<f64>,
-    /// Messages for each operation must be fewer than this.
+    /// The limit on server messages per operation (exclusive).
     pub messages_below: Option<f64>,
     /// The median of the time until a value is stable must be below this, in milliseconds.
     pub median_ms: Option<f64>,
@@ -31,12 +31,12 @@ pub struct Bounds {
     pub max_ms: Option<f64>,
 }
 
-/// One bound with the run's figure.
+/// A limit and the run's measured value.
 #[derive(Clone, Copy, Debug)]
 struct Bound {
     name: &'static str,
     limit: f64,
-    /// The limit itself is beyond it.
+    /// Whether the value must be strictly below the limit.
     strict: bool,
     figure: Option<f64>,
 }
@@ -47,33 +47,33 @@ impl Bound {
     }
 }
 
-/// What the results folder does not say.
+/// Run settings that the results folder does not record.
 #[derive(Clone, Debug, Default)]
-pub struct Circumstances {
-    /// What the run is held to beside its checkers.
+pub struct RunSettings {
+    /// Limits that apply in addition to Maelstrom's checkers.
     pub bounds: Bounds,
-    /// What the run is called, if not as its workload.
+    /// The run's name. Defaults to its workload.
     pub name: Option<String>,
-    /// What was done to the nodes from outside Maelstrom.
+    /// A fault that was injected from outside Maelstrom.
     pub nemesis: Option<String>,
-    /// Whether Maelstrom was to cut the network.
+    /// Whether the run must contain a partition.
     pub partition: bool,
-    /// The network's latency between servers, where the results folder does not say it.
+    /// The latency between servers, used if the results folder does not record it.
     pub latency: Option<Duration>,
-    /// [`super::Settings::batch`], where the nodes' logs do not say it.
+    /// [`super::Settings::batch`], used if the nodes' logs do not record it.
     pub batch: Option<Duration>,
-    /// The line that repeats the run.
+    /// The command that reproduces the run.
     pub command: Option<String>,
 }
 
-/// A verdict; false beats unknown beats true.
+/// The result of a run. `Fail` overrides `Unknown`, which overrides `Pass`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every checker said yes.
+    /// Every checker passed.
     Pass,
-    /// Some checker said no.
+    /// At least one checker failed.
     Fail,
-    /// Some checker could not tell.
+    /// At least one checker could not decide.
     Unknown,
 }
 
@@ -87,25 +87,15 @@ impl Verdict {
     }
 }
 
-/// Why there is no report.
+/// Why a report could not be produced.
 #[derive(Debug, thiserror::Error)]
 pub enum ReportError {
     /// A file of the results folder cannot be read.
     #[error("{path}: {source}")]
-    Unreadable {
-        /// Which one.
-        path: PathBuf,
-        /// Why.
-        source: io::Error,
-    },
-    /// A file of the results folder is not what Maelstrom writes.
+    Unreadable { path: PathBuf, source: io::Error },
+    /// A file of the results folder is not in Maelstrom's format.
     #[error("{path}: {problem}")]
-    Malformed {
-        /// Which one.
-        path: PathBuf,
-        /// What is wrong.
-        problem: String,
-    },
+    Malformed { path: PathBuf, problem: String },
 }
 
 /// The figures of one run.
@@ -115,19 +105,19 @@ pub struct Report {
     nodes: usize,
     seconds: f64,
     operations: u64,
-    /// Whether Maelstrom cut the network.
+    /// Whether Maelstrom partitioned the network.
     partitioned: bool,
-    /// What the run came to, bounds included.
+    /// The overall result, including the bounds.
     pub verdict: Verdict,
-    /// What Maelstrom's checkers said.
+    /// The result of Maelstrom's own checkers.
     valid: Verdict,
-    /// Of the values of a broadcast or set.
+    /// The set checker's statistics, for broadcast and set workloads.
     values: Option<Values>,
-    /// How many operations got their answer, a refusal that the workload asks for included.
+    /// The number of operations with a response, including errors that the workload expects.
     answered: u64,
-    /// The nodes that left the last request of their last client without an answer.
+    /// The nodes that did not respond to their last request.
     silent: Vec<String>,
-    /// What a value waits at the hub at most, and one hop.
+    /// The hub's batching delay plus one network hop.
     window: Option<Duration>,
     /// How long the nodes may take to find each other after a heal.
     reconnect: Duration,
@@ -135,7 +125,7 @@ pub struct Report {
     requests: Option<Quantiles>,
     messages_per_operation: Option<f64>,
     anomalies: Vec<String>,
-    circumstances: Circumstances,
+    settings: RunSettings,
 }
 
 #[derive(Clone, Debug)]
@@ -151,18 +141,18 @@ impl Report {
     ///
     /// # Errors
     /// The folder lacks `results.edn` or `history.edn`, or they are not Maelstrom's.
-    pub fn read(folder: &Path, circumstances: Circumstances) -> Result<Self, ReportError> {
+    pub fn read(folder: &Path, settings: RunSettings) -> Result<Self, ReportError> {
         let path = folder.join("results.edn");
         let results = text(&path)?;
         let malformed = |problem: String| ReportError::Malformed { path: path.clone(), problem };
-        let results = clojure_reader::edn::read_string(&results).map_err(|e| malformed(e.to_string()))?;
+        let results = results.parse::<Value>().map_err(|e| malformed(e.to_string()))?;
         let verdict = get(&results, &["valid?"]).and_then(verdict);
         let verdict = verdict.ok_or_else(|| malformed(":valid? is missing".into()))?;
         let path = folder.join("history.edn");
         let history = History::parse(&text(&path)?).map_err(|problem| ReportError::Malformed { path, problem })?;
-        let title = circumstances.name.clone().or_else(|| workload(folder)).unwrap_or_default();
-        let latency = latency(folder).or(circumstances.latency);
-        let batch = batch(folder).or(circumstances.batch);
+        let title = settings.name.clone().or_else(|| workload(folder)).unwrap_or_default();
+        let latency = latency(folder).or(settings.latency);
+        let batch = batch(folder).or(settings.batch);
         let window = latency.zip(batch).map(|(latency, batch)| batch.mul_f64(0.8) + latency);
         let mut report = Report {
             title,
@@ -181,14 +171,14 @@ impl Report {
             requests: history.quantiles,
             messages_per_operation: get(&results, &["net", "servers", "msgs-per-op"]).and_then(number),
             anomalies: anomalies(&results),
-            circumstances,
+            settings,
         };
-        report.hold_to_bounds();
-        report.doubt();
+        report.check_bounds();
+        report.check_coverage();
         Ok(report)
     }
 
-    /// The result for programs.
+    /// The machine-readable result.
     pub fn to_json(&self) -> serde_json::Value {
         serde_json::json!({
             "verdict": self.verdict.word(), "name": self.title, "nodes": self.nodes, "nemesis": self.nemesis(),
@@ -199,7 +189,7 @@ impl Report {
     /// The bounds that the run was given.
     fn bounds(&self) -> Vec<Bound> {
         let stable = self.values.as_ref().and_then(|v| v.latency);
-        let Bounds { messages, messages_below, median_ms, max_ms } = self.circumstances.bounds;
+        let Bounds { messages, messages_below, median_ms, max_ms } = self.settings.bounds;
         let bounds = [
             ("messages per op", messages, false, self.messages_per_operation),
             ("messages per op", messages_below, true, self.messages_per_operation),
@@ -210,34 +200,34 @@ impl Report {
         bounds.into_iter().filter_map(bound).collect()
     }
 
-    /// The bound on convergence, in windows: the logarithm of the number of nodes. It does not apply after a fault from outside
-    /// Maelstrom, because the history does not say when that fault ended.
+    /// The bound on convergence, in windows: the logarithm of the number of nodes. It does not apply after a fault from
+    /// outside Maelstrom, because the history does not say when that fault ended.
     fn windows_bound(&self) -> Option<Bound> {
-        let applies = self.circumstances.nemesis.is_none() && self.values.is_some() && self.window().is_some();
+        let applies = self.settings.nemesis.is_none() && self.values.is_some() && self.window().is_some();
         let name = if self.partitioned { "windows until stable after a heal" } else { "windows until stable" };
         let figure = self.windows().map(|windows| windows as f64);
-        applies.then_some(Bound { name, limit: self.most_windows() as f64, strict: false, figure })
+        applies.then_some(Bound { name, limit: self.max_windows() as f64, strict: false, figure })
     }
 
     /// A run that did not test what it is meant to test is unknown.
-    fn doubt(&mut self) {
+    fn check_coverage(&mut self) {
         let spreads = ["broadcast", "g-set"].iter().any(|kind| self.title.starts_with(kind));
-        let silent = format!("{} did not answer at the end", self.silent.join(", "));
-        let doubts = [
-            (self.operations == 0, "nothing was asked"),
-            (self.circumstances.partition && !self.partitioned, "the network was never cut"),
-            (spreads && self.values.is_none(), "no checker counted the values that were lost"),
+        let silent = format!("{} did not respond at the end", self.silent.join(", "));
+        let gaps = [
+            (self.operations == 0, "the run had no operations"),
+            (self.settings.partition && !self.partitioned, "the network was never partitioned"),
+            (spreads && self.values.is_none(), "no checker counted lost values"),
             (spreads && !self.silent.is_empty(), &silent),
         ];
-        for (_, doubt) in doubts.into_iter().filter(|(there, _)| *there) {
+        for (_, gap) in gaps.into_iter().filter(|(applies, _)| *applies) {
             if self.verdict == Verdict::Pass {
                 self.verdict = Verdict::Unknown;
             }
-            self.anomalies.push(doubt.to_owned());
+            self.anomalies.push(gap.to_owned());
         }
     }
 
-    fn hold_to_bounds(&mut self) {
+    fn check_bounds(&mut self) {
         for bound in self.bounds().into_iter().chain(self.windows_bound()) {
             let Bound { name, limit, strict, figure } = bound;
             match figure {
@@ -251,7 +241,7 @@ impl Report {
                     if self.verdict == Verdict::Pass {
                         self.verdict = Verdict::Unknown;
                     }
-                    self.anomalies.push(format!("{name}: the run has no such figure"));
+                    self.anomalies.push(format!("{name}: not measured in this run"));
                 }
             }
         }
@@ -260,7 +250,7 @@ impl Report {
     /// The faults, from Maelstrom and from outside.
     fn nemesis(&self) -> String {
         let by_maelstrom = self.partitioned.then_some("partition");
-        let faults: Vec<&str> = by_maelstrom.into_iter().chain(self.circumstances.nemesis.as_deref()).collect();
+        let faults: Vec<&str> = by_maelstrom.into_iter().chain(self.settings.nemesis.as_deref()).collect();
         if faults.is_empty() { "none".into() } else { faults.join(", ") }
     }
 
@@ -268,11 +258,12 @@ impl Report {
         self.window.filter(|window| !window.is_zero())
     }
 
-    fn most_windows(&self) -> u64 {
+    fn max_windows(&self) -> u64 {
         (self.nodes.max(2) as f64).log2().ceil() as u64
     }
 
-    /// How many windows the slowest value took until every read returned it. Partitions, and the reconnection after them, do not count.
+    /// How many windows the slowest value took until every read returned it. Partitions, and the reconnection after
+    /// them, do not count.
     fn windows(&self) -> Option<u64> {
         let values = self.values.as_ref()?;
         let slowest = if self.partitioned {
@@ -286,7 +277,7 @@ impl Report {
     fn write_convergence(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Some(windows), Some(window)) = (self.windows(), self.window()) else { return Ok(()) };
         let status = match self.windows_bound().map(|bound| bound.held()) {
-            None => "NOT JUDGED (faults)",
+            None => "NOT CHECKED (faults)",
             Some(true) => "WITHIN BOUND",
             Some(false) => "BEYOND BOUND",
         };
@@ -294,9 +285,9 @@ impl Report {
             f,
             "Convergence:   slowest value: {windows} windows of {} ms   Bound: {}   Status: {status}",
             window.as_millis(),
-            self.most_windows()
+            self.max_windows()
         )?;
-        // A value can be late unnoticed until the first read.
+        // A late value goes undetected until the first read.
         let Some(first) = self.convergence.reads_after_heals().min() else { return Ok(()) };
         writeln!(
             f,
@@ -309,10 +300,10 @@ impl Report {
 }
 
 impl Values {
-    fn read(workload: &Edn<'_>) -> Option<Self> {
+    fn read(workload: &Value) -> Option<Self> {
         let count = |key| get(workload, &[key]).and_then(number).map(|n| n as i64);
         let latency = get(workload, &["stable-latencies"]).and_then(|map| {
-            let Edn::Map(map) = map else { return None };
+            let map = map.as_map()?;
             let at =
                 |quantile: f64| map.iter().find(|(key, _)| number(key) == Some(quantile)).and_then(|(_, v)| number(v));
             Some([at(0.5)?, at(0.95)?, at(0.99)?, at(1.0)?])
@@ -362,14 +353,15 @@ impl fmt::Display for Report {
         let bounds = self.bounds();
         if !bounds.is_empty() {
             let line = |bound: &Bound| {
-                let (than, held) = (if bound.strict { "<" } else { "<=" }, if bound.held() { "yes" } else { "no" });
+                let than = if bound.strict { "<" } else { "<=" };
+                let held = if bound.held() { "yes" } else { "no" };
                 format!("{} {than} {}: {held}", bound.name, bound.limit)
             };
             writeln!(f, "Bounds:        {}", bounds.iter().map(line).collect::<Vec<_>>().join("   "))?;
         }
         if self.verdict != Verdict::Pass {
             writeln!(f, "Anomalies found: {}", self.anomalies.join("; "))?;
-            if let Some(command) = &self.circumstances.command {
+            if let Some(command) = &self.settings.command {
                 writeln!(f, "Reproduction:\n  {command}")?;
             }
         }
@@ -377,23 +369,23 @@ impl fmt::Display for Report {
     }
 }
 
-/// Each checker that did not say yes, with what it counted or found.
-fn anomalies(results: &Edn<'_>) -> Vec<String> {
-    let Edn::Map(checkers) = results else { return Vec::new() };
+/// Each checker that did not pass, with its details.
+fn anomalies(results: &Value) -> Vec<String> {
     let mut found = Vec::new();
-    for (name, result) in checkers {
+    for (name, result) in sorted_entries(results) {
         if get(result, &["valid?"]).and_then(verdict).is_none_or(|v| v == Verdict::Pass) {
             continue;
         }
         let mut line = format!("{name}");
-        if let Edn::Map(fields) = result {
-            for (key, value) in fields.iter().filter(|(_, value)| !matches!(value, Edn::Nil | Edn::Bool(true))) {
-                let mut value = format!("{value}");
-                if value.len() > 80 {
-                    value = value.chars().take(80).chain(['…']).collect();
-                }
-                let _ = write!(line, " {key} {value}");
+        for (key, value) in sorted_entries(result) {
+            if matches!(value, Value::Nil | Value::Bool(true)) {
+                continue;
             }
+            let mut value = format!("{value}");
+            if value.len() > 80 {
+                value = value.chars().take(80).chain(['…']).collect();
+            }
+            let _ = write!(line, " {key} {value}");
         }
         found.push(line);
     }
@@ -409,7 +401,7 @@ fn nodes(folder: &Path) -> usize {
     fs::read_dir(folder.join("node-logs")).map_or(0, Iterator::count)
 }
 
-/// The nodes' batch time, which each writes into its log as it starts.
+/// The nodes' batching delay, which each logs at startup.
 fn batch(folder: &Path) -> Option<Duration> {
     let log = fs::read_dir(folder.join("node-logs")).ok()?.find_map(Result::ok)?;
     let log = fs::read_to_string(log.path()).ok()?;
@@ -432,10 +424,10 @@ fn workload(folder: &Path) -> Option<String> {
     Some(folder.parent()?.file_name()?.to_string_lossy().into_owned())
 }
 
-fn verdict(edn: &Edn<'_>) -> Option<Verdict> {
+fn verdict(edn: &Value) -> Option<Verdict> {
     match edn {
-        Edn::Bool(true) => Some(Verdict::Pass),
-        Edn::Bool(false) => Some(Verdict::Fail),
+        Value::Bool(true) => Some(Verdict::Pass),
+        Value::Bool(false) => Some(Verdict::Fail),
         other if is_key(other, "unknown") => Some(Verdict::Unknown),
         _ => None,
     }

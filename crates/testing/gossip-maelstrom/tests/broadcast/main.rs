@@ -1,4 +1,4 @@
-//! The dissemination protocol held to its figures, message by message, in virtual time.
+//! Tests of the broadcast protocol's delivery, latency and message counts, in virtual time.
 
 #[cfg(feature = "mutants")]
 mod mutants;
@@ -7,7 +7,7 @@ mod net;
 use std::time::Duration;
 
 use gossip_core::mutants::Planted;
-use gossip_maelstrom::broadcast::{Ask, Config, History, Input, Message, Origin, Run, Versions, View};
+use gossip_maelstrom::broadcast::{Config, History, Input, Message, Origin, Run, Solicit, Versions, View};
 use net::Net;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -16,7 +16,8 @@ fn batch(millis: u64) -> Config {
     Config { batch: Duration::from_millis(millis), ..Config::default() }
 }
 
-/// 25 nodes, 50 payloads a second for 20 s, 100 ms a hop. An operation is a publication or one of as many reads.
+/// Runs 25 nodes with 100 ms latency at 50 payloads per second for 20 s. Returns messages per operation, and the median
+/// and maximum latency. Operations include one read per publication.
 fn efficient(millis: u64, seed: u64) -> (f64, u64, u64) {
     let mut net = Net::new(25, seed, History::All, batch(millis));
     net.load(0, 50, 20);
@@ -27,25 +28,25 @@ fn efficient(millis: u64, seed: u64) -> (f64, u64, u64) {
 }
 
 #[test]
-fn the_short_window_meets_the_tight_latency_with_two_messages_an_operation() {
+fn short_window_meets_the_latency_bound_with_two_messages_per_operation() {
     for seed in 1..=5 {
         let (messages, median, max) = efficient(300, seed);
-        assert!(messages <= 1.8, "seed {seed}: {messages} messages an operation");
+        assert!(messages <= 1.8, "seed {seed}: {messages} messages per operation");
         assert!(median < 400 && max < 600, "seed {seed}: median {median} ms, max {max} ms");
     }
 }
 
 #[test]
-fn the_long_window_costs_less_than_one_message_an_operation() {
+fn long_window_costs_less_than_one_message_per_operation() {
     for seed in 1..=5 {
         let (messages, median, max) = efficient(1300, seed);
-        assert!(messages <= 0.9, "seed {seed}: {messages} messages an operation");
+        assert!(messages <= 0.9, "seed {seed}: {messages} messages per operation");
         assert!(median < 1000 && max < 2000, "seed {seed}: median {median} ms, max {max} ms");
     }
 }
 
-/// Cuts the hub off under load. Gives the longest time in milliseconds until a payload of another node, published after the
-/// cut, was with all of the others.
+/// Isolates the hub under load. Returns the longest time, in milliseconds, for a later payload of another node to reach
+/// all remaining nodes.
 fn fail_over(millis: u64, seed: u64) -> u64 {
     let mut net = Net::new(25, seed, History::All, batch(millis));
     net.load(0, 50, 5);
@@ -73,7 +74,7 @@ fn fail_over(millis: u64, seed: u64) -> u64 {
 }
 
 #[test]
-fn a_hub_that_is_cut_off_costs_one_fail_over() {
+fn isolating_the_hub_costs_one_failover() {
     for seed in 1..=10 {
         for (batch, bound) in [(300, 2500), (1300, 4500)] {
             let longest = fail_over(batch, seed);
@@ -83,7 +84,7 @@ fn a_hub_that_is_cut_off_costs_one_fail_over() {
 }
 
 #[test]
-fn both_sides_of_a_partition_go_on_and_merge_within_seconds_of_its_end() {
+fn both_sides_of_a_partition_make_progress_and_merge_after_healing() {
     for seed in 1..=20 {
         let mut net = Net::new(25, seed, History::All, batch(300));
         net.load(0, 50, 3);
@@ -105,7 +106,7 @@ fn both_sides_of_a_partition_go_on_and_merge_within_seconds_of_its_end() {
 }
 
 #[test]
-fn links_that_are_cut_one_by_one_leave_everyone_served() {
+fn payloads_reach_all_nodes_despite_cut_links() {
     for seed in 1..=20 {
         let mut net = Net::new(25, seed, History::All, batch(300));
         net.load(0, 50, 3);
@@ -124,11 +125,11 @@ fn links_that_are_cut_one_by_one_leave_everyone_served() {
 }
 
 #[test]
-fn overlapping_majorities_converge_when_whole_again_and_change_hubs_at_a_bounded_rate() {
+fn overlapping_majorities_send_at_a_bounded_rate_and_converge_after_healing() {
     for seed in 1..=10 {
         let mut net = Net::new(5, seed, History::All, batch(300));
         net.load(0, 20, 3);
-        // Each node hears itself and its two neighbours on a ring.
+        // Each node reaches only its two neighbors on a ring.
         for a in 0..5u32 {
             for b in [(a + 2) % 5, (a + 3) % 5] {
                 net.cut.insert((a, b));
@@ -137,15 +138,15 @@ fn overlapping_majorities_converge_when_whole_again_and_change_hubs_at_a_bounded
         let before = net.messages;
         net.load(1000, 20, 20);
         let each_second = (net.messages - before) / 20;
-        assert!(each_second < 60, "seed {seed}: {each_second} messages a second");
+        assert!(each_second < 60, "seed {seed}: {each_second} messages per second");
         net.cut.clear();
         net.run(8 * SECOND);
         assert_eq!(net.missing(), 0, "seed {seed}");
     }
 }
 
-/// Partitions and heals a loaded network like Maelstrom's nemesis. Returns the longest time for which a payload was missing on a
-/// node of a whole network, not counting the time to reconnect.
+/// Partitions and heals a loaded network like Maelstrom's nemesis. Returns the longest time for which a payload was
+/// missing on a node outside partitions, excluding the time to reconnect.
 fn slowest_after_heals(nodes: u32, latency: u64, rate: u64, config: &Config, seed: u64) -> Duration {
     let mut net = Net::new(nodes, seed, History::All, config.clone());
     net.latency = (latency, 0);
@@ -188,7 +189,8 @@ fn slowest_after_heals(nodes: u32, latency: u64, rate: u64, config: &Config, see
     slowest
 }
 
-/// The bound of the Maelstrom report. At a low rate no later payload hides one that was not passed on.
+/// Checks the bound of the Maelstrom report. The rate is low, so that later payloads cannot mask one that was not
+/// forwarded.
 #[test]
 fn after_a_heal_every_payload_arrives_within_log_n_windows() {
     for (nodes, latency, rate, millis, seeds) in
@@ -202,7 +204,7 @@ fn after_a_heal_every_payload_arrives_within_log_n_windows() {
     }
 }
 
-/// How many payloads some node lacks ten seconds after a load under loss and reordering.
+/// The number of missing payloads ten seconds after a load with message loss and reordering.
 fn lost_under_loss(seed: u64, planted: Planted) -> usize {
     let mut net = Net::with_bug(10, seed, History::All, batch(300), planted);
     (net.latency, net.loss) = ((5, 200), 20);
@@ -219,7 +221,7 @@ fn loss_and_reordering_lose_nothing() {
     }
 }
 
-/// Milliseconds until all of five nodes have the last payload of a load, of which every message is lost for half a second.
+/// The delivery time, in milliseconds, of a final payload on five nodes, when all messages are lost for half a second.
 fn repair(seed: u64, planted: Planted) -> u64 {
     let mut net = Net::with_bug(5, seed, History::All, batch(300), planted);
     net.load(0, 20, 3);
@@ -234,15 +236,15 @@ fn repair(seed: u64, planted: Planted) -> u64 {
 }
 
 #[test]
-fn what_was_not_acknowledged_is_sent_again() {
+fn unacknowledged_payloads_are_retransmitted() {
     for seed in 1..=20 {
         let took = repair(seed, Planted::NONE);
         assert!(took < 5000, "seed {seed}: {took} ms");
     }
 }
 
-/// How many payloads of the others some of them lack after ten seconds without the hub.
-fn lacking_without_hub(seed: u64, planted: Planted) -> usize {
+/// The number of payloads missing on the remaining nodes, ten seconds after the hub was isolated.
+fn missing_without_hub(seed: u64, planted: Planted) -> usize {
     let mut net = Net::with_bug(10, seed, History::All, batch(300), planted);
     net.load(0, 50, 3);
     let hub = net.nodes[0].view().hub;
@@ -256,21 +258,23 @@ fn lacking_without_hub(seed: u64, planted: Planted) -> usize {
 }
 
 #[test]
-fn the_others_go_on_without_a_hub_that_stays_away() {
+fn remaining_nodes_replace_an_unreachable_hub() {
     for seed in 1..=20 {
-        assert_eq!(lacking_without_hub(seed, Planted::NONE), 0, "seed {seed}");
+        assert_eq!(missing_without_hub(seed, Planted::NONE), 0, "seed {seed}");
     }
 }
 
 #[test]
-fn a_run_at_the_end_of_all_versions_and_one_of_the_receiver_change_nothing() {
+fn runs_with_overflowing_versions_or_the_receivers_origin_are_ignored() {
     for history in [History::All, History::Newest] {
         for (node, first) in [(1, u64::MAX), (1, u64::MAX - 1), (0, 1), (0, u64::MAX - 5)] {
             let mut net = Net::new(3, 1, history, batch(300));
-            let run = Run { origin: Origin { node, life: 1 }, first, payloads: vec![7, 8] };
+            let run = Run { origin: Origin { node, incarnation: 1 }, first, payloads: vec![7, 8] };
             let versions = Versions::default();
-            let (view, ask) = (View::default(), Ask::None);
-            let message = Message { life: 1, view, hears_hub: false, parent: false, ask, versions, runs: vec![run] };
+            let view = View::default();
+            let ask = Solicit::None;
+            let message =
+                Message { incarnation: 1, view, hears_hub: false, parent: false, ask, versions, runs: vec![run] };
             net.input(0, Input::Message { from: 1, message });
             assert!(net.have[0].is_empty(), "{history:?} {node} {first}");
             net.publish(0, 100);
@@ -281,7 +285,7 @@ fn a_run_at_the_end_of_all_versions_and_one_of_the_receiver_change_nothing() {
 }
 
 #[test]
-fn a_node_that_forgot_everything_gets_it_back() {
+fn restarted_node_receives_all_payloads_again() {
     for seed in 1..=10 {
         let mut net = Net::new(5, seed, History::All, batch(300));
         net.load(0, 20, 3);
@@ -296,7 +300,7 @@ fn a_node_that_forgot_everything_gets_it_back() {
 }
 
 #[test]
-fn nothing_is_said_when_nobody_lacks_anything_but_for_digests() {
+fn idle_cluster_sends_only_digests() {
     let mut net = Net::new(25, 1, History::All, batch(300));
     net.run(60 * SECOND);
     assert_eq!(net.messages, 0);
@@ -305,11 +309,11 @@ fn nothing_is_said_when_nobody_lacks_anything_but_for_digests() {
     let before = net.messages;
     net.run(100 * SECOND);
     let digests = net.messages - before;
-    assert!((200..300).contains(&digests), "{digests} messages in 100 s; one digest a node every 10 s is 250");
+    assert!((200..300).contains(&digests), "{digests} messages in 100 s; one digest per node every 10 s would be 250");
 }
 
 #[test]
-fn newest_keeps_one_payload_an_origin() {
+fn newest_history_keeps_one_payload_per_origin() {
     let mut net = Net::new(3, 1, History::Newest, batch(300));
     for total in 1..=100 {
         net.publish(0, total);

@@ -1,10 +1,10 @@
-//! Each planted bug makes a promise of the dissemination false: the tests of the other file can fail.
+//! Each planted broadcast bug violates a tested property, which shows that the other tests can fail.
 
 use gossip_core::mutants::{Mutant, Planted};
 
-use crate::{lacking_without_hub, lost_under_loss, repair};
+use crate::{lost_under_loss, missing_without_hub, repair};
 
-/// How many of 20 seeds show it.
+/// The number of seeds, out of 20, for which `shows` is true.
 fn seen(mut shows: impl FnMut(u64) -> bool) -> usize {
     (1..=20).filter(|seed| shows(*seed)).count()
 }
@@ -14,14 +14,14 @@ fn a_gap_that_is_acknowledged_is_never_filled() {
     assert!(seen(|seed| lost_under_loss(seed, Mutant::GapAcknowledged.into()) > 0) >= 15);
 }
 
-/// Digests find what was lost, but only after seconds.
+/// Digests repair the loss, but only after seconds.
 #[test]
-fn what_is_never_sent_again_comes_late() {
+fn without_retransmission_payloads_arrive_late() {
     assert_eq!(seen(|seed| repair(seed, Planted::NONE) >= 5000), 0);
     assert!(seen(|seed| repair(seed, Mutant::UnacknowledgedNotResent.into()) >= 5000) >= 10);
 }
 
 #[test]
-fn a_hub_that_is_never_replaced_takes_everything_with_it() {
-    assert!(seen(|seed| lacking_without_hub(seed, Mutant::HubNeverReplaced.into()) > 0) >= 15);
+fn without_failover_payloads_are_not_delivered() {
+    assert!(seen(|seed| missing_without_hub(seed, Mutant::HubNeverReplaced.into()) > 0) >= 15);
 }

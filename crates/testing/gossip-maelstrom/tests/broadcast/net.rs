@@ -1,5 +1,4 @@
-//! A network of dissemination nodes in virtual time: every message takes the same or a drawn delay, links can be cut, everything
-//! is counted.
+//! A simulated network of broadcast nodes, with fixed or random latency, loss, cut links and a message counter.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -12,15 +11,15 @@ use gossip_maelstrom::broadcast::{Broadcast, Config, History, Input, Message, No
 pub(crate) struct Net {
     pub(crate) now: Time,
     pub(crate) nodes: Vec<Broadcast<u64>>,
-    /// What each node has, its own included, with the time at which it came.
+    /// Each node's payloads, including its own, with their arrival times.
     pub(crate) have: Vec<BTreeMap<u64, Time>>,
     pub(crate) published: BTreeMap<u64, Time>,
-    /// Payloads that a node was given although it had them.
+    /// The number of duplicate deliveries.
     twice: usize,
-    /// Directed links that lose everything.
+    /// Directed links that drop all messages.
     pub(crate) cut: BTreeSet<(NodeIndex, NodeIndex)>,
     pub(crate) messages: u64,
-    /// Milliseconds of every hop, and how many more may be drawn on top.
+    /// The base latency and the maximum jitter, in milliseconds.
     pub(crate) latency: (u64, u64),
     /// Percent of messages lost.
     pub(crate) loss: u64,
@@ -28,7 +27,7 @@ pub(crate) struct Net {
     config: Config,
     planted: Planted,
     queue: BinaryHeap<Reverse<(Time, u64)>>,
-    flying: BTreeMap<u64, (NodeIndex, NodeIndex, Message<u64>)>,
+    in_flight: BTreeMap<u64, (NodeIndex, NodeIndex, Message<u64>)>,
     sequence: u64,
     random: u64,
 }
@@ -55,7 +54,7 @@ impl Net {
             config: config.clone(),
             planted,
             queue: BinaryHeap::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sequence: 0,
             random: seed * 2 + 1,
         }
@@ -72,13 +71,14 @@ impl Net {
         self.input(node, Input::Publish(payload));
     }
 
-    /// The node forgets everything and begins a new life.
+    /// Restarts a node with no state and a new incarnation.
     pub(crate) fn restart(&mut self, node: NodeIndex) {
         let nodes = self.nodes.len() as u32;
-        let life = self.draw(1 << 30);
+        let incarnation = self.draw(1 << 30);
         self.have[node as usize].clear();
         let config = self.config.clone();
-        self.nodes[node as usize] = Broadcast::new(node, nodes, life, self.history, config, self.planted, self.now);
+        self.nodes[node as usize] =
+            Broadcast::new(node, nodes, incarnation, self.history, config, self.planted, self.now);
     }
 
     /// Cuts every link between the two sides, both ways.
@@ -107,12 +107,12 @@ impl Net {
                 self.deliver();
             } else if let Some((_, node)) = wake {
                 self.input(node, Input::Wake);
-                assert!(self.nodes[node as usize].deadline() > self.now, "node {node} does not get on");
+                assert!(self.nodes[node as usize].deadline() > self.now, "node {node} did not advance its deadline");
             }
         }
     }
 
-    /// `per_second` payloads from random nodes for `seconds`, numbered from `first` on.
+    /// Publishes `per_second` payloads on random nodes for `seconds`, numbered from `first`.
     pub(crate) fn load(&mut self, first: u64, per_second: u64, seconds: u64) {
         for payload in first..first + per_second * seconds {
             let node = self.draw(self.nodes.len() as u64) as u32;
@@ -122,13 +122,13 @@ impl Net {
         }
     }
 
-    /// How many payloads some node lacks or was given twice.
+    /// The number of missing and duplicate deliveries.
     pub(crate) fn missing(&self) -> usize {
         let lacks = |have: &BTreeMap<u64, Time>| self.published.keys().filter(|p| !have.contains_key(p)).count();
         self.have.iter().map(lacks).sum::<usize>() + self.twice
     }
 
-    /// Milliseconds from publication until the last node had it, in order.
+    /// Each payload's time to reach all nodes, in milliseconds, sorted.
     pub(crate) fn latencies(&self) -> Vec<u64> {
         let last = |(payload, at): (&u64, &Time)| {
             let last = self.have.iter().map(|have| have[payload]).max().expect("a node");
@@ -161,12 +161,12 @@ impl Net {
         let micros = self.latency.0 * 1000 + self.draw(self.latency.1 * 1000 + 1);
         self.sequence += 1;
         self.queue.push(Reverse((self.now + Duration::from_micros(micros), self.sequence)));
-        self.flying.insert(self.sequence, (from, to, message));
+        self.in_flight.insert(self.sequence, (from, to, message));
     }
 
     fn deliver(&mut self) {
         let Some(Reverse((_, sequence))) = self.queue.pop() else { return };
-        let (from, to, message) = self.flying.remove(&sequence).expect("a message on its way");
+        let (from, to, message) = self.in_flight.remove(&sequence).expect("a message in flight");
         if !self.cut.contains(&(from, to)) {
             self.input(to, Input::Message { from, message });
         }

@@ -11,12 +11,12 @@ use crate::net::{Net, number};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Half broadcasts, half reads, on random nodes, as Maelstrom's workload; then it is quiet for ten seconds.
+/// Runs Maelstrom's workload, half broadcasts and half reads on random nodes, followed by ten idle seconds.
 fn broadcasts(net: &mut Net, rate: u64, seconds: u64) -> Figures {
     broadcasts_under(net, rate, seconds, |_, _| {})
 }
 
-/// The same; `fault` is asked before each operation, with its number.
+/// Like [`broadcasts`], and calls `fault` with each operation's number before it.
 fn broadcasts_under(net: &mut Net, rate: u64, seconds: u64, mut fault: impl FnMut(&mut Net, u64)) -> Figures {
     for node in 0..net.nodes.len() {
         net.call(node, json!({ "type": "topology", "topology": {} }));
@@ -39,34 +39,34 @@ fn broadcasts_under(net: &mut Net, rate: u64, seconds: u64, mut fault: impl FnMu
     net.run(10 * SECOND);
     for node in 0..nodes as usize {
         let last = read(net, node, "messages");
-        assert_eq!(last, figures.known.keys().copied().collect(), "what node {node} has in the end");
+        assert_eq!(last, figures.known.keys().copied().collect(), "final values of node {node}");
     }
     figures
 }
 
 fn read(net: &mut Net, node: usize, field: &str) -> BTreeSet<u64> {
-    let reply = net.call(node, json!({ "type": "read" })).expect("an answer");
+    let reply = net.call(node, json!({ "type": "read" })).expect("a response");
     let list = reply[field].as_array().expect("a list");
     let set: BTreeSet<u64> = list.iter().map(|v| v.as_u64().expect("a number")).collect();
-    assert_eq!(set.len(), list.len(), "a value twice");
+    assert_eq!(set.len(), list.len(), "duplicate value");
     set
 }
 
 #[derive(Default)]
 struct Figures {
-    /// Of each value when it was taken, and by which node.
+    /// When and on which node each value was broadcast.
     known: BTreeMap<u64, (Time, usize)>,
     reads: Vec<(Time, usize, BTreeSet<u64>)>,
 }
 
 impl Figures {
-    /// Median and maximum of the stable latency in milliseconds, as Jepsen's set checker defines it: from when a value was
-    /// known until the last read that misses it.
+    /// Median and maximum of the stable latency in milliseconds, as Jepsen's set checker defines it: from when a value
+    /// was known until the last read that misses it.
     fn stable(&self) -> (u64, u64) {
         self.stable_of(|_| true, |_| true)
     }
 
-    /// That of some values, on some nodes.
+    /// Like [`Self::stable`], for a subset of values and nodes.
     fn stable_of(&self, values: impl Fn(u64) -> bool, nodes: impl Fn(usize) -> bool) -> (u64, u64) {
         let latency = |(value, (at, _)): (&u64, &(Time, usize))| {
             let reads = self.reads.iter().filter(|(_, node, _)| nodes(*node));
@@ -80,13 +80,14 @@ impl Figures {
     }
 }
 
-/// The load of 3d and 3e under three seeds, each within messages for an operation and milliseconds until a value is stable.
+/// Runs the load of Gossip Glomers challenges 3d and 3e with three seeds, and checks message counts and stable
+/// latencies.
 fn keeps_within(batch_ms: u64, most: f64, median_below: u64, max_below: u64) {
     for seed in 1..=3 {
         let mut net = Net::new(25, seed, batch_ms, 100);
         let (median, max) = broadcasts(&mut net, 100, 20).stable();
         let messages = net.messages_per_operation();
-        assert!(messages <= most, "seed {seed}: {messages} messages an operation");
+        assert!(messages <= most, "seed {seed}: {messages} messages per operation");
         assert!(median < median_below && max < max_below, "seed {seed}: median {median} ms, max {max} ms");
     }
 }
@@ -101,7 +102,7 @@ fn broadcast_meets_the_figures_of_3e() {
     keeps_within(1300, 1.0, 1000, 2000);
 }
 
-/// The node that took the hub's role last, as the nodes' logs say it; of two in one epoch the lower one.
+/// The latest hub according to the nodes' logs. Within one epoch the lower index wins.
 fn hub(net: &Net) -> usize {
     let role = |line: &String| {
         let (node, epoch) = line.split_once(" is the hub of epoch ")?;
@@ -110,8 +111,8 @@ fn hub(net: &Net) -> usize {
     net.log.iter().filter_map(role).max().expect("a hub").1.0
 }
 
-/// Cuts the hub off for about six of twenty seconds. Gives the longest time until a value that another node took meanwhile was
-/// stable on all others, and the messages for each operation of the whole run. Nothing is lost, or the load itself fails.
+/// Isolates the hub for about six of twenty seconds. Returns the longest stable latency among the other nodes in that
+/// period, and the messages per operation of the whole run. The load itself asserts that nothing is lost.
 fn without_hub(batch_ms: u64, seed: u64) -> (u64, f64) {
     const CUT: std::ops::Range<u64> = 800..1400;
     let mut net = Net::new(25, seed, batch_ms, 100);
@@ -123,7 +124,7 @@ fn without_hub(batch_ms: u64, seed: u64) -> (u64, f64) {
             net.split(&[hub]);
         }
         op if op == CUT.end => {
-            assert_ne!(Some(hub(net)), gone, "seed {seed}: nobody took over");
+            assert_ne!(Some(hub(net)), gone, "seed {seed}: no node took over");
             net.cut.clear();
         }
         _ => {}
@@ -134,24 +135,24 @@ fn without_hub(batch_ms: u64, seed: u64) -> (u64, f64) {
 }
 
 #[test]
-fn a_hub_that_is_cut_off_costs_one_fail_over_and_few_messages() {
+fn isolating_the_hub_costs_one_failover_and_few_messages() {
     for (batch_ms, time, count) in [(300, 2500, 2.0), (1300, 4500, 1.2)] {
         for seed in 1..=3 {
             let (longest, messages) = without_hub(batch_ms, seed);
             assert!(longest < time, "batch {batch_ms} ms, seed {seed}: {longest} ms");
-            // Values that are stable at once would mean that the hub was none.
+            // A low latency would mean that the isolated node was not the hub.
             assert!(longest > 1000, "batch {batch_ms} ms, seed {seed}: {longest} ms");
-            assert!(messages <= count, "batch {batch_ms} ms, seed {seed}: {messages} messages an operation");
+            assert!(messages <= count, "batch {batch_ms} ms, seed {seed}: {messages} messages per operation");
         }
     }
 }
 
 #[test]
-fn a_set_holds_what_was_added_on_either_side_of_a_partition() {
+fn set_converges_after_a_partition() {
     let mut net = Net::new(5, 1, 300, 10);
     net.split(&[0, 1]);
     for element in 0..100 {
-        net.call(element % 5, json!({ "type": "add", "element": element })).expect("an answer");
+        net.call(element % 5, json!({ "type": "add", "element": element })).expect("a response");
         net.run(SECOND / 20);
     }
     net.run(SECOND);
@@ -163,7 +164,7 @@ fn a_set_holds_what_was_added_on_either_side_of_a_partition() {
 }
 
 fn counter(net: &mut Net, node: usize) -> Value {
-    net.call(node, json!({ "type": "read" })).expect("an answer")["value"].clone()
+    net.call(node, json!({ "type": "read" })).expect("a response")["value"].clone()
 }
 
 #[test]
@@ -187,22 +188,22 @@ fn counters_add_up_after_a_partition_with_few_messages() {
         net.run(SECOND / 100);
     }
     let messages = net.messages_per_operation();
-    assert!(messages < 0.5, "{messages} messages an operation");
+    assert!(messages < 0.5, "{messages} messages per operation");
     net.run(10 * SECOND);
     assert!((0..3).all(|node| counter(&mut net, node) == json!(sum)));
 }
 
 #[test]
-fn a_counter_that_would_overflow_refuses_and_keeps_its_value() {
+fn overflowing_add_is_rejected_and_keeps_the_value() {
     let mut net = Net::new(1, 1, 300, 0);
     net.call(0, json!({ "type": "add", "delta": i64::MAX }));
-    let reply = net.call(0, json!({ "type": "add", "delta": 1 })).expect("an answer");
+    let reply = net.call(0, json!({ "type": "add", "delta": 1 })).expect("a response");
     assert_eq!((&reply["type"], &reply["code"]), (&json!("error"), &json!(14)));
     assert_eq!(counter(&mut net, 0), json!(i64::MAX));
 }
 
 #[test]
-fn a_counter_to_which_nothing_was_added_is_zero() {
+fn counter_starts_at_zero() {
     let mut net = Net::new(2, 1, 300, 1);
     assert_eq!(counter(&mut net, 1), json!(0));
     net.call(0, json!({ "type": "add", "delta": 7 }));

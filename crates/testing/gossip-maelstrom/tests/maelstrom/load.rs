@@ -1,5 +1,4 @@
-//! Generated loads: clients with one request under way each, as Maelstrom's, on nodes whose network is cut and loses messages at
-//! random.
+//! Generated workloads with random partitions and message loss. As in Maelstrom, each client has one request in flight.
 
 use std::time::Duration;
 
@@ -8,23 +7,23 @@ use serde_json::Value;
 
 use crate::net::Net;
 
-/// When a client of Maelstrom gives up.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The request timeout of a Maelstrom client.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A request and what became of it.
+/// A request and its outcome.
 #[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) request: Value,
     pub(crate) invoked: u64,
-    /// When the answer came, and what it was; `None`: none came in time.
+    /// The response and its arrival time, or `None` after a timeout.
     pub(crate) answered: Option<(u64, Value)>,
 }
 
-/// What an answer says of the request's effect.
+/// Whether a request took effect, according to its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Done,
-    /// It had none and never will.
+    /// It definitely had no effect. Holds the error code.
     Refused(u64),
     Unknown,
 }
@@ -41,7 +40,7 @@ impl Call {
         }
     }
 
-    /// The answer of a request that was carried out.
+    /// The response, if the request succeeded.
     pub(crate) fn answer(&self) -> Option<&Value> {
         self.answered.as_ref().map(|(_, answer)| answer).filter(|answer| answer["type"] != "error")
     }
@@ -51,12 +50,12 @@ impl Call {
     }
 }
 
-/// What happens to the network.
+/// The network faults during a load.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Weather {
-    Calm,
-    /// Every now and then another cut, one-way links among them, and another share of lost messages.
-    Foul,
+pub(crate) enum Network {
+    Reliable,
+    /// Partitions, one-way cuts and loss rates that change at random intervals.
+    Faulty,
 }
 
 fn change(net: &mut Net) {
@@ -82,16 +81,17 @@ fn change(net: &mut Net) {
 struct Client {
     waits: Option<(u64, Call)>,
     last: Option<Call>,
-    /// When it asks next.
+    /// The time of the client's next request.
     at: Time,
 }
 
-/// `clients` clients, on nodes in turn, for `length`; each asks what `next` says, told its number and its last call. `pause`: at
-/// most so many milliseconds between an answer and the next request. The network is whole and has settled at the end.
+/// Runs `clients` clients, assigned to nodes round-robin, for `length`. `next` builds each request from the client's
+/// number and its previous call. `pause` is the maximum think time in milliseconds. Finally heals the network and lets
+/// it settle.
 pub(crate) fn run(
     net: &mut Net,
     (clients, pause, length): (usize, u64, Duration),
-    weather: Weather,
+    network: Network,
     mut next: impl FnMut(&mut Net, usize, Option<&Call>) -> Value,
 ) -> Vec<Call> {
     let end = net.now + length;
@@ -99,7 +99,7 @@ pub(crate) fn run(
     let mut done = Vec::new();
     let mut all: Vec<Client> = (0..clients).map(|_| Client { waits: None, last: None, at: net.now }).collect();
     while net.now < end {
-        if matches!(weather, Weather::Foul) && changes <= net.now {
+        if matches!(network, Network::Faulty) && changes <= net.now {
             change(net);
             changes = net.now + Duration::from_millis(100 + net.draw(1500));
         }
@@ -125,11 +125,11 @@ pub(crate) fn run(
     done
 }
 
-/// The call that a client waited for, if its answer came or its patience ended.
+/// Returns a client's pending call once it has a response or has timed out.
 fn answered(net: &Net, client: &mut Client) -> Option<Call> {
     let (id, call) = client.waits.as_ref()?;
     let answer = net.replies.get(id).map(|(at, answer)| (at.as_nanos(), answer.clone()));
-    let over = net.now - Time::from_nanos(call.invoked) > PATIENCE;
+    let over = net.now - Time::from_nanos(call.invoked) > TIMEOUT;
     if answer.is_none() && !over {
         return None;
     }

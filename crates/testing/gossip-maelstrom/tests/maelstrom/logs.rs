@@ -1,19 +1,19 @@
-//! `kafka`: clients as Maelstrom's under generated loads and faults, and what they cost.
+//! `kafka`: correctness under generated loads and faults, and message counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::load::{Call, Effect, Weather, run};
+use crate::load::{Call, Effect, Network, run};
 use crate::net::Net;
 use crate::replicated::settled;
 
 const SECOND: Duration = Duration::from_secs(1);
-/// Logs in use at a time, as in Maelstrom's load: the first gets half of all sends, the next a quarter, and so on.
+/// The number of logs. As in Maelstrom, the first gets half of all sends, the next a quarter, and so on.
 const LOGS: u32 = 10;
 
-/// By log and offset.
+/// Messages by log and offset.
 type Messages = BTreeMap<(String, u64), u64>;
 
 fn pairs(logs: &Value) -> Vec<(String, u64, u64)> {
@@ -29,8 +29,7 @@ fn offsets(value: &Value) -> BTreeMap<String, u64> {
     offsets.map(|(key, offset)| (key.clone(), offset.as_u64().expect("an offset"))).collect()
 }
 
-/// A consumer and producer: it is assigned logs, goes on from their committed offsets, polls, and commits what it polled before
-/// it does anything else.
+/// A producer and consumer. It resumes its assigned logs from their committed offsets, and commits after each poll.
 #[derive(Clone, Debug, Default)]
 struct Client {
     next: BTreeMap<String, u64>,
@@ -57,10 +56,10 @@ impl Client {
         }
     }
 
-    /// Takes an answer; gives what is to be committed.
+    /// Handles a response, and returns the offsets to commit.
     fn learn(&mut self, call: &Call) -> Option<BTreeMap<String, u64>> {
         let Some(answer) = call.answer() else {
-            // After an error that leaves the outcome open, a new process takes over that knows nothing.
+            // After an indefinite error, a new process without state takes over.
             if call.effect() == Effect::Unknown || call.kind() == "list_committed_offsets" {
                 *self = Client::default();
             }
@@ -89,24 +88,24 @@ impl Client {
     }
 }
 
-fn load(net: &mut Net, clients: usize, (pause, length): (u64, Duration), weather: Weather) -> Vec<Call> {
+fn load(net: &mut Net, clients: usize, (pause, length): (u64, Duration), network: Network) -> Vec<Call> {
     let mut all = vec![Client::default(); clients];
     let mut message = 0;
-    run(net, (clients, pause, length), weather, |net, client, last| {
+    run(net, (clients, pause, length), network, |net, client, last| {
         message += 1;
         all[client].request(net, message, last)
     })
 }
 
-/// Every message of every log, as a node shows it from offset 0 on.
+/// Polls all logs on one node from offset 0.
 fn everything(net: &mut Net, node: usize) -> Messages {
     let from: BTreeMap<String, u64> = (0..LOGS).map(|place| (format!("log {place}"), 0)).collect();
-    let answer = net.call(node, json!({ "type": "poll", "offsets": from })).expect("an answer");
+    let answer = net.call(node, json!({ "type": "poll", "offsets": from })).expect("a response");
     pairs(&answer["msgs"]).into_iter().map(|(key, offset, message)| ((key, offset), message)).collect()
 }
 
-/// What no client may ever see, judged by the logs as they stand in the end.
-fn judge(calls: &[Call], last: &Messages) -> Result<(), String> {
+/// Checks all calls against the final contents of the logs.
+fn check(calls: &[Call], last: &Messages) -> Result<(), String> {
     let mut expected: BTreeMap<&str, u64> = BTreeMap::new();
     for (key, offset) in last.keys() {
         let next = expected.entry(key).or_default();
@@ -116,7 +115,7 @@ fn judge(calls: &[Call], last: &Messages) -> Result<(), String> {
         *next += 1;
     }
     if last.values().collect::<BTreeSet<_>>().len() < last.len() {
-        return Err("a message stands at two offsets".into());
+        return Err("a message appears at two offsets".into());
     }
     sends(calls, last)?;
     for call in calls.iter().filter(|call| call.kind() == "poll") {
@@ -127,7 +126,7 @@ fn judge(calls: &[Call], last: &Messages) -> Result<(), String> {
 
 fn sends(calls: &[Call], last: &Messages) -> Result<(), String> {
     let place: BTreeMap<u64, &(String, u64)> = last.iter().map(|(at, message)| (*message, at)).collect();
-    // Of each log the sends that were answered: when, and the offset.
+    // The acknowledged sends of each log, as (invocation time, response time, offset).
     let mut done: BTreeMap<&str, Vec<(u64, u64, u64)>> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.kind() == "send") {
         let message = call.request["msg"].as_u64().expect("a message");
@@ -137,11 +136,11 @@ fn sends(calls: &[Call], last: &Messages) -> Result<(), String> {
             (Effect::Done, Some((at, answer))) => {
                 let offset = answer["offset"].as_u64().expect("an offset");
                 if found != Some((key, offset)) {
-                    return Err(format!("not where the answer says: {call:?}"));
+                    return Err(format!("not at the acknowledged offset: {call:?}"));
                 }
                 done.entry(key).or_default().push((call.invoked, *at, offset));
             }
-            (Effect::Refused(_), _) if found.is_some() => return Err(format!("refused and yet there: {call:?}")),
+            (Effect::Refused(_), _) if found.is_some() => return Err(format!("rejected but applied: {call:?}")),
             _ => {}
         }
     }
@@ -163,29 +162,31 @@ fn polled(call: &Call, last: &Messages) -> Result<(), String> {
         let asked = asked.ok_or_else(|| format!("{offset} of {key} is out of order: {call:?}"))?;
         *asked += 1;
         if last.get(&(key, offset)) != Some(&message) {
-            return Err(format!("{message} is not what stands there: {call:?}"));
+            return Err(format!("{message} differs from the final log: {call:?}"));
         }
     }
     Ok(())
 }
 
-/// Who asks for committed offsets after a commit was answered finds it, or a higher one that somebody committed.
+/// A read of committed offsets returns every earlier acknowledged commit, or a higher offset that some client
+/// committed.
 fn commits(calls: &[Call]) -> Result<(), String> {
     let of = |kind: &'static str| calls.iter().filter(move |call| call.kind() == kind);
     for list in of("list_committed_offsets") {
         let Some(answer) = list.answer() else { continue };
-        let (seen, asked) = (offsets(&answer["offsets"]), list.request["keys"].as_array().expect("keys"));
+        let seen = offsets(&answer["offsets"]);
+        let asked = list.request["keys"].as_array().expect("keys");
         for key in asked.iter().map(|key| key.as_str().expect("a key")) {
             let offset = |call: &Call| call.request["offsets"][key].as_u64();
             let before = of("commit_offsets").filter(|commit| {
                 commit.effect() == Effect::Done && commit.answered.as_ref().is_some_and(|(at, _)| *at < list.invoked)
             });
             if before.filter_map(offset).max() > seen.get(key).copied() {
-                return Err(format!("forgets a commit of {key}: {list:?}"));
+                return Err(format!("a commit of {key} is missing: {list:?}"));
             }
             let ever = of("commit_offsets").filter(|commit| !matches!(commit.effect(), Effect::Refused(_)));
             if seen.get(key).copied() > ever.filter_map(offset).max() {
-                return Err(format!("nobody committed that: {list:?}"));
+                return Err(format!("this offset was never committed: {list:?}"));
             }
         }
     }
@@ -194,19 +195,21 @@ fn commits(calls: &[Call]) -> Result<(), String> {
 
 #[test]
 fn logs_keep_what_they_acknowledge_under_any_faults() {
-    let (mut sent, mut committed, mut unknown) = (0, 0, 0);
+    let mut sent = 0;
+    let mut committed = 0;
+    let mut unknown = 0;
     for seed in 1..=25 {
         let mut net = Net::new(5, seed, 300, 1);
         net.jitter = 10;
-        let calls = load(&mut net, 10, (40, 8 * SECOND), Weather::Foul);
+        let calls = load(&mut net, 10, (40, 8 * SECOND), Network::Faulty);
         let last = everything(&mut net, 0);
         assert!((1..5).all(|node| everything(&mut net, node) == last), "seed {seed}");
-        assert_eq!(judge(&calls, &last), Ok(()), "seed {seed}");
+        assert_eq!(check(&calls, &last), Ok(()), "seed {seed}");
         let count = |kind, effect| calls.iter().filter(|c| c.kind() == kind && c.effect() == effect).count();
         sent += count("send", Effect::Done);
         committed += count("commit_offsets", Effect::Done);
         unknown += count("send", Effect::Unknown) + count("commit_offsets", Effect::Unknown);
-        // See the service: a consumer goes on behind what it could not commit if it is told that nothing happened.
+        // A definite error would make a consumer skip messages. See `Logs::unavailable`.
         let refused = |call: &Call| call.kind() == "commit_offsets" && matches!(call.effect(), Effect::Refused(_));
         assert!(!calls.iter().any(refused), "seed {seed}");
     }
@@ -214,7 +217,7 @@ fn logs_keep_what_they_acknowledge_under_any_faults() {
 }
 
 #[test]
-fn the_judge_finds_what_logs_must_not_do() {
+fn checker_detects_log_anomalies() {
     let call = |at: u64, request: Value, answer: Value| Call { request, invoked: at, answered: Some((at + 1, answer)) };
     let send = |at, message: u64, offset: u64| {
         call(at, json!({ "type": "send", "key": "a", "msg": message }), json!({ "type": "send_ok", "offset": offset }))
@@ -239,73 +242,73 @@ fn the_judge_finds_what_logs_must_not_do() {
         call(at, json!({ "type": "send", "key": "a", "msg": message }), json!({ "type": "error", "code": 11 }))
     };
     let good = [send(0, 7, 0), send(2, 8, 1), poll(4, 0, &[(0, 7), (1, 8)]), commit(6, 1), list(8, json!({ "a": 1 }))];
-    assert_eq!(judge(&good, &last(&[7, 8])), Ok(()));
+    assert_eq!(check(&good, &last(&[7, 8])), Ok(()));
     let bad = [
         (vec![send(0, 7, 0)], last(&[8]), "a lost message"),
         (vec![send(0, 7, 0), send(2, 8, 0)], last(&[7]), "one offset twice"),
-        (vec![send(0, 7, 1), send(2, 8, 0)], last(&[8, 7]), "offsets against real time"),
-        (vec![refused(0, 7)], last(&[7]), "refused and yet there"),
+        (vec![send(0, 7, 1), send(2, 8, 0)], last(&[8, 7]), "offsets violate real-time order"),
+        (vec![refused(0, 7)], last(&[7]), "rejected but applied"),
         (vec![poll(0, 0, &[(1, 8)])], last(&[7, 8]), "a poll that skips"),
-        (vec![poll(0, 0, &[(0, 8)])], last(&[7, 8]), "a poll of what never stood there"),
+        (vec![poll(0, 0, &[(0, 8)])], last(&[7, 8]), "a poll returns the wrong message"),
         (vec![commit(0, 1), list(2, json!({}))], last(&[]), "a commit that is not found"),
         (vec![commit(0, 1), list(2, json!({ "a": 2 }))], last(&[]), "an offset that nobody committed"),
         (vec![], BTreeMap::from([(("a".to_owned(), 1), 7)]), "a log with a gap"),
         (vec![], last(&[7, 7]), "a message twice"),
     ];
     for (calls, last, what) in bad {
-        assert!(judge(&calls, &last).is_err(), "{what}");
+        assert!(check(&calls, &last).is_err(), "{what}");
     }
 }
 
 #[test]
-fn who_asks_right_after_a_commit_finds_it_on_any_node() {
+fn acknowledged_commit_is_visible_on_every_node() {
     let mut net = settled(2, 1, &json!({ "type": "send", "key": "a", "msg": 0 }));
     for (node, offset) in [(0, 5), (1, 7), (0, 3), (1, 8)] {
         let commit = json!({ "type": "commit_offsets", "offsets": { "a": offset } });
-        assert_eq!(net.call(node, commit).expect("an answer")["type"], "commit_offsets_ok");
+        assert_eq!(net.call(node, commit).expect("a response")["type"], "commit_offsets_ok");
         for node in 0..2 {
             let listed = net.call(node, json!({ "type": "list_committed_offsets", "keys": ["a", "b"] }));
-            assert_eq!(listed.expect("an answer")["offsets"], json!({ "a": if offset == 3 { 7 } else { offset } }));
+            assert_eq!(listed.expect("a response")["offsets"], json!({ "a": if offset == 3 { 7 } else { offset } }));
         }
     }
 }
 
 #[test]
-fn a_node_without_a_quorum_acknowledges_no_commit_that_is_new() {
+fn node_without_a_quorum_acknowledges_no_new_commit() {
     let mut net = settled(3, 1, &json!({ "type": "send", "key": "a", "msg": 0 }));
     let commit = |offset| json!({ "type": "commit_offsets", "offsets": { "a": offset } });
-    net.call(0, commit(5)).expect("an answer");
+    net.call(0, commit(5)).expect("a response");
     net.run(SECOND);
     net.split(&[0]);
     net.run(3 * SECOND);
-    let refused = net.call(0, commit(6)).expect("an answer");
+    let refused = net.call(0, commit(6)).expect("a response");
     assert_eq!((&refused["type"], &refused["code"]), (&json!("error"), &json!(0)));
-    // The group has this one already.
-    assert_eq!(net.call(0, commit(5)).expect("an answer")["type"], "commit_offsets_ok");
+    // This offset is already committed.
+    assert_eq!(net.call(0, commit(5)).expect("a response")["type"], "commit_offsets_ok");
     let list = json!({ "type": "list_committed_offsets", "keys": ["a"] });
-    assert_eq!(net.call(0, list.clone()).expect("an answer")["code"], 11);
+    assert_eq!(net.call(0, list.clone()).expect("a response")["code"], 11);
     net.cut.clear();
     net.run(3 * SECOND);
-    assert_eq!(net.call(0, list).expect("an answer")["offsets"], json!({ "a": 5 }));
+    assert_eq!(net.call(0, list).expect("a response")["offsets"], json!({ "a": 5 }));
 }
 
-/// Two clients on each node without a pause for ten seconds. Gives operations as Maelstrom counts them, a poll and its commit
-/// being one, and messages for each.
+/// Runs two clients per node for ten seconds without think time. Returns the number of operations and the messages per
+/// operation. As in Maelstrom, a poll and its commit count as one operation.
 fn cost(nodes: usize) -> (usize, f64) {
     let mut net = settled(nodes, 0, &json!({ "type": "send", "key": "log 0", "msg": 0 }));
     net.run(SECOND);
     net.messages = 0;
-    let calls = load(&mut net, 2 * nodes, (0, 10 * SECOND), Weather::Calm);
+    let calls = load(&mut net, 2 * nodes, (0, 10 * SECOND), Network::Reliable);
     let operations = calls.iter().filter(|call| call.kind() != "commit_offsets").count();
     (operations, net.messages as f64 / operations as f64)
 }
 
-/// What bounds five nodes stands in `docs/testing.md`.
+/// `docs/testing.md` explains the bound for five nodes.
 #[test]
-fn logs_cost_less_than_one_message_an_operation_on_two_nodes() {
+fn logs_cost_less_than_one_message_per_operation_on_two_nodes() {
     for (nodes, least, most) in [(2, 2500, 0.7), (5, 5000, 1.4)] {
         let (operations, messages) = cost(nodes);
         assert!(operations > least, "{nodes} nodes: {operations} operations in 10 s");
-        assert!(messages <= most, "{nodes} nodes: {messages} messages an operation");
+        assert!(messages <= most, "{nodes} nodes: {messages} messages per operation");
     }
 }

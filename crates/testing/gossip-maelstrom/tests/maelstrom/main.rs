@@ -1,4 +1,5 @@
-//! The Maelstrom node through a network of our own: what Maelstrom checks, and its message counts as a regression.
+//! Tests the Maelstrom node on a simulated network: the properties that Maelstrom checks, and regression bounds on
+//! messages.
 
 mod eventual;
 mod load;

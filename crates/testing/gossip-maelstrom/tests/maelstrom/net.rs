@@ -1,5 +1,5 @@
-//! Maelstrom's network in virtual time: every line is JSON text as it would stand on stdin and stdout, servers are some
-//! milliseconds apart, clients none, links can be cut, and messages between servers are counted.
+//! Maelstrom's network in virtual time. Messages are JSON lines, as on stdin and stdout. Only messages between servers
+//! have latency, can be lost, and are counted.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -12,30 +12,30 @@ use serde_json::{Value, json};
 pub(crate) struct Net {
     pub(crate) now: Time,
     pub(crate) nodes: Vec<Node>,
-    /// Directed links, by node numbers, that lose everything.
+    /// Directed links, by node index, that drop all messages.
     pub(crate) cut: BTreeSet<(usize, usize)>,
-    /// Between servers, as Maelstrom counts them: sent, whether or not they arrive.
+    /// The number of messages sent between servers, including lost ones, as Maelstrom counts them.
     pub(crate) messages: u64,
-    /// Requests of clients.
+    /// The number of client requests.
     pub(crate) operations: u64,
-    /// By the number of the request: when it was answered, and how.
+    /// Each response and its time, by request id.
     pub(crate) replies: BTreeMap<u64, (Time, Value)>,
     pub(crate) log: Vec<String>,
     /// Percent of messages between servers that are lost.
     pub(crate) loss: u64,
-    /// Milliseconds that may be drawn on top of the latency: messages overtake each other.
+    /// The maximum extra latency in milliseconds. It reorders messages.
     pub(crate) jitter: u64,
     latency: Duration,
     queue: BinaryHeap<Reverse<(Time, u64)>>,
-    flying: BTreeMap<u64, (usize, usize, String)>,
+    in_flight: BTreeMap<u64, (usize, usize, String)>,
     sequence: u64,
     random: u64,
 }
 
 impl Net {
-    /// Nodes that were initialized, `latency` ms apart.
+    /// Initialized nodes with `latency_ms` between them.
     pub(crate) fn new(nodes: usize, seed: u64, batch_ms: u64, latency_ms: u64) -> Self {
-        let settings = Settings { batch: Duration::from_millis(batch_ms), life: seed, nothing_added: json!(0) };
+        let settings = Settings { batch: Duration::from_millis(batch_ms), incarnation: seed, empty_value: json!(0) };
         let mut net = Net {
             now: Time::from_millis(1),
             nodes: (0..nodes).map(|_| Node::new(settings.clone())).collect(),
@@ -48,7 +48,7 @@ impl Net {
             jitter: 0,
             latency: Duration::from_millis(latency_ms),
             queue: BinaryHeap::new(),
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             sequence: 0,
             random: seed * 2 + 1,
         };
@@ -66,7 +66,7 @@ impl Net {
         (self.random >> 33) % below
     }
 
-    /// Sends a client's request; gives its number, under which the reply will be.
+    /// Sends a client request, and returns its id.
     pub(crate) fn request(&mut self, node: usize, mut body: Value) -> u64 {
         self.operations += 1;
         self.sequence += 1;
@@ -76,7 +76,7 @@ impl Net {
         id
     }
 
-    /// Sends a client's request and runs until it is answered, for five seconds at most.
+    /// Sends a client request, and waits up to five seconds for the response.
     pub(crate) fn call(&mut self, node: usize, body: Value) -> Option<Value> {
         let id = self.request(node, body);
         for _ in 0..5000 {
@@ -88,7 +88,7 @@ impl Net {
         None
     }
 
-    /// Hands a node a message as if another node had sent it.
+    /// Injects a message from one node to another.
     pub(crate) fn peer_line(&mut self, from: usize, to: usize, body: &Value) {
         self.line(to, json!({ "src": name(from), "dest": name(to), "body": body }).to_string().as_bytes());
     }
@@ -124,14 +124,14 @@ impl Net {
             } else if let Some((_, node)) = wake {
                 self.nodes[node].wake(self.now);
                 self.drain(node);
-                assert!(self.nodes[node].deadline() > self.now, "node {node} does not get on");
+                assert!(self.nodes[node].deadline() > self.now, "node {node} did not advance its deadline");
             }
         }
     }
 
     fn deliver(&mut self) {
         let Some(Reverse((_, sequence))) = self.queue.pop() else { return };
-        let (from, to, line) = self.flying.remove(&sequence).expect("a message on its way");
+        let (from, to, line) = self.in_flight.remove(&sequence).expect("a message in flight");
         if !self.cut.contains(&(from, to)) {
             self.line(to, line.as_bytes());
         }
@@ -158,13 +158,13 @@ impl Net {
         let jitter = if self.jitter > 0 { self.draw(self.jitter * 1000) } else { 0 };
         let at = self.now + self.latency + Duration::from_micros(jitter);
         self.queue.push(Reverse((at, self.sequence)));
-        self.flying.insert(self.sequence, (from, to, line));
+        self.in_flight.insert(self.sequence, (from, to, line));
     }
 
     fn answered(&mut self, node: usize, envelope: Envelope) {
         assert_eq!(envelope.src, name(node));
         let body = Value::Object(envelope.body);
-        let id = body["in_reply_to"].as_u64().expect("the number of a request");
+        let id = body["in_reply_to"].as_u64().expect("a request id");
         let known = self.replies.insert(id, (self.now, body));
         assert!(known.is_none(), "request {id} was answered twice");
     }

@@ -1,4 +1,4 @@
-//! Init, errors, lines that are none, and what needs no other node.
+//! Initialization, error codes, malformed input, and the workloads that need only one node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,47 +21,47 @@ fn error(reply: &Value) -> u64 {
 }
 
 #[test]
-fn an_echo_comes_back_whatever_it_is() {
+fn echo_returns_any_value() {
     let mut net = Net::new(1, 1, 300, 0);
     for echo in [json!("Please echo 3"), json!(null), json!([1, { "a": 2.5 }])] {
-        let reply = net.call(0, json!({ "type": "echo", "echo": echo })).expect("an answer");
+        let reply = net.call(0, json!({ "type": "echo", "echo": echo })).expect("a response");
         assert_eq!((&reply["type"], &reply["echo"]), (&json!("echo_ok"), &echo));
     }
 }
 
 #[test]
-fn a_number_comes_back_as_it_came_however_large() {
+fn large_numbers_keep_their_precision() {
     let mut net = settled(1, 0, &json!({ "type": "write", "key": 1, "value": 1 }));
-    // 2^64 + 1: as a float it would be another number, and equal to its neighbours.
+    // 2^64 + 1 cannot be represented as a float, and would equal its neighbors.
     let large: Value = serde_json::from_str("[18446744073709551617, 18446744073709551618, 1.10]").expect("numbers");
     for value in large.as_array().expect("a list") {
         net.call(0, json!({ "type": "broadcast", "message": value }));
         net.call(0, json!({ "type": "write", "key": value, "value": value }));
     }
-    let read = net.call(0, json!({ "type": "read" })).expect("an answer");
+    let read = net.call(0, json!({ "type": "read" })).expect("a response");
     assert_eq!(read["messages"], large);
     for value in large.as_array().expect("a list") {
-        assert_eq!(net.call(0, json!({ "type": "read", "key": value })).expect("an answer")["value"], *value);
+        assert_eq!(net.call(0, json!({ "type": "read", "key": value })).expect("a response")["value"], *value);
     }
 }
 
-/// The second life has the first one's number, as after a restart within one tick of the clock that numbers lives.
+/// Both runs use the same incarnation, as after a restart within one clock tick.
 #[test]
-fn ids_are_unique_over_nodes_and_lives_without_a_message_between_servers() {
+fn ids_are_unique_across_nodes_and_restarts_without_server_messages() {
     let mut ids = BTreeSet::new();
-    for _life in 0..2 {
+    for _restart in 0..2 {
         let mut net = Net::new(3, 1, 300, 100);
         net.split(&[0]);
         for i in 0..3000 {
-            let reply = net.call(i % 3, json!({ "type": "generate" })).expect("an answer");
-            assert!(ids.insert(reply["id"].to_string()), "{reply} was given before");
+            let reply = net.call(i % 3, json!({ "type": "generate" })).expect("a response");
+            assert!(ids.insert(reply["id"].to_string()), "duplicate id: {reply}");
         }
         assert_eq!(net.messages, 0);
     }
 }
 
 #[test]
-fn what_makes_no_sense_gets_the_code_that_says_so() {
+fn invalid_requests_get_the_right_error_code() {
     let mut net = Net::new(3, 1, 300, 0);
     let cases = [
         (json!({ "type": "dance" }), 10),
@@ -80,16 +80,15 @@ fn what_makes_no_sense_gets_the_code_that_says_so() {
         (json!({ "type": "list_committed_offsets", "keys": [1] }), 12),
         (json!({ "type": "init", "node_id": "n9", "node_ids": ["n0"] }), 12),
         (json!({ "type": "init", "node_id": "n0", "node_ids": ["n0", "n1", "n1"] }), 12),
-        // Nobody has added anything: neither a set nor a counter.
     ];
     for (request, code) in cases {
-        let reply = net.call(0, request.clone()).expect("an answer");
+        let reply = net.call(0, request.clone()).expect("a response");
         assert_eq!(error(&reply), code, "{request} -> {reply}");
     }
 }
 
 #[test]
-fn a_line_that_is_no_message_is_one_line_in_the_log_and_nothing_else() {
+fn malformed_line_is_logged_and_ignored() {
     let mut net = Net::new(3, 1, 300, 0);
     let lines = [
         "",
@@ -111,18 +110,18 @@ fn a_line_that_is_no_message_is_one_line_in_the_log_and_nothing_else() {
         assert_eq!(net.log.len(), i + 1, "{line} -> {:?}", net.log);
     }
     net.line(0, b"\xff\xfe{\"a\"");
-    assert_eq!(net.log.len(), lines.len() + 1, "what is no text -> {:?}", net.log);
+    assert_eq!(net.log.len(), lines.len() + 1, "invalid UTF-8 -> {:?}", net.log);
     let before = net.replies.len();
-    let reply = net.call(0, json!({ "type": "echo", "echo": 1 })).expect("still there");
+    let reply = net.call(0, json!({ "type": "echo", "echo": 1 })).expect("the node still responds");
     assert_eq!((net.replies.len(), &reply["type"]), (before + 1, &json!("echo_ok")));
 }
 
 #[test]
-fn requests_before_init_are_refused_as_not_now() {
-    let settings = Settings { batch: Duration::ZERO, life: 1, nothing_added: json!(0) };
+fn requests_before_init_are_temporarily_unavailable() {
+    let settings = Settings { batch: Duration::ZERO, incarnation: 1, empty_value: json!(0) };
     let mut node = Node::new(settings);
     node.line(Time::ZERO, br#"{"src":"c1","dest":"n1","body":{"type":"echo","msg_id":1,"echo":1}}"#);
-    let reply = node.poll().expect("an answer");
+    let reply = node.poll().expect("a response");
     assert_eq!(error(&Value::Object(reply.body)), 11);
 }
 
@@ -137,7 +136,7 @@ fn of_leader(msg_type: MessageType, term: u64) -> Message {
 }
 
 #[test]
-fn a_raft_message_that_no_node_would_send_is_one_line_in_the_log_and_nothing_else() {
+fn invalid_raft_message_is_logged_and_ignored() {
     let entry = Entry { index: 9, term: 5, data: vec![120].into(), ..Entry::default() };
     let append = of_leader(MessageType::MsgAppend, 5);
     let gap = Message { index: 1, log_term: 1, commit: 5, entries: vec![entry].into(), ..append.clone() };
@@ -154,7 +153,7 @@ fn a_raft_message_that_no_node_would_send_is_one_line_in_the_log_and_nothing_els
         let mut net = Net::new(3, 1, 300, 1);
         net.peer_line(1, 0, &raft(&message));
         assert!(
-            matches!(net.log.as_slice(), [line] if line.contains("of node 2 dropped")),
+            matches!(net.log.as_slice(), [line] if line.contains("dropped a Raft message from node 2")),
             "{message:?} {:?}",
             net.log
         );
@@ -162,13 +161,13 @@ fn a_raft_message_that_no_node_would_send_is_one_line_in_the_log_and_nothing_els
             net.call(0, json!({ "type": "write", "key": 1, "value": 2 }))
                 .is_some_and(|reply| reply["type"] == "write_ok")
         });
-        assert!(written, "{message:?}: the group goes on");
+        assert!(written, "{message:?}: the group still accepts writes");
         assert_eq!(net.log.len(), 1, "{:?}", net.log);
     }
 }
 
 #[test]
-fn runs_that_end_where_numbers_end_change_nothing() {
+fn runs_with_overflowing_versions_are_ignored() {
     for (of, add) in [("values", json!({ "element": 7 })), ("counter", json!({ "delta": 7 }))] {
         for (first, node) in [(u64::MAX - 1, 1), (u64::MAX, 1), (u64::MAX - 1, 0)] {
             let mut net = Net::new(3, 1, 300, 1);
@@ -180,21 +179,21 @@ fn runs_that_end_where_numbers_end_change_nothing() {
             net.peer_line(1, 0, &json!({ "type": "spread", "of": of, "message": message }));
             let mut add = add.clone();
             add["type"] = "add".into();
-            assert_eq!(net.call(0, add).expect("an answer")["type"], "add_ok", "{of} {first}");
+            assert_eq!(net.call(0, add).expect("a response")["type"], "add_ok", "{of} {first}");
             net.run(Duration::from_secs(5));
-            assert_eq!(net.call(2, json!({ "type": "read" })).expect("an answer")["type"], "read_ok", "{of} {first}");
+            assert_eq!(net.call(2, json!({ "type": "read" })).expect("a response")["type"], "read_ok", "{of} {first}");
         }
     }
 }
 
 #[test]
-fn a_node_that_cannot_go_on_says_so_and_leaves_nobody_waiting() {
+fn fatal_error_is_reported_and_fails_pending_requests() {
     let mut net = Net::new(3, 1, 300, 1);
     let waiting = net.request(0, json!({ "type": "write", "key": 1, "value": 2 }));
     let read = net.request(0, json!({ "type": "read", "key": 1 }));
-    // The leader speaks of entries that this node told it it had.
+    // The leader's commit index implies that this node acknowledged entries that it does not have.
     net.peer_line(1, 0, &raft(&Message { commit: 1000, ..of_leader(MessageType::MsgHeartbeat, 5) }));
-    let line = net.nodes[0].failed().expect("it cannot go on");
+    let line = net.nodes[0].failed().expect("a fatal error");
     assert!(line.contains("1000 was acknowledged"), "{line}");
     for id in [waiting, read] {
         assert_eq!(error(&net.replies[&id].1), 13);

@@ -1,4 +1,4 @@
-//! `lin-kv` under generated loads and faults, judged by the search for a linearization that judges the product.
+//! `lin-kv` under generated loads and faults, checked with the linearizability checker of `gossip-check`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,18 +7,18 @@ use gossip_check::model::{Register, RegisterInput as In, RegisterOutput as Out};
 use gossip_check::wgl::{Entry, Limits, Outcome, check};
 use serde_json::{Value, json};
 
-use crate::load::{Call, Effect, Weather, run};
+use crate::load::{Call, Effect, Network, run};
 use crate::net::Net;
 
 const KEYS: u64 = 3;
 
-/// Ten clients on five nodes for eight seconds. Values are written once each; what is compared is what was seen last.
+/// Ten clients on five nodes for eight seconds. Written values are unique, and a CAS expects the last value read.
 fn load(seed: u64) -> Vec<Call> {
     let mut net = Net::new(5, seed, 300, 1);
     net.jitter = 10;
     let mut seen: BTreeMap<u64, i64> = BTreeMap::new();
     let mut value = 0;
-    run(&mut net, (10, 40, Duration::from_secs(8)), Weather::Foul, |net, _, last| {
+    run(&mut net, (10, 40, Duration::from_secs(8)), Network::Faulty, |net, _, last| {
         if let Some((call, answer)) = last.and_then(|call| Some((call, call.answer()?)))
             && let (Some(key), Some(value)) = (call.request["key"].as_u64(), answer["value"].as_i64())
         {
@@ -34,7 +34,7 @@ fn load(seed: u64) -> Vec<Call> {
     })
 }
 
-/// A call as the judge takes it; `None` if it certainly did nothing and showed nothing.
+/// Converts a call for the checker. `None` if it definitely had no effect and observed nothing.
 fn entry(call: &Call) -> Option<Entry<In, Out>> {
     let number = |field: &str| call.request[field].as_i64().expect("a number");
     let (input, done) = match call.kind() {
@@ -54,7 +54,7 @@ fn entry(call: &Call) -> Option<Entry<In, Out>> {
     Some(Entry { invoked: call.invoked, answered: output.and(answered), input, output })
 }
 
-fn judge(calls: &[Call], key: u64) -> Outcome<Option<i64>> {
+fn check_key(calls: &[Call], key: u64) -> Outcome<Option<i64>> {
     let entries: Vec<_> = calls.iter().filter(|call| call.request["key"] == key).filter_map(entry).collect();
     // The memory limit bounds the search. A short time limit would fail on a busy machine.
     check(&Register::default(), &entries, Limits { time: Duration::from_secs(600), memory: 1 << 28 })
@@ -66,37 +66,38 @@ fn registers_are_linearizable_under_any_faults() {
     for seed in 1..=25 {
         let calls = load(seed);
         for key in 0..KEYS {
-            let outcome = judge(&calls, key);
+            let outcome = check_key(&calls, key);
             assert!(matches!(outcome, Outcome::Linearizable(_)), "seed {seed}, key {key}: {outcome:?}");
         }
         for call in &calls {
             let effect = match call.effect() {
                 Effect::Done => "done",
                 Effect::Refused(11) => "no leader",
-                Effect::Refused(_) => "compared in vain",
+                Effect::Refused(_) => "cas failed",
                 Effect::Unknown => "unknown",
             };
             *effects.entry(effect).or_default() += 1;
         }
     }
     // A load that met no faults, or nothing but faults, would prove nothing.
-    let few = ["done", "no leader", "compared in vain", "unknown"].into_iter().find(|e| effects.get(e) < Some(&200));
+    let few = ["done", "no leader", "cas failed", "unknown"].into_iter().find(|e| effects.get(e) < Some(&200));
     assert_eq!(few, None, "{effects:?}");
 }
 
-/// The judge sees one read that shows what was there before: it is not blind to what the nodes might do.
+/// Shows that the checker can fail, by making one read stale.
 #[test]
-fn a_stale_read_among_them_is_found() {
+fn injected_stale_read_is_detected() {
     let mut calls = load(1);
     let read = |call: &Call| call.kind() == "read" && call.answer().is_some();
     let of_key = |call: &&Call| read(call) && call.request["key"] == 0;
     let values: Vec<Value> = calls.iter().filter(of_key).map(|call| call.answer().expect("a value").clone()).collect();
-    let (first, last) = (values.first().expect("a read").clone(), values.last().expect("a read").clone());
+    let first = values.first().expect("a read").clone();
+    let last = values.last().expect("a read").clone();
     assert_ne!(first["value"], last["value"]);
     let call = calls.iter_mut().rev().find(|call| read(call) && call.request["key"] == 0).expect("a read");
     if let Some((_, answer)) = &mut call.answered {
         answer["value"] = first["value"].clone();
     }
-    let outcome = judge(&calls, 0);
+    let outcome = check_key(&calls, 0);
     assert!(matches!(outcome, Outcome::Illegal(_)), "{outcome:?}");
 }

@@ -1,9 +1,9 @@
-//! The report, from folders as Maelstrom leaves them.
+//! The report, built from results folders in Maelstrom's format.
 
 use std::fs;
 use std::time::Duration;
 
-use gossip_maelstrom::report::{Bounds, Circumstances, Report, ReportError, Verdict};
+use gossip_maelstrom::report::{Bounds, Report, ReportError, RunSettings, Verdict};
 use tempfile::TempDir;
 
 const RESULTS: &str = r#"{:stats {:valid? true, :count 4},
@@ -40,14 +40,14 @@ fn folder(results: &str, history: &str) -> TempDir {
 }
 
 fn read(root: &TempDir, bounds: Bounds) -> Result<Report, ReportError> {
-    let circumstances = Circumstances {
+    let settings = RunSettings {
         bounds,
         latency: Some(Duration::from_millis(100)),
         batch: Some(Duration::from_millis(300)),
         command: Some("maelstrom test -w broadcast".into()),
-        ..Circumstances::default()
+        ..RunSettings::default()
     };
-    Report::read(&root.path().join("broadcast/20260101T000000.000Z"), circumstances)
+    Report::read(&root.path().join("broadcast/20260101T000000.000Z"), settings)
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_run_outside_its_bounds_fails_although_it_is_valid() {
 }
 
 #[test]
-fn only_bounds_that_are_given_as_most_include_their_limit() {
+fn only_the_inclusive_bound_accepts_its_limit() {
     let root = folder(RESULTS, HISTORY);
     let none = Bounds::default();
     let cases = [
@@ -114,7 +114,7 @@ fn only_bounds_that_are_given_as_most_include_their_limit() {
 }
 
 #[test]
-fn a_value_that_takes_more_windows_than_the_logarithm_fails_a_run_without_faults() {
+fn convergence_slower_than_log_n_windows_fails() {
     // A window is 0.8 * 300 + 100 ms, the bound for 25 nodes is 5 of them.
     let slowest = |ms: u64| RESULTS.replace("1 571", &format!("1 {ms}"));
     let within = read(&folder(&slowest(1700), HISTORY), Bounds::default()).expect("a report");
@@ -127,14 +127,14 @@ fn a_value_that_takes_more_windows_than_the_logarithm_fails_a_run_without_faults
 }
 
 #[test]
-fn a_stored_run_tells_its_own_latency_and_batch_time() {
+fn latency_and_batch_delay_are_read_from_the_logs() {
     let root = folder(&RESULTS.replace("1 571", "1 1701"), HISTORY);
     let run = root.path().join("broadcast/20260101T000000.000Z");
     let status = || {
-        let report = Report::read(&run, Circumstances::default()).expect("a report").to_string();
+        let report = Report::read(&run, RunSettings::default()).expect("a report").to_string();
         report.lines().find(|line| line.starts_with("Convergence")).map(str::to_owned)
     };
-    assert_eq!(status(), None, "without the two nothing can be said");
+    assert_eq!(status(), None, "convergence needs both settings");
     let log = "INFO [main] jepsen.core - Command line:\nlein run test -w broadcast --latency 100 --rate 100\n";
     fs::write(run.join("jepsen.log"), log).expect("a log");
     for node in 0..25 {
@@ -145,7 +145,7 @@ fn a_stored_run_tells_its_own_latency_and_batch_time() {
 }
 
 #[test]
-fn a_refusal_that_the_workload_asks_for_is_an_answer() {
+fn expected_errors_count_as_responses() {
     let fail = |error: &str| {
         HISTORY.replace(
             ":type :info, :process 2, :f :read, :value nil, :error :net-timeout",
@@ -159,7 +159,7 @@ fn a_refusal_that_the_workload_asks_for_is_an_answer() {
 }
 
 #[test]
-fn a_bound_without_a_figure_and_a_checker_that_cannot_tell_are_unknown() {
+fn unmeasured_bound_or_undecided_checker_is_unknown() {
     let without = RESULTS.replace(":stable-latencies", ":other-latencies");
     let bounds = Bounds { median_ms: Some(400.0), ..Bounds::default() };
     assert_eq!(read(&folder(&without, HISTORY), bounds).expect("a report").verdict, Verdict::Unknown);
@@ -224,7 +224,7 @@ fn convergence_after_a_partition_is_counted_from_the_heal() {
 }
 
 #[test]
-fn every_period_without_a_partition_is_held_to_the_bound() {
+fn bound_applies_to_every_period_without_a_partition() {
     let end = [cut(50_000), heal(60_000), reading(70_000, "[7]")].concat();
     for (start, verdict) in [
         (vec![broadcast(0, "7"), reading(1700, "[]")], Verdict::Pass),
@@ -245,69 +245,80 @@ fn a_partition_run_without_a_read_after_a_heal_is_unknown() {
     for end in [reading(9000, "[7]"), heal(9000)] {
         let report = partitioned(&[broadcast(0, "7"), reading(1, "[7]"), cut(1000), end]);
         assert_eq!(report.verdict, Verdict::Unknown, "{report}");
-        assert!(report.to_string().contains("after a heal: the run has no such figure"), "{report}");
+        assert!(report.to_string().contains("after a heal: not measured in this run"), "{report}");
     }
 }
 
 #[test]
-fn convergence_is_not_judged_after_a_fault_from_outside() {
+fn convergence_is_not_checked_after_an_external_fault() {
     let history = [cut(0), broadcast(1, "7"), heal(1000), reading(9000, "[]"), reading(20_000, "[7]")].concat();
     let root = folder(RESULTS, &history);
-    let circumstances = Circumstances {
+    let settings = RunSettings {
         nemesis: Some("hub-pause".into()),
         latency: Some(Duration::ZERO),
         batch: Some(Duration::from_millis(300)),
-        ..Circumstances::default()
+        ..RunSettings::default()
     };
-    let report = Report::read(&root.path().join("broadcast/20260101T000000.000Z"), circumstances).expect("a report");
+    let report = Report::read(&root.path().join("broadcast/20260101T000000.000Z"), settings).expect("a report");
     assert_eq!(report.verdict, Verdict::Pass);
     let text = report.to_string();
-    assert!(text.contains("Nemesis: partition, hub-pause\n") && text.contains("Status: NOT JUDGED (faults)"), "{text}");
+    assert!(
+        text.contains("Nemesis: partition, hub-pause\n") && text.contains("Status: NOT CHECKED (faults)"),
+        "{text}"
+    );
 }
 
 #[test]
-fn a_run_that_shows_nothing_of_what_it_is_for_is_unknown() {
-    let told = |history: &str, results: &str, partition| {
-        let circumstances = Circumstances { partition, ..Circumstances::default() };
+fn run_that_did_not_test_its_scenario_is_unknown() {
+    let report_of = |history: &str, results: &str, partition| {
+        let settings = RunSettings { partition, ..RunSettings::default() };
         let folder = folder(results, history);
-        let report =
-            Report::read(&folder.path().join("broadcast/20260101T000000.000Z"), circumstances).expect("a report");
+        let report = Report::read(&folder.path().join("broadcast/20260101T000000.000Z"), settings).expect("a report");
         (report.verdict, report.to_string())
     };
-    assert_eq!(told(&format!("{HISTORY}{CUT}"), RESULTS, true).0, Verdict::Pass);
+    assert_eq!(report_of(&format!("{HISTORY}{CUT}"), RESULTS, true).0, Verdict::Pass);
     let asked = CUT.replace("[:isolated {\"n1\" #{\"n2\"}}]", ":minority-third");
     let healed = CUT.replace(":start-partition", ":stop-partition");
     for history in [HISTORY.to_owned(), format!("{HISTORY}{asked}"), format!("{HISTORY}{healed}")] {
-        let (verdict, text) = told(&history, RESULTS, true);
+        let (verdict, text) = report_of(&history, RESULTS, true);
         assert_eq!(verdict, Verdict::Unknown);
-        assert!(text.contains("Nemesis: none") && text.contains("the network was never cut"), "{text}");
+        assert!(text.contains("Nemesis: none") && text.contains("the network was never partitioned"), "{text}");
     }
-    let (verdict, text) = told("", RESULTS, false);
+    let (verdict, text) = report_of("", RESULTS, false);
     assert_eq!(verdict, Verdict::Unknown);
-    assert!(text.contains("nothing was asked"), "{text}");
-    let (verdict, text) = told(HISTORY, "{:valid? true, :workload {:valid? true}}", false);
+    assert!(text.contains("the run had no operations"), "{text}");
+    let (verdict, text) = report_of(HISTORY, "{:valid? true, :workload {:valid? true}}", false);
     assert_eq!(verdict, Verdict::Unknown);
-    assert!(text.contains("no checker counted the values that were lost"), "{text}");
+    assert!(text.contains("no checker counted lost values"), "{text}");
 }
 
 #[test]
-fn a_node_that_stays_away_after_its_fault_leaves_the_run_unknown() {
+fn node_that_never_recovers_makes_the_run_unknown() {
     let silent =
         HISTORY.replace(":ok, :process 1, :f :read, :value [0]", ":info, :process 1, :f :read, :error :net-timeout");
     let root = folder(RESULTS, &silent);
     let report = read(&root, Bounds::default()).expect("a report");
     assert_eq!(report.verdict, Verdict::Unknown);
-    assert!(report.to_string().contains("n1 did not answer at the end"), "{report}");
+    assert!(report.to_string().contains("n1 did not respond at the end"), "{report}");
 }
 
 #[test]
-fn what_cannot_be_read_is_named_with_its_file() {
+fn ratios_and_tagged_literals_are_read() {
+    let results = RESULTS
+        .replace(":msgs-per-op 0.75", ":msgs-per-op 3/4")
+        .replace(":known {", ":thread #object[java.lang.Thread 0x1f \"main\"], :known #jepsen.history.Op{");
+    let report = read(&folder(&results, HISTORY), Bounds::default()).expect("a report");
+    assert!(report.to_string().contains("per op: 0.75 (servers)"), "{report}");
+}
+
+#[test]
+fn read_errors_name_the_file() {
     let error = |results: &str, history: &str| {
         read(&folder(results, history), Bounds::default()).expect_err("no report").to_string()
     };
     assert!(error("{:valid? true", HISTORY).contains("results.edn: "));
     assert!(error("{}", HISTORY).contains("results.edn: :valid? is missing"));
     assert!(error(RESULTS, "{:index 0}\n").contains("history.edn: line 1: :time is missing"));
-    let missing = Report::read(&folder(RESULTS, HISTORY).path().join("nothing"), Circumstances::default());
+    let missing = Report::read(&folder(RESULTS, HISTORY).path().join("nothing"), RunSettings::default());
     assert!(matches!(missing, Err(ReportError::Unreadable { .. })));
 }

@@ -1,14 +1,14 @@
-//! `txn-list-append` under generated loads and faults: strictly serializable, judged from the lists as they stand in the end.
+//! Checks that `txn-list-append` is strictly serializable under generated loads and faults.
 //!
-//! The lists in the end give the order of all appends. So each transaction tells, for every key that it touched, behind which
-//! append it stands and before which; together with real time that is a graph, and an order exists if it has no cycle.
+//! The final lists give the order of all appends. For each key that a transaction touched, that determines the append
+//! before it and the one after it. With the real-time order these edges form a graph, which must be acyclic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::load::{Call, Effect, Weather, run};
+use crate::load::{Call, Effect, Network, run};
 use crate::net::Net;
 
 const KEYS: u64 = 3;
@@ -19,7 +19,7 @@ enum Op {
     Read(u64, Vec<u64>),
 }
 
-/// A transaction that took place. Of one that was not answered only the appends are known.
+/// A committed transaction. If it had no response, only its appends are known.
 #[derive(Clone, Debug)]
 struct Txn {
     invoked: u64,
@@ -38,8 +38,8 @@ fn ops(txn: &Value) -> Vec<Op> {
     txn.as_array().expect("a transaction").iter().map(op).collect()
 }
 
-/// The transactions that took place, judged by the lists in the end.
-fn took_place(calls: &[Call], last: &Lists) -> Result<Vec<Txn>, String> {
+/// The transactions that committed, according to their responses and the final lists.
+fn committed(calls: &[Call], last: &Lists) -> Result<Vec<Txn>, String> {
     let there: BTreeSet<u64> = last.values().flatten().copied().collect();
     let mut txns = Vec::new();
     for call in calls {
@@ -49,11 +49,11 @@ fn took_place(calls: &[Call], last: &Lists) -> Result<Vec<Txn>, String> {
         match call.effect() {
             Effect::Done if found < asked.len() => return Err(format!("lost: {call:?}")),
             Effect::Done => {
-                let answer = &call.answer().expect("an answer")["txn"];
+                let answer = &call.answer().expect("a response")["txn"];
                 txns.push(Txn { invoked: call.invoked, answered, ops: ops(answer) });
             }
-            Effect::Refused(_) if found > 0 => return Err(format!("refused and yet there: {call:?}")),
-            Effect::Unknown if found > 0 && found < asked.len() => return Err(format!("by halves: {call:?}")),
+            Effect::Refused(_) if found > 0 => return Err(format!("rejected but applied: {call:?}")),
+            Effect::Unknown if found > 0 && found < asked.len() => return Err(format!("partially applied: {call:?}")),
             Effect::Unknown if found > 0 => txns.push(Txn { invoked: call.invoked, answered: None, ops: asked }),
             Effect::Refused(_) | Effect::Unknown => {}
         }
@@ -61,7 +61,7 @@ fn took_place(calls: &[Call], last: &Lists) -> Result<Vec<Txn>, String> {
     Ok(txns)
 }
 
-/// For each key that a transaction touched how many elements of the list in the end stood there before and after it.
+/// For each key that a transaction touched, the length of the list before and after it.
 fn span(txn: &Txn, last: &Lists) -> Result<BTreeMap<u64, (usize, usize)>, String> {
     let mut spans: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
     for op in &txn.ops {
@@ -69,7 +69,9 @@ fn span(txn: &Txn, last: &Lists) -> Result<BTreeMap<u64, (usize, usize)>, String
         let list = last.get(key).map(Vec::as_slice).unwrap_or_default();
         let place = |element: &u64| list.iter().position(|e| e == element);
         let begins = match op {
-            Op::Append(_, element) => place(element).ok_or_else(|| format!("{element} is not in the end: {txn:?}"))?,
+            Op::Append(_, element) => {
+                place(element).ok_or_else(|| format!("{element} is not in the final list: {txn:?}"))?
+            }
             Op::Read(_, seen) => seen.len(),
         };
         let (_, end) = spans.entry(*key).or_insert((begins, begins));
@@ -82,12 +84,16 @@ fn span(txn: &Txn, last: &Lists) -> Result<BTreeMap<u64, (usize, usize)>, String
     Ok(spans)
 }
 
-/// Whether some order of these transactions gives these lists, every answer, and agrees with real time.
+/// Checks that some order of the transactions explains the final lists and all responses, and respects real time.
 fn strictly_serializable(txns: &[Txn], last: &Lists) -> Result<(), String> {
     let writer: BTreeMap<(u64, u64), usize> = txns.iter().enumerate().flat_map(|(i, txn)| appends(txn, i)).collect();
     let writer_at = |key: u64, place: usize| -> Result<Option<usize>, String> {
         let Some(element) = last.get(&key).and_then(|list| list.get(place)) else { return Ok(None) };
-        writer.get(&(key, *element)).copied().map(Some).ok_or_else(|| format!("nobody appended {element} to {key}"))
+        writer
+            .get(&(key, *element))
+            .copied()
+            .map(Some)
+            .ok_or_else(|| format!("no transaction appended {element} to {key}"))
     };
     let mut before: Vec<BTreeSet<usize>> = vec![BTreeSet::new(); txns.len()];
     for (i, txn) in txns.iter().enumerate() {
@@ -111,7 +117,7 @@ fn appends(txn: &Txn, number: usize) -> impl Iterator<Item = ((u64, u64), usize)
     })
 }
 
-/// Whether the graph, given by what comes before each node, has no cycle.
+/// Checks that the graph, given as each node's predecessors, is acyclic.
 fn ordered(before: Vec<BTreeSet<usize>>) -> Result<(), String> {
     let mut after: Vec<Vec<usize>> = vec![Vec::new(); before.len()];
     for (node, earlier) in before.iter().enumerate() {
@@ -130,14 +136,18 @@ fn ordered(before: Vec<BTreeSet<usize>>) -> Result<(), String> {
         }
     }
     let stuck: Vec<usize> = (0..waits.len()).filter(|node| waits[*node] > 0).take(10).collect();
-    if placed == waits.len() { Ok(()) } else { Err(format!("transactions {stuck:?} each come before the other")) }
+    if placed == waits.len() {
+        Ok(())
+    } else {
+        Err(format!("transactions {stuck:?} are in or behind a dependency cycle"))
+    }
 }
 
 /// Ten clients on five nodes for eight seconds; transactions of one to four reads and appends.
 fn load(net: &mut Net) -> Vec<Call> {
     net.jitter = 10;
     let mut element = 0;
-    run(net, (10, 40, Duration::from_secs(8)), Weather::Foul, |net, _, _| {
+    run(net, (10, 40, Duration::from_secs(8)), Network::Faulty, |net, _, _| {
         let mut op = |net: &mut Net| {
             let key = net.draw(KEYS);
             element += 1;
@@ -148,10 +158,10 @@ fn load(net: &mut Net) -> Vec<Call> {
     })
 }
 
-/// The lists that a node shows when all is over.
+/// Reads the final lists from one node.
 fn lists(net: &mut Net, node: usize) -> Lists {
     let reads: Vec<Value> = (0..KEYS).map(|key| json!(["r", key, null])).collect();
-    let answer = net.call(node, json!({ "type": "txn", "txn": reads })).expect("an answer");
+    let answer = net.call(node, json!({ "type": "txn", "txn": reads })).expect("a response");
     let read = |op: Op| match op {
         Op::Read(key, list) => (key, list),
         Op::Append(..) => panic!("an append in {answer}"),
@@ -161,13 +171,14 @@ fn lists(net: &mut Net, node: usize) -> Lists {
 
 #[test]
 fn transactions_are_strictly_serializable_under_any_faults() {
-    let (mut done, mut unknown) = (0, 0);
+    let mut done = 0;
+    let mut unknown = 0;
     for seed in 1..=25 {
         let mut net = Net::new(5, seed, 300, 1);
         let calls = load(&mut net);
         let last = lists(&mut net, 0);
         assert!((1..5).all(|node| lists(&mut net, node) == last), "seed {seed}");
-        let verdict = took_place(&calls, &last).and_then(|txns| strictly_serializable(&txns, &last));
+        let verdict = committed(&calls, &last).and_then(|txns| strictly_serializable(&txns, &last));
         assert_eq!(verdict, Ok(()), "seed {seed}");
         done += calls.iter().filter(|call| call.effect() == Effect::Done).count();
         unknown += calls.iter().filter(|call| call.effect() == Effect::Unknown).count();
@@ -176,21 +187,22 @@ fn transactions_are_strictly_serializable_under_any_faults() {
 }
 
 #[test]
-fn the_judge_finds_what_is_not_strictly_serializable() {
+fn checker_detects_serializability_violations() {
     let txn = |invoked, answered, ops: &[Op]| Txn { invoked, answered: Some(answered), ops: ops.to_vec() };
-    let (a, b) = (Op::Append, |key, list: &[u64]| Op::Read(key, list.to_vec()));
+    let a = Op::Append;
+    let b = |key, list: &[u64]| Op::Read(key, list.to_vec());
     let last = Lists::from([(0, vec![1, 2]), (1, vec![3])]);
     let writes = [txn(0, 1, &[a(0, 1), a(1, 3)]), txn(4, 5, &[a(0, 2)])];
     let with = |more: &[Txn]| strictly_serializable(&[&writes[..], more].concat(), &last);
     assert_eq!(with(&[txn(2, 3, &[b(0, &[1]), b(1, &[3])]), txn(6, 7, &[b(0, &[1, 2])])]), Ok(()));
     let bad: [&[Txn]; 6] = [
-        // A stale read, a read of the future, half of a transaction, an order that nobody wrote, a list with a gap.
+        // A stale read, a read of a future write, a fractured read, a wrong order, a list with a gap.
         &[txn(6, 7, &[b(0, &[1])])],
         &[txn(2, 3, &[b(0, &[1, 2])])],
         &[txn(0, 9, &[b(0, &[1]), b(1, &[])])],
         &[txn(0, 9, &[b(0, &[2, 1])])],
         &[txn(0, 9, &[b(0, &[2])])],
-        // Two that each missed the other's append.
+        // The read sees a transaction's second append but not its first.
         &[txn(0, 9, &[b(0, &[]), b(1, &[3])])],
     ];
     for more in bad {
@@ -201,7 +213,7 @@ fn the_judge_finds_what_is_not_strictly_serializable() {
         invoked: 0,
         answered: Some((1, answer)),
     };
-    assert!(took_place(&[call(json!({ "type": "error", "code": 11 }))], &last).is_err(), "refused and yet there");
-    assert!(took_place(&[call(json!({ "type": "error", "code": 13 }))], &last).is_err(), "by halves");
-    assert!(took_place(&[call(json!({ "type": "txn_ok", "txn": [] }))], &last).is_err(), "lost");
+    assert!(committed(&[call(json!({ "type": "error", "code": 11 }))], &last).is_err(), "rejected but applied");
+    assert!(committed(&[call(json!({ "type": "error", "code": 13 }))], &last).is_err(), "partially applied");
+    assert!(committed(&[call(json!({ "type": "txn_ok", "txn": [] }))], &last).is_err(), "lost");
 }
