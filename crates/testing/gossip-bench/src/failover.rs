@@ -1,10 +1,11 @@
-//! Fail-over: the leader is killed or stopped, and a client tries the others until one carries an acquire out.
+//! Fail-over: the leader is killed or paused, and a client tries the other nodes until an acquire succeeds.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
+use nix::time::{ClockId, clock_gettime};
 use tokio::runtime::Builder;
 use tokio::sync::oneshot;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -15,82 +16,102 @@ use crate::gossip::Gossip;
 use crate::load::{Cycle, Step};
 use crate::services::Service;
 
-/// A client gives one try this long.
-const TRY: Duration = Duration::from_millis(100);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A try whose answer was lost may hold its lease, so each try takes another shard.
+/// An attempt whose response was lost may hold its lease, so each attempt takes another shard.
 const SHARDS: usize = 256;
 
-/// Clients that lose their connection with the leader and dial the other nodes.
-const CROWD: usize = 2_000;
+/// Clients that lose their connection to the leader, and connect to the other nodes.
+const CLIENTS: usize = 2_000;
 
-/// Measures `times` fail-overs of each kind. `alone` leaves etcd out.
-pub(crate) async fn print(times: usize, alone: bool) -> Result<()> {
+/// Measures `times` fail-overs of each kind.
+pub(crate) async fn print(times: usize, with_etcd: bool) -> Result<()> {
     println!("Fail-over: from the fault to the first acquire that succeeds, milliseconds (median, worst)");
     quiet::<Gossip<false>>(times).await?;
     quiet::<Gossip<true>>(times).await?;
-    if !alone && Etcd::is_installed() {
+    if with_etcd && Etcd::is_installed() {
         quiet::<Etcd>(times).await?;
     }
-    println!("After kill -9, while {CROWD} clients dial anew: until the first acquire, and until all are served");
-    let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, most, most)?;
-    crowded::<false>(times).await?;
-    crowded::<true>(times).await
+    println!("After kill -9, while {CLIENTS} clients on one thread reconnect, milliseconds (median, worst)");
+    let (_, hard_limit) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    setrlimit(Resource::RLIMIT_NOFILE, hard_limit, hard_limit)?;
+    reconnects::<false>(times).await?;
+    reconnects::<true>(times).await
 }
 
-fn row(name: &str, label: &str, mut taken: Vec<Duration>) {
-    taken.sort_unstable();
-    if let Some(worst) = taken.last() {
-        println!("  {name:18} {label:8} {:6} {:6}", taken[taken.len() / 2].as_millis(), worst.as_millis());
+fn row(name: &str, label: &str, mut times: Vec<Duration>) {
+    times.sort_unstable();
+    if let Some(worst) = times.last() {
+        println!("  {name:18} {label:18} {:6} {:6}", times[times.len() / 2].as_millis(), worst.as_millis());
     }
 }
 
 async fn quiet<S: Service>(times: usize) -> Result<()> {
     for (label, signal) in [("kill -9", Signal::SIGKILL), ("SIGSTOP", Signal::SIGSTOP)] {
-        let mut taken = Vec::new();
+        let mut durations = Vec::new();
         for _ in 0..times {
-            taken.push(once(&S::start(SHARDS).await?, signal, || ()).await?);
+            durations.push(once(&S::start(SHARDS).await?, signal, || ()).await?);
         }
-        row(S::NAME, label, taken);
+        row(S::NAME, label, durations);
     }
     Ok(())
 }
 
-async fn crowded<const TLS: bool>(times: usize) -> Result<()> {
-    let (mut first, mut all) = (Vec::new(), Vec::new());
+async fn reconnects<const TLS: bool>(times: usize) -> Result<()> {
+    let mut results = Vec::new();
     for _ in 0..times {
-        let service = Gossip::<TLS>::start(SHARDS + CROWD).await?;
-        let (leader, mut endpoints) = (service.leader().await?, service.endpoints());
-        endpoints.sort_by_key(|endpoint| *endpoint != leader);
-        let clients = (0..CROWD).map(|_| service.client(endpoints.clone())).collect::<Result<Vec<_>>>()?;
-        let ((connected, ready), (go, killed)) = (oneshot::channel(), oneshot::channel());
-        let crowd = async move {
-            for client in &clients {
-                client.status().await?;
-            }
-            let _ = connected.send(());
-            let killed: Instant = killed.await?;
-            let workers = (SHARDS..).zip(clients).map(|(number, client)| Gossip::<TLS>::worker(client, number, 0));
-            let calls: JoinSet<_> = workers.map(|mut worker| async move { worker.step(Step::Acquire).await }).collect();
-            calls.join_all().await.into_iter().collect::<Result<()>>()?;
-            anyhow::Ok(killed.elapsed())
-        };
-        // The crowd's handshakes must not hold up the client that takes the time.
-        let crowd = spawn_blocking(|| Builder::new_current_thread().enable_all().build()?.block_on(crowd));
-        if ready.await.is_ok() {
-            first.push(once(&service, Signal::SIGKILL, || _ = go.send(Instant::now())).await?);
-        }
-        all.push(crowd.await??);
+        results.push(reconnect_once::<TLS>().await?);
     }
-    row(Gossip::<TLS>::NAME, "first", first);
-    row(Gossip::<TLS>::NAME, "all", all);
+    for (column, label) in
+        ["first acquire", "all are served", "CPU of the clients", "CPU of the nodes"].iter().enumerate()
+    {
+        row(Gossip::<TLS>::NAME, label, results.iter().map(|result| result[column]).collect());
+    }
     Ok(())
 }
 
-/// The client that takes the time is connected to the followers before the fault. `struck` is called right after the fault.
-async fn once<S: Service>(service: &S, signal: Signal, struck: impl FnOnce()) -> Result<Duration> {
-    // The followers settle and every connection between them is up.
+async fn reconnect_once<const TLS: bool>() -> Result<[Duration; 4]> {
+    let service = Gossip::<TLS>::start(SHARDS + CLIENTS).await?;
+    let leader = service.leader().await?;
+    let mut endpoints = service.endpoints();
+    endpoints.sort_by_key(|endpoint| *endpoint != leader);
+    let clients = (0..CLIENTS).map(|_| service.client(endpoints.clone())).collect::<Result<Vec<_>>>()?;
+    let (connected_sender, connected) = oneshot::channel();
+    let (killed_sender, killed) = oneshot::channel();
+    let load = async move {
+        for client in &clients {
+            client.status().await?;
+        }
+        let _ = connected_sender.send(());
+        let killed: Instant = killed.await?;
+        let cpu_before = thread_cpu_time()?;
+        // The clients stay connected afterwards, as workers do.
+        let workers = (SHARDS..).zip(&clients).map(|(number, client)| Gossip::<TLS>::worker(client.clone(), number, 0));
+        let calls: JoinSet<_> = workers.map(|mut worker| async move { worker.step(Step::Acquire).await }).collect();
+        calls.join_all().await.into_iter().collect::<Result<()>>()?;
+        anyhow::Ok((killed.elapsed(), thread_cpu_time()? - cpu_before))
+    };
+    // On another thread, so that the handshakes do not delay the client that measures the first acquire.
+    let load = spawn_blocking(|| Builder::new_current_thread().enable_all().build()?.block_on(load));
+    if connected.await.is_err() {
+        return Err(load.await?.err().context("the clients did not connect")?);
+    }
+    let followers_cpu = || -> Result<f64> {
+        service.servers().iter().filter(|server| server.endpoint != leader).map(|server| server.cpu_seconds()).sum()
+    };
+    let cpu_before = followers_cpu()?;
+    let first = once(&service, Signal::SIGKILL, || _ = killed_sender.send(Instant::now())).await?;
+    let (all, clients_cpu) = load.await??;
+    Ok([first, all, clients_cpu, Duration::try_from_secs_f64(followers_cpu()? - cpu_before)?])
+}
+
+fn thread_cpu_time() -> Result<Duration> {
+    Ok(clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID)?.into())
+}
+
+/// The measuring client connects to the followers before the fault.
+async fn once<S: Service>(service: &S, signal: Signal, after_fault: impl FnOnce()) -> Result<Duration> {
+    // Let the followers connect to each other.
     sleep(Duration::from_millis(500)).await;
     let leader = service.leader().await?;
     let mut others = Vec::new();
@@ -99,11 +120,11 @@ async fn once<S: Service>(service: &S, signal: Signal, struck: impl FnOnce()) ->
     }
     service.signal(&leader, signal)?;
     let started = Instant::now();
-    struck();
+    after_fault();
     for shard in (0..SHARDS).cycle() {
         for connection in &others {
             let mut worker = S::worker(connection.clone(), shard, 0);
-            if let Ok(Ok(())) = timeout(TRY, worker.step(Step::Acquire)).await {
+            if let Ok(Ok(())) = timeout(ATTEMPT_TIMEOUT, worker.step(Step::Acquire)).await {
                 return Ok(started.elapsed());
             }
         }
@@ -112,5 +133,5 @@ async fn once<S: Service>(service: &S, signal: Signal, struck: impl FnOnce()) ->
         }
         sleep(Duration::from_millis(5)).await;
     }
-    unreachable!("the rounds have no end")
+    unreachable!("the iterator is infinite")
 }

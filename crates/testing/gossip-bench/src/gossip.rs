@@ -1,6 +1,6 @@
 //! The lease cycle on gossip-rs, through `gossip-client`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -13,14 +13,38 @@ use crate::load::{Cycle, Step};
 use crate::processes::{Server, free_addresses, sibling};
 use crate::services::{NODES, Service};
 
-const RUN: &str = "bench";
+pub(crate) const RUN: &str = "bench";
 pub(crate) const LEASE: Duration = Duration::from_secs(60);
 
-/// gossip-rs, with TLS or without.
+/// A gossip-rs cluster, with or without TLS.
 pub(crate) struct Gossip<const TLS: bool> {
     servers: Vec<Server>,
+    metrics_addresses: Vec<String>,
     tls: Option<Tls>,
-    _folder: TempDir,
+    _temporary: TempDir,
+}
+
+/// How to start a cluster.
+#[derive(Debug)]
+pub(crate) struct Setup {
+    /// The server binary, if not the one next to this program.
+    pub(crate) program: Option<PathBuf>,
+    pub(crate) nodes: usize,
+    /// Whether the nodes collect and serve metrics.
+    pub(crate) metrics: bool,
+    /// The folder for data and logs, if not a temporary one.
+    pub(crate) folder: Option<PathBuf>,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Setup { program: None, nodes: NODES, metrics: false, folder: None }
+    }
+}
+
+/// The key of a worker's cursor. It rises with `count` and with `round`.
+pub(crate) fn cursor_key(shard: usize, round: u64, count: u64) -> String {
+    format!("{shard:06}/{round:04}/{count:012}")
 }
 
 /// The shard whose keys begin with `number`.
@@ -30,11 +54,59 @@ pub(crate) fn shard(number: usize, metadata: usize) -> ShardSpec {
 }
 
 impl<const TLS: bool> Gossip<TLS> {
-    /// Makes certificates for the nodes and the load.
-    fn certify(folder: &Path) -> Result<Tls> {
-        for what in [&["init"][..], &["node", "n1", "n2", "n3"], &["client", "operator"]] {
-            let made = Command::new(sibling("gossipctl")?).arg("certs").args(what).current_dir(folder).output()?;
-            ensure!(made.status.success(), "making certificates: {}", String::from_utf8_lossy(&made.stderr));
+    /// Starts the nodes, and returns once they have a leader.
+    pub(crate) async fn launch(setup: &Setup) -> Result<Self> {
+        let temporary = tempfile::tempdir()?;
+        let folder = setup.folder.as_deref().unwrap_or(temporary.path());
+        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let program = setup.program.clone().map_or_else(|| sibling("gossip-worker"), Ok)?;
+        let tls = TLS.then(|| Self::create_certificates(folder)).transpose()?;
+        let mut addresses = free_addresses(if setup.metrics { 2 * setup.nodes } else { setup.nodes })?;
+        let metrics_addresses = addresses.split_off(setup.nodes);
+        let peers: Vec<String> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
+        let start = |(n, address): (usize, &String)| {
+            let mut command = Command::new(&program);
+            command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
+            command.arg(folder.join(format!("n{n}")));
+            command.args(["--shards-per-tenant", "100000000"]);
+            if let Some(address) = metrics_addresses.get(n - 1) {
+                command.args(["--metrics-listen", address]);
+            }
+            if TLS {
+                command.env("GOSSIP_TLS_CA", folder.join("ca.crt"));
+                command.env("GOSSIP_TLS_CERT", folder.join(format!("n{n}.crt")));
+                command.env("GOSSIP_TLS_KEY", folder.join(format!("n{n}.key")));
+            }
+            Server::start(command, address.clone(), &folder.join(format!("n{n}.log")))
+        };
+        let servers = (1..).zip(&addresses).map(start).collect::<Result<Vec<_>>>()?;
+        let service = Gossip { servers, metrics_addresses, tls, _temporary: temporary };
+        service.leader().await?;
+        Ok(service)
+    }
+
+    /// Creates the run [`RUN`] with this many shards.
+    pub(crate) async fn create_run(&self, shards: usize) -> Result<()> {
+        let client = self.client(vec![self.leader().await?])?;
+        let shards = (0..shards).map(|number| shard(number, 0)).collect();
+        client.create_run(client.op_id(), RUN, Vec::new()).await?;
+        client.register_shards(client.op_id(), RUN, shards, true).await?;
+        Ok(())
+    }
+
+    pub(crate) fn metrics_addresses(&self) -> &[String] {
+        &self.metrics_addresses
+    }
+
+    pub(crate) fn servers_mut(&mut self) -> &mut [Server] {
+        &mut self.servers
+    }
+
+    /// Creates certificates for the nodes and the load generator.
+    fn create_certificates(folder: &Path) -> Result<Tls> {
+        for args in [&["init"][..], &["node", "n1", "n2", "n3"], &["client", "operator"]] {
+            let output = Command::new(sibling("gossipctl")?).arg("certs").args(args).current_dir(folder).output()?;
+            ensure!(output.status.success(), "cannot create certificates: {}", String::from_utf8_lossy(&output.stderr));
         }
         let own = (folder.join("operator.crt"), folder.join("operator.key"));
         Ok(Tls::open(folder.join("ca.crt"), Some(own))?)
@@ -46,12 +118,12 @@ impl<const TLS: bool> Gossip<TLS> {
         Ok(Client::lazy_tls(endpoints, options, self.tls.clone())?)
     }
 
-    /// Restarts a node. Returns how long it took to serve again, and the MiB that it holds at rest.
+    /// Restarts a node. Returns how long it took to serve again, and the MiB that it uses when idle.
     pub(crate) async fn restart_one(&mut self) -> Result<(Duration, u64)> {
         self.servers[0].restart()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         self.client(vec![self.servers[0].endpoint.clone()])?.get_run(RUN, Consistency::Linearizable).await?;
-        let took = begun.elapsed();
+        let took = started.elapsed();
         sleep(Duration::from_secs(3)).await;
         Ok((took, self.servers[0].mib("VmRSS")?))
     }
@@ -67,31 +139,8 @@ impl<const TLS: bool> Service for Gossip<TLS> {
     }
 
     async fn start(workers: usize) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let program = sibling("gossip-worker")?;
-        let tls = TLS.then(|| Self::certify(folder.path())).transpose()?;
-        let addresses = free_addresses(NODES)?;
-        let peers: Vec<String> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
-        let start = |(n, address): (usize, &String)| {
-            let mut command = Command::new(&program);
-            command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
-            command.arg(folder.path().join(format!("n{n}")));
-            command.args(["--shards-per-tenant", "100000000"]);
-            if TLS {
-                let file = |name: &str| folder.path().join(name);
-                command.env("GOSSIP_TLS_CA", file("ca.crt"));
-                command.env("GOSSIP_TLS_CERT", file(&format!("n{n}.crt")));
-                command.env("GOSSIP_TLS_KEY", file(&format!("n{n}.key")));
-            }
-            Server::start(command, address.clone(), &folder.path().join(format!("n{n}.log")))
-        };
-        let servers = (1..).zip(&addresses).map(start).collect::<Result<Vec<_>>>()?;
-        let service = Gossip { servers, tls, _folder: folder };
-        let client = service.client(vec![service.leader().await?])?;
-        client.create_run(client.op_id(), RUN, Vec::new()).await?;
-        client
-            .register_shards(client.op_id(), RUN, (0..workers).map(|number| shard(number, 0)).collect(), true)
-            .await?;
+        let service = Self::launch(&Setup::default()).await?;
+        service.create_run(workers).await?;
         Ok(service)
     }
 
@@ -127,12 +176,12 @@ impl Cycle for Worker {
         let Worker { client, number, round, lease } = self;
         match step {
             Step::Acquire => {
-                let (shard, worker) = (format!("s{number}"), format!("w{number}"));
+                let shard = format!("s{number}");
+                let worker = format!("w{number}");
                 *lease = Some(client.acquire(client.op_id(), RUN, &shard, &worker, LEASE, Duration::ZERO).await?.lease);
             }
             Step::Checkpoint(n) => {
-                // The key rises from round to round too.
-                let cursor = Cursor::at(format!("{number:06}/{round:04}/{n:012}"));
+                let cursor = Cursor::at(cursor_key(*number, *round, n));
                 client.checkpoint(client.op_id(), RUN, lease.as_ref().context("no lease")?, cursor).await?;
             }
             Step::Release => client.release(client.op_id(), RUN, &lease.take().context("no lease")?).await?,

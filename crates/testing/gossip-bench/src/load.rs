@@ -15,26 +15,26 @@ pub(crate) const CHECKPOINTS: u64 = 8;
 pub(crate) enum Step {
     /// Take the lease.
     Acquire,
-    /// Move the cursor, the nth time.
+    /// Write the nth checkpoint.
     Checkpoint(u64),
-    /// Give the lease back.
+    /// Release the lease.
     Release,
 }
 
 /// A worker that can run the steps against some service.
 pub(crate) trait Cycle: Send + 'static {
-    /// Runs one step and returns when the service says it is durable.
+    /// Runs one step and returns when the service has acknowledged it as durable.
     fn step(&mut self, step: Step) -> impl Future<Output = Result<()>> + Send;
 }
 
-/// What one run of the load showed.
+/// The results of one measurement.
 #[derive(Debug)]
 pub(crate) struct Figures {
     /// Operations in the measured time.
     pub(crate) operations: u64,
     /// The measured time.
     pub(crate) elapsed: Duration,
-    /// Microseconds an operation.
+    /// Latencies in microseconds.
     pub(crate) latency: Histogram<u64>,
 }
 
@@ -49,7 +49,7 @@ impl Figures {
     }
 }
 
-/// Runs cycles on every worker for `warm_up`, which does not count, and then for `measured`.
+/// Runs cycles on every worker for `warm_up`, which is not measured, and then for `measured`.
 pub(crate) async fn run<C: Cycle>(workers: Vec<C>, warm_up: Duration, measured: Duration) -> Result<Figures> {
     let start = Instant::now() + warm_up;
     let end = start + measured;

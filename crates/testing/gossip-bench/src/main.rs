@@ -1,7 +1,7 @@
-//! Speed beside peers, on one machine in one run: `make bench`.
+//! Benchmarks against comparable systems, on one machine in one run: `make bench`.
 //!
-//! The judge is measured beside Porcupine and clojure-reader, the scanner beside gitleaks, and the service beside ZooKeeper, etcd and
-//! PostgreSQL. Figures of one machine swing; the ratios of one run are what counts.
+//! The history checker is compared with Porcupine and clojure-reader, the scanner with gitleaks, and the service with ZooKeeper, etcd and
+//! PostgreSQL. Absolute figures vary between runs, so compare the ratios.
 
 mod etcd;
 mod failover;
@@ -17,8 +17,10 @@ mod scale;
 mod scan;
 mod services;
 mod simulation;
+mod soak;
 mod status_page;
 mod throughput;
+mod unary;
 #[cfg(feature = "peers")]
 mod zookeeper;
 
@@ -29,32 +31,46 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Parser;
 
-/// What is measured here in this process runs with it in `gossip-sim` and `gossip-verify` too.
+use crate::throughput::{Plan, System};
+
+/// The same allocator as in `gossip-sim` and `gossip-verify`, whose code is measured in this process.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Speed beside peers, as ratios.
+/// Benchmarks gossip-rs against comparable systems.
 #[derive(Debug, Parser)]
 struct Options {
     /// Concurrent workers, one measurement each
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     workers: Vec<usize>,
-    /// Seconds measured for each number of workers
+    /// Seconds of each measurement
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Fail-overs measured of each kind
+    /// Repetitions of each throughput and restart measurement
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
+    rounds: u64,
+    /// Systems to compare with, in the throughput and fail-over benchmarks
+    #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_value = "tls,unary,zookeeper,etcd,postgres")]
+    systems: Vec<System>,
+    /// The gossip-worker binary of the last release, to compare throughput and restart time with
+    #[arg(long, value_name = "FILE")]
+    last_release: Option<PathBuf>,
+    /// Keep the restart benchmark's data in this folder, and reuse it if it exists
+    #[arg(long, value_name = "FOLDER")]
+    restart_data: Option<PathBuf>,
+    /// Fail-overs to measure of each kind
     #[arg(long, default_value_t = 5)]
     failovers: usize,
-    /// Only these parts
+    /// Run only these benchmarks
     #[arg(long, value_enum, value_delimiter = ',', default_value = "judge,scan,simulation,gossip,service,size")]
-    only: Vec<Part>,
-    /// The largest cluster of the gossip table
+    only: Vec<Benchmark>,
+    /// The largest cluster in the gossip benchmark
     #[arg(long, default_value_t = 1000)]
     gossip_nodes: u64,
-    /// What the scanners search; without it the sources that Cargo has unpacked
+    /// The folder to scan [default: Cargo's unpacked crate sources]
     #[arg(long, value_name = "FOLDER")]
     corpus: Option<PathBuf>,
-    /// A gitleaks.toml for all scanners; without it each has its own rules
+    /// A gitleaks.toml for all scanners; by default each uses its own rules
     #[arg(long, value_name = "FILE")]
     rules: Option<PathBuf>,
     #[command(flatten)]
@@ -62,35 +78,41 @@ struct Options {
     /// Shards of the large state; a million need 14 GiB
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(10_000..=10_000_000))]
     shards: u32,
-    /// Leave the other services out
+    /// Skip ZooKeeper, etcd and PostgreSQL
     #[arg(long)]
     alone: bool,
-    /// For the part `size`, which starts this program again
+    /// Internal: `size` runs this program as a child process
     #[arg(long, hide = true)]
     load_backup: bool,
+    #[command(flatten)]
+    soak: soak::Options,
 }
 
-/// What is measured.
+/// A benchmark that `--only` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Part {
-    /// Reading histories and searching them, beside clojure-reader and Porcupine
+enum Benchmark {
+    /// Parsing and checking histories, against clojure-reader and Porcupine
     Judge,
-    /// Searching for secrets, beside gitleaks and Betterleaks
+    /// Searching for secrets, against gitleaks and Betterleaks
     Scan,
-    /// Seeds a second of the simulator
+    /// Simulator seeds per second
     Simulation,
-    /// The gossip's table
+    /// Gossip propagation and failure detection
     Gossip,
     /// Throughput and fail-over
     Service,
-    /// Lease cycles on three real nodes, beside ZooKeeper, etcd and PostgreSQL
+    /// Lease cycles on three real nodes, against ZooKeeper, etcd and PostgreSQL
     Throughput,
-    /// The time without a leader, beside etcd
+    /// The time without a leader, against etcd
     Failover,
-    /// A large state beside one of 10,000 shards
+    /// A large state, against one of 10,000 shards
     Size,
     /// The status page of a run with --shards shards
     StatusPage,
+    /// Restart time with a large state
+    Restart,
+    /// Memory under steady churn; fails if it keeps growing
+    Soak,
 }
 
 fn main() -> ExitCode {
@@ -108,32 +130,48 @@ fn measure_all(options: &Options) -> Result<()> {
     if options.load_backup {
         return scale::load_backup();
     }
-    let wanted = |part| options.only.contains(&part);
-    if wanted(Part::Judge) {
+    let wanted = |benchmark| options.only.contains(&benchmark);
+    if wanted(Benchmark::Judge) {
         judge::print()?;
     }
-    if wanted(Part::Scan) {
+    if wanted(Benchmark::Scan) {
         scan::print(options.corpus.as_deref(), options.rules.as_deref(), &options.scan)?;
     }
-    if wanted(Part::Simulation) {
+    if wanted(Benchmark::Simulation) {
         simulation::print(options.seconds);
     }
-    if wanted(Part::Gossip) {
+    if wanted(Benchmark::Gossip) {
         gossip_table::print(options.gossip_nodes);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    if wanted(Part::Service) || wanted(Part::Throughput) {
+    let mut systems = options.systems.clone();
+    systems.retain(|system| system.is_gossip() || !options.alone);
+    if wanted(Benchmark::Service) || wanted(Benchmark::Throughput) {
         let time = Duration::try_from_secs_f64(options.seconds)?;
-        runtime.block_on(throughput::print(&options.workers, time, options.alone))?;
+        runtime.block_on(throughput::print(&Plan {
+            workers: options.workers.clone(),
+            time,
+            rounds: options.rounds,
+            systems: systems.clone(),
+            last_release: options.last_release.clone(),
+        }))?;
     }
-    if wanted(Part::Service) || wanted(Part::Failover) {
-        runtime.block_on(failover::print(options.failovers, options.alone))?;
+    if wanted(Benchmark::Service) || wanted(Benchmark::Failover) {
+        runtime.block_on(failover::print(options.failovers, systems.contains(&System::Etcd)))?;
     }
-    if wanted(Part::Size) {
+    if wanted(Benchmark::Size) {
         runtime.block_on(scale::print(options.shards as usize))?;
     }
-    if wanted(Part::StatusPage) {
+    if wanted(Benchmark::StatusPage) {
         runtime.block_on(status_page::print(options.shards as usize, Duration::try_from_secs_f64(options.seconds)?))?;
+    }
+    if wanted(Benchmark::Restart) {
+        let last_release = options.last_release.as_deref();
+        let data = options.restart_data.as_deref();
+        runtime.block_on(scale::restart::print(options.shards as usize, options.rounds, last_release, data))?;
+    }
+    if wanted(Benchmark::Soak) {
+        runtime.block_on(soak::run(&options.soak))?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The servers under test: child processes in a temporary folder, gone when the bench is.
+//! The servers under test: child processes that end with the benchmark.
 
 use std::fs::File;
 use std::net::TcpListener;
@@ -9,17 +9,17 @@ use anyhow::{Context, Result};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// A child process that is killed with its owner.
+/// A child process that is killed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Server {
     command: Command,
     child: Child,
-    /// Where clients reach it.
+    /// The address for clients.
     pub(crate) endpoint: String,
 }
 
 impl Server {
-    /// Starts `command`, its output in `log`.
+    /// Starts `command`, and redirects its output to `log`.
     pub(crate) fn start(mut command: Command, endpoint: String, log: &Path) -> Result<Self> {
         let output = File::create(log).with_context(|| format!("cannot write {}", log.display()))?;
         let program = command.get_program().to_owned();
@@ -36,9 +36,9 @@ impl Server {
         kill(Pid::from_raw(i32::try_from(self.child.id())?), signal).context("cannot signal a server")
     }
 
-    /// Ends it with `signal` and waits for it.
+    /// Sends `signal`, and waits for the process to exit.
     pub(crate) fn stop(&mut self, signal: Signal) {
-        // Both calls fail only when it is gone already.
+        // Both calls fail only if it has already exited.
         if matches!(self.child.try_wait(), Ok(None)) && self.signal(signal).is_ok() {
             let _ = self.child.wait();
         }
@@ -50,18 +50,26 @@ impl Server {
         Ok(())
     }
 
+    /// Starts a stopped server with `program`, and with `flags` in addition to its original arguments.
+    pub(crate) fn start_again(&mut self, program: &Path, flags: &[&str]) -> Result<()> {
+        let mut command = Command::new(program);
+        command.args(self.command.get_args()).args(flags).stdin(Stdio::null()).stderr(Stdio::null());
+        self.child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
+        Ok(())
+    }
+
     pub(crate) fn mib(&self, name: &str) -> Result<u64> {
         mib(self.child.id(), name)
     }
 
-    /// User and system time it has used so far, in seconds.
+    /// The user and system CPU time so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         let path = format!("/proc/{}/stat", self.child.id());
         let stat = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-        // The command's name stands in brackets and may hold spaces; utime and stime are the 12th and 13th field after it.
+        // The command's name is in parentheses and may contain spaces; utime and stime are the 12th and 13th field after it.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks =
-            |n: usize| fields.get(n).and_then(|f| f.parse::<f64>().ok()).context("an unknown form of /proc/PID/stat");
+            |n: usize| fields.get(n).and_then(|f| f.parse::<f64>().ok()).context("unknown format of /proc/PID/stat");
         Ok((ticks(11)? + ticks(12)?) / 100.0)
     }
 }
@@ -79,19 +87,19 @@ pub(crate) fn mib(pid: u32, name: &str) -> Result<u64> {
     Ok(kib.with_context(|| format!("the system reports no {name}"))?.parse::<u64>()? >> 10)
 }
 
-/// `count` loopback addresses that nobody listens on.
+/// Returns `count` unused loopback addresses.
 pub(crate) fn free_addresses(count: usize) -> Result<Vec<String>> {
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
     listeners.iter().map(|l| Ok(l.local_addr()?.to_string())).collect()
 }
 
-/// The program `name` beside this one.
+/// Finds the program `name` in this program's directory.
 pub(crate) fn sibling(name: &str) -> Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name(name);
     path.exists().then_some(path).with_context(|| format!("{name} is not built: run `make build` first"))
 }
 
-/// The program `name` on the PATH, if it is there.
+/// Finds the program `name` on the PATH.
 pub(crate) fn on_path(name: &str) -> Option<PathBuf> {
     std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(name)).find(|path| path.is_file())
 }

@@ -30,7 +30,7 @@ pub(crate) trait Service: Sized {
     /// Its processes.
     fn servers(&self) -> &[Server];
 
-    /// Whether the node at `endpoint` leads and serves.
+    /// Whether the node at `endpoint` is the leader, and is ready.
     async fn leads(&self, endpoint: &str) -> Result<bool>;
 
     async fn connect(&self, endpoint: &str) -> Result<Self::Connection>;
@@ -41,7 +41,8 @@ pub(crate) trait Service: Sized {
     /// Connects `count` workers to the leader.
     async fn workers(&self, count: usize, shared: bool, round: u64) -> Result<Vec<Self::Worker>> {
         let leader = self.leader().await?;
-        let (first, mut workers) = (self.connect(&leader).await?, Vec::new());
+        let first = self.connect(&leader).await?;
+        let mut workers = Vec::new();
         for number in 0..count {
             let connection = if shared || number == 0 { first.clone() } else { self.connect(&leader).await? };
             workers.push(Self::worker(connection, number, round));
@@ -49,10 +50,10 @@ pub(crate) trait Service: Sized {
         Ok(workers)
     }
 
-    /// Where the leader is, as soon as there is one.
+    /// Waits for a leader, and returns its address.
     async fn leader(&self) -> Result<String> {
-        let begun = Instant::now();
-        while begun.elapsed() < Duration::from_secs(60) {
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_secs(60) {
             for endpoint in self.endpoints() {
                 if let Ok(Ok(true)) = timeout(Duration::from_secs(1), self.leads(&endpoint)).await {
                     return Ok(endpoint);
@@ -60,7 +61,7 @@ pub(crate) trait Service: Sized {
             }
             sleep(Duration::from_millis(20)).await;
         }
-        bail!("no node of {} leads", Self::NAME)
+        bail!("{} has no leader", Self::NAME)
     }
 
     /// CPU time of all its processes so far, in seconds.
@@ -68,7 +69,7 @@ pub(crate) trait Service: Sized {
         self.servers().iter().map(|server| server.cpu_seconds().ok()).sum()
     }
 
-    /// Where everyone listens.
+    /// The addresses of all nodes.
     fn endpoints(&self) -> Vec<String> {
         self.servers().iter().map(|server| server.endpoint.clone()).collect()
     }
@@ -76,6 +77,6 @@ pub(crate) trait Service: Sized {
     /// Sends `signal` to the process at `endpoint`.
     fn signal(&self, endpoint: &str, signal: Signal) -> Result<()> {
         let server = self.servers().iter().find(|server| server.endpoint == endpoint);
-        server.context("no server there")?.signal(signal)
+        server.context("no server has this address")?.signal(signal)
     }
 }

@@ -1,70 +1,178 @@
-//! Lease cycles a second, on gossip-rs and on each peer that is installed.
+//! Lease cycles per second, on gossip-rs and on the other systems that are installed.
+//!
+//! All systems run at once and take turns under load, so that a change in the machine's speed affects them alike.
 
+use std::path::PathBuf;
+use std::pin::Pin;
 use std::time::Duration;
 
 use anyhow::Result;
 
 use crate::etcd::Etcd;
 use crate::floor;
-use crate::gossip::Gossip;
+use crate::gossip::{Gossip, Setup};
 use crate::load::{self, Figures};
 use crate::services::Service;
+use crate::unary::Unary;
 
-/// Runs before each row and does not count.
-const SETTLE: Duration = Duration::from_secs(1);
+/// Unmeasured load before each measurement.
+const WARM_UP: Duration = Duration::from_millis(500);
 
-/// Prints a table for each service, with a row for each number of workers. `alone` leaves the peers out.
-pub(crate) async fn print(workers: &[usize], time: Duration, alone: bool) -> Result<()> {
+/// A system to compare gossip-rs with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum System {
+    /// gossip-rs with TLS
+    Tls,
+    /// gossip-rs through plain gRPC stubs
+    Unary,
+    /// ZooKeeper
+    Zookeeper,
+    /// etcd
+    Etcd,
+    /// PostgreSQL, without replication
+    Postgres,
+}
+
+impl System {
+    pub(crate) fn is_gossip(self) -> bool {
+        matches!(self, System::Tls | System::Unary)
+    }
+}
+
+/// What to measure.
+#[derive(Debug)]
+pub(crate) struct Plan {
+    pub(crate) workers: Vec<usize>,
+    pub(crate) time: Duration,
+    pub(crate) rounds: u64,
+    pub(crate) systems: Vec<System>,
+    pub(crate) last_release: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    workers: usize,
+    /// All workers use one connection, as those of one process do.
+    shared: bool,
+    time: Duration,
+}
+
+struct Measurement {
+    figures: Figures,
+    /// The CPU time of the system's processes for 10,000 operations.
+    cpu_seconds: Option<f64>,
+}
+
+/// The object-safe part of a started [`Service`].
+trait Running {
+    fn supports(&self, load: Load) -> bool;
+    fn measure(&self, load: Load, round: u64) -> Pin<Box<dyn Future<Output = Result<Measurement>> + '_>>;
+}
+
+impl<S: Service> Running for S {
+    fn supports(&self, load: Load) -> bool {
+        S::SHARES || !load.shared
+    }
+
+    fn measure(&self, load: Load, round: u64) -> Pin<Box<dyn Future<Output = Result<Measurement>> + '_>> {
+        Box::pin(async move {
+            let workers = self.workers(load.workers, load.shared, round).await?;
+            let before = self.cpu_seconds();
+            let figures = load::run(workers, WARM_UP, load.time).await?;
+            let operations = figures.per_second() * (WARM_UP + load.time).as_secs_f64();
+            let cpu_seconds = self.cpu_seconds().zip(before).map(|(after, before)| (after - before) / operations * 1e4);
+            Ok(Measurement { figures, cpu_seconds })
+        })
+    }
+}
+
+type Systems = Vec<(&'static str, Box<dyn Running>)>;
+
+/// Prints a table for each number of workers, with a row for each system.
+pub(crate) async fn print(plan: &Plan) -> Result<()> {
     println!(
         "Lease cycles (acquire, 8 checkpoints, release) on three durable nodes; the load runs on the same machine."
     );
     let [syncs, bare] = [floor::parallel_syncs()?, floor::replicated_write()?].map(|p50| p50.as_secs_f64() * 1000.0);
-    println!("Two parallel fdatasync take {syncs:.2} ms (p50), and a bare replicated write takes {bare:.2} ms.\n");
-    let ours = table::<Gossip<false>>(workers, time, &[]).await?;
-    table::<Gossip<true>>(workers, time, &ours).await?;
-    if !alone {
-        #[cfg(not(feature = "peers"))]
-        println!("ZooKeeper, PostgreSQL: skipped, only `make bench` builds their clients\n");
-        #[cfg(feature = "peers")]
-        table::<crate::zookeeper::ZooKeeper>(workers, time, &ours).await?;
-        table::<Etcd>(workers, time, &ours).await?;
-        #[cfg(feature = "peers")]
-        table::<crate::postgres::Postgres>(workers, time, &ours).await?;
+    println!("Two parallel fdatasync take {syncs:.2} ms (p50), and a bare replicated write takes {bare:.2} ms.");
+    println!(
+        "Each row is the median of {} rounds. ratio: gossip-rs / this system, median (range) of the rounds.",
+        plan.rounds
+    );
+    let systems = start_all(plan).await?;
+    let separate = plan.workers.iter().map(|&workers| Load { workers, shared: false, time: plan.time });
+    let shared = separate.clone().filter(|load| load.workers > 1).map(|load| Load { shared: true, ..load });
+    for (number, load) in (0..).zip(separate.chain(shared)) {
+        let first = 1 + number * plan.rounds;
+        table(&systems, load, first..first + plan.rounds).await?;
     }
+    println!();
     Ok(())
 }
 
-/// First each worker has a connection of its own. Then all share one, as the workers of one process do.
-async fn table<S: Service>(counts: &[usize], time: Duration, ours: &[Figures]) -> Result<Vec<Figures>> {
-    if !S::is_installed() {
-        println!("{}: skipped, not installed\n", S::NAME);
-        return Ok(Vec::new());
+async fn start_all(plan: &Plan) -> Result<Systems> {
+    let most = plan.workers.iter().copied().max().unwrap_or(1);
+    let mut systems = Systems::new();
+    start::<Gossip<false>>(&mut systems, most).await?;
+    if plan.last_release.is_some() {
+        let service =
+            Gossip::<false>::launch(&Setup { program: plan.last_release.clone(), ..Setup::default() }).await?;
+        service.create_run(most).await?;
+        systems.push(("the last release", Box::new(service)));
     }
-    let most = counts.iter().copied().max().unwrap_or(1);
-    let service = S::start(most).await?;
-    load::run(service.workers(most.min(64), false, 0).await?, S::WARM_UP, Duration::ZERO).await?;
-    println!("{}", S::NAME);
-    let beside = if ours.is_empty() { "" } else { "   gossip-rs without TLS is (ops/s, p50)" };
-    println!("  workers connections      ops/s   p50 ms   p99 ms p99.9 ms   CPU s/10k ops{beside}");
-    let sharing = counts.iter().filter(|count| S::SHARES && **count > 1).map(|count| (*count, true));
-    let mut rows = Vec::new();
-    for (round, (count, shared)) in (1..).zip(counts.iter().map(|count| (*count, false)).chain(sharing)) {
-        let workers = service.workers(count, shared, round).await?;
-        let before = service.cpu_seconds();
-        let figures = load::run(workers, SETTLE, time).await?;
-        let (rate, connections) = (figures.per_second(), if shared { 1 } else { count });
-        let cpu = service.cpu_seconds().zip(before).map_or_else(
-            || "-".into(),
-            |(after, before)| format!("{:.2}", (after - before) / (SETTLE + time).as_secs_f64() / rate * 10_000.0),
-        );
-        let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|quantile| figures.quantile(quantile));
-        print!("  {count:7} {connections:11} {rate:10.0} {p50:8.2} {p99:8.2} {p999:8.2} {cpu:>15}");
-        if let Some(ours) = ours.get(rows.len()) {
-            print!("   {:.2}x, {:.2}x", ours.per_second() / rate, ours.quantile(0.5) / p50);
+    for system in &plan.systems {
+        match system {
+            System::Tls => start::<Gossip<true>>(&mut systems, most).await?,
+            System::Unary => start::<Unary>(&mut systems, most).await?,
+            System::Etcd => start::<Etcd>(&mut systems, most).await?,
+            #[cfg(feature = "peers")]
+            System::Zookeeper => start::<crate::zookeeper::ZooKeeper>(&mut systems, most).await?,
+            #[cfg(feature = "peers")]
+            System::Postgres => start::<crate::postgres::Postgres>(&mut systems, most).await?,
+            #[cfg(not(feature = "peers"))]
+            System::Zookeeper | System::Postgres => {
+                println!("{system:?}: skipped, only `make bench` builds its client")
+            }
         }
-        println!();
-        rows.push(figures);
     }
-    println!();
-    Ok(rows)
+    Ok(systems)
+}
+
+async fn start<S: Service + 'static>(systems: &mut Systems, workers: usize) -> Result<()> {
+    if !S::is_installed() {
+        println!("{}: skipped, not installed", S::NAME);
+        return Ok(());
+    }
+    // The warm-up uses 64 workers even if fewer are measured, so that a JVM has compiled its hot code.
+    let service = S::start(workers.max(64)).await?;
+    load::run(service.workers(64, false, 0).await?, S::WARM_UP, Duration::ZERO).await?;
+    systems.push((S::NAME, Box::new(service)));
+    Ok(())
+}
+
+async fn table(systems: &Systems, load: Load, rounds: std::ops::Range<u64>) -> Result<()> {
+    let supported = systems.iter().filter(|(_, system)| system.supports(load));
+    let mut rows: Vec<_> = supported.map(|(name, system)| (name, system, Vec::new())).collect();
+    for round in rounds {
+        for (_, system, measurements) in &mut rows {
+            measurements.push(system.measure(load, round).await?);
+        }
+    }
+    let title =
+        format!("{} workers, {}", load.workers, if load.shared { "one connection" } else { "a connection each" });
+    println!("\n{title:32}    ops/s   p50 ms   p99 ms p99.9 ms  CPU s/10k ops   ratio");
+    let ours: Vec<f64> = rows[0].2.iter().map(|round| round.figures.per_second()).collect();
+    for (name, _, mut measurements) in rows {
+        let ratios = ours.iter().zip(&measurements).map(|(ours, round)| ours / round.figures.per_second());
+        let mut ratios: Vec<f64> = ratios.collect();
+        ratios.sort_by(f64::total_cmp);
+        let [lowest, ratio, highest] = [0, ratios.len() / 2, ratios.len() - 1].map(|index| ratios[index]);
+        measurements.sort_by_key(|round| round.figures.operations);
+        let Measurement { figures, cpu_seconds } = &measurements[measurements.len() / 2];
+        let cpu = cpu_seconds.map_or_else(|| "-".into(), |seconds| format!("{seconds:.2}"));
+        let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|quantile| figures.quantile(quantile));
+        print!("  {name:30} {:8.0} {p50:8.2} {p99:8.2} {p999:8.2} {cpu:>14}", figures.per_second());
+        println!("   {ratio:.2} ({lowest:.2} to {highest:.2})");
+    }
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! The same work on a small state and on a large one.
 
+pub(crate) mod restart;
 mod state_memory;
 mod workers;
 
@@ -13,7 +14,7 @@ use nix::sys::signal::Signal;
 use tokio::time::sleep;
 
 pub(crate) use self::state_memory::load_backup;
-use self::workers::{CROWD, Times, WORKERS, cycles, during};
+use self::workers::{MANY_WORKERS, Times, WORKERS, cycles, during};
 use crate::floor::slowest_sync;
 use crate::gossip::{Gossip, LEASE, shard};
 use crate::services::Service;
@@ -27,11 +28,12 @@ pub(crate) async fn print(shards: usize) -> Result<()> {
     println!("Size: shards with {METADATA} bytes of metadata on three nodes.");
     println!("disk ms: the slowest sync of another file on the same disk. MiB: the peak of any node so far.");
     let runs = shards.div_ceil(MAX_ROOTS).max(1);
-    let (small, large) = (measure(1, runs).await?, measure(runs, runs).await?);
+    let small = measure(1, runs).await?;
+    let large = measure(runs, runs).await?;
     one_large_run(shards).await?;
     println!("\np99, ms      {MAX_ROOTS:8} {:8}    ratio", runs * MAX_ROOTS);
     for call in ["register", "claim", "checkpoint", "split", "release"] {
-        let (small, large) = (small.p99_ms(call), large.p99_ms(call));
+        let [small, large] = [&small, &large].map(|times| times.p99_ms(call));
         println!("  {call:10} {small:8.2} {large:8.2} {:7.1}x", large / small);
     }
     println!();
@@ -41,14 +43,14 @@ pub(crate) async fn print(shards: usize) -> Result<()> {
 /// Starts a cluster, and a table for its phases.
 async fn start(title: &str) -> Result<(Gossip<false>, Client)> {
     println!("\n{title:42}  seconds     calls  slowest ms  disk ms  elections    MiB");
-    settle().await?;
+    wait_for_idle_disk().await?;
     let service = Gossip::start(1).await?;
     let client = service.client(vec![service.leader().await?])?;
     Ok((service, client))
 }
 
-/// Waits up to a minute for a calm disk. A virtual machine's disk may stall while the host takes back the last cluster's memory.
-async fn settle() -> Result<()> {
+/// Waits up to a minute for an idle disk. A virtual machine's disk may stall while the host reclaims the last cluster's memory.
+async fn wait_for_idle_disk() -> Result<()> {
     for _ in 0..12 {
         if slowest_sync(sleep(Duration::from_secs(5))).await?.1 < Duration::from_millis(10) {
             break;
@@ -60,10 +62,10 @@ async fn settle() -> Result<()> {
 /// Prints one row of the table.
 async fn phase(service: &Gossip<false>, name: &str, load: impl Future<Output = Result<Times>>) -> Result<Times> {
     let term = async || anyhow::Ok(service.connect(&service.leader().await?).await?.status().await?.term);
-    let (before, begun) = (term().await?, Instant::now());
+    let (before, started) = (term().await?, Instant::now());
     let (times, sync) = slowest_sync(load).await?;
     let (times, sync) = (times?, sync.as_millis());
-    let (seconds, elections) = (begun.elapsed().as_secs_f64(), term().await? - before);
+    let (seconds, elections) = (started.elapsed().as_secs_f64(), term().await? - before);
     let (calls, slowest) = (times.calls(), times.slowest_ms());
     println!("  {name:40} {seconds:8.1} {calls:9} {slowest:11} {sync:8} {elections:10} {:6}", peak_mib(service)?);
     Ok(times)
@@ -78,7 +80,8 @@ async fn measure(runs: usize, registered: usize) -> Result<Times> {
     let shards = runs * MAX_ROOTS;
     let (mut service, client) = start(&format!("{shards} shards in runs of {MAX_ROOTS}")).await?;
     let mut times = phase(&service, "register", register(&client, runs, registered)).await?;
-    phase(&service, &format!("one cycle for each shard, {CROWD} workers"), cycles(&client, runs, shards)).await?;
+    phase(&service, &format!("one cycle for each shard, {MANY_WORKERS} workers"), cycles(&client, runs, shards))
+        .await?;
     times.add(phase(&service, &format!("{WORKERS} workers"), during(&client, runs, rest(TIME))).await?);
     catch_up(&service, runs).await?;
     let (peak, state) = (peak_mib(&service)?, state_memory::measure(&client).await?);
@@ -96,7 +99,7 @@ async fn rest(time: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Registers `all` runs and keeps the last `kept`, so that both states are judged by equally many calls.
+/// Registers `all` runs and keeps the last `kept`, so that both states are measured with the same number of calls.
 async fn register(client: &Client, kept: usize, all: usize) -> Result<Times> {
     let mut times = Times::default();
     for number in (0..all).rev() {
@@ -144,8 +147,8 @@ async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
 /// Splits one run into `shards`, and makes the calls that concern all of them. The workers use another run.
 async fn one_large_run(shards: usize) -> Result<()> {
     const RUN: &str = "large";
-    /// Nodes free memory after they have answered.
-    const AFTERMATH: Duration = Duration::from_secs(3);
+    /// Nodes free memory after they have responded.
+    const CLEANUP_TIME: Duration = Duration::from_secs(3);
     let roots = shards.div_ceil(MAX_CHILDREN).min(MAX_ROOTS);
     let (service, client) = start(&format!("{} shards in one run, {WORKERS} workers", roots * MAX_CHILDREN)).await?;
     register(&client, 1, 1).await?;
@@ -173,12 +176,12 @@ async fn one_large_run(shards: usize) -> Result<()> {
     phase(&service, "during a backup", during(&client, 1, backup)).await?;
     let cancel = async {
         client.cancel_run(client.op_id(), RUN, "").await?;
-        rest(AFTERMATH).await
+        rest(CLEANUP_TIME).await
     };
     phase(&service, "while the run is cancelled", during(&client, 1, cancel)).await?;
     let delete = async {
         client.delete_run(client.op_id(), RUN).await?;
-        rest(AFTERMATH).await
+        rest(CLEANUP_TIME).await
     };
     phase(&service, "while the run is deleted", during(&client, 1, delete)).await.map(drop)
 }

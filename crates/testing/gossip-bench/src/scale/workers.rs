@@ -15,20 +15,20 @@ use crate::load::CHECKPOINTS;
 
 pub(super) const WORKERS: usize = 16;
 /// Enough workers to saturate the nodes.
-pub(super) const CROWD: usize = 256;
-/// One claim in so many is split. More would turn the small state into a large one. A prime spreads the splits over the runs.
+pub(super) const MANY_WORKERS: usize = 256;
+/// One claim in this many is split. More would turn the small state into a large one. A prime spreads the splits over the runs.
 const SPLIT_EVERY: usize = 19;
 
-/// Microseconds of each kind of call.
+/// Latencies by kind of call, in microseconds.
 #[derive(Default)]
 pub(super) struct Times(BTreeMap<&'static str, Histogram<u64>>);
 
 impl Times {
-    pub(super) async fn of<T>(&mut self, call: &'static str, answer: impl Future<Output = T>) -> T {
+    pub(super) async fn of<T>(&mut self, call: &'static str, response: impl Future<Output = T>) -> T {
         let sent = Instant::now();
-        let answer = answer.await;
+        let response = response.await;
         *self.histogram(call) += sent.elapsed().as_micros() as u64;
-        answer
+        response
     }
 
     fn histogram(&mut self, call: &'static str) -> &mut Histogram<u64> {
@@ -65,9 +65,14 @@ pub(super) async fn during(client: &Client, runs: usize, task: impl Future<Outpu
     gather(workers).await
 }
 
-/// A [`CROWD`] runs so many lease cycles. A claim prefers a shard that was never claimed.
+/// Runs this many lease cycles on [`MANY_WORKERS`]. A claim prefers a shard that was never claimed.
 pub(super) async fn cycles(client: &Client, runs: usize, cycles: usize) -> Result<Times> {
-    gather((0..CROWD).map(|number| work(client.clone(), number, runs, (number..cycles).step_by(CROWD))).collect()).await
+    gather(
+        (0..MANY_WORKERS)
+            .map(|number| work(client.clone(), number, runs, (number..cycles).step_by(MANY_WORKERS)))
+            .collect(),
+    )
+    .await
 }
 
 async fn gather(mut workers: JoinSet<Result<Times>>) -> Result<Times> {
