@@ -80,7 +80,10 @@ pub struct TlsConfig {
 /// rustls prefers aws-lc-rs for its post-quantum key exchange, but that takes minutes to build.
 #[allow(deprecated)]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    use rustls::crypto::ring::{default_provider, kx_group};
+    // The default order starts with P-384, for which ring has no fast code. It would take most of a handshake's time.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..default_provider() })
 }
 
 impl TlsConfig {
