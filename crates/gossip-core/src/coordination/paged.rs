@@ -36,10 +36,6 @@ impl<T: Clone> PagedVec<T> {
         }
     }
 
-    pub(super) fn get_mut(&mut self, at: usize) -> Option<&mut T> {
-        (at < self.len()).then(|| &mut self[at])
-    }
-
     pub(super) fn iter(&self) -> impl Iterator<Item = &T> {
         self.0.iter().flat_map(|page| page.iter())
     }
