@@ -73,7 +73,7 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
         Ok(status) => vec![
             endpoint.clone(),
             status.node.clone(),
-            role(status.role()).into(),
+            if status.loading { "loading" } else { role(status.role()) }.into(),
             if status.ready { "yes" } else { "no" }.into(),
             status.term.to_string(),
             or_dash(&status.leader),
@@ -115,7 +115,7 @@ fn no_response_json(endpoint: &str, error: &gossip_client::Error) -> Value {
 fn status_json(endpoint: &str, status: &NodeStatus) -> Value {
     json!({
         "endpoint": endpoint, "node": status.node, "node_id": status.node_id, "cluster_id": status.cluster_id,
-        "role": role(status.role()), "ready": status.ready, "term": status.term, "leader": status.leader,
+        "role": role(status.role()), "ready": status.ready, "loading": status.loading, "term": status.term, "leader": status.leader,
         "leader_address": status.leader_address, "last_index": status.last_index, "commit_index": status.commit_index,
         "applied_index": status.applied_index, "snapshot_index": status.snapshot_index,
         "lease_clock_ms": status.lease_clock_ms, "in_flight": status.in_flight, "waiters": status.waiters,

@@ -34,7 +34,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// A node's identity, and the members it knows before it reads its log.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Bootstrap {
     pub identity: Identity,
     pub members: Vec<Member>,

@@ -15,6 +15,7 @@ pub mod gauges;
 pub mod gossip;
 pub mod join;
 pub mod levels;
+mod load;
 mod log_throttle;
 pub mod moves;
 pub mod node;

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use gossip_core::consensus::{Change, Group, Member, Recovered, Role};
-use gossip_core::coordination::State;
+use gossip_core::consensus::{Change, Member, Role};
 use gossip_proto::FILE_DESCRIPTOR_SET;
 use gossip_proto::pipeline::LARGEST_CALL;
 use gossip_proto::v1::cluster_service_server::ClusterServiceServer;
@@ -18,34 +17,41 @@ use tokio::sync::mpsc::Receiver;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic_health::ServingStatus;
-use tower::layer::layer_fn;
+use tonic_health::server::HealthReporter;
 use tower::util::{MapRequestLayer, MapResponseLayer};
 
 use crate::accept;
 use crate::clock::Clock;
 use crate::config::Settings;
 use crate::discover;
-use crate::driver::{Driver, Handle, Parts, Stopped, Verdict, discard};
+use crate::driver::{Driver, Handle, Parts, Stopped, Verdict};
 pub use crate::exit::Exit;
 use crate::founding;
 use crate::gauges;
-use crate::gossip::{Gossip, GossipView};
-use crate::join::{self, Bootstrap};
+use crate::gossip::Gossip;
+use crate::join;
 use crate::levels;
+use crate::load::{Loaded, load};
 use crate::memory::{MemoryBudget, SMALL};
 use crate::moves;
 use crate::server::{
-    Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, Shards, finished,
+    Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, Shards, Startup,
+    finished,
 };
 use crate::signals::Signals;
-use crate::store::{Disk, IdentityFile, Opened, watch_size};
+use crate::store::{IdentityFile, watch_size};
 use crate::telemetry;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
 /// How long a shutdown waits for the leadership transfer and the last responses.
 const DRAIN: Duration = Duration::from_secs(3);
+
+/// After a fail-over, all workers connect at once. A connection beyond the backlog is retried only after a second. The kernel
+/// caps this at `net.core.somaxconn`.
+const BACKLOG: u32 = 65_535;
 
 /// The signals of a shutdown.
 #[derive(Debug)]
@@ -83,26 +89,31 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
         () = signals.asked() => return Ok(()),
     };
     // Two processes can bind one port, but only one can listen. So listen before writing anything.
-    let listener = port.listen(1024).map_err(|e| cannot_listen(settings.listen, &e))?;
+    let listener = port.listen(BACKLOG).map_err(|e| cannot_listen(settings.listen, &e))?;
     let serving = listener.local_addr().map_err(|e| cannot_listen(settings.listen, &e))?;
     let vain = founding::quotas_in_vain(&settings.quotas, &known.identity.founding);
     if !vain.is_empty() {
         tracing::warn!(flags = vain.join(", "), "ignoring flags that apply only when a cluster is first created");
     }
-    let opened = open(&settings, &known)?;
-    let card = opened.card;
+    let (health, health_service) = tonic_health::server::health_reporter();
+    set_health(&health, false).await;
+    let health_routes = Routes::new(health_service.max_decoding_message_size(SMALL));
+    let startup = Startup::new(&known.identity, health_routes.clone());
+    let arriving = MemoryBudget::new(settings.in_flight_bytes.into());
+    let connections = accept::connections(listener, files, settings.auth.clone());
+    let server = tokio::spawn(serve(connections, startup.clone(), RequestMemory::new(arriving.clone())));
+    let loaded = tokio::select! {
+        loaded = load(&settings, &known, serving) => loaded?,
+        // The store survives an exit at any moment.
+        () = signals.asked() => return Ok(()),
+    };
+    let card = Arc::clone(&loaded.card);
     let local = join::local(&settings, &card.identity(), card.start());
-    tracing::info!(
-        node = %local.name, id = local.id, cluster = %local.cluster, listen = %serving,
-        log_entries = opened.recovered.entries.len(), "starting"
-    );
     levels::look_at_hold(settings.group.raise_to, card.level());
     let members = known.members;
     let moved = known.founding.is_some_and(|founding| !founding.same_peers(&local.founding));
     let addresses = moves::addresses(&settings, &members, moved);
-    let parts =
-        Stored { disk: opened.disk, recovered: opened.recovered, card: Arc::clone(&card), members: members.clone() };
-    let (core, mut ended, outbound) = start_core(&settings, &local, &addresses, parts)?;
+    let (core, mut ended, outbound) = start_core(&settings, &local, &addresses, &members, loaded)?;
     tokio::spawn(discover::until_initialized(
         settings.cluster.seeds.clone(),
         local.clone(),
@@ -115,7 +126,6 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let (gossip, packets, hearsay) =
         Gossip::new(own, &members, clock, settings.planted, outbound, core.clone()).map_err(Exit::Fatal)?;
     tokio::spawn(gossip.run(switches.draining.subscribe()));
-    let arriving = MemoryBudget::new(settings.in_flight_bytes.into());
     let store_bytes = watch_size(settings.data.clone());
     if settings.metrics_listen.is_some() {
         let store_bytes = Arc::clone(&store_bytes);
@@ -125,11 +135,13 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     tokio::spawn(levels::mark(core.clone(), Arc::clone(&card)));
     let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&card));
     let inbound = Inbound::new(roster, packets, addresses.clone(), switches.closing.subscribe());
-    let routes = services(inbound, &local, &core, store_bytes, hearsay, &switches).await;
+    tokio::spawn(report_health(health, core.ready(), switches.draining.subscribe(), local.auth.expired()));
+    let gate = Gate::new(core.clone(), hearsay, switches.draining.subscribe());
+    let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
+    let routes = add_services(health_routes, inbound, gate, cluster);
     let dialer = settings.auth.dialer();
     let forwarder = Forwarder::new(core.clone(), addresses.clone(), dialer, switches.draining.subscribe());
-    let connections = accept::connections(listener, files, settings.auth.clone());
-    let server = tokio::spawn(serve(connections, routes, RequestMemory::new(arriving), forwarder.clone()));
+    startup.finish(Front::new(routes, forwarder.clone()));
     started(serving);
     let outcome = tokio::select! {
         outcome = wait(&core, &card, &mut ended, &mut signals) => outcome,
@@ -162,52 +174,21 @@ fn bind(listen: SocketAddr) -> Result<TcpSocket, Exit> {
     bound.map_err(|e| cannot_listen(listen, &e))
 }
 
-/// Opens the folder, and founds in it what was not founded yet.
-fn open(settings: &Settings, known: &Bootstrap) -> Result<Opened, Exit> {
-    let dir = gossip_storage::DataDir { sizes: settings.tuning.sizes, ..(&settings.data).into() };
-    let mut opened = Disk::open(dir, known.identity.clone(), settings.planted)?;
-    if let Some(snapshot) = opened.recovered.snapshot.as_ref().filter(|snapshot| snapshot.index > 1) {
-        tracing::info!(index = snapshot.index, bytes = snapshot.data.len(), "loading a snapshot");
-    }
-    if known.identity.restored {
-        if opened.recovered.snapshot.is_none() {
-            let folder = settings.data.display();
-            return Err(Exit::Config(format!("the restore into {folder} was interrupted: run the same restore again")));
-        }
-    } else if let Some(founding) = &known.founding
-        && (!known.identity.met || opened.recovered.snapshot.is_none())
-    {
-        opened.disk.found(&founding.record)?;
-        opened.recovered = Recovered { snapshot: Some(founding.record.clone()), ..Recovered::default() };
-    }
-    Ok(opened)
-}
-
-/// What a node starts from.
-struct Stored {
-    disk: Disk,
-    recovered: Recovered,
-    card: Arc<IdentityFile>,
-    members: Vec<Member>,
-}
-
 type Started = (Handle, JoinHandle<Stopped>, Arc<Mutex<Outbound>>);
 
-fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored: Stored) -> Result<Started, Exit> {
-    let mut clock = Clock::new(settings.clock_control.clone());
-    let now = clock.now();
-    let mut config = settings.group.clone();
-    config.seed = local.id.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ now.as_nanos() ^ u64::from(std::process::id());
-    let machine = State::new(settings.quotas.clone(), settings.planted).discarding_with(discard);
-    let group = Group::new(local.id, config, stored.recovered, machine, settings.planted, now)
-        .map_err(|e| Exit::Fatal(e.to_string()))?;
+fn start_core(
+    settings: &Settings,
+    local: &Local,
+    addresses: &Addresses,
+    members: &[Member],
+    Loaded { disk, card, group, clock }: Loaded,
+) -> Result<Started, Exit> {
     let slot = Arc::new(OnceLock::new());
     let runtime = tokio::runtime::Handle::current();
-    let card = Arc::clone(&stored.card);
-    let outbound = Outbound::new(local.clone(), card, &stored.members, addresses.clone(), Arc::clone(&slot), runtime);
+    let met = card.met();
+    let outbound = Outbound::new(local.clone(), card, members, addresses.clone(), Arc::clone(&slot), runtime);
     let outbound = Arc::new(Mutex::new(outbound));
     let shared = Arc::clone(&outbound);
-    let met = stored.card.met();
     let send = move |message, members: &[_]| {
         // A founder must not vote or acknowledge before all founders have recorded its data folder.
         if !*met.borrow() {
@@ -219,7 +200,7 @@ fn start_core(settings: &Settings, local: &Local, addresses: &Addresses, stored:
     let (driver, core) = Driver::new(
         group,
         Parts {
-            storage: stored.disk,
+            storage: disk,
             clock,
             planted: settings.planted,
             in_flight_bytes: settings.in_flight_bytes,
@@ -299,45 +280,27 @@ async fn drain(core: &Handle, forwarder: &Forwarder, switches: &Switches) {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
-async fn services(
-    inbound: Inbound,
-    local: &Local,
-    core: &Handle,
-    store_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
-    known: GossipView,
-    switches: &Switches,
-) -> tonic::service::Routes {
-    let (health, health_service) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(health, core.ready(), switches.draining.subscribe(), local.auth.expired()));
-    let gate = Gate::new(core.clone(), known, switches.draining.subscribe());
-    let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
+fn add_services(routes: Routes, inbound: Inbound, gate: Gate, cluster: Cluster) -> Routes {
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let known = "the build generated valid descriptors";
-    let mut routes = tonic::service::RoutesBuilder::default();
     routes
         .add_service(RunServiceServer::new(Runs(gate.clone())).max_decoding_message_size(LARGEST_REQUEST))
         .add_service(PipelineServiceServer::new(Shards(gate.clone())).max_decoding_message_size(LARGEST_CALL))
         .add_service(ShardServiceServer::new(Shards(gate)))
         .add_service(ClusterServiceServer::new(cluster))
         .add_service(PeerServiceServer::new(inbound).max_decoding_message_size(MAX_MESSAGE))
-        .add_service(health_service.max_decoding_message_size(SMALL))
         .add_service(reflection().build_v1().expect(known).max_decoding_message_size(SMALL))
         // For older tools.
-        .add_service(reflection().build_v1alpha().expect(known).max_decoding_message_size(SMALL));
-    routes.routes()
+        .add_service(reflection().build_v1alpha().expect(known).max_decoding_message_size(SMALL))
+        .prepare()
 }
 
 /// Serves connections until it is aborted.
-async fn serve(
-    connections: Receiver<std::io::Result<accept::Connection>>,
-    routes: tonic::service::Routes,
-    memory: RequestMemory,
-    forwarder: Forwarder,
-) {
+async fn serve(connections: Receiver<std::io::Result<accept::Connection>>, services: Startup, memory: RequestMemory) {
     let server = Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
@@ -354,27 +317,29 @@ async fn serve(
         .initial_connection_window_size(4 << 20)
         .layer(MapResponseLayer::new(finished))
         .layer(MapRequestLayer::new(move |request| memory.counted(request)))
-        .layer(layer_fn(move |services: tonic::service::Routes| Front::new(services, forwarder.clone())))
-        .add_routes(routes)
-        .serve_with_incoming(ReceiverStream::new(connections));
+        .serve_with_incoming(services, ReceiverStream::new(connections));
     if let Err(error) = server.await {
         tracing::error!(%error, "the gRPC server failed");
     }
 }
 
+async fn set_health(health: &HealthReporter, serves: bool) {
+    let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
+    for service in ["", "gossip.v1.RunService", "gossip.v1.ShardService", "gossip.v1.ClusterService"] {
+        health.set_service_status(service, status).await;
+    }
+    metrics::gauge!("gossip_ready").set(f64::from(u8::from(serves)));
+}
+
 async fn report_health(
-    health: tonic_health::server::HealthReporter,
+    health: HealthReporter,
     mut ready: watch::Receiver<bool>,
     mut draining: watch::Receiver<bool>,
     mut expired: watch::Receiver<bool>,
 ) {
     loop {
         let serves = *ready.borrow_and_update() && !*draining.borrow_and_update() && !*expired.borrow_and_update();
-        let status = if serves { ServingStatus::Serving } else { ServingStatus::NotServing };
-        for service in ["", "gossip.v1.RunService", "gossip.v1.ShardService", "gossip.v1.ClusterService"] {
-            health.set_service_status(service, status).await;
-        }
-        metrics::gauge!("gossip_ready").set(f64::from(u8::from(serves)));
+        set_health(&health, serves).await;
         tokio::select! {
             changed = ready.changed() => if changed.is_err() { return },
             changed = expired.changed() => if changed.is_err() { return },

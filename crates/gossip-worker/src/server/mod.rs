@@ -18,12 +18,14 @@ mod request_memory;
 mod response_memory;
 mod runs;
 mod shards;
+mod startup;
 
 pub use cluster::Cluster;
 pub use forward::{Forwarder, Front, MAX_HEADERS_WITH_TOKEN};
 pub use request_memory::{LARGEST_REQUEST, RequestMemory};
 pub use runs::Runs;
 pub use shards::Shards;
+pub use startup::Startup;
 
 use std::borrow::Cow;
 use std::time::{Duration, Instant};

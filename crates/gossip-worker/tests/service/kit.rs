@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use gossip_client::{Client, OpId, Options, ShardSpec, Tls};
 use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
@@ -35,10 +36,22 @@ pub(crate) fn free_addresses(count: usize) -> Vec<String> {
     listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
 }
 
-/// `gossipctl` for these endpoints.
-pub(crate) fn gossipctl(endpoints: &[String], args: &[&str]) -> Output {
+/// Addresses for nodes that are often down. On 127.0.0.1, an outgoing connection could take the port meanwhile.
+pub(crate) fn restartable_addresses(count: usize) -> Vec<String> {
+    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.2:0").unwrap()).collect();
+    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
+}
+
+/// A `gossipctl` command for these endpoints.
+pub(crate) fn gossipctl_command(endpoints: &[String], args: &[&str]) -> Command {
     let mut command = without_flags(Command::new(env!("CARGO_BIN_EXE_gossipctl")));
-    command.args(["--endpoints", &endpoints.join(",")]).args(args).stdin(Stdio::null()).output().unwrap()
+    command.args(["--endpoints", &endpoints.join(",")]).args(args).stdin(Stdio::null());
+    command
+}
+
+/// Runs `gossipctl`.
+pub(crate) fn gossipctl(endpoints: &[String], args: &[&str]) -> Output {
+    gossipctl_command(endpoints, args).output().unwrap()
 }
 
 /// Runs to its end, which must come by itself.
@@ -106,6 +119,13 @@ impl Node {
         kill(Pid::from_raw(i32::try_from(pid).unwrap()), signal).unwrap();
     }
 
+    /// Sends SIGSTOP, and waits until it has taken effect.
+    pub(crate) fn pause(&self) {
+        self.signal(Signal::SIGSTOP);
+        let pid = Pid::from_raw(self.child.as_ref().unwrap().id().cast_signed());
+        assert_eq!(waitpid(pid, Some(WaitPidFlag::WUNTRACED)), Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
+    }
+
     /// Waits for its end, which must come.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
@@ -160,8 +180,26 @@ impl Cluster {
         tls: impl Into<Option<Tls>>,
         own: impl Fn(&str) -> Vec<String>,
     ) -> Self {
+        let cluster = Cluster::spawn(free_addresses(count), flags, tls.into(), own);
+        cluster.ready().await;
+        cluster
+    }
+
+    /// Starts nodes that can be restarted often.
+    pub(crate) async fn start_restartable(count: usize) -> Self {
+        let cluster = Cluster::spawn(restartable_addresses(count), &[], None, |_| Vec::new());
+        cluster.ready().await;
+        cluster
+    }
+
+    /// Starts the nodes without waiting for them.
+    pub(crate) fn spawn(
+        addresses: Vec<String>,
+        flags: &[&str],
+        tls: Option<Tls>,
+        own: impl Fn(&str) -> Vec<String>,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let addresses = free_addresses(count);
         let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
         let peers = peers.join(",");
         let mut how = vec!["--peers", &peers];
@@ -175,9 +213,7 @@ impl Cluster {
         let nodes: Vec<_> = (1..).zip(&addresses).map(start).collect();
         let options = Options { deadline: PATIENCE, ..Options::default() };
         let client = Client::lazy_tls(addresses, options, tls).unwrap();
-        let cluster = Cluster { nodes, client, folder };
-        cluster.ready().await;
-        cluster
+        Cluster { nodes, client, folder }
     }
 
     /// The same with nodes that have no more than this many file descriptors.

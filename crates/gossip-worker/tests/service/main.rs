@@ -19,6 +19,7 @@ mod interruptions;
 mod kit;
 mod levels;
 mod life;
+mod loading;
 mod logs;
 mod membership;
 mod moves;

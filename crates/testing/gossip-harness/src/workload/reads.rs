@@ -65,7 +65,7 @@ impl Caller {
 
     /// How a node stands, by its own word: what it publishes about itself.
     pub(super) async fn status(&self, node: &Place) -> Option<NodeStatus> {
-        self.client.pinned(&node.address).status().await.ok()
+        self.client.pinned(&node.address).status().await.ok().filter(|status| !status.loading)
     }
 
     /// Notes that a node published a fact.

@@ -1,0 +1,66 @@
+//! Loads a node's data folder: decodes the snapshot and replays the log. With a large state this takes seconds.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use gossip_core::consensus::{Group, Recovered};
+use gossip_core::coordination::State;
+
+use crate::clock::Clock;
+use crate::config::Settings;
+use crate::driver::{ServiceGroup, discard};
+use crate::exit::Exit;
+use crate::join::Bootstrap;
+use crate::store::{Disk, IdentityFile, Opened};
+
+/// An open data folder, and the state in it.
+pub(crate) struct Loaded {
+    pub(crate) disk: Disk,
+    pub(crate) card: Arc<IdentityFile>,
+    pub(crate) group: ServiceGroup,
+    /// The clock that `group` was started with.
+    pub(crate) clock: Clock,
+}
+
+/// Loads on another thread, so that the node can respond meanwhile. `listen` is only logged.
+pub(crate) async fn load(settings: &Settings, bootstrap: &Bootstrap, listen: SocketAddr) -> Result<Loaded, Exit> {
+    let settings = settings.clone();
+    let bootstrap = bootstrap.clone();
+    let loading = tokio::task::spawn_blocking(move || {
+        let Opened { disk, card, recovered } = open(&settings, &bootstrap)?;
+        let identity = card.identity();
+        tracing::info!(
+            node = %identity.node, id = identity.id, cluster = %identity.cluster, %listen,
+            log_entries = recovered.entries.len(), "starting"
+        );
+        let mut clock = Clock::new(settings.clock_control.clone());
+        let now = clock.now();
+        let mut config = settings.group.clone();
+        config.seed = identity.id.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ now.as_nanos() ^ u64::from(std::process::id());
+        let machine = State::new(settings.quotas.clone(), settings.planted).discarding_with(discard);
+        let group = Group::new(identity.id, config, recovered, machine, settings.planted, now);
+        Ok(Loaded { disk, card, group: group.map_err(|e| Exit::Fatal(e.to_string()))?, clock })
+    });
+    loading.await.map_err(|e| Exit::Fatal(format!("cannot load the data folder: {e}")))?
+}
+
+/// Opens the folder, and writes a founder's initial state if it has none yet.
+fn open(settings: &Settings, bootstrap: &Bootstrap) -> Result<Opened, Exit> {
+    let dir = gossip_storage::DataDir { sizes: settings.tuning.sizes, ..(&settings.data).into() };
+    let mut opened = Disk::open(dir, bootstrap.identity.clone(), settings.planted)?;
+    if let Some(snapshot) = opened.recovered.snapshot.as_ref().filter(|snapshot| snapshot.index > 1) {
+        tracing::info!(index = snapshot.index, bytes = snapshot.data.len(), "loading a snapshot");
+    }
+    if bootstrap.identity.restored {
+        if opened.recovered.snapshot.is_none() {
+            let folder = settings.data.display();
+            return Err(Exit::Config(format!("the restore into {folder} was interrupted: run the same restore again")));
+        }
+    } else if let Some(founding) = &bootstrap.founding
+        && (!bootstrap.identity.met || opened.recovered.snapshot.is_none())
+    {
+        opened.disk.found(&founding.record)?;
+        opened.recovered = Recovered { snapshot: Some(founding.record.clone()), ..Recovered::default() };
+    }
+    Ok(opened)
+}

@@ -1,0 +1,111 @@
+//! Serves requests while the node loads its data folder, and passes them to the real services afterwards.
+//!
+//! A small state loads in milliseconds, so early requests just wait. If loading takes longer, the node responds to status
+//! and health checks, and sends other callers to another node.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use gossip_proto::errors::ErrorDetail;
+use gossip_proto::v1;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, timeout_at};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codegen::http::{Request, Response};
+use tonic::server::Grpc;
+use tonic::service::Routes;
+use tonic_prost::ProstCodec;
+use tower::{Service, service_fn};
+
+use super::Front;
+use crate::accept::ConnectionInfo;
+use crate::auth::authenticate;
+use crate::memory::SMALL;
+use crate::store::Identity;
+
+/// Until this long after the start, requests wait for the loading to finish.
+const MAX_WAIT: Duration = Duration::from_millis(250);
+
+/// The outermost service. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Startup(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    services: SetOnce<Front<Routes>>,
+    health: Routes,
+    /// The fields that are known without the log.
+    status: v1::StatusResponse,
+    started: Instant,
+}
+
+impl Startup {
+    /// `health` serves health checks while the node loads.
+    pub fn new(identity: &Identity, health: Routes) -> Self {
+        let status = v1::StatusResponse {
+            node: identity.node.clone(),
+            node_id: identity.id,
+            cluster_id: identity.cluster.clone(),
+            build: crate::BUILD.into(),
+            loading: true,
+            ..v1::StatusResponse::default()
+        };
+        Startup(Arc::new(Inner { services: SetOnce::new(), health, status, started: Instant::now() }))
+    }
+
+    /// Passes all further requests to `services`, also on connections that are already open.
+    pub fn finish(&self, services: Front<Routes>) {
+        assert!(self.0.services.set(services).is_ok(), "a node loads only once");
+    }
+}
+
+impl Inner {
+    async fn while_loading(&self, request: Request<Body>) -> Result<Response<Body>, Infallible> {
+        if let Ok(services) = timeout_at(self.started + MAX_WAIT, self.services.wait()).await {
+            return services.clone().call(request).await;
+        }
+        let message = format!("{} is loading its data", self.status.node);
+        Ok(match request.uri().path() {
+            path if path.starts_with("/grpc.health.v1.Health/") => return self.health.clone().call(request).await,
+            "/gossip.v1.ClusterService/Status" => self.status(request).await.unwrap_or_else(Status::into_http),
+            // A peer takes an error with a reason for a rejection, and would back off for seconds.
+            path if path.starts_with("/gossip.v1.PeerService/") => Status::unavailable(message).into_http(),
+            _ => ErrorDetail::new("NOT_LEADER", message).into_status().into_http(),
+        })
+    }
+
+    async fn status(&self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
+        let connection = request.extensions().get::<ConnectionInfo>().cloned();
+        let connection = connection.ok_or_else(|| Status::unavailable("the request has no connection"))?;
+        // The members are not known yet, so no node may forward.
+        authenticate(&connection.caller, &mut request, &|_| false)?;
+        let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let respond = service_fn(|_: tonic::Request<v1::StatusRequest>| {
+            std::future::ready(Ok(tonic::Response::new(v1::StatusResponse { uptime_ms, ..self.status.clone() })))
+        });
+        Ok(Grpc::new(ProstCodec::default()).max_decoding_message_size(SMALL).unary(respond, request).await)
+    }
+}
+
+impl Service<Request<Body>> for Startup {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
+    /// [`Routes`] is always ready.
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if let Some(services) = self.0.services.get() {
+            return services.clone().call(request);
+        }
+        let inner = Arc::clone(&self.0);
+        Box::pin(async move { inner.while_loading(request).await })
+    }
+}
