@@ -5,9 +5,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Lost, Options, ShardSpec};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use tokio::time::{sleep, timeout};
+
+use crate::kit::{Cluster, PATIENCE};
 
 const LEASE: Duration = Duration::from_secs(5);
 
@@ -18,10 +19,6 @@ struct Node {
 }
 
 impl Node {
-    fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.process.id().cast_signed()), signal).unwrap();
-    }
-
     fn kill(&mut self) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
@@ -104,18 +101,18 @@ async fn outlives_its_leader(published: bool) {
 }
 
 #[tokio::test]
-async fn calls_that_were_dropped_while_a_node_stood_still_cost_the_others_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let nodes = start(folder.path(), false);
-    let client =
-        Client::connect(nodes.iter().map(|node| node.address.clone()).collect(), Options::default()).await.unwrap();
+async fn calls_cancelled_while_a_node_is_paused_do_not_affect_others_on_the_connection() {
+    // A single node, because peers would elect another leader during a long pause.
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0];
+    let options = Options { deadline: PATIENCE, attempt: PATIENCE, ..Options::default() };
+    let client = Client::connect(vec![node.address.clone()], options).await.unwrap();
     client.create_run(client.op_id(), "r", vec![]).await.unwrap();
     client.register_shards(client.op_id(), "r", vec![ShardSpec::new("s", "", "")], true).await.unwrap();
-    let leader = client.status().await.unwrap().leader_address;
     // Each call is sent once, and all go over one connection.
-    let client = client.pinned(&leader);
+    let client = client.pinned(&node.address);
     let held = client.acquire(client.op_id(), "r", "s", "w", LEASE * 12, Duration::ZERO).await.unwrap();
-    let in_line = tokio::spawn({
+    let queued = tokio::spawn({
         let client = client.clone();
         async move { client.acquire(client.op_id(), "r", "s", "x", LEASE, LEASE * 6).await }
     });
@@ -123,12 +120,11 @@ async fn calls_that_were_dropped_while_a_node_stood_still_cost_the_others_nothin
         sleep(Duration::from_millis(10)).await;
     }
 
-    let node = nodes.iter().find(|node| node.address == leader).unwrap();
-    node.signal(Signal::SIGSTOP);
+    node.pause();
     for _ in 0..21 {
         timeout(Duration::from_millis(5), client.status()).await.unwrap_err();
     }
     node.signal(Signal::SIGCONT);
     client.release(client.op_id(), "r", &held.lease).await.unwrap();
-    assert_eq!(in_line.await.unwrap().unwrap().lease.worker, "x");
+    assert_eq!(queued.await.unwrap().unwrap().lease.worker, "x");
 }
