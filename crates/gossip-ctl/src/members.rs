@@ -1,27 +1,35 @@
-//! Changes of the cluster's members and leader.
+//! Membership changes and leadership transfers. Each command can be repeated after an interruption.
 
-use gossip_client::{Client, Consistency, Error, OpId};
+use gossip_client::{Client, Consistency, Error, Member, OpId};
 use serde_json::json;
 
 use super::args::ClusterCommand;
+use super::call::views;
 use super::outcome::{Failed, mutation, read, under};
 use super::show::{self, Report};
 
 pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -> Result<Report, Failed> {
     let report = match command {
         ClusterCommand::Transfer { to } => {
-            // It has no op id, so there is nothing to ask under.
+            // A transfer has no op id to report.
             let leader = client.transfer_leader(to.as_deref()).await.map_err(read)?;
             return Ok(show::done(format!("{leader} leads"), json!({ "leader": leader })));
         }
         ClusterCommand::Add { name, address } => {
-            let id = client.add_node_under(op, &name, &address).await.map_err(mutation)?;
-            let text = format!("{name} is a learner (number {id}); start it with --join");
-            show::done(text, json!({ "node": name, "node_id": id }))
+            let result = client.add_node_under(op, &name, &address).await;
+            let changed = result.is_ok();
+            let id = result.or_else(already_applied).map_err(mutation)?;
+            let text = if changed {
+                format!("{name} is a learner (number {id}); start it with --join")
+            } else {
+                format!("{name} is already a member (number {id}); if it lost its data, run gossipctl replace {name}")
+            };
+            show::done(text, json!({ "node": name, "node_id": id, "changed": changed }))
         }
         ClusterCommand::Remove { name } => {
-            client.remove_node_under(op, &name).await.map_err(mutation)?;
-            show::done(format!("{name} is removed"), json!({ "node": name }))
+            let changed = remove(client, op, &name).await.map_err(mutation)?;
+            let text = if changed { format!("{name} is removed") } else { format!("{name} was already removed") };
+            show::done(text, json!({ "node": name, "changed": changed }))
         }
         ClusterCommand::Replace { name } => {
             let (id, address) = replace(client, &name).await.map_err(read)?;
@@ -33,25 +41,38 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
     Ok(under(op, report))
 }
 
+/// Returns the node's id if the change was rejected only because it is already in effect.
+fn already_applied(error: Error) -> Result<u64, Error> {
+    error.metadata.get("already-applied").and_then(|id| id.parse().ok()).ok_or(error)
+}
+
+/// Returns `false` if the node was already removed.
+async fn remove(client: &Client, op: OpId, name: &str) -> Result<bool, Error> {
+    match client.remove_node_under(op, name).await {
+        Ok(()) => Ok(true),
+        Err(error) => already_applied(error).map(|_| false),
+    }
+}
+
 /// Removes a stopped member, and adds it again at the same address.
 async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     // A linearizable read brings the responding node's member list up to date.
     client.list_tenants(None, 1, Consistency::Linearizable).await?;
-    let view = client.view().await?;
-    let current = view.members.iter().find(|member| member.node == name);
-    // An interrupted `replace` may have removed the node already. The gossip remembers it for a day.
-    let former = view.others.iter().filter(|member| member.node == name).max_by_key(|member| member.node_id);
-    let Some(member) = current.or(former) else {
-        return Err(refused(format!("{name} is not a member: add it with gossipctl add")));
+    let current = client.members().await?.into_iter().find(|member| member.node == name);
+    let member = match &current {
+        Some(member) => Some(member.clone()),
+        None => former_member(client, name).await,
     };
-    let address = member.address.clone();
-    if client.pinned(&address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
-        return Err(refused(format!("{name} is running and has its data: stop it first")));
+    let Some(Member { node_id, address, .. }) = member else {
+        return Err(bad_change(format!("{name} is not a member: add it with gossipctl add")));
+    };
+    if client.pinned(&address).status().await.is_ok_and(|running| running.node_id == node_id) {
+        return Err(bad_change(format!("{name} is running and has its data: stop it first")));
     }
     if current.is_some() {
-        client.remove_node(name).await?;
+        remove(client, client.op_id(), name).await?;
     }
-    match client.add_node(name, &address).await {
+    match client.add_node(name, &address).await.or_else(already_applied) {
         Ok(id) => Ok((id, address)),
         Err(error) => {
             let message = format!("{}. {name} is removed: continue with gossipctl add {name} {address}", error.message);
@@ -60,8 +81,15 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     }
 }
 
-/// This program's own refusal, before anything was changed.
-fn refused(message: String) -> Error {
+/// Finds a node that an interrupted `replace` has already removed. The gossip remembers it for a day, but a node that has
+/// restarted may have forgotten it, so all endpoints are queried.
+async fn former_member(client: &Client, name: &str) -> Option<Member> {
+    let views = views(client).await.into_iter().filter_map(|(_, view)| view.ok());
+    views.flat_map(|view| view.others).filter(|member| member.node == name).max_by_key(|member| member.node_id)
+}
+
+/// An error of this program's own checks, before anything was changed.
+fn bad_change(message: String) -> Error {
     let metadata = [("field".to_owned(), "node".to_owned())].into();
     Error { reason: "BAD_CHANGE".into(), definite: true, retry_after: None, metadata, message }
 }

@@ -55,6 +55,11 @@ impl Done {
         Ok(None)
     }
 
+    /// The names and ids of the removed nodes, oldest first.
+    pub(super) fn removals(&self) -> impl Iterator<Item = (&str, NodeId)> {
+        self.0.iter().filter(|(change, _)| change.address.is_none()).map(|(change, node)| (&change.name[..], *node))
+    }
+
     pub(super) fn remember(&mut self, asked: Asked, node: NodeId) {
         self.0.push_back((asked, node));
         if self.0.len() > KEPT {

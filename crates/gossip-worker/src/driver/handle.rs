@@ -44,6 +44,8 @@ pub struct StatusPage {
     pub totals: Totals,
     /// Up to which level each member goes along, as far as this node was told.
     pub levels: BTreeMap<NodeId, Level>,
+    /// The names of recently removed nodes.
+    pub removed_nodes: BTreeMap<NodeId, String>,
 }
 
 /// A peer's verdict that this node must stop.

@@ -1,14 +1,18 @@
 //! Procedures finish although a process is killed halfway, or the link is slow.
 
-use std::time::Duration;
+use std::process::Stdio;
+use std::time::{Duration, Instant};
 
-use gossip_client::{Client, Consistency, OpId, Options, ShardSpec};
+use gossip_client::{Consistency, OpId, ShardSpec};
+use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, gossipctl, until};
+use crate::kit::{
+    Cluster, Node, PATIENCE, RUN, free_addresses, gossipctl, gossipctl_command, restartable_addresses, until,
+};
 use crate::membership::Load;
 
 async fn until_voter(cluster: &Cluster, name: &str) {
@@ -59,17 +63,9 @@ async fn a_node_that_was_removed_before_its_first_snapshot_exits() {
 
 #[tokio::test]
 async fn bootstrap_level_change_and_join_survive_repeated_kills() {
-    let folder = tempfile::tempdir().unwrap();
-    // While a node is down, an outgoing connection could take its port on 127.0.0.1.
-    let mut addresses: Vec<_> = free_addresses(4).iter().map(|free| free.replace("127.0.0.1", "127.0.0.2")).collect();
+    let mut addresses = restartable_addresses(4);
     let fourth = addresses.remove(3);
-    let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
-    let peers = peers.join(",");
-    let start =
-        |(n, address): (u32, &String)| Node::new(folder.path(), &format!("n{n}"), address, &["--peers", &peers]);
-    let nodes = (1..).zip(&addresses).map(start).collect();
-    let client = Client::lazy(addresses.clone(), Options { deadline: PATIENCE, ..Options::default() }).unwrap();
-    let mut cluster = Cluster { nodes, client, folder };
+    let mut cluster = Cluster::spawn(addresses.clone(), &[], None, |_| Vec::new());
     kill_repeatedly(&mut cluster.nodes).await;
     cluster.ready().await;
     cluster.prepare(100).await;
@@ -81,6 +77,41 @@ async fn bootstrap_level_change_and_join_survive_repeated_kills() {
     until_voter(&cluster, "n4").await;
     cluster.ready().await;
     assert_eq!(cluster.at(3).get_run(RUN, Consistency::Stale).await.unwrap().value.roots, 100);
+}
+
+#[tokio::test]
+async fn the_level_change_survives_a_kill_at_each_file_that_it_writes() {
+    for created in ["identity.new", "journal", "journal/*"] {
+        let mut cluster = Cluster::spawn(restartable_addresses(1), &["--hold-level", "0"], None, |_| Vec::new());
+        cluster.prepare(100).await;
+        let address = cluster.nodes.remove(0).address.clone();
+        let data = cluster.folder.path().join("n1");
+        let mut node = Node::new(cluster.folder.path(), "n1", &address, &["--peers", &format!("n1={address}")]);
+        // The log moves to the journal with the first write at the new level.
+        let endpoints = [address];
+        let mut writer = gossipctl_command(&endpoints, &["check"]).stdout(Stdio::null()).spawn().unwrap();
+        let has_segment = || std::fs::read_dir(data.join("journal")).is_ok_and(|mut files| files.next().is_some());
+        let started = Instant::now();
+        while !data.join(created).exists() && !has_segment() {
+            assert!(started.elapsed() < PATIENCE, "no {created}: {}", node.log());
+            std::thread::yield_now();
+        }
+        node.kill();
+        writer.kill().unwrap();
+        writer.wait().unwrap();
+
+        node.start();
+        cluster.nodes.push(node);
+        cluster.journaled().await;
+        let is_marked = async || !std::fs::read_to_string(data.join("identity")).unwrap().contains("\"format\": 2,");
+        until("the level in the identity file", is_marked).await;
+        assert_eq!(cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap().value.roots, 100);
+        cluster.nodes[0].signal(Signal::SIGTERM);
+        assert!(cluster.nodes[0].ended().success());
+        let mut names: Vec<_> = std::fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["LOCK", "db", "identity", "journal", "starts", "witness"], "killed at {created}");
+    }
 }
 
 #[tokio::test]

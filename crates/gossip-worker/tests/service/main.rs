@@ -15,6 +15,7 @@ mod gossip;
 mod gossipctl;
 mod guard;
 mod indexes;
+mod interrupted_commands;
 mod interruptions;
 mod kit;
 mod levels;
