@@ -1,8 +1,8 @@
 //! The interface between a Raft group and its driver.
 //!
-//! The contract: pass one [`Input`] with the current time, then take every [`Output`] until there is none, in order. An output that
-//! carries `after: Some(ticket)` may leave the process only when the [`Persist`] of that ticket, and every earlier one, is
-//! durable; the driver says so with [`Input::Persisted`]. Outputs without a ticket may leave at once.
+//! Pass one [`Input`] with the current time, then take all [`Output`]s in order. An output with `after: Some(ticket)`
+//! may only be sent once the [`Persist`] with that ticket, and every earlier one, is durable. The driver reports that
+//! with [`Input::Persisted`]. Outputs without a ticket may be sent immediately.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use ::bytes::Bytes;
 use raft::eraftpb;
 use serde::{Deserialize, Serialize};
 
-use super::done::Done;
+use super::change_history::ChangeHistory;
 use super::frozen::Frozen;
 use super::incoming::BadMessage;
 use super::machine::StateMachine;
@@ -29,38 +29,39 @@ pub struct Token(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What the driver tells the group.
+/// An event from the driver.
 #[derive(Debug)]
 pub enum Input<M: StateMachine> {
     /// Only time has passed. Due when [`super::Group::deadline`] is reached.
     Wake,
-    /// A message of another node of the group, as it was sent.
+    /// A Raft message from a peer.
     Message(Box<eraftpb::Message>),
     /// Every write up to this one is durable.
     Persisted(Ticket),
-    /// A mutation. Answered once by [`Output::Applied`] or [`Output::Refused`].
+    /// A mutation. It results in exactly one [`Output::Applied`] or [`Output::Refused`].
     Submit {
         /// Returned with the response.
         token: Token,
-        /// What to apply.
+        /// The command to apply.
         command: M::Command,
         /// How long to wait while the command is blocked. Zero: respond immediately.
         wait: Duration,
     },
-    /// A read. Answered once by [`Output::Read`] or [`Output::Refused`].
+    /// A read. It results in exactly one [`Output::Read`] or [`Output::Refused`].
     Query {
         /// Returned with the response.
         token: Token,
-        /// What to read.
+        /// The query.
         query: M::Query,
-        /// How fresh it must be.
+        /// The required consistency.
         consistency: Consistency,
     },
-    /// A change of the group. Answered once by [`Output::Changed`] or [`Output::Refused`].
+    /// A membership change or leadership transfer. It results in exactly one [`Output::Changed`] or
+    /// [`Output::Refused`].
     Change {
         /// Returned with the response.
         token: Token,
-        /// What to change.
+        /// The requested change.
         change: Change,
         /// A retried addition or removal with the same op id gets the original response.
         op_id: Option<OpId>,
@@ -80,45 +81,45 @@ pub enum Input<M: StateMachine> {
     Encoded(Box<SnapshotRecord>),
 }
 
-/// How fresh a read is.
+/// The consistency of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consistency {
-    /// Reflects every mutation answered before the read began (ReadIndex).
+    /// Reflects every mutation that was acknowledged before the read began (ReadIndex).
     Linearizable,
-    /// The local state at once, however old.
+    /// Returns the local state immediately, however outdated.
     Stale,
 }
 
-/// A change of the group's members or leader.
+/// A membership change or leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Adds a learner, which becomes a voter by itself once it has caught up. Answers with its new [`NodeId`].
+    /// Adds a learner, which is promoted to voter once it has caught up. Returns its new [`NodeId`].
     AddNode {
         /// Its name, unique in the group.
         name: String,
-        /// Where the other nodes reach it.
+        /// The address that its peers connect to.
         address: String,
     },
-    /// Removes a node; a leader hands over first.
+    /// Removes a node. A leader transfers leadership first.
     RemoveNode {
         /// Its name.
         name: String,
     },
     /// Records a node's new address.
     MoveNode {
-        /// Which one.
+        /// The node's id.
         node: NodeId,
-        /// Where the other nodes reach it now.
+        /// Its new address.
         address: String,
     },
     /// Makes this voter the leader.
     TransferLeader {
-        /// Its name; `None`: the voter that is furthest ahead.
+        /// Its name. `None` selects the most up-to-date voter.
         to: Option<String>,
     },
 }
 
-/// What the group tells the driver.
+/// An action for the driver to perform.
 #[derive(Debug)]
 pub enum Output<M: StateMachine> {
     /// Write this, in one atomic step, then send [`Input::Persisted`].
@@ -129,28 +130,28 @@ pub enum Output<M: StateMachine> {
     Send {
         /// The message.
         message: Box<eraftpb::Message>,
-        /// Only when this write is durable.
+        /// The write that must be durable first.
         after: Option<Ticket>,
     },
     /// The mutation was committed and applied, at this node too.
     Applied {
         /// The request.
         token: Token,
-        /// Where in the log it was decided.
+        /// Its position in the log.
         place: Decided,
-        /// The state machine's answer.
+        /// The state machine's response.
         answer: M::Answer,
     },
-    /// The read.
+    /// The result of a read.
     Read {
         /// The request.
         token: Token,
         /// The log index whose state was read.
         applied: u64,
-        /// The state machine's answer.
+        /// The state machine's response.
         view: M::View,
     },
-    /// The membership change or leader took effect.
+    /// The membership change or leadership transfer took effect.
     Changed {
         /// The request.
         token: Token,
@@ -161,40 +162,40 @@ pub enum Output<M: StateMachine> {
     Refused {
         /// The request.
         token: Token,
-        /// Why.
+        /// The reason.
         refusal: Refusal,
     },
-    /// A message that no node of the group would have sent. It was dropped, and should be logged.
+    /// An invalid message was dropped. The driver should log it.
     BadMessage {
-        /// Who claims to have sent it.
+        /// The claimed sender.
         from: NodeId,
-        /// What is wrong with it.
+        /// The violated rule.
         problem: BadMessage,
     },
     /// Data from the disk or a peer is inconsistent. The process must exit with this message.
     Fatal(String),
 }
 
-/// Where in the log a mutation was answered.
+/// The log position of a mutation's result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Decided {
-    /// The entry that decided this answer.
+    /// The index of the entry that produced the result.
     pub index: u64,
-    /// The entry in which the mutation took place: an earlier one when a repetition got the original response again. 0 of a refusal, and when
-    /// it is not known any more.
+    /// The index at which the mutation took effect. For a retry that got the original response, this is an earlier
+    /// entry. It is 0 for a rejection, or if it is no longer known.
     pub effect: u64,
     /// The lease clock of entry `index`, in milliseconds.
     pub stamp: u64,
 }
 
-/// One atomic write. Parts that are `None` or empty stay as they are on disk.
+/// One atomic write. Fields that are `None` or empty leave the disk unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Persist {
     /// Its number, never 0.
     pub ticket: u64,
     /// Replaces the snapshot, and the log according to `keeps_log`.
     pub snapshot: Option<SnapshotRecord>,
-    /// The snapshot is this node's own: the log stays. Otherwise it is a leader's, and all entries are removed.
+    /// This node took the snapshot, so the log is kept. A snapshot from the leader replaces all entries.
     pub keeps_log: bool,
     /// Replaces the hard state.
     pub hard_state: Option<eraftpb::HardState>,
@@ -233,7 +234,7 @@ pub struct Stored {
 /// The payload of a snapshot. A reader borrows the machine's bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct SnapshotData<B = Vec<u8>> {
-    /// Who is in the group.
+    /// The members.
     pub members: Members,
     /// The lease clock.
     pub stamp: u64,
@@ -241,26 +242,26 @@ pub struct SnapshotData<B = Vec<u8>> {
     pub machine: B,
     /// The results of membership changes. Encoded last, and only from level 1 on.
     #[serde(skip)]
-    pub(super) done: Done,
+    pub(super) history: ChangeHistory,
 }
 
-/// What a node finds on its disk at start.
+/// The state that a node recovers from disk at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
-    /// The newest snapshot; a bootstrapped node has one at index 1 from its first moment on.
+    /// The newest snapshot. A founder starts with one at index 1.
     pub snapshot: Option<SnapshotRecord>,
-    /// As last written.
+    /// The last written term, vote and commit index.
     pub hard_state: eraftpb::HardState,
-    /// The entries after the snapshot, without a hole.
+    /// The entries after the snapshot, without gaps.
     pub entries: Vec<eraftpb::Entry>,
 }
 
 /// All members of the group, and the next unused id.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Members {
-    /// In order of their numbers.
+    /// Sorted by id.
     pub nodes: Vec<Member>,
-    /// The number of the next node to join.
+    /// The id of the next node to be added.
     pub next_id: NodeId,
 }
 
@@ -271,23 +272,23 @@ pub struct Member {
     pub id: NodeId,
     /// The name it was given at start, for example `n1`.
     pub name: String,
-    /// Where the other nodes reach it.
+    /// The address that its peers connect to.
     pub address: String,
-    /// A learner until it has caught up.
+    /// `false` for a learner, which is still catching up.
     pub voter: bool,
 }
 
-/// Why a request was not carried out.
+/// Why a request failed in the consensus layer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// This node does not lead; ask `leader` if it is known.
+    /// This node is not the leader. Retry at `leader` if it is known.
     #[error("this node is not the leader")]
     NotLeader {
         /// The leader as far as this node knows.
         leader: Option<NodeId>,
     },
     /// Too many requests are in flight.
-    #[error("too many requests are under way")]
+    #[error("too many requests are in flight")]
     Overloaded {
         /// Try again after this.
         retry_after: Duration,
@@ -296,23 +297,23 @@ pub enum Refusal {
     #[error("leadership was lost before the outcome was known")]
     LeadershipLost,
     /// The request timed out. `in_flight`: the command is in the log and may still be applied.
-    #[error("no answer in time")]
+    #[error("the request timed out")]
     Timeout {
-        /// Whether it may still take place.
+        /// Whether it may still take effect.
         in_flight: bool,
     },
     /// No leader could confirm the read in time.
     #[error("no leader confirmed the read in time")]
     ReadUnconfirmed,
-    /// A membership change is in flight; one at a time.
-    #[error("a change of members is under way")]
+    /// Another membership change is in progress.
+    #[error("another membership change is in progress")]
     ChangeInProgress,
     /// The change is invalid: unknown name, taken name, last voter, not a voter.
     #[error("{field}: {problem}")]
     BadChange {
-        /// Which field of the request.
+        /// The invalid field of the request.
         field: &'static str,
-        /// What is wrong.
+        /// A message for the caller.
         problem: String,
     },
     /// This op id was used for another change.
@@ -368,34 +369,34 @@ pub struct Config {
     pub tick: Duration,
     /// Ticks between a leader's heartbeats.
     pub heartbeat_ticks: usize,
-    /// A follower that hears nothing for this many to twice this many ticks campaigns.
+    /// The election timeout is between one and two times this many ticks.
     pub election_ticks: usize,
-    /// Requests in flight (in the log or waiting for it) before a new one is refused.
+    /// The limit on requests that are in the log or waiting to be proposed.
     pub max_in_flight: usize,
-    /// Queued waiters, over all keys, before a new one is refused.
+    /// The limit on queued requests, over all keys.
     pub max_waiters: usize,
-    /// Entries applied after the newest snapshot before a new one is made, if they have a quarter of its bytes.
+    /// A snapshot is taken after this many entries, if their size is at least a quarter of the last snapshot's.
     pub snapshot_entries: u64,
-    /// Bytes of entries applied after the newest snapshot before a new one is made, however few entries they are; at least the
-    /// bytes of that snapshot, so that writing snapshots never costs much more than writing the log.
+    /// A snapshot is also taken after this many bytes of entries, or after the size of the last snapshot if that is
+    /// larger. Writing snapshots therefore never costs much more than writing the log.
     pub snapshot_bytes: u64,
-    /// The driver encodes snapshots while the group goes on. Otherwise the group blocks while it encodes.
+    /// Whether the driver encodes snapshots in the background. Otherwise the group blocks while it encodes.
     pub driver_encodes: bool,
-    /// Entries kept behind the snapshot for followers that are a little behind.
+    /// The number of entries that are kept after compaction, for followers that lag slightly.
     pub keep_entries: u64,
-    /// Bytes of entries kept behind it at most.
+    /// The size limit for those entries.
     pub keep_bytes: u64,
     /// While a follower catches up from a snapshot, the leader postpones its next one until the log has grown by this many bytes.
     pub catch_up_bytes: u64,
-    /// Bytes of entries in the log that no majority has yet, before a new request is refused.
+    /// The size limit for uncommitted entries. Further requests are rejected.
     pub max_uncommitted_bytes: u64,
-    /// Bytes of entries in one message.
+    /// The size limit for the entries of one message.
     pub max_message_bytes: u64,
-    /// Append messages to one follower in flight at once.
+    /// The limit on append messages in flight to one follower.
     pub max_inflight_messages: usize,
     /// A snapshot that neither arrived nor was reported lost is sent again after this.
     pub snapshot_timeout: Duration,
-    /// A linearizable read that no leader confirmed is refused after this.
+    /// The timeout for confirming a linearizable read.
     pub read_timeout: Duration,
     /// The seed of the election jitter: different on each node.
     pub seed: u64,
@@ -450,16 +451,16 @@ pub struct Status {
     pub applied: u64,
     /// Index of the newest snapshot.
     pub snapshot: u64,
-    /// Entries of the log in memory, and their bytes.
+    /// The number of log entries in memory.
     pub log_entries: u64,
-    /// See `log_entries`.
+    /// Their size in bytes.
     pub log_bytes: u64,
     /// The lease clock as of the last applied entry, in milliseconds.
     pub stamp: u64,
-    /// What the lease clock shows now, if this node leads.
+    /// The current lease clock, if this node is the leader.
     pub clock: Option<u64>,
-    /// Whether it can serve: it leads and may stamp, or knows a leader and has applied what it has heard to be committed, but for
-    /// what is on its way.
+    /// Whether it can serve requests. A leader must have applied the first entry of its term. A follower must know a
+    /// leader and be close to its commit index.
     pub ready: bool,
     /// Requests in flight here.
     pub in_flight: usize,
@@ -472,17 +473,17 @@ pub struct Status {
 /// A node's role in the group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Follows, or knows no leader.
+    /// A follower. It may not know a leader.
     Follower,
-    /// Asks whether an election could be won.
+    /// A node in the pre-vote phase.
     PreCandidate,
-    /// Campaigns.
+    /// A candidate in an election.
     Candidate,
-    /// Leads.
+    /// The leader.
     Leader,
-    /// Has no vote (yet).
+    /// A non-voting member.
     Learner,
 }
 
-/// When the group next wants [`Input::Wake`] at the latest.
+/// The latest time for the next [`Input::Wake`].
 pub type Deadline = Time;

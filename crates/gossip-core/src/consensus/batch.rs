@@ -1,8 +1,9 @@
-//! One message for entries that follow each other, instead of one for each proposal.
+//! Merges consecutive append messages, so that a batch of proposals needs one message for each follower.
 //!
-//! Raft offers the same as `batch_append`, but version 0.7 also puts entries into an *empty* message that they do not follow. After a
-//! refused append a leader so sends "behind 82: 82, 83, 84"; the follower counts from 82 on and acknowledges one entry more than it
-//! has, which the leader may take for the quorum's copy. (Found by the simulator; planted as `entries-joined-unfollowed`.)
+//! raft-rs has `batch_append` for this, but version 0.7 also adds entries to an *empty* message that they do not
+//! follow. After a rejected append, a leader then sends "previous index 82; entries 82, 83, 84". The follower
+//! acknowledges one entry more than it has, which the leader may count towards a quorum. The planted bug
+//! `entries-joined-unfollowed` reproduces this.
 
 use std::collections::BTreeMap;
 
@@ -10,19 +11,20 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::api::NodeId;
 
-/// Joins what follows each other, up to `most` bytes of entries in a message. Order to each node is kept.
-pub(super) fn join(messages: Vec<Message>, most: u64) -> Vec<Message> {
+/// Merges consecutive appends, up to `max_bytes` of entries in a message. The order of messages to each node is
+/// preserved.
+pub(super) fn join(messages: Vec<Message>, max_bytes: u64) -> Vec<Message> {
     let mut joined: Vec<Message> = Vec::with_capacity(messages.len());
-    // Of each node's newest message: its place, and the bytes of its entries.
+    // The position and the size of the last message to each node.
     let mut newest: BTreeMap<NodeId, (usize, u64)> = BTreeMap::new();
     for mut message in messages {
         let bytes = message.entries.iter().map(|entry| entry.data.len() as u64).sum();
-        if let Some((place, held)) = newest.get_mut(&message.to)
-            && *held + bytes <= most
-            && follows(&message, &joined[*place])
+        if let Some((position, size)) = newest.get_mut(&message.to)
+            && *size + bytes <= max_bytes
+            && follows(&message, &joined[*position])
         {
-            *held += bytes;
-            let earlier = &mut joined[*place];
+            *size += bytes;
+            let earlier = &mut joined[*position];
             earlier.commit = earlier.commit.max(message.commit);
             earlier.entries.extend(message.take_entries());
             continue;
@@ -33,7 +35,7 @@ pub(super) fn join(messages: Vec<Message>, most: u64) -> Vec<Message> {
     joined
 }
 
-/// Whether a message says what the earlier one would say with more entries at its end.
+/// Whether `message` continues where `earlier` ends.
 fn follows(message: &Message, earlier: &Message) -> bool {
     let end = earlier.entries.last().map_or((earlier.index, earlier.log_term), |entry| (entry.index, entry.term));
     let append = |message: &Message| message.get_msg_type() == MessageType::MsgAppend;
@@ -48,15 +50,15 @@ mod tests {
 
     const TERM: u64 = 6;
 
-    fn append(to: NodeId, behind: u64, entries: u64, commit: u64) -> Message {
+    fn append(to: NodeId, previous: u64, entries: u64, commit: u64) -> Message {
         let entry = |index| Entry { index, term: TERM, data: vec![0; 10].into(), ..Entry::default() };
         Message {
             msg_type: MessageType::MsgAppend,
             to,
             term: TERM,
-            index: behind,
+            index: previous,
             log_term: TERM,
-            entries: (behind + 1..=behind + entries).map(entry).collect(),
+            entries: (previous + 1..=previous + entries).map(entry).collect(),
             commit,
             ..Message::default()
         }
@@ -68,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_becomes_one_message_to_each_node() {
+    fn consecutive_appends_are_merged_for_each_node() {
         let joined = join(
             vec![append(2, 4, 1, 3), append(3, 4, 1, 3), append(2, 5, 2, 4), append(3, 5, 0, 5), append(2, 7, 0, 6)],
             1_000,
@@ -77,13 +79,13 @@ mod tests {
     }
 
     #[test]
-    fn entries_never_go_into_an_empty_message_that_they_do_not_follow() {
+    fn entries_are_not_merged_into_an_empty_message_with_another_index() {
         let joined = join(vec![append(2, 82, 0, 80), append(2, 81, 3, 80)], 1_000);
         assert_eq!(shape(&joined), [(2, 82, vec![], 80), (2, 81, vec![82, 83, 84], 80)]);
     }
 
     #[test]
-    fn another_term_another_kind_and_too_many_bytes_stay_apart() {
+    fn messages_of_another_term_or_type_or_beyond_the_size_limit_are_not_merged() {
         let mut other_term = append(2, 5, 1, 3);
         other_term.log_term = TERM - 1;
         let mut heartbeat = append(2, 5, 0, 3);

@@ -1,4 +1,4 @@
-//! The lease clock as its leader keeps it.
+//! The leader's lease clock.
 
 use std::time::Duration;
 
@@ -14,24 +14,24 @@ pub(super) struct LeaseClock {
 }
 
 impl LeaseClock {
-    /// Takes over at `applied`, the newest stamp in the log.
+    /// Continues from `applied`, the newest timestamp in the log.
     pub(super) fn take_over(applied: Stamp, now: Time) -> Self {
         LeaseClock { base: applied, since: now, last: applied }
     }
 
-    /// The stamp of a proposal made now; never below an earlier one.
+    /// The timestamp for a new proposal. It never decreases.
     pub(super) fn stamp(&mut self, now: Time) -> Stamp {
         self.last = self.last.max(self.read(now));
         self.last
     }
 
-    /// What the clock shows.
+    /// The current value.
     pub(super) fn read(&self, now: Time) -> Stamp {
         let elapsed = u64::try_from((now - self.since).as_millis()).unwrap_or(u64::MAX);
         self.base.after(elapsed)
     }
 
-    /// When the clock will show `stamp`.
+    /// The local time at which the clock reaches `stamp`.
     pub(super) fn when(&self, stamp: Stamp) -> Time {
         self.since + Duration::from_millis(stamp.since(self.base))
     }
@@ -42,7 +42,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_goes_on_from_the_last_applied_stamp() {
+    fn continues_from_the_last_applied_timestamp() {
         let mut clock = LeaseClock::take_over(Stamp(700), Time::from_millis(50));
         assert_eq!(clock.stamp(Time::from_millis(50)), Stamp(700));
         assert_eq!(clock.stamp(Time::from_millis(80)), Stamp(730));
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn it_never_falls() {
+    fn never_decreases() {
         let mut clock = LeaseClock::take_over(Stamp(10), Time::from_millis(100));
         assert_eq!(clock.stamp(Time::from_millis(200)), Stamp(110));
         assert_eq!(clock.stamp(Time::from_millis(150)), Stamp(110));

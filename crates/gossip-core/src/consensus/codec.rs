@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::api::{Members, SnapshotData};
-use super::done::Done;
+use super::change_history::ChangeHistory;
 use crate::ids::Stamp;
 use crate::level::Level;
 
@@ -26,8 +26,8 @@ pub(super) enum Logged<C> {
     Raise(Level),
 }
 
-fn in_form(form: u8, value: &impl Serialize) -> Vec<u8> {
-    append(vec![form], value)
+fn with_format(format: u8, value: &impl Serialize) -> Vec<u8> {
+    append(vec![format], value)
 }
 
 fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
@@ -35,29 +35,29 @@ fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
 }
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    in_form(PLAIN, value)
+    with_format(PLAIN, value)
 }
 
 pub(super) fn encode_raise(level: Level) -> Vec<u8> {
-    in_form(LEVELLED, &level)
+    with_format(LEVELLED, &level)
 }
 
-/// The fields of [`SnapshotData`] that stand before the machine's `size` bytes.
+/// Encodes the fields of [`SnapshotData`] that precede the state machine's `size` bytes.
 pub(super) fn snapshot_head(level: Level, members: &Members, stamp: u64, size: usize) -> Vec<u8> {
     let head = (members, stamp, size);
-    if level.is_named() { in_form(LEVELLED, &(level, head)) } else { encode(&head) }
+    if level.is_named() { with_format(LEVELLED, &(level, head)) } else { encode(&head) }
 }
 
-/// The fields that stand after them.
-pub(super) fn snapshot_tail(level: Level, done: &Done) -> Vec<u8> {
-    if level.is_named() { append(Vec::new(), done) } else { Vec::new() }
+/// Encodes the fields that follow the state machine's bytes.
+pub(super) fn snapshot_tail(level: Level, history: &ChangeHistory) -> Vec<u8> {
+    if level.is_named() { append(Vec::new(), history) } else { Vec::new() }
 }
 
-fn parts(bytes: &[u8]) -> Result<(u8, &[u8]), String> {
+fn split_format(bytes: &[u8]) -> Result<(u8, &[u8]), String> {
     match bytes.split_first() {
-        Some((&form @ (PLAIN | LEVELLED), rest)) => Ok((form, rest)),
-        Some((form, _)) => Err(format!("it has form {form}, this build reads forms up to {LEVELLED}")),
-        None => Err("no bytes".into()),
+        Some((&format @ (PLAIN | LEVELLED), rest)) => Ok((format, rest)),
+        Some((format, _)) => Err(format!("it has format {format}, this build reads formats up to {LEVELLED}")),
+        None => Err("it is empty".into()),
     }
 }
 
@@ -65,37 +65,37 @@ fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, String> {
     postcard::from_bytes(bytes).map_err(|e| e.to_string())
 }
 
-/// The level at the head of `bytes`, if this node `knows` it, and what follows.
-fn known(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
+/// Splits off the leading level. Fails if it is higher than `knows`.
+fn split_level(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
     let (level, rest) = postcard::take_from_bytes(bytes).map_err(|e| e.to_string())?;
     if level > knows {
-        return Err(format!("it is of level {level}, this node knows levels up to {knows}: start a newer build"));
+        return Err(format!("it has level {level}, and this build supports levels up to {knows}: start a newer build"));
     }
     Ok((level, rest))
 }
 
 /// Decodes the start of `bytes`, and returns the rest.
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), String> {
-    match parts(bytes)? {
+    match split_format(bytes)? {
         (PLAIN, rest) => postcard::take_from_bytes(rest).map_err(|e| e.to_string()),
-        _ => Err("it names a level where none belongs".into()),
+        _ => Err("it has an unexpected level".into()),
     }
 }
 
 pub(super) fn decode_entry<'a, C: Deserialize<'a>>(bytes: &'a [u8], knows: Level) -> Result<Logged<C>, String> {
-    match parts(bytes)? {
+    match split_format(bytes)? {
         (PLAIN, rest) => read(rest).map(Logged::Command),
-        (_, rest) => known(rest, knows).map(|(level, _)| Logged::Raise(level)),
+        (_, rest) => split_level(rest, knows).map(|(level, _)| Logged::Raise(level)),
     }
 }
 
 pub(super) fn decode_snapshot(bytes: &[u8], knows: Level) -> Result<(Level, SnapshotData<&[u8]>), String> {
-    match parts(bytes)? {
+    match split_format(bytes)? {
         (PLAIN, rest) => Ok((Level::default(), read(rest)?)),
         (_, rest) => {
-            let (level, rest) = known(rest, knows)?;
-            let (data, done) = read(rest)?;
-            Ok((level, SnapshotData { done, ..data }))
+            let (level, rest) = split_level(rest, knows)?;
+            let (data, history) = read(rest)?;
+            Ok((level, SnapshotData { history, ..data }))
         }
     }
 }

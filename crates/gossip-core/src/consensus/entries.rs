@@ -1,17 +1,18 @@
-//! Consecutive entries of the log, in pages. A log may hold millions, so growing or cutting it never moves them all.
+//! Consecutive log entries, stored in pages. A log may hold millions of entries, so appending and truncating must not
+//! move them all.
 
 use raft::eraftpb::Entry;
 
 /// Small in this crate's tests, so that they cross many pages.
 const PAGE: usize = if cfg!(test) { 4 } else { 512 };
 
-/// Bytes of an entry: its own and a few for the numbers.
+/// An entry's size, including a fixed overhead for its index, term and type.
 pub(super) fn size_of(entry: &Entry) -> u64 {
     (entry.data.len() + entry.context.len() + 24) as u64
 }
 
 #[derive(Debug)]
-struct Held {
+struct Stored {
     entry: Entry,
     /// Bytes of the entries before it, removed ones included.
     offset: u64,
@@ -19,10 +20,10 @@ struct Held {
 
 /// No page is empty.
 #[derive(Debug, Default)]
-pub(super) struct Entries(Vec<Vec<Held>>);
+pub(super) struct Entries(Vec<Vec<Stored>>);
 
 impl Entries {
-    fn ends(&self) -> Option<(&Held, &Held)> {
+    fn ends(&self) -> Option<(&Stored, &Stored)> {
         self.0.first()?.first().zip(self.0.last()?.last())
     }
 
@@ -35,19 +36,19 @@ impl Entries {
     }
 
     pub(super) fn get(&self, index: u64) -> Option<&Entry> {
-        let holds = |page: &&Vec<Held>| page[0].entry.index <= index;
-        // Raft asks for the newest entries most of the time.
+        let holds = |page: &&Vec<Stored>| page[0].entry.index <= index;
+        // Raft mostly reads the newest entries.
         let search = || self.0[..self.0.partition_point(|page| holds(&page))].last();
         let page = self.0.last().filter(holds).or_else(search)?;
-        page.get((index - page[0].entry.index) as usize).map(|held| &held.entry)
+        page.get((index - page[0].entry.index) as usize).map(|stored| &stored.entry)
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
         assert!(self.last().is_none_or(|last| last.index + 1 == entry.index), "a gap before entry {}", entry.index);
-        let held = Held { entry, offset: self.ends().map_or(0, |(_, last)| last.offset + size_of(&last.entry)) };
+        let stored = Stored { entry, offset: self.ends().map_or(0, |(_, last)| last.offset + size_of(&last.entry)) };
         match self.0.last_mut().filter(|page| page.len() < PAGE) {
-            Some(page) => page.push(held),
-            None => self.0.push(vec![held]),
+            Some(page) => page.push(stored),
+            None => self.0.push(vec![stored]),
         }
     }
 
@@ -55,7 +56,7 @@ impl Entries {
     pub(super) fn split_off(&mut self, index: u64) -> Entries {
         let mut later = self.0.split_off(self.0.partition_point(|page| page[0].entry.index < index));
         if let Some(page) = self.0.last_mut() {
-            let tail = page.split_off(page.partition_point(|held| held.entry.index < index));
+            let tail = page.split_off(page.partition_point(|stored| stored.entry.index < index));
             if !tail.is_empty() {
                 later.insert(0, tail);
             }
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_two_cuts_leave_the_entries_between_them_and_appends_follow() {
+    fn truncating_both_ends_keeps_the_entries_between_and_allows_appends() {
         let entry = |index| Entry { index, data: vec![0; index as usize].into(), ..Entry::default() };
         for (from, to) in (1..=14).flat_map(|from| (from..=14).map(move |to| (from, to))) {
             let mut all = Entries::default();

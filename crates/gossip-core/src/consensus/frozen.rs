@@ -11,7 +11,7 @@ pub struct Frozen {
     pub(super) record: Box<SnapshotRecord>,
     pub(super) form: Level,
     pub(super) state: SnapshotData<Encoder>,
-    /// A guess of the size. A buffer that has to grow holds its bytes twice.
+    /// The estimated size. A buffer that has to grow briefly needs twice the memory.
     pub(super) capacity: usize,
 }
 
@@ -29,15 +29,16 @@ impl Frozen {
         SnapshotRecord { data: data.into(), ..record }
     }
 
-    /// Hands the data to `sink` in pieces, except for its head, which states the size. Returns the record without data, and that head.
+    /// Passes the data to `sink` in chunks, except for the header, which contains the total size. Returns the record
+    /// without data, and that header.
     pub fn stream(self, sink: Sink<'_>) -> (SnapshotRecord, Vec<u8>) {
-        let SnapshotData { members, stamp, machine, done } = self.state;
+        let SnapshotData { members, stamp, machine, history } = self.state;
         let mut size = 0;
         machine(&mut |bytes| {
             size += bytes.len();
             sink(bytes);
         });
-        sink(&snapshot_tail(self.form, &done));
+        sink(&snapshot_tail(self.form, &history));
         (*self.record, snapshot_head(self.form, &members, stamp, size))
     }
 }

@@ -1,4 +1,4 @@
-//! The group: inputs in, outputs out.
+//! One Raft member: its state, and the handling of inputs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -6,19 +6,19 @@ use raft::eraftpb::{ConfState, MessageType};
 use raft::{ProgressState, RawNode, SnapshotStatus, StateRole};
 
 use super::api::{Config, Input, Member, Members, NodeId, Output, Recovered, Role, Status, Ticket};
+use super::change_history::ChangeHistory;
 use super::clock::LeaseClock;
 use super::codec::decode_snapshot;
-use super::done::Done;
-use super::incoming::{self, Led};
+use super::incoming::{self, LeaderState};
 use super::levels::Levels;
 use super::log::{Log, StartError};
 use super::machine::StateMachine;
 use super::members::Changes;
 use super::read_index::Contexts;
 use super::reads::Reads;
-use super::requests::{Early, Pending};
+use super::requests::{Deferred, Pending};
 use super::rules;
-use super::snapshots::own_share;
+use super::snapshots::stagger;
 use super::stall::Stall;
 use super::waiters::Waiters;
 use crate::ids::Stamp;
@@ -39,29 +39,29 @@ pub struct Group<M: StateMachine> {
     pub(super) read_contexts: Contexts,
     pub(super) applied: u64,
     /// Bytes of the entries applied since the newest snapshot.
-    pub(super) grown: u64,
+    pub(super) bytes_since_snapshot: u64,
     /// The driver is encoding a snapshot.
     pub(super) encoding: bool,
     /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
-    heard: u64,
-    /// The newest stamp that was applied.
+    leader_commit: u64,
+    /// The timestamp of the last applied entry.
     pub(super) stamp: Stamp,
-    /// Held while this node leads and may stamp.
+    /// Set while this node is the leader and has applied the first entry of its term.
     pub(super) clock: Option<LeaseClock>,
     /// The term in which this node leads or led last.
     pub(super) led: Option<u64>,
     pub(super) pending: BTreeMap<u64, Pending<M>>,
-    pub(super) early: VecDeque<Early<M>>,
+    pub(super) deferred: VecDeque<Deferred<M>>,
     pub(super) waiters: Waiters<M>,
     pub(super) reads: Reads<M>,
     pub(super) changes: Changes,
-    pub(super) done: Done,
+    pub(super) history: ChangeHistory,
     pub(super) stall: Stall,
     pub(super) levels: Levels,
     /// Writes that are not durable yet: our ticket, and raft's number of the newest `Ready` that is durable with it.
     pub(super) unsynced: VecDeque<(Ticket, u64)>,
     pub(super) tickets: u64,
-    /// The write that made the present term and vote durable; `None`: they were found on the disk.
+    /// The write that persists the current term and vote. `None` if they were recovered from disk.
     pub(super) term_ticket: Option<Ticket>,
     #[cfg(feature = "mutants")]
     pub(super) wall_ms: u64,
@@ -79,7 +79,7 @@ impl<M: StateMachine> std::fmt::Debug for Group<M> {
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Starts a node from what its disk holds, `machine` being empty.
+    /// Starts a node from its recovered state. `machine` must be empty.
     ///
     /// # Errors
     /// The stored log is inconsistent. The node must not start.
@@ -91,14 +91,16 @@ impl<M: StateMachine> Group<M> {
         planted: Planted,
         now: Time,
     ) -> Result<Self, StartError> {
-        let (mut members, mut stamp, mut levels) = (Members::default(), Stamp(0), Levels::default());
-        let mut done = Done::default();
+        let mut members = Members::default();
+        let mut stamp = Stamp(0);
+        let mut levels = Levels::default();
+        let mut history = ChangeHistory::default();
         if let Some(record) = &recovered.snapshot {
             let (level, data) = decode_snapshot(&record.data, config.knows).map_err(StartError)?;
             levels.current = level;
             machine.set_level(level);
             machine.restore(data.machine).map_err(|e| StartError(e.to_string()))?;
-            (members, stamp, done) = (data.members, Stamp(data.stamp), data.done);
+            (members, stamp, history) = (data.members, Stamp(data.stamp), data.history);
         }
         if !rules::keeps_tail(planted) && recovered.entries.len() > 1 {
             recovered.entries.pop();
@@ -118,9 +120,9 @@ impl<M: StateMachine> Group<M> {
             id,
             read_contexts: Contexts::new(id, config.seed, now, planted),
             next_tick: now + config.tick,
-            grown: own_share(id, config.snapshot_bytes),
+            bytes_since_snapshot: stagger(id, config.snapshot_bytes),
             encoding: false,
-            heard: 0,
+            leader_commit: 0,
             config,
             raft,
             machine,
@@ -133,11 +135,11 @@ impl<M: StateMachine> Group<M> {
             clock: None,
             led: None,
             pending: BTreeMap::new(),
-            early: VecDeque::new(),
+            deferred: VecDeque::new(),
             waiters: Waiters::default(),
             reads: Reads::default(),
             changes: Changes::default(),
-            done,
+            history,
             stall: Stall::default(),
             levels,
             unsynced: VecDeque::new(),
@@ -151,24 +153,24 @@ impl<M: StateMachine> Group<M> {
             removed: false,
             dropped_messages: 0,
         };
-        group.jitter();
+        group.reset_election_timeout();
         group.drive();
         Ok(group)
     }
 
-    /// The wall clock, which only a planted bug looks at.
+    /// Sets the wall clock, which only a planted bug reads.
     #[cfg(feature = "mutants")]
     pub fn set_wall_clock(&mut self, wall_ms: u64) {
         self.wall_ms = wall_ms;
     }
 
-    /// Takes one input; then [`Self::poll`] until it gives `None`.
+    /// Handles one input. Afterwards, call [`Self::poll`] until it returns `None`.
     pub fn handle(&mut self, now: Time, input: Input<M>) {
         self.handle_all(now, [input]);
     }
 
-    /// Takes inputs that are there at the same time, so that they share one write and one message to each follower; then
-    /// [`Self::poll`] until it gives `None`.
+    /// Handles a batch of inputs, which share one write and one message to each follower. Afterwards, call
+    /// [`Self::poll`] until it returns `None`.
     pub fn handle_all(&mut self, now: Time, inputs: impl IntoIterator<Item = Input<M>>) {
         if self.failed {
             return;
@@ -186,7 +188,7 @@ impl<M: StateMachine> Group<M> {
         self.outputs.pop_front()
     }
 
-    /// When [`Input::Wake`] is due at the latest.
+    /// The latest time for the next [`Input::Wake`].
     pub fn deadline(&self) -> Time {
         if self.failed {
             return Time::MAX;
@@ -195,8 +197,8 @@ impl<M: StateMachine> Group<M> {
             (Some(clock), Some(stamp)) => clock.when(stamp),
             _ => Time::MAX,
         };
-        let patience = self.waiters.next_timeout().unwrap_or(Time::MAX);
-        self.next_tick.min(wake).min(patience).min(self.reads.deadline())
+        let timeout = self.waiters.next_timeout().unwrap_or(Time::MAX);
+        self.next_tick.min(wake).min(timeout).min(self.reads.deadline())
     }
 
     /// The replicated state as this node has applied it.
@@ -204,7 +206,7 @@ impl<M: StateMachine> Group<M> {
         &self.machine
     }
 
-    /// Who is in the group, as far as this node has applied.
+    /// The members, as of the last applied entry.
     pub fn members(&self) -> &Members {
         &self.members
     }
@@ -261,18 +263,18 @@ impl<M: StateMachine> Group<M> {
 
     fn is_ready(&self) -> bool {
         /// The usual lag of a follower under load, in entries.
-        const ON_THE_WAY: u64 = 1_000;
-        let follows = || self.leader().is_some() && self.applied > 0 && self.applied + ON_THE_WAY >= self.heard;
+        const MAX_LAG: u64 = 1_000;
+        let follows = || self.leader().is_some() && self.applied > 0 && self.applied + MAX_LAG >= self.leader_commit;
         !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
     }
 
     /// Records the leader's commit index. Heartbeats do not count, because theirs is capped at what this node has acknowledged.
-    fn overhear(&mut self, message: &raft::eraftpb::Message) {
+    fn observe_commit(&mut self, message: &raft::eraftpb::Message) {
         if message.term >= self.raft.raft.term {
             match message.get_msg_type() {
-                MessageType::MsgAppend => self.heard = self.heard.max(message.commit),
+                MessageType::MsgAppend => self.leader_commit = self.leader_commit.max(message.commit),
                 MessageType::MsgSnapshot => {
-                    self.heard = self.heard.max(message.get_snapshot().get_metadata().index);
+                    self.leader_commit = self.leader_commit.max(message.get_snapshot().get_metadata().index);
                 }
                 _ => {}
             }
@@ -280,9 +282,10 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Replaces raft's random election timeout by a seeded one. Must follow every call into raft.
-    pub(super) fn jitter(&mut self) {
+    pub(super) fn reset_election_timeout(&mut self) {
         let raft = &mut self.raft.raft;
-        let (min, max) = (self.config.election_ticks as u64, 2 * self.config.election_ticks as u64);
+        let min = self.config.election_ticks as u64;
+        let max = 2 * self.config.election_ticks as u64;
         let mut x = self.config.seed
             ^ self.id.rotate_left(17)
             ^ raft.term.rotate_left(34)
@@ -291,8 +294,8 @@ impl<M: StateMachine> Group<M> {
         x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         x ^= x >> 31;
-        let patience = if self.must_not_campaign() { max - 1 } else { min + x % (max - min) };
-        self.raft.raft.set_randomized_election_timeout(patience as usize);
+        let timeout = if self.must_not_campaign() { max - 1 } else { min + x % (max - min) };
+        self.raft.raft.set_randomized_election_timeout(timeout as usize);
     }
 
     /// Whether raft would panic if this node campaigned now. Both cases end when the pending writes are durable.
@@ -306,14 +309,14 @@ impl<M: StateMachine> Group<M> {
         installing || wins_too_early
     }
 
-    /// Turns elapsed time into raft's ticks. After a long pause (a stopped process, a suspended machine) only
-    /// a few are made up, so that the queued messages are handled before this node suspects its leader.
+    /// Converts elapsed time to raft ticks. After a long pause, such as a stopped process or a suspended machine, most
+    /// ticks are skipped, so that queued messages are handled before the election timeout expires.
     fn tick(&mut self) {
-        const CATCH_UP: u32 = 2;
+        const MAX_TICKS: u32 = 2;
         let mut ticks = 0;
         while self.next_tick <= self.now {
             ticks += 1;
-            if ticks > CATCH_UP {
+            if ticks > MAX_TICKS {
                 self.next_tick = self.now + self.config.tick;
                 break;
             }
@@ -324,10 +327,10 @@ impl<M: StateMachine> Group<M> {
                 *elapsed = (*elapsed).min(self.config.election_ticks);
             }
             self.raft.tick();
-            self.jitter();
-            self.tend_changes();
-            self.tend_snapshots();
-            self.tend_disk();
+            self.reset_election_timeout();
+            self.promote_learner();
+            self.expire_snapshot_transfers();
+            self.check_disk();
         }
     }
 
@@ -335,7 +338,7 @@ impl<M: StateMachine> Group<M> {
         match input {
             Input::Wake => {}
             Input::Message(message) => {
-                self.overhear(&message);
+                self.observe_commit(&message);
                 self.receive(*message);
             }
             Input::Persisted(ticket) => self.persisted(ticket),
@@ -344,7 +347,7 @@ impl<M: StateMachine> Group<M> {
             Input::Change { token, change, op_id } => self.change(token, change, op_id),
             Input::Encoded(record) => self.keep_snapshot(*record),
             Input::Cancel(token) => self.cancel(token),
-            Input::Level(node, level) => self.hear_level(node, level),
+            Input::Level(node, level) => self.record_level(node, level),
             Input::Unreachable(node) => self.raft.report_unreachable(node),
             Input::SnapshotProgressed(node) => self.restart_snapshot_timeout(node),
             Input::SnapshotSent(node, arrived) => {
@@ -352,22 +355,24 @@ impl<M: StateMachine> Group<M> {
                 self.raft.report_snapshot(node, status);
             }
         }
-        self.jitter();
+        self.reset_election_timeout();
     }
 
     fn receive(&mut self, mut message: raft::eraftpb::Message) {
-        let (from, kind) = (message.from, message.get_msg_type());
+        let from = message.from;
+        let kind = message.get_msg_type();
         // Late messages to a removed node, or to this machine's previous id, are not errors.
         if message.to != self.id || from == self.id || from == raft::INVALID_ID || self.removed {
             self.dropped_messages += 1;
             return;
         }
-        let (term, last) = (self.raft.raft.term, self.raft.raft.raft_log.last_index());
-        if let Err(problem) = incoming::check(&message, self.leads().then_some(Led { term, last })) {
+        let term = self.raft.raft.term;
+        let last = self.raft.raft.raft_log.last_index();
+        if let Err(problem) = incoming::check(&message, self.leads().then_some(LeaderState { term, last })) {
             self.dropped_messages += 1;
             return self.outputs.push_back(Output::BadMessage { from, problem });
         }
-        // raft panics on this. It means that entries are gone which this node told the leader it had.
+        // raft would panic on this. It means that entries which this node acknowledged are missing.
         if kind == MessageType::MsgHeartbeat && message.term >= term && message.commit > last {
             self.lost_entries = true;
             return self.fail(format!(
@@ -375,13 +380,13 @@ impl<M: StateMachine> Group<M> {
                 message.commit
             ));
         }
-        if let Some(index) = self.overruled(&message) {
+        if let Some(index) = self.conflicting_entry(&message) {
             return self.fail(format!(
-                "entry {index} was committed, but the leader has another one in its place: a node was set back to an older copy of its \
-                 disk, and the cluster has lost what it acknowledged since. Keep this folder, which has it"
+                "entry {index} was committed, but the leader has another one in its place: a node was rolled back to an older copy of its \
+                 disk, and the cluster has lost acknowledged writes. Keep this data folder, which still has them"
             ));
         }
-        self.hear(from);
+        self.record_contact(from);
         if self.leads() {
             if self.is_stale_rejection(&message) {
                 return;
@@ -411,21 +416,21 @@ impl<M: StateMachine> Group<M> {
         }
         if let Some(number) = newest {
             self.raft.on_persist_ready(number);
-            self.tell_applied();
+            self.report_applied();
         }
     }
 
     /// Skipped with a planted bug, which the checkers must find on their own.
-    fn overruled(&self, message: &raft::eraftpb::Message) -> Option<u64> {
+    fn conflicting_entry(&self, message: &raft::eraftpb::Message) -> Option<u64> {
         let log = &self.raft.raft.raft_log;
         let counts = message.get_msg_type() == MessageType::MsgAppend && message.term >= self.raft.raft.term;
         let term_of = |index| log.term(index).ok();
         (counts && self.planted == Planted::NONE)
-            .then(|| incoming::overruled(message, log.committed, term_of))
+            .then(|| incoming::conflicting_entry(message, log.committed, term_of))
             .flatten()
     }
 
-    /// Whether the group ended because entries that this node had acknowledged are not on its disk.
+    /// Whether the group failed because entries that this node had acknowledged are missing from its disk.
     pub fn has_lost_entries(&self) -> bool {
         self.lost_entries
     }

@@ -1,40 +1,40 @@
-//! Validates peer messages before raft sees them. Raft trusts its peers: it panics on what no raft node sends, and takes
-//! for granted that terms and indexes do not overflow.
+//! Validates peer messages before raft sees them. Raft trusts its peers: it panics on invalid messages, and assumes
+//! that terms and indexes do not overflow.
 
 use std::collections::BTreeSet;
 
 use raft::eraftpb::{ConfState, EntryType, Message, MessageType};
 
-/// No term and no index gets here: with one more every nanosecond it would take 292 years.
-const END: u64 = u64::MAX / 2;
+/// The limit for terms and indexes. At one increment per nanosecond, reaching it would take 292 years.
+const LIMIT: u64 = u64::MAX / 2;
 
-/// Bytes of a membership change: numbers, a name and an address. The library that decodes it follows nested groups without a
-/// bound (RUSTSEC-2024-0437); in so few bytes they cannot go deep.
+/// The size limit for a membership change. The protobuf decoder recurses without limit (RUSTSEC-2024-0437), and this
+/// bounds its depth.
 const MAX_CHANGE: usize = 1024;
 
 /// Why a peer's message is dropped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadMessage {
     /// This message type is local to a node.
-    #[error("no node sends another {0:?}")]
+    #[error("{0:?} is a local message type")]
     Kind(MessageType),
     /// A field has an impossible value.
     #[error("{field} cannot be {value}")]
     Field {
-        /// Raft's name of it.
+        /// The field's name in raft.
         field: &'static str,
         /// Its value.
         value: u64,
     },
-    /// The entries do not follow the entry they claim to follow, or each other.
-    #[error("entry {found} stands where {expected} belongs")]
+    /// The entries' indexes are not consecutive.
+    #[error("expected entry {expected}, found {found}")]
     Gap {
         /// The entry's index.
         found: u64,
-        /// The only index that could stand there.
+        /// The expected index.
         expected: u64,
     },
-    /// Terms never fall along a log, and no entry is of a later term than its sender.
+    /// Terms must not decrease along a log, or exceed the sender's term.
     #[error("entry {index} of term {term} cannot follow term {after} in a message of term {of}")]
     EntryTerm {
         /// The entry's index.
@@ -46,24 +46,24 @@ pub enum BadMessage {
         /// The message's term.
         of: u64,
     },
-    /// A membership change is longer than its names and numbers can be.
-    #[error("entry {index} changes members in {bytes} bytes; {MAX_CHANGE} are enough")]
+    /// A membership change is too large.
+    #[error("the membership change in entry {index} has {bytes} bytes, and the limit is {MAX_CHANGE}")]
     Change {
         /// The entry's index.
         index: u64,
         /// Its length.
         bytes: usize,
     },
-    /// The follower has more than this leader ever had.
+    /// The follower acknowledges an entry beyond the leader's log.
     #[error("it acknowledges entry {index} of a log that ends at {last}")]
     Acknowledged {
-        /// What it acknowledges.
+        /// The acknowledged index.
         index: u64,
         /// The leader's last entry.
         last: u64,
     },
     /// A ReadIndex request or response must have exactly one context.
-    #[error("it names {0} reads instead of one")]
+    #[error("it has {0} read contexts instead of one")]
     Reads(usize),
     /// The snapshot's configuration is invalid.
     #[error("its snapshot's configuration is wrong: {0}")]
@@ -72,21 +72,21 @@ pub enum BadMessage {
 
 /// The leader's state that a follower's response must be consistent with.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Led {
+pub(super) struct LeaderState {
     pub(super) term: u64,
     pub(super) last: u64,
 }
 
-/// Whether raft may see this message; `led` if this node leads.
-pub(super) fn check(message: &Message, led: Option<Led>) -> Result<(), BadMessage> {
+/// Validates a message. `leader` is set if this node is the leader.
+pub(super) fn check(message: &Message, leader: Option<LeaderState>) -> Result<(), BadMessage> {
     let kind = message.get_msg_type();
     if is_local(kind) {
         return Err(BadMessage::Kind(kind));
     }
-    numbers(message, kind)?;
+    check_ranges(message, kind)?;
     match kind {
         MessageType::MsgAppend => entries(message),
-        MessageType::MsgAppendResponse => acknowledgement(message, led),
+        MessageType::MsgAppendResponse => acknowledgement(message, leader),
         MessageType::MsgSnapshot => snapshot(message),
         MessageType::MsgReadIndex | MessageType::MsgReadIndexResp if message.entries.len() != 1 => {
             Err(BadMessage::Reads(message.entries.len()))
@@ -95,8 +95,8 @@ pub(super) fn check(message: &Message, led: Option<Led>) -> Result<(), BadMessag
     }
 }
 
-/// Kinds of messages that a node only ever sends to itself. Proposals and transfers of leadership are for the leader's own
-/// caller: a follower would pass them on, which raft panics on when they name a term.
+/// Message types that never cross the network. That includes proposals and leadership transfers, because only the
+/// leader accepts them from callers. A follower would forward them, and raft panics if they carry a term.
 fn is_local(kind: MessageType) -> bool {
     matches!(
         kind,
@@ -110,7 +110,7 @@ fn is_local(kind: MessageType) -> bool {
     )
 }
 
-fn numbers(message: &Message, kind: MessageType) -> Result<(), BadMessage> {
+fn check_ranges(message: &Message, kind: MessageType) -> Result<(), BadMessage> {
     // Only ReadIndex requests have no term, because followers forward them unchanged.
     if (message.term == 0) != (kind == MessageType::MsgReadIndex) {
         return Err(BadMessage::Field { field: "term", value: message.term });
@@ -129,7 +129,7 @@ fn numbers(message: &Message, kind: MessageType) -> Result<(), BadMessage> {
         ("priority", message.priority.unsigned_abs()),
         ("deprecated_priority", message.deprecated_priority),
     ];
-    let wrong = bounded.into_iter().find(|(_, value)| *value >= END);
+    let wrong = bounded.into_iter().find(|(_, value)| *value >= LIMIT);
     match wrong.or(unused.into_iter().find(|(_, value)| *value != 0)) {
         Some((field, value)) => Err(BadMessage::Field { field, value }),
         None => Ok(()),
@@ -137,11 +137,12 @@ fn numbers(message: &Message, kind: MessageType) -> Result<(), BadMessage> {
 }
 
 fn entries(message: &Message) -> Result<(), BadMessage> {
-    // Raft gives an entry beyond the end of a log the term 0: such a message would match there.
+    // Raft reports term 0 for an index beyond the end of the log, so such a message would match there.
     if (message.index == 0) != (message.log_term == 0) {
         return Err(BadMessage::Field { field: "log_term", value: message.log_term });
     }
-    let (mut index, mut after) = (message.index, message.log_term);
+    let mut index = message.index;
+    let mut after = message.log_term;
     for entry in &message.entries {
         index += 1;
         if entry.index != index {
@@ -161,9 +162,13 @@ fn entries(message: &Message) -> Result<(), BadMessage> {
     Ok(())
 }
 
-/// The first entry that was committed here and that the leader has otherwise. No leader can, unless a majority has lost the entry: raft
-/// would acknowledge its own in its place. `term_of` tells the term of an entry that is still in the log.
-pub(super) fn overruled(message: &Message, committed: u64, term_of: impl Fn(u64) -> Option<u64>) -> Option<u64> {
+/// The first locally committed entry that has a different term in the leader's log. That is only possible if a majority
+/// has lost the entry, and raft would not notice. `term_of` returns the term of a local entry.
+pub(super) fn conflicting_entry(
+    message: &Message,
+    committed: u64,
+    term_of: impl Fn(u64) -> Option<u64>,
+) -> Option<u64> {
     let before = std::iter::once((message.index, message.log_term));
     let theirs = before.chain(message.entries.iter().map(|entry| (entry.index, entry.term)));
     theirs
@@ -172,10 +177,10 @@ pub(super) fn overruled(message: &Message, committed: u64, term_of: impl Fn(u64)
         .map(|(index, _)| index)
 }
 
-/// Raft would count an entry that nobody has as the follower's copy.
-fn acknowledgement(message: &Message, led: Option<Led>) -> Result<(), BadMessage> {
-    match led {
-        Some(Led { term, last }) if message.term == term && message.index > last => {
+/// Raft would count a nonexistent entry as replicated.
+fn acknowledgement(message: &Message, leader: Option<LeaderState>) -> Result<(), BadMessage> {
+    match leader {
+        Some(LeaderState { term, last }) if message.term == term && message.index > last => {
             Err(BadMessage::Acknowledged { index: message.index, last })
         }
         _ => Ok(()),
@@ -184,7 +189,7 @@ fn acknowledgement(message: &Message, led: Option<Led>) -> Result<(), BadMessage
 
 fn snapshot(message: &Message) -> Result<(), BadMessage> {
     let metadata = message.get_snapshot().get_metadata();
-    if metadata.index == 0 || metadata.index >= END {
+    if metadata.index == 0 || metadata.index >= LIMIT {
         return Err(BadMessage::Field { field: "snapshot.index", value: metadata.index });
     }
     if metadata.term == 0 || metadata.term > message.term {
@@ -193,7 +198,7 @@ fn snapshot(message: &Message) -> Result<(), BadMessage> {
     configuration(metadata.get_conf_state()).map_err(BadMessage::Configuration)
 }
 
-/// Raft builds its configuration out of this one node after the other, and panics if the outcome is another.
+/// Raft rebuilds its configuration from this, node by node, and panics if the result differs.
 fn configuration(state: &ConfState) -> Result<(), &'static str> {
     if state.auto_leave || !state.voters_outgoing.is_empty() || !state.learners_next.is_empty() {
         return Err("a joint configuration");
@@ -205,6 +210,6 @@ fn configuration(state: &ConfState) -> Result<(), &'static str> {
     if state.voters.iter().chain(&state.learners).all(|id| nodes.insert(*id)) {
         Ok(())
     } else {
-        Err("a node twice, or the number 0")
+        Err("a duplicate node, or the id 0")
     }
 }

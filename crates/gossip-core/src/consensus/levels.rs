@@ -9,14 +9,14 @@ use super::machine::StateMachine;
 use super::rules;
 use crate::level::Level;
 
-/// What this node knows of levels.
+/// The levels of the cluster and its members.
 #[derive(Debug, Default)]
 pub(super) struct Levels {
-    /// Of the cluster, as far as this node has applied.
+    /// The cluster's level, as of the last applied entry.
     pub(super) current: Level,
     /// The highest level that each other node has announced.
-    told: BTreeMap<NodeId, Level>,
-    /// The entry by which this leader raises the level; 0: none since it leads.
+    announced: BTreeMap<NodeId, Level>,
+    /// The index of this leader's entry that raises the level, or 0 if it has proposed none.
     raising: u64,
 }
 
@@ -29,20 +29,20 @@ impl<M: StateMachine> Group<M> {
     /// The highest level that each member has announced to this node.
     pub fn levels(&self) -> BTreeMap<NodeId, Level> {
         let members = self.members.nodes.iter().map(|member| member.id);
-        members.filter_map(|id| Some((id, self.told_by(id)?))).collect()
+        members.filter_map(|id| Some((id, self.announced_level(id)?))).collect()
     }
 
-    fn told_by(&self, id: NodeId) -> Option<Level> {
-        if id == self.id { Some(self.config.raise_to) } else { self.levels.told.get(&id).copied() }
+    fn announced_level(&self, id: NodeId) -> Option<Level> {
+        if id == self.id { Some(self.config.raise_to) } else { self.levels.announced.get(&id).copied() }
     }
 
     /// Another node has announced the highest level that it supports.
-    pub(super) fn hear_level(&mut self, node: NodeId, level: Level) {
-        self.levels.told.insert(node, level);
+    pub(super) fn record_level(&mut self, node: NodeId, level: Level) {
+        self.levels.announced.insert(node, level);
     }
 
     pub(super) fn forget_level(&mut self, node: NodeId) {
-        self.levels.told.remove(&node);
+        self.levels.announced.remove(&node);
     }
 
     pub(super) fn levels_step_down(&mut self) {
@@ -50,12 +50,12 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// On the leader, raises the level once all members, including learners, are reachable and support a higher one.
-    pub(super) fn tend_level(&mut self) {
+    pub(super) fn raise_level(&mut self) {
         let done = self.levels.current >= self.config.raise_to;
         if done || self.clock.is_none() || self.levels.raising > self.applied {
             return;
         }
-        let agreed = |id| self.told_by(id).filter(|_| self.answers(id)).unwrap_or_default();
+        let agreed = |id| self.announced_level(id).filter(|_| self.is_responsive(id)).unwrap_or_default();
         let agreed = self.members.nodes.iter().map(|member| agreed(member.id)).min().unwrap_or_default();
         let next = rules::next_level(agreed, self.config.raise_to, self.planted);
         if next <= self.levels.current {
@@ -65,7 +65,7 @@ impl<M: StateMachine> Group<M> {
         if self.raft.propose(Vec::new(), encode_raise(next)).is_ok() {
             self.levels.raising = self.raft.raft.raft_log.last_index();
         }
-        self.jitter();
+        self.reset_election_timeout();
     }
 
     pub(super) fn set_level(&mut self, level: Level) {

@@ -8,7 +8,7 @@ use raft::{Error, GetEntriesContext, RaftState, Storage, StorageError};
 use super::api::{Recovered, SnapshotRecord};
 use super::entries::{Entries, size_of};
 
-/// Why a node cannot start from what its disk gave it.
+/// The recovered log is inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the stored log cannot be trusted: {0}")]
 pub struct StartError(pub String);
@@ -21,7 +21,7 @@ pub(super) struct Log {
     before: (u64, u64),
     entries: Entries,
     snapshot: Option<SnapshotRecord>,
-    /// A follower asked for entries that are in a snapshot only.
+    /// A follower needs a newer snapshot than the current one.
     wanted: Cell<bool>,
 }
 
@@ -32,16 +32,18 @@ impl Log {
         let mut log = Log { hard_state: recovered.hard_state, before, snapshot: recovered.snapshot, ..Log::default() };
         for entry in recovered.entries.into_iter().filter(|e| e.index > before.0) {
             if entry.index != log.last() + 1 {
-                let (found, expected) = (entry.index, log.last() + 1);
-                return Err(StartError(format!("entry {found} stands where {expected} belongs")));
+                let found = entry.index;
+                let expected = log.last() + 1;
+                return Err(StartError(format!("expected entry {expected}, found {found}")));
             }
             log.entries.push(entry);
         }
         if log.hard_state.commit > log.last() {
-            let (commit, last) = (log.hard_state.commit, log.last());
+            let commit = log.hard_state.commit;
+            let last = log.last();
             return Err(StartError(format!("entry {commit} was committed, the log ends at {last}")));
         }
-        // The commit index on disk may be older than the snapshot: it is written without waiting.
+        // The commit index is written lazily, so it may be behind the snapshot.
         log.hard_state.commit = log.hard_state.commit.max(before.0);
         log.hard_state.term = log.hard_state.term.max(before.1);
         Ok(log)
@@ -55,14 +57,15 @@ impl Log {
         self.before.0 + 1
     }
 
-    /// Entries held, and their bytes.
+    /// The number and the size of the entries in memory.
     pub(super) fn size(&self) -> (u64, u64) {
         (self.last() - self.before.0, self.entries.bytes())
     }
 
-    /// The last entry to drop so that of those up to `end` at most `count` stay, with at most `bytes` together.
+    /// The index to compact to, so that at most `count` entries and `bytes` bytes remain up to `end`.
     pub(super) fn cut(&self, end: u64, count: u64, bytes: u64) -> u64 {
-        let (lowest, mut left) = (end.saturating_sub(count).max(self.before.0), bytes);
+        let lowest = end.saturating_sub(count).max(self.before.0);
+        let mut left = bytes;
         let mut at = end;
         while at > lowest {
             let size = self.entries.get(at).map_or(0, size_of);
@@ -117,7 +120,7 @@ impl Log {
         self.snapshot = Some(record);
     }
 
-    /// Keeps a snapshot that this node made. Returns the previous one.
+    /// Stores a snapshot that this node took. Returns the previous one.
     pub(super) fn keep(&mut self, record: SnapshotRecord) -> Option<SnapshotRecord> {
         assert!(record.index >= self.snapshot_index(), "an older snapshot replaces a newer one");
         self.wanted.set(false);
@@ -126,7 +129,7 @@ impl Log {
 
     /// Removes and returns the entries up to `index`, which the snapshot must hold.
     pub(super) fn compact(&mut self, index: u64) -> Entries {
-        assert!(index <= self.snapshot_index(), "entries up to {index} dropped that no snapshot holds");
+        assert!(index <= self.snapshot_index(), "compaction to {index} is beyond the snapshot");
         let kept = self.entries.split_off(index + 1);
         let gone = std::mem::replace(&mut self.entries, kept);
         self.before = gone.last().map_or(self.before, |last| (last.index, last.term));

@@ -18,16 +18,16 @@ pub trait StateMachine: Debug {
     type Query: Clone + Debug;
     /// The result of a read, including errors.
     type View: Clone + Debug;
-    /// What a waiter waits on: see [`StateMachine::blocked_on`].
+    /// The resource that a queued request waits for. See [`StateMachine::blocked_on`].
     type WaitKey: Clone + Debug + Ord;
 
-    /// Applies the committed entry at `index`, stamped by its leader. Stamps never fall from entry to entry.
+    /// Applies the committed entry at `index`, with the leader's timestamp. Timestamps never decrease.
     ///
-    /// Never panics on a command that passed the edge's checks, and never on one that a newer or older build let through.
+    /// Must not panic on a command that passed validation, even that of an older or newer build.
     fn apply(&mut self, index: u64, stamp: Stamp, command: &Self::Command) -> Self::Answer;
 
-    /// The entry in which the command took place that was applied last, at `index`: an earlier one when it is a repetition, 0 when it was
-    /// refused.
+    /// The index at which the command that was just applied at `index` took effect: an earlier one for a retry, and 0
+    /// for a rejection.
     fn effect(&self, index: u64) -> u64 {
         index
     }
@@ -40,8 +40,8 @@ pub trait StateMachine: Debug {
     /// Reads the current state.
     fn read(&self, query: &Self::Query) -> Self::View;
 
-    /// If the command is only blocked for now, returns what it must wait for, and the stamp at which to retry it at
-    /// the latest. `None`: the answer is final.
+    /// If the command is only blocked temporarily, returns the resource to wait for and the latest time to retry.
+    /// `None` if the result is final.
     fn blocked_on(&self, command: &Self::Command, answer: &Self::Answer) -> Option<(Self::WaitKey, Stamp)>;
 
     /// The keys whose waiters should be retried after this result. Keys that are not among `_waiting` may be left out.
@@ -54,15 +54,14 @@ pub trait StateMachine: Debug {
         Vec::new()
     }
 
-    /// From here on this level's rules count, and its form for [`StateMachine::snapshot`] and [`StateMachine::restore`]. The level is 0
-    /// before the first call. A machine whose rules and form never changed has nothing to do.
+    /// Switches to this level's rules and snapshot format. The level is 0 before the first call.
     fn set_level(&mut self, _: Level) {}
 
     /// Makes this the first state of a restored cluster. Revokes everything that the lost cluster may have granted, and raises all fences
     /// to at least `floor`.
     fn take_over(&mut self, _floor: u64) {}
 
-    /// The whole state as bytes, the same on every node that applied the same entries.
+    /// Encodes the state. Nodes that applied the same entries produce the same bytes.
     fn snapshot(&self) -> Vec<u8>;
 
     /// [`StateMachine::snapshot`] of the present state, to be encoded later and on any thread. A large machine makes a cheap copy here.
@@ -90,7 +89,7 @@ pub type Garbage = Box<dyn Send>;
 /// Encodes a state that was copied before.
 pub type Encoder = Box<dyn FnOnce(Sink<'_>) + Send>;
 
-/// Takes encoded bytes, piece by piece.
+/// Receives encoded bytes in chunks.
 pub type Sink<'a> = &'a mut dyn FnMut(&[u8]);
 
 /// A snapshot that cannot be read.

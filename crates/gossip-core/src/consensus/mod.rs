@@ -1,13 +1,13 @@
 //! A Raft group around any [`StateMachine`], sans-IO.
 //!
-//! `raft` 0.7 does the protocol; this module gives it time, randomness, storage, stamps, waiters and bounds. See
-//! `docs/architecture.md`.
+//! `raft` 0.7 implements the protocol. This module adds time, randomness, storage, lease timestamps, request queues and
+//! limits. See `docs/architecture.md`.
 
 pub mod api;
 mod batch;
+mod change_history;
 mod clock;
 mod codec;
-mod done;
 mod drive;
 mod entries;
 mod frozen;

@@ -1,4 +1,4 @@
-//! Rules of the group that a planted bug can break, one sentence each.
+//! The consensus rules that a planted bug can break.
 
 use crate::ids::Stamp;
 use crate::level::Level;
@@ -10,7 +10,7 @@ pub(super) fn next_level(agreed: Level, own: Level, planted: Planted) -> Level {
     if planted.is(Mutant::LevelRaisedUnasked) { own } else { agreed }
 }
 
-/// The level in whose form a snapshot is written: the cluster's.
+/// Snapshots use the format of the cluster's level.
 pub(super) fn form(level: Level, planted: Planted) -> Level {
     if planted.is(Mutant::FormatBeforeLevel) { Level::NEWEST } else { level }
 }
@@ -20,22 +20,22 @@ pub(super) fn awaits_sync(planted: Planted) -> bool {
     !planted.is(Mutant::AckBeforeSync)
 }
 
-/// The lease clock of a new leader goes on from the last stamp that was applied.
+/// A new leader's lease clock continues from the last applied timestamp.
 pub(super) fn clock_base(last: Stamp, now: Time, planted: Planted) -> Stamp {
     if planted.is(Mutant::LeaseClockRestarts) { Stamp(now.as_millis()) } else { last }
 }
 
-/// Stamps never fall, but for a planted bug.
+/// Timestamps never decrease, except with a planted bug.
 pub(super) fn clock_may_fall(planted: Planted) -> bool {
     planted.is(Mutant::LeaseClockRestarts) || planted.is(Mutant::WallClockLease)
 }
 
-/// A learner gets a vote only when it holds a part of the log.
-pub(super) fn holds_something(matched: u64, planted: Planted) -> bool {
+/// A learner is only promoted if it has at least one entry.
+pub(super) fn has_entries(matched: u64, planted: Planted) -> bool {
     matched > 0 || planted.is(Mutant::EmptyLearnerVotes)
 }
 
-/// A leader that is no longer a member gives up the lead.
+/// A removed leader steps down.
 pub(super) fn removed_leader_resigns(planted: Planted) -> bool {
     !planted.is(Mutant::RemovedLeaderStays)
 }
@@ -65,17 +65,17 @@ pub(super) fn keeps_tail(planted: Planted) -> bool {
     !planted.is(Mutant::RestartDropsTail)
 }
 
-/// A leader resigns when no majority answers.
+/// A leader steps down when no majority responds.
 pub(super) fn checks_quorum(planted: Planted) -> bool {
     !planted.is(Mutant::LeaseBasedRead)
 }
 
-/// The group joins appends itself, because raft's own way is wrong.
+/// The group merges append messages itself, because raft's batching has a bug.
 pub(super) fn joins_entries_itself(planted: Planted) -> bool {
     !planted.is(Mutant::EntriesJoinedUnfollowed)
 }
 
-/// A caller gets its answer only after the commit.
+/// A caller gets its response only after the commit.
 pub(super) fn awaits_commit(planted: Planted) -> bool {
     !planted.is(Mutant::AckBeforeCommit)
 }

@@ -5,27 +5,28 @@ use super::group::Group;
 use super::machine::StateMachine;
 
 impl<M: StateMachine> Group<M> {
-    /// Makes a snapshot when enough was applied since the last one, or when a follower needs one; drops what lies far behind it.
+    /// Takes a snapshot once enough entries were applied, or when a follower needs one, and compacts the log.
     ///
-    /// The nodes take theirs at different entries, so that their disks are not all busy at once. A
-    /// large state waits for more entries than a small one, so that little time goes into writing it again.
+    /// Nodes take snapshots at different indexes, so that their disks are not all busy at once. A large state waits for
+    /// more entries, to limit the time spent rewriting it.
     pub(super) fn maybe_snapshot(&mut self) {
         let last = self.raft.store().snapshot_index();
-        let (every, offset) = (self.config.snapshot_entries, own_share(self.id, self.config.snapshot_entries));
+        let every = self.config.snapshot_entries;
+        let offset = stagger(self.id, self.config.snapshot_entries);
         let size = self.raft.store().snapshot_size();
         let due = self.config.snapshot_bytes.max(size);
-        let many = (self.applied + offset) / every > (last + offset) / every && self.grown >= size / 4;
+        let many = (self.applied + offset) / every > (last + offset) / every && self.bytes_since_snapshot >= size / 4;
         let wanted = self.raft.store().wants_snapshot() && self.applied > last;
-        if self.encoding || (!many && self.grown < due && !wanted) {
+        if self.encoding || (!many && self.bytes_since_snapshot < due && !wanted) {
             return;
         }
         // A new snapshot would replace the one being sent, and drop the entries that its receiver needs next.
         let is_needed = self.raft.raft.state == raft::StateRole::Leader && !self.changes.catching_up.is_empty();
-        if is_needed && !wanted && self.grown < self.config.catch_up_bytes {
+        if is_needed && !wanted && self.bytes_since_snapshot < self.config.catch_up_bytes {
             return;
         }
         self.changes.catching_up.clear();
-        self.grown = 0;
+        self.bytes_since_snapshot = 0;
         match self.freeze() {
             Ok(frozen) if self.config.driver_encodes => {
                 self.encoding = true;
@@ -48,7 +49,7 @@ impl<M: StateMachine> Group<M> {
         let compact_to = (compact_to >= log.first()).then_some(compact_to);
         self.machine.discard(Box::new((previous, compact_to.map(|index| log.compact(index)))));
         self.tickets += 1;
-        // Nothing waits for it: until it is durable the log on disk still says the same.
+        // Nothing waits for this write, because the log on disk describes the same state until then.
         let newest = self.unsynced.back().map(|(_, number)| *number);
         if let Some(number) = newest {
             self.unsynced.push_back((Ticket(self.tickets), number));
@@ -64,7 +65,7 @@ impl<M: StateMachine> Group<M> {
 }
 
 /// A node-specific fraction of `whole`, to stagger snapshots. Multiples of the golden ratio are evenly spread for any number of nodes.
-pub(super) fn own_share(id: NodeId, whole: u64) -> u64 {
+pub(super) fn stagger(id: NodeId, whole: u64) -> u64 {
     let part = id.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32;
     ((u128::from(whole) * u128::from(part)) >> 32) as u64
 }

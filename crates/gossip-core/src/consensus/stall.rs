@@ -6,34 +6,37 @@ use super::machine::StateMachine;
 use crate::time::Time;
 
 /// How long the followers' disks may be ahead of the leader's, in election timeouts.
-const PATIENCE: u32 = 5;
+const MIN_WAIT: u32 = 5;
 
-/// This disk hangs if it takes so many times as long as the others have taken. Where all are slow an election would take long too.
-const SLOWER: u32 = 4;
+/// The leader's disk counts as hung once a write takes this many times as long as the followers'. If all disks are
+/// slow, a transfer would not help.
+const SLOWDOWN: u32 = 4;
 
-/// But the others may have hung as well: no disk that works is behind them for so many times the patience.
-const LONGEST: u32 = 6;
+/// The followers' disks may have hung too, so the wait is capped at this multiple of the minimum.
+const MAX_WAIT_FACTOR: u32 = 6;
 
-/// What this leader's disk has not written yet, if anything.
+/// The leader's pending write, if any.
 #[derive(Debug, Default)]
 pub(super) struct Stall(Option<Write>);
 
 #[derive(Clone, Copy, Debug)]
 struct Write {
-    /// The log on this disk ends here,
+    /// The last durable index.
     persisted: u64,
-    /// since then,
+    /// When the write was first seen pending.
     since: Time,
-    /// and a majority of the others has had more since then.
+    /// When a majority was first seen beyond `persisted`.
     ahead: Option<Time>,
 }
 
 impl<M: StateMachine> Group<M> {
     /// Transfers leadership if the disk has hung for long. A disk that is only slow makes progress between two checks.
-    pub(super) fn tend_disk(&mut self) {
+    pub(super) fn check_disk(&mut self) {
         let now = self.now;
         let log = &self.raft.raft.raft_log;
-        let (last, committed, persisted) = (log.last_index(), log.committed, log.persisted);
+        let last = log.last_index();
+        let committed = log.committed;
+        let persisted = log.persisted;
         if !self.leads() || last <= persisted {
             self.stall = Stall::default();
             return;
@@ -44,17 +47,17 @@ impl<M: StateMachine> Group<M> {
             write.ahead = Some(now);
         }
         self.stall = Stall(Some(write));
-        let patience = self.config.tick * (self.config.election_ticks as u32 * PATIENCE);
+        let min_wait = self.config.tick * (self.config.election_ticks as u32 * MIN_WAIT);
         let hangs = |ahead: Time| {
-            let slow = (ahead - write.since) * (SLOWER - 1);
-            now >= ahead + slow.clamp(patience, patience * LONGEST)
+            let slow = (ahead - write.since) * (SLOWDOWN - 1);
+            now >= ahead + slow.clamp(min_wait, min_wait * MAX_WAIT_FACTOR)
         };
         if write.ahead.is_some_and(hangs)
             && self.raft.raft.lead_transferee.is_none()
             && let Ok(to) = self.transferee(None)
         {
             self.raft.transfer_leader(to);
-            self.jitter();
+            self.reset_election_timeout();
         }
     }
 }

@@ -7,7 +7,7 @@ use super::machine::StateMachine;
 use crate::ids::Stamp;
 use crate::time::Time;
 
-/// A command in line.
+/// A queued command.
 #[derive(Debug)]
 pub(super) struct Waiter<M: StateMachine> {
     pub(super) token: Token,
@@ -19,24 +19,24 @@ pub(super) struct Waiter<M: StateMachine> {
 }
 
 #[derive(Debug)]
-struct Line<M: StateMachine> {
+struct Queue<M: StateMachine> {
     waiting: VecDeque<Waiter<M>>,
     /// The first waiter's command is in the log. The others wait for its result.
-    asking: bool,
+    in_log: bool,
     /// Retry at this stamp at the latest. Zero: now.
     wake: Stamp,
 }
 
-/// All lines of a leader.
+/// All queues of a leader.
 #[derive(Debug)]
 pub(super) struct Waiters<M: StateMachine> {
-    lines: BTreeMap<M::WaitKey, Line<M>>,
+    queues: BTreeMap<M::WaitKey, Queue<M>>,
     count: usize,
 }
 
 impl<M: StateMachine> Default for Waiters<M> {
     fn default() -> Self {
-        Waiters { lines: BTreeMap::new(), count: 0 }
+        Waiters { queues: BTreeMap::new(), count: 0 }
     }
 }
 
@@ -46,60 +46,60 @@ impl<M: StateMachine> Waiters<M> {
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &M::WaitKey> {
-        self.lines.keys()
+        self.queues.keys()
     }
 
     /// Appends a waiter to its queue.
     pub(super) fn join(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
-        let line = self.lines.entry(key).or_insert_with(|| Line { waiting: VecDeque::new(), asking: false, wake });
-        line.waiting.push_back(waiter);
-        line.wake = if line.waiting.len() == 1 { wake } else { line.wake.min(wake) };
+        let queue = self.queues.entry(key).or_insert_with(|| Queue { waiting: VecDeque::new(), in_log: false, wake });
+        queue.waiting.push_back(waiter);
+        queue.wake = if queue.waiting.len() == 1 { wake } else { queue.wake.min(wake) };
         self.count += 1;
     }
 
     /// Returns a waiter to the front of its queue after another rejection.
     pub(super) fn back(&mut self, key: M::WaitKey, wake: Stamp, waiter: Waiter<M>) {
-        let line = self.lines.entry(key).or_insert_with(|| Line { waiting: VecDeque::new(), asking: false, wake });
-        line.waiting.push_front(waiter);
-        line.asking = false;
-        line.wake = wake;
+        let queue = self.queues.entry(key).or_insert_with(|| Queue { waiting: VecDeque::new(), in_log: false, wake });
+        queue.waiting.push_front(waiter);
+        queue.in_log = false;
+        queue.wake = wake;
         self.count += 1;
     }
 
     /// The first waiter has its final response, so the next one can be retried.
     pub(super) fn done(&mut self, key: &M::WaitKey) {
-        if let Some(line) = self.lines.get_mut(key) {
-            line.asking = false;
-            line.wake = Stamp(0);
-            self.sweep(key);
+        if let Some(queue) = self.queues.get_mut(key) {
+            queue.in_log = false;
+            queue.wake = Stamp(0);
+            self.remove_if_empty(key);
         }
     }
 
-    /// Something became free.
+    /// Schedules an immediate retry, because the resource was released.
     pub(super) fn wake(&mut self, key: &M::WaitKey) {
-        if let Some(line) = self.lines.get_mut(key) {
-            line.wake = Stamp(0);
+        if let Some(queue) = self.queues.get_mut(key) {
+            queue.wake = Stamp(0);
         }
     }
 
     /// The next waiter to retry. It leaves its queue until [`Self::back`] or [`Self::done`].
     pub(super) fn next_due(&mut self, clock: Stamp) -> Option<(M::WaitKey, Waiter<M>)> {
-        let due = |line: &Line<M>| !line.asking && line.wake <= clock && !line.waiting.is_empty();
-        let (key, line) = self.lines.iter_mut().find(|(_, line)| due(line))?;
-        let waiter = line.waiting.pop_front()?;
-        line.asking = true;
+        let due = |queue: &Queue<M>| !queue.in_log && queue.wake <= clock && !queue.waiting.is_empty();
+        let (key, queue) = self.queues.iter_mut().find(|(_, queue)| due(queue))?;
+        let waiter = queue.waiting.pop_front()?;
+        queue.in_log = true;
         self.count -= 1;
         Some((key.clone(), waiter))
     }
 
-    /// The stamp of the next retry.
+    /// The lease clock time of the next retry.
     pub(super) fn next_wake(&self) -> Option<Stamp> {
-        self.lines.values().filter(|l| !l.asking && !l.waiting.is_empty()).map(|l| l.wake).min()
+        self.queues.values().filter(|l| !l.in_log && !l.waiting.is_empty()).map(|l| l.wake).min()
     }
 
     /// The earliest deadline of any waiter.
     pub(super) fn next_timeout(&self) -> Option<Time> {
-        self.lines.values().flat_map(|l| &l.waiting).map(|w| w.until).min()
+        self.queues.values().flat_map(|l| &l.waiting).map(|w| w.until).min()
     }
 
     /// Removes the waiters that have timed out.
@@ -115,26 +115,26 @@ impl<M: StateMachine> Waiters<M> {
     /// Removes all waiters, when leadership is lost.
     pub(super) fn clear(&mut self) -> Vec<Waiter<M>> {
         let all = std::mem::take(self);
-        all.lines.into_values().flat_map(|l| l.waiting).collect()
+        all.queues.into_values().flat_map(|l| l.waiting).collect()
     }
 
-    fn take(&mut self, gone: impl Fn(&Waiter<M>) -> bool) -> Vec<Waiter<M>> {
+    fn take(&mut self, predicate: impl Fn(&Waiter<M>) -> bool) -> Vec<Waiter<M>> {
         let mut taken = Vec::new();
-        for line in self.lines.values_mut() {
-            if line.waiting.iter().any(&gone) {
-                let (out, stay): (Vec<_>, Vec<_>) = line.waiting.drain(..).partition(&gone);
+        for queue in self.queues.values_mut() {
+            if queue.waiting.iter().any(&predicate) {
+                let (out, stay): (Vec<_>, Vec<_>) = queue.waiting.drain(..).partition(&predicate);
                 taken.extend(out);
-                line.waiting = stay.into();
+                queue.waiting = stay.into();
             }
         }
         self.count -= taken.len();
-        self.lines.retain(|_, line| line.asking || !line.waiting.is_empty());
+        self.queues.retain(|_, queue| queue.in_log || !queue.waiting.is_empty());
         taken
     }
 
-    fn sweep(&mut self, key: &M::WaitKey) {
-        if self.lines.get(key).is_some_and(|l| !l.asking && l.waiting.is_empty()) {
-            self.lines.remove(key);
+    fn remove_if_empty(&mut self, key: &M::WaitKey) {
+        if self.queues.get(key).is_some_and(|l| !l.in_log && l.waiting.is_empty()) {
+            self.queues.remove(key);
         }
     }
 }

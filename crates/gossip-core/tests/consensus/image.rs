@@ -1,4 +1,4 @@
-//! The state of a whole group as one record, and a group that goes on from it.
+//! Exporting a group's state as one record, and restoring a group from it.
 
 use gossip_core::consensus::{Config, Group, Member, Members, Recovered};
 
@@ -12,7 +12,7 @@ fn founders(names: &[&str]) -> Members {
 }
 
 #[test]
-fn a_group_goes_on_from_the_image_of_another_with_numbers_beyond_its_own() {
+fn a_restored_group_continues_at_a_higher_index() {
     const RISE: u64 = 1 << 32;
     let mut net = Net::new(3, 3, Config::default());
     let leader = net.await_leader();
@@ -20,7 +20,8 @@ fn a_group_goes_on_from_the_image_of_another_with_numbers_beyond_its_own() {
         net.submit(leader, command, NO_WAIT);
     }
     net.run(SECOND);
-    let (image, stamp) = (net.group(leader).image().unwrap(), net.group(leader).status().stamp);
+    let image = net.group(leader).image().unwrap();
+    let stamp = net.group(leader).status().stamp;
 
     let members = founders(&["x", "y", "z"]);
     let record = Group::successor_record(&members, &image, List::default(), image.index + RISE).unwrap();
@@ -45,7 +46,7 @@ fn a_group_goes_on_from_the_image_of_another_with_numbers_beyond_its_own() {
 }
 
 #[test]
-fn all_that_a_stopped_node_has_written_is_read_also_what_nobody_has_confirmed() {
+fn an_export_includes_uncommitted_entries() {
     let mut net = Net::new(3, 5, Config::default());
     let leader = net.await_leader();
     net.submit(leader, 1, NO_WAIT);
@@ -64,7 +65,7 @@ fn all_that_a_stopped_node_has_written_is_read_also_what_nobody_has_confirmed() 
 }
 
 #[test]
-fn an_image_of_another_build_is_refused_in_words() {
+fn an_image_of_a_newer_build_is_rejected_with_a_message() {
     let mut net = Net::new(1, 5, Config::default());
     net.run(SECOND);
     let mut image = net.group(1).image().unwrap();
@@ -72,9 +73,9 @@ fn an_image_of_another_build_is_refused_in_words() {
         image.data = [&[form, level], &image.data[2..]].concat().into();
         Group::successor_record(&founders(&["x"]), &image, List::default(), 1).unwrap_err()
     };
-    // The form that names a level, and a level that nobody here knows.
-    assert!(refused(2, 9).contains("it is of level 9, this node knows levels up to 1"));
-    assert!(refused(7, 9).contains("form 7"));
+    // The format with a level, and an unsupported level.
+    assert!(refused(2, 9).contains("it has level 9, and this build supports levels up to 1"));
+    assert!(refused(7, 9).contains("format 7"));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Messages that no node of the group would send: refused with what is wrong, and nothing else happens.
+//! Invalid Raft messages are rejected with a reason, and have no other effect.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn settled(seed: u64) -> (Net, u64, u64) {
     (net, leader, leader % 3 + 1)
 }
 
-/// Gives `to` the message, refused as `problem`, and sees to it that the group goes on as if it had never come.
+/// Delivers the message to `to`, and checks that it is rejected with `problem` and has no effect.
 fn refused(from_leader: bool, message: impl Fn(u64, u64) -> Message, problem: impl Fn(&BadMessage) -> bool) {
     let (mut net, leader, follower) = settled(1);
     let (from, to) = if from_leader { (leader, follower) } else { (follower, leader) };
@@ -44,7 +44,7 @@ fn refused(from_leader: bool, message: impl Fn(u64, u64) -> Message, problem: im
     assert!(matches!(net.bad.as_slice(), [(id, bad)] if *id == from && problem(bad)), "{message:?} -> {:?}", net.bad);
     let after = net.group(to).status();
     assert_eq!((after.term, after.last_index, after.commit), (status.term, status.last_index, status.commit));
-    // A node that took a term or an index of no use would fail when it campaigns.
+    // A node that adopted an invalid term or index would fail in its next election.
     net.crash(leader);
     net.run(SECOND * 5);
     net.start(leader);
@@ -57,7 +57,7 @@ fn refused(from_leader: bool, message: impl Fn(u64, u64) -> Message, problem: im
 }
 
 #[test]
-fn entries_that_do_not_follow_are_refused() {
+fn non_consecutive_entries_are_rejected() {
     let append = |term, index, log_term, entries: Vec<Entry>| Message {
         msg_type: MessageType::MsgAppend,
         term,
@@ -75,15 +75,15 @@ fn entries_that_do_not_follow_are_refused() {
     refused(true, |term, last| append(term, last, term, vec![entry(last + 1, term + 1)]), terms);
     refused(true, |term, last| append(term, last, term, vec![entry(last + 1, term - 1)]), terms);
     refused(true, |term, last| append(term, last, term, vec![entry(last + 1, 0)]), terms);
-    // Raft says of what is beyond the log's end that its term is 0.
+    // Raft reports term 0 for an index beyond the end of the log.
     let base = |bad: &BadMessage| matches!(bad, BadMessage::Field { field: "log_term", .. });
     refused(true, |term, last| append(term, last + 7, 0, vec![]), base);
     refused(true, |term, last| append(term, last, term + 1, vec![]), base);
 }
 
-/// The library that decodes a change of members follows nested groups without a bound (RUSTSEC-2024-0437).
+/// The protobuf decoder for membership changes recurses without limit (RUSTSEC-2024-0437).
 #[test]
-fn a_change_of_members_that_could_nest_deep_is_refused() {
+fn an_oversized_membership_change_is_rejected() {
     let nested = |term, index| Entry {
         entry_type: EntryType::EntryConfChange,
         data: vec![0x7b; 100_000].into(),
@@ -101,7 +101,7 @@ fn a_change_of_members_that_could_nest_deep_is_refused() {
 }
 
 #[test]
-fn numbers_near_the_end_of_64_bits_are_refused() {
+fn terms_and_indexes_near_overflow_are_rejected() {
     let field =
         |name: &'static str| move |bad: &BadMessage| matches!(bad, BadMessage::Field { field, .. } if *field == name);
     let of = |msg_type, term| Message { msg_type, term, ..Message::default() };
@@ -122,14 +122,14 @@ fn numbers_near_the_end_of_64_bits_are_refused() {
 }
 
 #[test]
-fn a_follower_cannot_have_more_than_its_leader() {
+fn an_acknowledgement_beyond_the_leaders_log_is_rejected() {
     let too_far = |bad: &BadMessage| matches!(bad, BadMessage::Acknowledged { index, last } if *index == last + 1);
     let answer = |term, index| Message { msg_type: MessageType::MsgAppendResponse, term, index, ..Message::default() };
     refused(false, |term, last| answer(term, last + 1), too_far);
 }
 
 #[test]
-fn what_nodes_never_send_each_other_is_refused() {
+fn local_message_types_are_rejected() {
     let kind = |bad: &BadMessage| matches!(bad, BadMessage::Kind(_));
     for msg_type in [MessageType::MsgPropose, MessageType::MsgTransferLeader, MessageType::MsgHup] {
         refused(true, |term, _| Message { msg_type, term, ..Message::default() }, kind);
@@ -149,12 +149,13 @@ fn what_nodes_never_send_each_other_is_refused() {
     refused(true, |term, _| snapshot_of(term, snapshot(u64::MAX, term, &[1, 2, 3], &[])), index);
 }
 
-/// A majority that lost an entry elects a leader without it. Who has the entry must not take the leader's in its place.
+/// A majority that lost an entry elects a leader without it. A node that has the entry must not overwrite it.
 #[test]
-fn a_committed_entry_is_not_given_up_for_that_of_a_leader() {
+fn a_committed_entry_is_not_overwritten_by_a_leader() {
     let (mut net, leader, follower) = settled(1);
     let status = net.group(follower).status();
-    let (index, term) = (status.commit, status.term + 1);
+    let index = status.commit;
+    let term = status.term + 1;
     let message = |own: Entry| Message {
         msg_type: MessageType::MsgAppend,
         from: leader,
@@ -175,10 +176,11 @@ fn a_committed_entry_is_not_given_up_for_that_of_a_leader() {
     );
 }
 
-/// Whatever comes in, the group refuses it, heeds it, or says in one line that it cannot go on. It never panics.
+/// The group rejects a message, handles it, or fails with a one-line error. It never panics.
 #[test]
 fn no_message_makes_raft_panic() {
-    let (mut refusals, mut fatal) = (0, 0);
+    let mut refusals = 0;
+    let mut fatal = 0;
     for seed in 0..400 {
         let (mut net, ..) = settled(seed);
         for _ in 0..100 {
@@ -239,16 +241,17 @@ fn drawn(net: &mut Net, to: u64) -> Message {
         message.entries.push(entry);
     }
     if msg_type == MessageType::MsgSnapshot {
-        let (index, term) = (number(net, status.commit), number(net, status.term));
+        let index = number(net, status.commit);
+        let term = number(net, status.term);
         let voters: &[u64] = [&[1, 2, 3][..], &[1, 2], &[1, 2, 2], &[0, 1], &[]][net.draw(5) as usize];
         message.snapshot = Some(snapshot(index, term, voters, &[])).into();
     }
     message
 }
 
-/// The leader goes on leading when a node that it does not know answers it, or one that is no voter asks.
+/// Responses from unknown nodes, and requests from non-voters, do not depose the leader.
 #[test]
-fn strangers_are_not_heard_by_a_leader() {
+fn a_leader_ignores_non_members() {
     let (mut net, leader, _) = settled(2);
     let term = net.group(leader).status().term;
     for msg_type in [MessageType::MsgAppendResponse, MessageType::MsgHeartbeatResponse] {

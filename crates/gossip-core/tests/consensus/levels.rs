@@ -1,4 +1,4 @@
-//! The cluster's level rises when every member goes along, and what is stored is in its form.
+//! The cluster's level rises once every member supports it, and determines the stored formats.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::net::{List, Net, Reply};
 const OLD: Level = Level(0);
 const NEW: Level = Level::NEWEST;
 
-/// A group whose snapshots come soon.
+/// A group that takes snapshots often.
 fn net(nodes: u64) -> Net {
     Net::new(nodes, 5, Config { snapshot_entries: 8, keep_entries: 2, ..Config::default() })
 }
 
-/// Every node hears from `node` up to which level it goes along.
+/// Announces the highest level of `node` to all nodes.
 fn tell(net: &mut Net, node: u64, level: Level) {
     let others: Vec<u64> = net.hosts.keys().copied().filter(|other| *other != node).collect();
     others.into_iter().for_each(|other| net.input(other, Input::Level(node, level)));
@@ -35,13 +35,13 @@ fn work(net: &mut Net, commands: i64) {
     }
 }
 
-/// The first byte of a node's snapshot: in which form it is written.
+/// The format byte of a node's snapshot.
 fn form(net: &Net, id: u64) -> u8 {
     net.hosts[&id].disk.snapshot.as_ref().expect("a snapshot").data[0]
 }
 
 #[test]
-fn it_rises_once_all_have_said_that_they_know_it_and_never_falls() {
+fn the_level_rises_once_all_members_support_it_and_never_falls() {
     let mut net = net(3);
     net.run(Duration::from_secs(1));
     tell(&mut net, 1, NEW);
@@ -66,7 +66,7 @@ fn it_rises_once_all_have_said_that_they_know_it_and_never_falls() {
 }
 
 #[test]
-fn a_member_that_is_away_or_a_learner_that_said_nothing_holds_it_back() {
+fn an_unreachable_member_or_a_silent_learner_holds_the_level() {
     let mut net = net(3);
     net.run(Duration::from_secs(1));
     net.isolate(3);
@@ -89,7 +89,7 @@ fn a_member_that_is_away_or_a_learner_that_said_nothing_holds_it_back() {
 }
 
 #[test]
-fn an_operator_holds_it_back_from_any_node() {
+fn an_operator_can_hold_the_level_on_any_node() {
     let mut net = net(3);
     net.run(Duration::from_secs(1));
     (1..=3).for_each(|id| tell(&mut net, id, if id == 2 { OLD } else { NEW }));
@@ -100,13 +100,14 @@ fn an_operator_holds_it_back_from_any_node() {
 }
 
 #[test]
-fn a_node_that_does_not_know_the_level_of_its_disk_says_so_and_does_not_start() {
+fn a_node_does_not_start_on_data_of_an_unsupported_level() {
     let mut net = net(1);
     net.run(Duration::from_secs(1));
     work(&mut net, 20);
     assert_eq!(levels(&net), [NEW], "who is alone asks nobody");
-    let (disk, config) = (net.hosts[&1].disk.clone(), Config { knows: OLD, raise_to: OLD, ..Config::default() });
+    let disk = net.hosts[&1].disk.clone();
+    let config = Config { knows: OLD, raise_to: OLD, ..Config::default() };
     let problem = Group::new(1, config, disk, List::default(), Planted::NONE, net.now).expect_err("it starts");
-    let words = "it is of level 2, this node knows levels up to 0: start a newer build";
+    let words = "it has level 2, and this build supports levels up to 0: start a newer build";
     assert!(problem.to_string().contains(words), "{problem}");
 }

@@ -1,4 +1,4 @@
-//! The Raft group in a network of its own: elections, reads, snapshots, waiters, chaos.
+//! Tests of the Raft group on a simulated network: elections, reads, snapshots, queues and random faults.
 
 mod catch_up;
 mod image;
@@ -26,7 +26,7 @@ fn items(net: &Net, id: u64) -> Vec<i64> {
     net.group(id).machine().items.iter().map(|(n, _)| *n).collect()
 }
 
-/// What a leader that hands over sends.
+/// The message that a leader sends to transfer leadership.
 fn order_to_campaign(net: &mut Net, from: u64, to: u64) {
     let term = net.group(to).status().term;
     let order = Message { msg_type: MessageType::MsgTimeoutNow, to, from, term, ..Message::default() };
@@ -60,7 +60,7 @@ fn a_follower_names_the_leader() {
 }
 
 #[test]
-fn a_follower_reads_what_was_answered_before() {
+fn a_read_on_a_follower_sees_earlier_writes() {
     let mut net = Net::new(3, 2, Config::default());
     let leader = net.await_leader();
     net.submit(leader, 5, NO_WAIT);
@@ -71,7 +71,7 @@ fn a_follower_reads_what_was_answered_before() {
 }
 
 #[test]
-fn a_cut_off_leader_serves_no_read_and_steps_down() {
+fn a_partitioned_leader_serves_no_read_and_steps_down() {
     let mut net = Net::new(3, 3, Config::default());
     let old = net.await_leader();
     net.isolate(old);
@@ -85,7 +85,7 @@ fn a_cut_off_leader_serves_no_read_and_steps_down() {
 }
 
 #[test]
-fn a_node_that_was_cut_off_does_not_disturb_the_leader() {
+fn a_rejoining_node_does_not_disrupt_the_leader() {
     let mut net = Net::new(3, 4, Config::default());
     let leader = net.await_leader();
     let term = net.group(leader).status().term;
@@ -130,7 +130,7 @@ fn waiters_are_answered_in_order_once_they_are_released() {
 }
 
 #[test]
-fn past_the_bound_a_request_is_refused_at_once() {
+fn a_request_beyond_the_limit_is_rejected_immediately() {
     let mut net = Net::new(3, 8, Config { max_in_flight: 4, ..Config::default() });
     let leader = net.await_leader();
     let tokens: Vec<u64> = (1..=6).map(|n| net.submit(leader, n, NO_WAIT)).collect();
@@ -141,7 +141,7 @@ fn past_the_bound_a_request_is_refused_at_once() {
 }
 
 #[test]
-fn what_waits_for_a_majority_is_bounded_in_bytes_too() {
+fn uncommitted_entries_are_limited_in_bytes() {
     let config = Config { max_uncommitted_bytes: 60, max_message_bytes: 60, ..Config::default() };
     let mut net = Net::new(3, 8, config);
     let leader = net.await_leader();
@@ -158,7 +158,7 @@ fn what_waits_for_a_majority_is_bounded_in_bytes_too() {
 }
 
 #[test]
-fn few_large_entries_make_a_snapshot_too_and_little_stays_behind_it() {
+fn large_entries_trigger_a_snapshot_and_compaction() {
     let config = Config { snapshot_bytes: 2_000, keep_bytes: 500, ..Config::default() };
     let mut net = Net::new(3, 9, config);
     let leader = net.await_leader();
@@ -169,7 +169,7 @@ fn few_large_entries_make_a_snapshot_too_and_little_stays_behind_it() {
     for id in 1..=3 {
         let status = net.group(id).status();
         assert!(status.snapshot > 200, "node {id}: {status:?}");
-        // What was applied since the snapshot, as large as that one at most, and what stays behind it.
+        // The entries since the snapshot, which are at most its size, plus those kept after compaction.
         let most = net.hosts[&id].disk.snapshot.as_ref().map_or(0, |s| s.data.len() as u64).max(2_000) + 500;
         assert!(status.log_bytes <= most + 200, "node {id}: {most} {status:?}");
     }
@@ -215,7 +215,7 @@ fn the_larger_the_state_the_rarer_its_snapshots() {
     assert!(gaps.last().is_some_and(|gap| *gap >= 40), "{gaps:?}");
 }
 
-/// A node is not ready to serve while it lacks what the others have long decided.
+/// A node is not ready while it is far behind the commit index.
 #[test]
 fn a_follower_that_is_far_behind_is_not_ready() {
     let mut net = Net::new(3, 9, Config::default());
@@ -239,7 +239,7 @@ fn a_follower_that_is_far_behind_is_not_ready() {
 }
 
 #[test]
-fn a_node_that_was_down_while_the_log_was_cut_comes_back_by_a_snapshot() {
+fn a_node_that_was_down_during_compaction_catches_up_by_snapshot() {
     let mut net = Net::new(3, 9, Config { snapshot_entries: 20, keep_entries: 5, ..Config::default() });
     let leader = net.await_leader();
     let down = leader % 3 + 1;
@@ -259,7 +259,7 @@ fn a_node_whose_snapshot_is_not_durable_yet_does_not_campaign() {
     cut_off_while_its_snapshot_is_written(Planted::NONE);
 }
 
-/// Found by the simulator: raft panicked when such a node campaigned.
+/// Raft would panic if such a node campaigned.
 fn cut_off_while_its_snapshot_is_written(planted: Planted) {
     let snapshot_timeout = Duration::from_millis(500);
     let config = Config { snapshot_entries: 20, keep_entries: 5, snapshot_timeout, ..Config::default() };
@@ -288,11 +288,11 @@ fn cut_off_while_its_snapshot_is_written(planted: Planted) {
 }
 
 #[test]
-fn a_node_that_holds_nothing_yet_gets_no_vote() {
+fn an_empty_learner_is_not_promoted() {
     join_with_a_disk_that_takes_seconds(Planted::NONE);
 }
 
-/// Found by the simulator: two voters of three were left that held anything, and one of them was lost.
+/// Otherwise only two of three voters would have data, and losing one of them could lose the majority.
 fn join_with_a_disk_that_takes_seconds(planted: Planted) {
     let mut net = Net::with_bug(3, 10, Config::default(), planted);
     let leader = net.await_leader();
@@ -302,22 +302,23 @@ fn join_with_a_disk_that_takes_seconds(planted: Planted) {
     net.add_host(4, Recovered::default());
     let votes = |net: &Net| net.group(leader).members().nodes.iter().any(|m| m.id == 4 && m.voter);
     net.run(SECOND * 2);
-    assert!(!votes(&net), "it votes and holds nothing");
+    assert!(!votes(&net), "an empty learner was promoted");
     net.slow_disks.clear();
     net.run_until("its promotion", votes);
 }
 
 #[test]
-fn entries_are_never_sent_behind_an_entry_that_they_do_not_follow() {
+fn appended_entries_always_follow_the_previous_index() {
     answer_and_refuse_at_once(Planted::NONE);
 }
 
-/// Found by the simulator: one follower's answer commits, which every other hears in an empty message; with the refusal of such another
-/// comes what that one lacks, and raft put both into one message.
+/// One follower's response commits an entry, which the leader announces to the others in an empty append. If one of
+/// them then rejects an append, raft's batching would put the missing entries into that empty message.
 fn answer_and_refuse_at_once(planted: Planted) {
     let mut net = Net::with_bug(3, 14, Config::default(), planted);
     let leader = net.await_leader();
-    let (answers, lacks) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let answers = leader % 3 + 1;
+    let lacks = (leader + 1) % 3 + 1;
     net.run(SECOND);
     let Status { term, last_index: held, .. } = net.group(leader).status();
     net.cut.extend([(leader, lacks), (answers, leader)]);
@@ -332,17 +333,18 @@ fn answer_and_refuse_at_once(planted: Planted) {
     let refusal = Message { from: lacks, reject: true, reject_hint: held, ..answer.clone() };
     net.inputs(leader, [answer, refusal].map(|message| Input::Message(Box::new(message))));
     net.run(Duration::from_millis(30));
-    assert_eq!(net.bad, [], "the group refuses its own words");
+    assert_eq!(net.bad, [], "the group rejects its own messages");
     assert_eq!(items(&net, lacks), [1, 2, 3]);
 }
 
-/// Loss, doubling, reordering, crashes between write and send, partitions. Returns the trace.
+/// Injects loss, duplication, reordering, partitions, and crashes between write and send. Returns the trace.
 fn chaos(seed: u64, nodes: u64) -> u64 {
     let snapshot_timeout = Duration::from_millis(500);
     let config = Config { snapshot_entries: 30, keep_entries: 10, snapshot_timeout, ..Config::default() };
     let mut net = Net::new(nodes, seed, config);
     net.loss = 5;
-    let (mut acknowledged, mut next) = (Vec::new(), 1);
+    let mut acknowledged = Vec::new();
+    let mut next = 1;
     let mut asked = Vec::new();
     for _ in 0..150 {
         net.run(Duration::from_millis(20));
@@ -376,7 +378,7 @@ fn chaos(seed: u64, nodes: u64) -> u64 {
         net.replies[&last]
     );
     assert_eq!(net.fatal, [], "seed {seed}");
-    assert_eq!(net.bad, [], "seed {seed}: the group refuses its own words");
+    assert_eq!(net.bad, [], "seed {seed}: the group rejects its own messages");
     acknowledged
         .extend(asked.iter().filter(|(t, _)| matches!(net.replies.get(t), Some(Reply::Applied(_)))).map(|(_, n)| *n));
     for id in 1..=nodes {
@@ -414,7 +416,7 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_makes_way_and_one_that_is_slow_stays() {
+fn a_leader_steps_down_for_a_hung_disk_but_not_for_a_slow_one() {
     for nodes in [3, 5] {
         let mut net = Net::new(nodes, 23, Config::default());
         let slow = net.await_leader();
@@ -441,7 +443,7 @@ fn a_leader_whose_disk_hangs_makes_way_and_one_that_is_slow_stays() {
 }
 
 #[test]
-fn where_all_disks_are_slow_the_lead_does_not_wander() {
+fn leadership_is_stable_when_all_disks_are_slow() {
     let mut net = Net::new(3, 29, Config::default());
     let leader = net.await_leader();
     net.slow_disks = (1..=3).map(|id| (id, if id == leader { 4_500 } else { 3_000 })).collect();

@@ -1,4 +1,4 @@
-//! Changes of members, and leadership that is handed over.
+//! Membership changes and leadership transfers.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn nodes_join_and_leave_the_leader_last() {
 }
 
 #[test]
-fn an_address_has_one_owner() {
+fn two_members_cannot_share_an_address() {
     let mut net = Net::new(3, 10, Config::default());
     let leader = net.await_leader();
     net.run(SECOND);
@@ -49,17 +49,18 @@ fn an_address_has_one_owner() {
         net.replies[&token].clone()
     };
     assert_eq!(add(&mut net, "n4"), Reply::Changed(4));
-    let refused = Refusal::BadChange { field: "address", problem: "x:4 is that of n4".into() };
+    let refused = Refusal::BadChange { field: "address", problem: "x:4 is already the address of n4".into() };
     assert_eq!(add(&mut net, "n5"), Reply::Refused(refused));
 }
 
-/// An operator who takes the wrong one of three out while another is down would be left with two voters of whom one answers, for
-/// good: no change of members passes then either.
+/// Removing a live node of three while another is down would leave two voters, of which one responds. No membership
+/// change could be committed after that.
 #[test]
-fn a_voter_whom_the_majority_needs_is_not_removed() {
+fn a_voter_that_the_majority_needs_is_not_removed() {
     let mut net = Net::new(3, 10, Config::default());
     let leader = net.await_leader();
-    let (healthy, dead) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let healthy = leader % 3 + 1;
+    let dead = (leader + 1) % 3 + 1;
     net.run(SECOND);
     net.crash(dead);
     net.run(SECOND * 5);
@@ -71,29 +72,29 @@ fn a_voter_whom_the_majority_needs_is_not_removed() {
     for needed in [healthy, leader] {
         let reply = remove(&mut net, needed);
         let Reply::Refused(Refusal::BadChange { field: "node", problem }) = reply else { panic!("{reply:?}") };
-        assert!(problem.contains("only 1 of 2 voters would answer"), "{problem}");
+        assert!(problem.contains("only 1 of 2 voters would respond"), "{problem}");
     }
     assert_eq!(remove(&mut net, dead), Reply::Changed(dead));
     assert_eq!(remove(&mut net, healthy), Reply::Changed(healthy), "one voter of one is a majority");
 }
 
-/// A leader that is asked to remove itself hands over, and its heir is asked at once: it has heard from nobody but the old leader,
-/// which is no reason to say for good that the rest is no majority.
+/// A leader that is to be removed transfers leadership, and the request is retried immediately. The new leader has only
+/// heard from the old one so far, so it must return a transient error.
 #[test]
-fn an_heir_says_not_yet_before_it_knows_who_answers() {
+fn a_new_leader_defers_a_removal_until_it_knows_which_nodes_respond() {
     let mut net = Net::new(3, 10, Config::default());
     let old = net.await_leader();
     net.run(SECOND * 5);
     let name = format!("n{old}");
     let token = net.change(old, Change::RemoveNode { name: name.clone() });
     net.run_until("the hand-over", |net| net.replies.contains_key(&token));
-    let Reply::Refused(Refusal::NotLeader { leader: Some(heir) }) = net.replies[&token] else {
+    let Reply::Refused(Refusal::NotLeader { leader: Some(successor) }) = net.replies[&token] else {
         panic!("{:?}", net.replies[&token])
     };
-    net.run_until("the heir's election", |net| net.group(heir).status().role == Role::Leader);
+    net.run_until("the successor's election", |net| net.group(successor).status().role == Role::Leader);
     let mut tries = 0;
     loop {
-        let token = net.change(heir, Change::RemoveNode { name: name.clone() });
+        let token = net.change(successor, Change::RemoveNode { name: name.clone() });
         net.run_until("an answer", |net| net.replies.contains_key(&token));
         tries += 1;
         match &net.replies[&token] {
@@ -109,43 +110,44 @@ fn a_leader_that_inherits_its_own_removal_steps_down() {
     inherit_its_own_removal(Planted::NONE);
 }
 
-/// Found by the simulator: raft panicked when the leader that had removed itself heard of its own disk.
+/// Raft would panic when a removed leader's write became durable.
 pub(crate) fn inherit_its_own_removal(planted: Planted) {
     let mut net = Net::with_bug(3, 10, Config::default(), planted);
     let old = net.await_leader();
-    let (heir, third) = (old % 3 + 1, (old + 1) % 3 + 1);
+    let successor = old % 3 + 1;
+    let third = (old + 1) % 3 + 1;
     net.run(SECOND);
     net.isolate(third);
-    net.cut.insert((heir, old));
-    net.change(old, Change::RemoveNode { name: format!("n{heir}") });
+    net.cut.insert((successor, old));
+    net.change(old, Change::RemoveNode { name: format!("n{successor}") });
     let asked = net.group(old).status().last_index;
-    net.run_until("the heir's copy", |net| net.group(heir).status().last_index == asked);
+    net.run_until("the successor's copy", |net| net.group(successor).status().last_index == asked);
     net.run(Duration::from_millis(10));
     net.crash(old);
-    net.slow_disks.insert(heir, 300);
+    net.slow_disks.insert(successor, 300);
     net.cut.clear();
     net.start(old);
-    order_to_campaign(&mut net, old, heir);
-    net.run_until("the heir's election", |net| net.group(heir).status().role == Role::Leader);
-    net.run_until("its own removal", |net| net.group(heir).is_removed());
-    assert_eq!(net.group(heir).status().role, Role::Follower);
+    order_to_campaign(&mut net, old, successor);
+    net.run_until("the successor's election", |net| net.group(successor).status().role == Role::Leader);
+    net.run_until("its own removal", |net| net.group(successor).is_removed());
+    assert_eq!(net.group(successor).status().role, Role::Follower);
     net.run(SECOND * 2);
     let next = net.await_leader();
-    assert_ne!(next, heir);
+    assert_ne!(next, successor);
     let token = net.submit(next, 1, NO_WAIT);
     net.run(SECOND);
     assert_eq!(net.replies[&token], Reply::Applied(Ok(1)));
     assert_eq!(net.fatal, []);
 }
 
-/// It wins without a vote of others, so nothing else makes it wait for its disk.
+/// It wins without other votes, so nothing else makes it wait for its disk.
 #[test]
-fn a_lone_voter_tells_its_learner_nothing_of_a_term_that_a_crash_may_take_back() {
+fn a_single_voter_persists_its_term_before_it_sends_to_a_learner() {
     let mut net = Net::new(1, 12, Config::default());
     net.await_leader();
     net.change(1, Change::AddNode { name: "n2".into(), address: "x:1".into() });
     net.run(SECOND);
-    // Its answers are lost: it stays a learner.
+    // Its responses are lost, so it stays a learner.
     net.cut.insert((2, 1));
     net.add_host(2, Recovered::default());
     net.run(SECOND);
@@ -156,7 +158,8 @@ fn a_lone_voter_tells_its_learner_nothing_of_a_term_that_a_crash_may_take_back()
         net.run_until("a new term", |net| net.group(1).status().role == Role::Leader);
         net.submit(1, life, NO_WAIT);
         net.run(SECOND);
-        let (durable, heard) = (net.hosts[&1].disk.hard_state.term, net.group(2).status().term);
+        let durable = net.hosts[&1].disk.hard_state.term;
+        let heard = net.group(2).status().term;
         assert!(heard <= durable, "the learner heard of term {heard}, {durable} is on disk");
         net.slow_disks.clear();
     }
@@ -172,7 +175,7 @@ fn a_lone_voter_tells_its_learner_nothing_of_a_term_that_a_crash_may_take_back()
 }
 
 #[test]
-fn leadership_is_handed_over_on_request() {
+fn leadership_is_transferred_on_request() {
     let mut net = Net::new(3, 11, Config::default());
     let leader = net.await_leader();
     let to = leader % 3 + 1;
@@ -182,9 +185,9 @@ fn leadership_is_handed_over_on_request() {
     assert_eq!(net.leader(), Some(to));
 }
 
-/// As every build applies it: the member's own record is written once more.
+/// Every build can apply this entry, because it just adds the member again.
 #[test]
-fn a_node_that_has_moved_keeps_its_number_and_its_vote() {
+fn a_node_keeps_its_id_and_vote_after_an_address_change() {
     let mut net = Net::new(3, 31, Config::default());
     let leader = net.await_leader();
     for node in 1..=3 {

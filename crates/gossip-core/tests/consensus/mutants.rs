@@ -1,4 +1,4 @@
-//! Each planted bug in the use of raft makes a test of the other files fail, in the words that are there for it.
+//! Each planted consensus bug makes a test in the other files fail, with the expected message.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -8,7 +8,7 @@ use crate::members::inherit_its_own_removal;
 use crate::reads::{Repeat, read_at_a_replaced_leader};
 use crate::{answer_and_refuse_at_once, cut_off_while_its_snapshot_is_written, join_with_a_disk_that_takes_seconds};
 
-/// What the test says when it fails with this bug.
+/// The test's panic message with this bug.
 fn failure(mutant: Mutant, test: impl Fn(Planted)) -> Option<String> {
     let panic = catch_unwind(AssertUnwindSafe(|| test(Planted::from(mutant)))).err()?;
     panic.downcast_ref::<String>().cloned().or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string))
@@ -20,24 +20,24 @@ fn fails(mutant: Mutant, test: impl Fn(Planted), words: &str) {
 }
 
 #[test]
-fn a_campaign_over_a_snapshot_that_is_not_durable_ends_a_node() {
+fn campaigning_before_a_snapshot_is_durable_is_detected() {
     let words = "unexpected error getting unapplied entries";
     fails(Mutant::CampaignsWhileInstalling, cut_off_while_its_snapshot_is_written, words);
 }
 
 #[test]
-fn a_learner_that_holds_nothing_is_seen_to_vote() {
-    fails(Mutant::EmptyLearnerVotes, join_with_a_disk_that_takes_seconds, "it votes and holds nothing");
+fn promoting_an_empty_learner_is_detected() {
+    fails(Mutant::EmptyLearnerVotes, join_with_a_disk_that_takes_seconds, "an empty learner was promoted");
 }
 
 #[test]
-fn a_leader_that_stays_beyond_its_removal_is_seen() {
+fn a_removed_leader_that_keeps_leading_is_detected() {
     fails(Mutant::RemovedLeaderStays, inherit_its_own_removal, "left: Leader");
 }
 
 #[test]
-fn entries_in_a_message_that_they_do_not_follow_are_heard_of() {
-    fails(Mutant::EntriesJoinedUnfollowed, answer_and_refuse_at_once, "the group refuses its own words");
+fn merging_non_consecutive_entries_is_detected() {
+    fails(Mutant::EntriesJoinedUnfollowed, answer_and_refuse_at_once, "the group rejects its own messages");
 }
 
 #[test]

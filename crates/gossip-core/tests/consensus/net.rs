@@ -1,5 +1,5 @@
-//! A network of groups in virtual time: every message takes a drawn delay, writes are durable after one, nodes can be cut off,
-//! crashed and started again from what was durable.
+//! A network of groups in virtual time. Messages and writes have random delays. Nodes can be partitioned, crashed, and
+//! restarted from their durable state.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -61,7 +61,7 @@ impl StateMachine for List {
     }
 }
 
-/// What came back for a token.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Reply {
     Applied(Result<usize, u64>),
@@ -93,14 +93,14 @@ pub(crate) struct Net {
     /// Nodes whose timers do not fire.
     pub(crate) paused: BTreeSet<u64>,
     pub(crate) replies: BTreeMap<u64, Reply>,
-    /// Percent of messages lost and doubled.
+    /// The percentage of messages that are lost, and that are duplicated.
     pub(crate) loss: u64,
     /// Milliseconds that these nodes' disks take longer over each write.
     pub(crate) slow_disks: BTreeMap<u64, u64>,
     pub(crate) fatal: Vec<(u64, String)>,
-    /// Messages that were not heard: by whom sent, and why.
+    /// Rejected messages, with their sender and the reason.
     pub(crate) bad: Vec<(u64, BadMessage)>,
-    /// Who led in which term.
+    /// The leader of each term.
     pub(crate) leaders: BTreeMap<u64, u64>,
     queue: BinaryHeap<Reverse<(Time, u64)>>,
     events: BTreeMap<u64, Event>,
@@ -183,7 +183,7 @@ impl Net {
         self.inputs(id, [input]);
     }
 
-    /// Inputs that are there at the same time.
+    /// Handles a batch of inputs.
     pub(crate) fn inputs(&mut self, id: u64, inputs: impl IntoIterator<Item = Input<List>>) {
         if let Some(group) = self.hosts.get_mut(&id).and_then(|h| h.group.as_mut()) {
             group.handle_all(self.now, inputs);
@@ -220,7 +220,7 @@ impl Net {
         token.0
     }
 
-    /// The node that leads in the highest term and may stamp.
+    /// The ready leader with the highest term.
     pub(crate) fn leader(&self) -> Option<u64> {
         let groups = self.hosts.iter().filter_map(|(id, h)| Some((*id, h.group.as_ref()?.status())));
         groups
@@ -375,7 +375,7 @@ impl Net {
     }
 }
 
-/// What a disk does with one write.
+/// Applies one write to a disk.
 fn write(disk: &mut Recovered, persist: Persist) {
     if let Some(state) = persist.hard_state {
         disk.hard_state = state;

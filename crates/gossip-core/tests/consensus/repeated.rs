@@ -1,4 +1,4 @@
-//! A change of members that is asked for twice under one op id takes place once, and both callers hear the same.
+//! A membership change that is retried with its op id takes effect once, and returns the same response.
 
 use gossip_core::consensus::{Change, Config, Input, Refusal};
 use gossip_core::level::Level;
@@ -14,7 +14,7 @@ fn remove(name: &str) -> Change {
     Change::RemoveNode { name: name.into() }
 }
 
-/// A group at the newest level, whose snapshots come soon.
+/// A group at the newest level that takes snapshots often.
 fn risen() -> Net {
     let mut net = Net::new(3, 7, Config { snapshot_entries: 8, keep_entries: 2, ..Config::default() });
     net.run(SECOND);
@@ -27,10 +27,10 @@ fn risen() -> Net {
 }
 
 #[test]
-fn the_second_try_gets_the_first_answer_whoever_leads_by_then() {
+fn a_retry_gets_the_original_response_from_any_leader() {
     let mut net = risen();
     let leader = net.await_leader();
-    // The second one comes while the first is under way.
+    // The retry arrives while the first request is in flight.
     let tries = [net.change_under(leader, 1, add("n4")), net.change_under(leader, 1, add("n4"))];
     net.run(SECOND);
     assert_eq!(tries.map(|token| net.replies[&token].clone()), [Reply::Changed(4), Reply::Changed(4)]);
@@ -59,7 +59,7 @@ fn the_second_try_gets_the_first_answer_whoever_leads_by_then() {
 }
 
 #[test]
-fn before_its_level_an_op_id_of_a_change_counts_for_nothing() {
+fn at_level_0_the_op_id_of_a_change_is_ignored() {
     let mut net = Net::new(3, 7, Config::default());
     let leader = net.await_leader();
     net.run(SECOND);

@@ -1,5 +1,5 @@
-//! Membership changes that carried an op id. A retry, by the caller or by a proxy, gets the original response, whoever
-//! leads by then.
+//! The history of membership changes that had an op id. A retry, by the caller or by a proxy, gets the original
+//! response, even from another leader.
 
 use std::collections::VecDeque;
 
@@ -8,19 +8,19 @@ use serde::{Deserialize, Serialize};
 use super::api::{Change, NodeId, Refusal};
 use crate::ids::OpId;
 
-/// So many are remembered.
+/// The number of changes that are remembered.
 const KEPT: usize = 64;
 
 /// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Asked {
+pub(super) struct ChangeRequest {
     pub(super) op_id: OpId,
     pub(super) name: String,
-    /// Of a node that was to be added; `None`: it was to be removed.
+    /// The address of an added node. `None` for a removal.
     pub(super) address: Option<String>,
 }
 
-impl Asked {
+impl ChangeRequest {
     /// `None` for an idempotent change.
     pub(super) fn new(op_id: OpId, change: &Change) -> Option<Self> {
         let (name, address) = match change {
@@ -28,11 +28,11 @@ impl Asked {
             Change::RemoveNode { name } => (name.clone(), None),
             Change::MoveNode { .. } | Change::TransferLeader { .. } => return None,
         };
-        Some(Asked { op_id, name, address })
+        Some(ChangeRequest { op_id, name, address })
     }
 
     /// Whether this is a retry of the same request.
-    pub(super) fn repeats(&self, earlier: &Asked) -> Result<bool, Refusal> {
+    pub(super) fn repeats(&self, earlier: &ChangeRequest) -> Result<bool, Refusal> {
         if self.op_id != earlier.op_id {
             return Ok(false);
         }
@@ -42,13 +42,13 @@ impl Asked {
 
 /// The newest changes that took effect, oldest first, each with the node concerned. All members remember the same ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Done(VecDeque<(Asked, NodeId)>);
+pub(super) struct ChangeHistory(VecDeque<(ChangeRequest, NodeId)>);
 
-impl Done {
+impl ChangeHistory {
     /// The result of this request, if it took effect.
-    pub(super) fn find(&self, asked: &Asked) -> Result<Option<NodeId>, Refusal> {
+    pub(super) fn find(&self, request: &ChangeRequest) -> Result<Option<NodeId>, Refusal> {
         for (earlier, node) in &self.0 {
-            if asked.repeats(earlier)? {
+            if request.repeats(earlier)? {
                 return Ok(Some(*node));
             }
         }
@@ -60,8 +60,8 @@ impl Done {
         self.0.iter().filter(|(change, _)| change.address.is_none()).map(|(change, node)| (&change.name[..], *node))
     }
 
-    pub(super) fn remember(&mut self, asked: Asked, node: NodeId) {
-        self.0.push_back((asked, node));
+    pub(super) fn remember(&mut self, request: ChangeRequest, node: NodeId) {
+        self.0.push_back((request, node));
         if self.0.len() > KEPT {
             self.0.pop_front();
         }
