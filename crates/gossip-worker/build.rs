@@ -1,5 +1,5 @@
-//! Tells the code of a package (this one and the simulator) which commit it is built from, where there is one to tell: a build without
-//! git, or of sources that are no checkout, is as good.
+//! Embeds the git commit in this package and in the simulator. A build without git, or outside a checkout, works
+//! without it.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +25,7 @@ fn git(args: &[&str]) -> Option<String> {
 }
 
 fn checked_out() -> Option<String> {
-    // Sources that were unpacked inside of somebody else's checkout are not of its commit.
+    // Sources that were unpacked inside another repository must not get its commit.
     git(&["ls-files", "--error-unmatch", "Cargo.toml"])?;
     // Each commit and each checkout adds a line to this file.
     if let Some(log) = git(&["rev-parse", "--git-path", "logs/HEAD"]).filter(|log| Path::new(log).exists()) {

@@ -17,7 +17,9 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
     // Create the file first, so that a wrong path costs the cluster nothing.
     let mut target = if file == Path::new("-") { None } else { Some(AtomicFile::create(file).map_err(unwritable)?) };
     let consistency = if global.stale { Consistency::Stale } else { Consistency::Linearizable };
-    let (mut stream, mut check, mut size) = (client.backup(consistency).await?, Check::default(), 0);
+    let mut stream = client.backup(consistency).await?;
+    let mut check = Check::default();
+    let mut size = 0;
     while let Some(piece) = stream.next().await? {
         check.feed(&piece);
         size += piece.len();

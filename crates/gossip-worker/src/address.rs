@@ -4,10 +4,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use gossip_core::coordination::Invalid;
 
-/// Checks `HOST:PORT`, at which others are to reach a node.
+/// Validates the `HOST:PORT` that other nodes will connect to.
 ///
 /// # Errors
-/// What is wrong with `field`, and the right form where it can be told.
+/// `field` is invalid. The message suggests a correction if there is an obvious one.
 pub fn check_address(field: &str, address: &str) -> Result<(), Invalid> {
     problem(address).map_or(Ok(()), |problem| Err(Invalid::new(field, problem)))
 }
@@ -28,15 +28,15 @@ fn plain_form(address: &str) -> String {
 /// Checks a node's name.
 ///
 /// # Errors
-/// What is wrong with `field`.
+/// `field` is invalid.
 pub fn check_node_name(field: &str, name: &str) -> Result<(), Invalid> {
     gossip_common::names::check_node(name).map_err(|problem| Invalid::new(field, problem))
 }
 
-/// Reads `ADDR:PORT`, at which this node is to listen.
+/// Parses the `ADDR:PORT` to listen on.
 ///
 /// # Errors
-/// The right form.
+/// The message shows the expected format.
 pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
     let text = text.trim();
     let port = text.rsplit_once(':').filter(|(host, _)| format!("{host}:0").parse::<SocketAddr>().is_ok());
@@ -71,7 +71,7 @@ fn problem(address: &str) -> Option<String> {
     }
 }
 
-/// `::1:7001` and `::1`, as they should be written. The last group is taken for the port if what is before it is an address.
+/// Suggests brackets for `::1:7001` and `::1`. The last group is treated as the port if the rest is a valid address.
 fn bare_ipv6(text: &str) -> Option<String> {
     let with_port =
         text.rsplit_once(':').filter(|(host, port)| host.parse::<Ipv6Addr>().is_ok() && port.parse::<u16>().is_ok());
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_can_be_dialled_is_taken() {
+    fn valid_addresses_are_accepted() {
         for address in [
             "a:1",
             "n1.gossip.svc.cluster.local.:7001",
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_dialled_is_refused_with_the_right_form() {
+    fn invalid_addresses_are_rejected_with_a_suggestion() {
         for (address, says) in [
             ("::1:7001", "in brackets: [::1]:7001"),
             ("2001:db8::5:7001", "in brackets: [2001:db8::5]:7001"),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_in_two_forms_is_one() {
+    fn equivalent_spellings_are_the_same_address() {
         for (one, other) in [
             ("[0:0:0:0:0:0:0:1]:7001", "[::1]:7001"),
             ("[2001:DB8::5]:1", "[2001:db8:0::5]:1"),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn where_to_listen_is_told_in_the_right_form() {
+    fn an_invalid_listen_address_is_rejected_with_the_expected_format() {
         assert_eq!(listen_address(" 0.0.0.0:7001\n"), Ok("0.0.0.0:7001".parse().unwrap()));
         assert!(listen_address("::1:7001").unwrap_err().contains("[::1]:7001"));
         assert!(listen_address(":7001").unwrap_err().contains("0.0.0.0:7001"));

@@ -9,7 +9,7 @@ use gossip_core::consensus::Member;
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 
-use crate::driver::{Handle, Verdict};
+use crate::driver::{Handle, PeerRejection};
 use crate::join::member_from_wire;
 use crate::log_throttle::LogThrottle;
 use crate::transport::{Local, Outbound, Refused, connect, greet};
@@ -48,7 +48,7 @@ async fn members_at(seed: &str, local: &Local, core: &Handle) -> Result<Vec<Memb
     match greet(channel, local.hello(response.node_id), true).await {
         Ok(_) => Ok(response.members.into_iter().map(member_from_wire).collect()),
         Err(Refused::By(detail)) if detail.reason == "NODE_REMOVED" => {
-            core.condemn(Verdict::Removed(detail.message));
+            core.report_rejection(PeerRejection::Removed(detail.message));
             Ok(Vec::new())
         }
         Err(refused) => Err(refused.to_string()),

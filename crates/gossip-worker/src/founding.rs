@@ -1,4 +1,4 @@
-//! How a cluster begins: empty, or with the state of a lost one.
+//! A cluster's initial state: empty, or restored from a backup.
 
 use gossip_core::consensus::{Group, Members, SnapshotRecord};
 use gossip_core::coordination::State;
@@ -8,19 +8,19 @@ use sha2::{Digest, Sha256};
 
 use crate::backup::Backup;
 
-/// What a cluster is founded with. It decides the first state of every founder, so it must be the same on each of them.
+/// A cluster's initial configuration. It determines the initial state, so it must be the same on all founders.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Founding {
-    /// In words, for those who look for the difference.
-    pub words: String,
-    /// The id of the cluster: a hash of all of it, the first state's bytes included.
+    /// A description of the flags, for error messages. It is also stored in the identity file.
+    pub description: String,
+    /// The cluster id: a hash of the description and the initial state.
     pub cluster: String,
     /// The first record of every founder's log.
     pub record: SnapshotRecord,
 }
 
 impl Founding {
-    /// The founding of `members`.
+    /// The configuration of a new, empty cluster.
     pub fn of(members: &Members, quotas: &Quotas) -> Self {
         let record = Group::bootstrap_record(members, &State::new(quotas.clone(), Planted::NONE));
         Founding::on(record, members, &quota_flags(quotas).join(" "))
@@ -45,29 +45,30 @@ impl Founding {
     fn on(record: SnapshotRecord, members: &Members, rest: &str) -> Self {
         let peers: Vec<_> = members.nodes.iter().map(|member| format!("{}={}", member.name, member.address)).collect();
         let state: String = Sha256::digest(&record.data).iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-        let words = format!("--peers {} {rest} (first state {state})", peers.join(","));
+        let description = format!("--peers {} {rest} (first state {state})", peers.join(","));
         let mut hash = Sha256::new();
-        hash.update(&words);
+        hash.update(&description);
         hash.update(&record.data);
         let cluster = hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-        Founding { words, cluster, record }
+        Founding { description, cluster, record }
     }
 
-    /// Whether a founding told in `words` had the same `--peers`.
-    pub fn same_peers(&self, words: &str) -> bool {
-        peers_in(&self.words).eq(peers_in(words))
+    /// Whether another founder's `description` has the same `--peers`.
+    pub fn same_peers(&self, description: &str) -> bool {
+        peers_in(&self.description).eq(peers_in(description))
     }
 
-    /// Whether it had the same names in `--peers`, wherever they were.
-    pub fn same_names(&self, words: &str) -> bool {
-        let names = |words| peers_in(words).filter_map(|peer: &str| peer.split_once('=')).map(|(name, _)| name);
-        names(&self.words).eq(names(words))
+    /// Whether it has the same names in `--peers`, ignoring addresses.
+    pub fn same_names(&self, description: &str) -> bool {
+        let names =
+            |description| peers_in(description).filter_map(|peer: &str| peer.split_once('=')).map(|(name, _)| name);
+        names(&self.description).eq(names(description))
     }
 }
 
-/// Whether a founding told in `words` began with a backup.
-pub fn is_restored(words: &str) -> bool {
-    words.contains(" from entry ")
+/// Whether `description` is that of a restored cluster.
+pub fn is_restored(description: &str) -> bool {
+    description.contains(" from entry ")
 }
 
 fn quota_flags(quotas: &Quotas) -> [String; 2] {
@@ -75,15 +76,15 @@ fn quota_flags(quotas: &Quotas) -> [String; 2] {
     [format!("--shards-per-tenant {shards_per_tenant}"), format!("--runs-per-tenant {runs_per_tenant}")]
 }
 
-/// The flags among these quotas that a node sets in vain: its cluster was founded, as `words` tell, with others.
-pub fn quotas_in_vain(quotas: &Quotas, words: &str) -> Vec<String> {
+/// The quota flags that have no effect, because the cluster was created with the other values in `description`.
+pub fn ignored_quota_flags(quotas: &Quotas, description: &str) -> Vec<String> {
     let flags = quota_flags(quotas).into_iter().zip(quota_flags(&Quotas::default()));
-    let differs = |flag: &str| !format!("{words} ").contains(&format!("{flag} "));
+    let differs = |flag: &str| !format!("{description} ").contains(&format!("{flag} "));
     flags.filter(|(flag, default)| flag != default && differs(flag)).map(|(flag, _)| flag).collect()
 }
 
-fn peers_in(words: &str) -> impl Iterator<Item = &str> {
-    words.split_whitespace().nth(1).unwrap_or_default().split(',')
+fn peers_in(description: &str) -> impl Iterator<Item = &str> {
+    description.split_whitespace().nth(1).unwrap_or_default().split(',')
 }
 
 #[cfg(test)]
@@ -91,14 +92,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotas_that_a_founded_cluster_ignores_are_named() {
+    fn ignored_quota_flags_are_reported() {
         let founded = "--peers n1=a:1 --shards-per-tenant 70 --runs-per-tenant 10000 (first state 01020304)";
-        let vain = |shards_per_tenant, runs_per_tenant| {
-            quotas_in_vain(&Quotas { shards_per_tenant, runs_per_tenant }, founded).join(", ")
+        let ignored = |shards_per_tenant, runs_per_tenant| {
+            ignored_quota_flags(&Quotas { shards_per_tenant, runs_per_tenant }, founded).join(", ")
         };
         let default = Quotas::default();
-        assert_eq!(vain(70, default.runs_per_tenant), "");
-        assert_eq!(vain(default.shards_per_tenant, 10_000), "", "whoever leaves the flags out wants nothing");
-        assert_eq!(vain(7, 1), "--shards-per-tenant 7, --runs-per-tenant 1");
+        assert_eq!(ignored(70, default.runs_per_tenant), "");
+        assert_eq!(ignored(default.shards_per_tenant, 10_000), "", "defaults are not reported");
+        assert_eq!(ignored(7, 1), "--shards-per-tenant 7, --runs-per-tenant 1");
     }
 }

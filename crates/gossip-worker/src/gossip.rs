@@ -16,42 +16,43 @@ use crate::driver::{Handle, StatusPage};
 use crate::transport::{Local, Outbound, Packets};
 
 /// How often this node publishes its status.
-const PUBLISH: Duration = Duration::from_millis(250);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// After losing its leader, a node ignores hints of the same term for this long. By then the gossip suspects a dead
 /// leader.
-const DOUBT: Duration = Duration::from_secs(10);
+const STALE_HINT_PERIOD: Duration = Duration::from_secs(10);
 
-/// What this node's gossip knows. Clones share it.
+/// This node's gossip state. Clones share it.
 #[derive(Clone, Debug)]
-pub struct GossipView(Arc<Mutex<Knowledge>>);
+pub struct GossipView(Arc<Mutex<Shared>>);
 
 #[derive(Debug)]
-struct Knowledge {
+struct Shared {
     view: View,
-    /// When consensus here last knew a leader, and in which term.
-    led: Option<(u64, Instant)>,
+    /// The term and the time at which Raft last knew a leader.
+    last_leader: Option<(u64, Instant)>,
 }
 
 impl GossipView {
     fn new(view: View) -> Self {
-        GossipView(Arc::new(Mutex::new(Knowledge { view, led: None })))
+        GossipView(Arc::new(Mutex::new(Shared { view, last_leader: None })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Knowledge> {
+    fn lock(&self) -> MutexGuard<'_, Shared> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What this node sees of the cluster, itself included, by Raft's numbers.
+    /// This node's view of the members, including itself, by Raft id.
     pub fn members(&self) -> BTreeMap<u64, MemberView> {
         self.lock().view.members.clone()
     }
 
     /// The leader according to other nodes. It is a hint for clients while this node knows none in `term`.
     pub fn leader(&self, term: u64) -> Option<u64> {
-        let knowledge = self.lock();
-        let just_lost = knowledge.led.is_some_and(|(led, at)| led == term && at.elapsed() < DOUBT);
-        knowledge.view.leader(if just_lost { term + 1 } else { term }).map(|hint| hint.leader)
+        let shared = self.lock();
+        let just_lost =
+            shared.last_leader.is_some_and(|(last_leader, at)| last_leader == term && at.elapsed() < STALE_HINT_PERIOD);
+        shared.view.leader(if just_lost { term + 1 } else { term }).map(|hint| hint.leader)
     }
 }
 
@@ -74,10 +75,10 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// The gossip of the node `local` at `address`, which begins with `members`.
+    /// Creates the gossip of the node `local` at `address`, with `members` as its initial peers.
     ///
     /// # Errors
-    /// The address cannot be told to others.
+    /// The address is invalid.
     pub fn new(
         (local, address): (&Local, &str),
         members: &[Member],
@@ -110,11 +111,11 @@ impl Gossip {
 
     /// Runs until `leaving` is set and the departure is announced.
     pub async fn run(mut self, mut leaving: watch::Receiver<bool>) {
-        let mut pages = pages(self.core.clone());
+        let mut statuses = statuses(self.core.clone());
         while !self.departed {
-            let patience = self.clock.until(self.node.deadline());
+            let wait = self.clock.until(self.node.deadline());
             let input = tokio::select! {
-                packet = timeout(patience, self.packets.recv()) => match packet {
+                packet = timeout(wait, self.packets.recv()) => match packet {
                     Ok(Some((from, bytes))) => match Message::decode(&bytes) {
                         Ok(message) => Input::Packet { from, message },
                         Err(error) => {
@@ -125,12 +126,12 @@ impl Gossip {
                     Ok(None) => return,
                     Err(_) => Input::Tick,
                 },
-                Some(page) = pages.recv() => {
+                Some(page) = statuses.recv() => {
                     self.publish(&page);
                     Input::Tick
                 }
-                asked = async { leaving.wait_for(|leaving| *leaving).await.is_ok() }, if !self.leaving => {
-                    if !asked {
+                requested = async { leaving.wait_for(|leaving| *leaving).await.is_ok() }, if !self.leaving => {
+                    if !requested {
                         return;
                     }
                     self.leaving = true;
@@ -158,7 +159,7 @@ impl Gossip {
                 }
                 Output::Event(event) => {
                     changed = true;
-                    self.note(&event);
+                    self.log_event(&event);
                 }
             }
         }
@@ -167,7 +168,7 @@ impl Gossip {
         }
     }
 
-    fn note(&mut self, event: &Event) {
+    fn log_event(&mut self, event: &Event) {
         match event {
             Event::MemberSuspect(node) => tracing::debug!(node, "suspected"),
             Event::MemberDead(node) => tracing::info!(node, "gossip considers a node dead"),
@@ -177,10 +178,10 @@ impl Gossip {
         }
     }
 
-    /// Publishes what has changed about this node, and learns whom consensus has added or removed.
+    /// Publishes changes of this node's status, and updates the member list from Raft.
     fn publish(&mut self, page: &StatusPage) {
         if page.status.leader.is_some() {
-            self.known.lock().led = Some((page.status.term, Instant::now()));
+            self.known.lock().last_leader = Some((page.status.term, Instant::now()));
         }
         for (key, value) in facts(&self.name, page) {
             if self.published.get(key) != Some(&value) {
@@ -194,10 +195,10 @@ impl Gossip {
 
 /// Polls the node's status in a separate task. Gossip must respond while consensus is busy, or a slow disk would look
 /// like a dead node.
-fn pages(core: Handle) -> mpsc::Receiver<StatusPage> {
-    let (sender, pages) = mpsc::channel(1);
+fn statuses(core: Handle) -> mpsc::Receiver<StatusPage> {
+    let (sender, statuses) = mpsc::channel(1);
     tokio::spawn(async move {
-        let mut publish = tokio::time::interval(PUBLISH);
+        let mut publish = tokio::time::interval(PUBLISH_INTERVAL);
         publish.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !sender.is_closed() {
             publish.tick().await;
@@ -208,7 +209,7 @@ fn pages(core: Handle) -> mpsc::Receiver<StatusPage> {
             }
         }
     });
-    pages
+    statuses
 }
 
 /// Passes the full list, so that the gossip drops removed members and contacts forgotten ones.
@@ -255,15 +256,15 @@ mod tests {
         View { members: hints.iter().map(|(id, hint)| (*id, member(hint))).collect() }
     }
 
-    fn known(hints: &[(u64, &str)], led: Option<(u64, Duration)>) -> GossipView {
+    fn known(hints: &[(u64, &str)], last_leader: Option<(u64, Duration)>) -> GossipView {
         let known = GossipView::new(view(hints));
-        known.lock().led =
-            led.map(|(term, ago)| (term, Instant::now().checked_sub(ago).expect("a machine up for long")));
+        known.lock().last_leader =
+            last_leader.map(|(term, ago)| (term, Instant::now().checked_sub(ago).expect("a machine up for long")));
         known
     }
 
     #[test]
-    fn a_hint_of_an_earlier_term_is_none() {
+    fn a_hint_from_an_earlier_term_is_ignored() {
         let hints = [(1, ""), (2, "3@7"), (3, "3@7")];
         assert_eq!(known(&hints, None).leader(6), Some(3));
         assert_eq!(known(&hints, None).leader(7), Some(3), "this node has not heard from it yet, or cannot");
@@ -271,10 +272,14 @@ mod tests {
     }
 
     #[test]
-    fn who_just_lost_its_leader_does_not_take_it_from_others() {
+    fn a_node_that_just_lost_its_leader_ignores_hints_of_that_term() {
         let hints = [(1, ""), (2, "3@7"), (3, "3@7")];
         assert_eq!(known(&hints, Some((7, Duration::from_secs(1)))).leader(7), None);
         assert_eq!(known(&hints, Some((6, Duration::from_secs(1)))).leader(7), Some(3), "that was another term");
-        assert_eq!(known(&hints, Some((7, DOUBT + Duration::from_secs(1)))).leader(7), Some(3), "only the link is cut");
+        assert_eq!(
+            known(&hints, Some((7, STALE_HINT_PERIOD + Duration::from_secs(1)))).leader(7),
+            Some(3),
+            "only the link is cut"
+        );
     }
 }

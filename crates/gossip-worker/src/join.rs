@@ -46,7 +46,7 @@ pub struct Bootstrap {
 ///
 /// # Errors
 /// The folder is unusable or belongs to another node, or the cluster rejects this node.
-pub async fn settle(settings: &Settings) -> Result<Bootstrap, Exit> {
+pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
     let found = look(&settings.data)?;
     let Some(members) = &settings.cluster.founders else { return join(settings, found).await };
     let joins = !settings.cluster.seeds.is_empty();
@@ -84,8 +84,8 @@ pub async fn settle(settings: &Settings) -> Result<Bootstrap, Exit> {
 
 fn new_founder(settings: &Settings, founding: &Founding, members: &Members) -> Identity {
     let own = members.nodes.iter().find(|member| member.name == settings.id);
-    let id = own.map(|own| own.id).expect("the settings hold that --id is among --peers");
-    let identity = Identity::new(founding.cluster.clone(), settings.id.clone(), id, founding.words.clone());
+    let id = own.map(|own| own.id).expect("the settings were validated: --id is in --peers");
+    let identity = Identity::new(founding.cluster.clone(), settings.id.clone(), id, founding.description.clone());
     Identity { met: members.nodes.len() == 1, ..identity }
 }
 
@@ -102,7 +102,7 @@ async fn join(settings: &Settings, found: Option<Identity>) -> Result<Bootstrap,
             }
             (identity, Vec::new())
         }
-        None => ask(settings).await?,
+        None => join_through_seeds(settings).await?,
     };
     Ok(Bootstrap { identity, members, founding: None })
 }
@@ -124,7 +124,7 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
     check_name(settings, &identity)?;
     if !identity.met && !identity.restored {
         identity.cluster.clone_from(&founding.cluster);
-        identity.founding.clone_from(&founding.words);
+        identity.founding.clone_from(&founding.description);
         return Ok(identity);
     }
     if identity.founding.is_empty() {
@@ -159,8 +159,8 @@ pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
     }
 }
 
-async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, looking: bool) -> Result<(), Refused> {
-    greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), looking).await.map(drop)
+async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, dry_run: bool) -> Result<(), Refused> {
+    greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), dry_run).await.map(drop)
 }
 
 /// Asks the other founders whether this node had a data folder before. Silence is safe, because the node does not
@@ -168,53 +168,58 @@ async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, lookin
 async fn check_for_data_loss(settings: &Settings, identity: &Identity, others: &[Member]) -> Result<(), Exit> {
     let local = local(settings, identity, Start::default());
     let addresses = Addresses::new(&settings.detours, None, &[]);
-    let mut asked = tokio::task::JoinSet::new();
+    let mut greetings = tokio::task::JoinSet::new();
     for member in others.iter().filter(|member| member.id != identity.id) {
-        let (addresses, local, member) = (addresses.clone(), local.clone(), member.clone());
-        asked.spawn(async move { greet_one(&addresses, &local, &member, true).await });
+        let addresses = addresses.clone();
+        let local = local.clone();
+        let member = member.clone();
+        greetings.spawn(async move { greet_one(&addresses, &local, &member, true).await });
     }
-    let answers = async {
-        while let Some(answer) = asked.join_next().await {
-            if let Ok(Err(Refused::By(detail))) = answer
-                && let Some(line) = objection(&detail)
+    let responses = async {
+        while let Some(response) = greetings.join_next().await {
+            if let Ok(Err(Refused::By(detail))) = response
+                && let Some(line) = fatal_rejection(&detail)
             {
                 return Err(Exit::Config(line));
             }
         }
         Ok(())
     };
-    tokio::time::timeout(DATA_LOSS_CHECK_TIMEOUT, answers).await.unwrap_or(Ok(()))
+    tokio::time::timeout(DATA_LOSS_CHECK_TIMEOUT, responses).await.unwrap_or(Ok(()))
 }
 
 /// The message of a rejection that stops a new founder. If two new founders merely disagree, both wait for an operator.
-fn objection(detail: &ErrorDetail) -> Option<String> {
+fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
     let founded = detail.metadata.get("founded").is_some_and(|founded| founded == "true");
-    let ends = matches!(&detail.reason[..], "NODE_REPLACED" | "NODE_REMOVED" | "LEVEL_UNKNOWN")
+    let is_fatal = matches!(&detail.reason[..], "NODE_REPLACED" | "NODE_REMOVED" | "LEVEL_UNKNOWN")
         || detail.reason == "CLUSTER_MISMATCH" && founded;
-    ends.then(|| detail.message.clone())
+    is_fatal.then(|| detail.message.clone())
 }
 
 /// Returns once every other founder has stored this node's `life`, and this node has recorded that.
 ///
 /// # Errors
 /// A founder knows this node with another data folder.
-pub async fn meet(
+pub async fn contact_founders(
     settings: &Settings,
     addresses: &Addresses,
-    card: &IdentityFile,
+    identity_file: &IdentityFile,
     members: &[Member],
 ) -> Result<(), Exit> {
-    let identity = card.identity();
-    let local = local(settings, &identity, card.start());
-    let mut left: Vec<&Member> = members.iter().filter(|member| member.id != identity.id).collect();
-    let (mut pause, mut throttle) = (FIRST_GREETING_RETRY, LogThrottle::every(LOG_INTERVAL));
+    let identity = identity_file.identity();
+    let local = local(settings, &identity, identity_file.start());
+    let mut remaining: Vec<&Member> = members.iter().filter(|member| member.id != identity.id).collect();
+    let mut pause = FIRST_GREETING_RETRY;
+    let mut throttle = LogThrottle::every(LOG_INTERVAL);
     let mut waiting = Instant::now();
-    while !left.is_empty() {
-        let mut still = Vec::new();
-        for member in left {
+    while !remaining.is_empty() {
+        let mut unreached = Vec::new();
+        for member in remaining {
             match greet_one(addresses, &local, member, false).await {
                 Ok(()) => continue,
-                Err(Refused::By(detail)) if objection(&detail).is_some() => return Err(Exit::Config(detail.message)),
+                Err(Refused::By(detail)) if fatal_rejection(&detail).is_some() => {
+                    return Err(Exit::Config(detail.message));
+                }
                 Err(refused @ Refused::By(_)) => {
                     let problem = refused.to_string();
                     if throttle.is_new(&member.name, &problem) {
@@ -223,13 +228,13 @@ pub async fn meet(
                 }
                 Err(refused) => tracing::debug!(peer = member.name, %refused, "cannot reach a founder yet"),
             }
-            still.push(member);
+            unreached.push(member);
         }
-        left = still;
-        if !left.is_empty() {
+        remaining = unreached;
+        if !remaining.is_empty() {
             if waiting.elapsed() >= WARN_AFTER {
                 waiting = Instant::now();
-                let names: Vec<&str> = left.iter().map(|member| &member.name[..]).collect();
+                let names: Vec<&str> = remaining.iter().map(|member| &member.name[..]).collect();
                 tracing::warn!(
                     waiting_for = names.join(", "),
                     "waiting for the other founders: the first start needs all of them"
@@ -239,7 +244,7 @@ pub async fn meet(
             pause = (pause * 2).min(MAX_GREETING_RETRY);
         }
     }
-    card.set_met()?;
+    identity_file.set_met()?;
     tracing::info!(node = %identity.node, "connected to all founders");
     Ok(())
 }
@@ -248,15 +253,16 @@ pub(crate) fn member_from_wire(member: v1::Member) -> Member {
     Member { id: member.node_id, name: member.node, address: member.address, voter: member.voter }
 }
 
-async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
+async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
     let mut throttle = LogThrottle::every(LOG_INTERVAL);
     loop {
         for seed in &settings.cluster.seeds {
             match request_join(settings, seed).await {
-                Ok(answer) => {
-                    let (cluster, id) = (answer.cluster_id, answer.node_id);
+                Ok(response) => {
+                    let cluster = response.cluster_id;
+                    let id = response.node_id;
                     let identity = Identity::new(cluster, settings.id.clone(), id, String::new());
-                    return Ok((identity, answer.members.into_iter().map(member_from_wire).collect()));
+                    return Ok((identity, response.members.into_iter().map(member_from_wire).collect()));
                 }
                 Err((problem, true)) => return Err(Exit::Config(problem)),
                 Err((problem, false)) => {
@@ -272,18 +278,20 @@ async fn ask(settings: &Settings) -> Result<(Identity, Vec<Member>), Exit> {
 
 /// Sends one join request. The flag in an error says whether it is permanent.
 async fn request_join(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (String, bool)> {
-    let later = |problem: String| (problem, false);
-    let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| later(e.to_string()))?;
+    let transient = |problem: String| (problem, false);
+    let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| transient(e.to_string()))?;
     let endpoint = endpoint.connect_timeout(Duration::from_secs(1)).timeout(Duration::from_secs(2));
-    let channel = settings.auth.dialer().connect(&endpoint).await.map_err(|e| later(root_cause(&e).0))?;
-    let (node, address, level) = (settings.id.clone(), settings.address.clone(), Level::NEWEST.0);
+    let channel = settings.auth.dialer().connect(&endpoint).await.map_err(|e| transient(root_cause(&e).0))?;
+    let node = settings.id.clone();
+    let address = settings.address.clone();
+    let level = Level::NEWEST.0;
     let request = v1::JoinRequest { node, address, level };
-    let answer = ClusterServiceClient::new(channel).join(request).await;
-    answer.map(tonic::Response::into_inner).map_err(|status| {
+    let response = ClusterServiceClient::new(channel).join(request).await;
+    response.map(tonic::Response::into_inner).map_err(|status| {
         let detail = ErrorDetail::from_status(&status);
         // A founder waits until an operator has replaced it.
         let lost = detail.reason == "NODE_REPLACED" && settings.cluster.founders.is_none();
-        let ends = lost || detail.reason == "LEVEL_UNKNOWN";
-        (detail.message, ends)
+        let is_fatal = lost || detail.reason == "LEVEL_UNKNOWN";
+        (detail.message, is_fatal)
     })
 }

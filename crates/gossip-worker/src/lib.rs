@@ -1,4 +1,4 @@
-//! The service: the core of `gossip-core` with tokio, tonic and sled around it.
+//! The server: `gossip-core` with networking, storage and timers.
 
 mod accept;
 pub mod address;

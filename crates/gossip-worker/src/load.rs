@@ -16,7 +16,7 @@ use crate::store::{Disk, IdentityFile, Opened};
 /// An open data folder, and the state in it.
 pub(crate) struct Loaded {
     pub(crate) disk: Disk,
-    pub(crate) card: Arc<IdentityFile>,
+    pub(crate) identity_file: Arc<IdentityFile>,
     pub(crate) group: ServiceGroup,
     /// The clock that `group` was started with.
     pub(crate) clock: Clock,
@@ -27,8 +27,8 @@ pub(crate) async fn load(settings: &Settings, bootstrap: &Bootstrap, listen: Soc
     let settings = settings.clone();
     let bootstrap = bootstrap.clone();
     let loading = tokio::task::spawn_blocking(move || {
-        let Opened { disk, card, recovered } = open(&settings, &bootstrap)?;
-        let identity = card.identity();
+        let Opened { disk, card: identity_file, recovered } = open(&settings, &bootstrap)?;
+        let identity = identity_file.identity();
         tracing::info!(
             node = %identity.node, id = identity.id, cluster = %identity.cluster, %listen,
             log_entries = recovered.entries.len(), "starting"
@@ -39,7 +39,7 @@ pub(crate) async fn load(settings: &Settings, bootstrap: &Bootstrap, listen: Soc
         config.seed = identity.id.wrapping_mul(0x9E37_79B9_7F4A_7C15) ^ now.as_nanos() ^ u64::from(std::process::id());
         let machine = State::new(settings.quotas.clone(), settings.planted).discarding_with(discard);
         let group = Group::new(identity.id, config, recovered, machine, settings.planted, now);
-        Ok(Loaded { disk, card, group: group.map_err(|e| Exit::Fatal(e.to_string()))?, clock })
+        Ok(Loaded { disk, identity_file, group: group.map_err(|e| Exit::Fatal(e.to_string()))?, clock })
     });
     loading.await.map_err(|e| Exit::Fatal(format!("cannot load the data folder: {e}")))?
 }

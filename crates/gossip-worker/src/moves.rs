@@ -6,12 +6,12 @@ use gossip_core::consensus::{Change, Member, Role};
 
 use crate::config::Settings;
 use crate::driver::Handle;
-use crate::transport::{Addresses, Local, who_is_at};
+use crate::transport::{Addresses, Local, node_id_at};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// After this long without a leader, a node suspects that addresses have changed.
-const LOST: Duration = Duration::from_secs(3);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The addresses from the flags that may differ from those in the log. `moved` says whether `--peers` has changed.
 pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addresses {
@@ -20,25 +20,27 @@ pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addre
 }
 
 /// How often a node tries to reach itself at its advertised address.
-const CHECK_AGAIN: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Keeps the recorded addresses up to date until the node stops.
 pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Addresses) {
-    let mut look = tokio::time::interval(POLL_INTERVAL);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut led, mut checked) = (Instant::now(), None::<Instant>);
+    let mut ticker = tokio::time::interval(POLL_INTERVAL);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut last_leader = Instant::now();
+    let mut checked = None::<Instant>;
     loop {
-        look.tick().await;
+        ticker.tick().await;
         let Some(page) = core.status().await else { return };
         if page.status.leader.is_some() {
-            led = Instant::now();
+            last_leader = Instant::now();
         }
-        let (leads, lost) = (page.status.role == Role::Leader, led.elapsed() >= LOST);
+        let leads = page.status.role == Role::Leader;
+        let is_leaderless = last_leader.elapsed() >= LEADERLESS_TIMEOUT;
         let seeds = &settings.cluster.seeds;
-        if lost && !seeds.is_empty() {
+        if is_leaderless && !seeds.is_empty() {
             let known = page.members.nodes.iter().find(|member| member.id == local.id);
             let is_there = match known {
-                Some(member) => who_is_at(&member.address, &local).await == Ok(local.id),
+                Some(member) => node_id_at(&member.address, &local).await == Ok(local.id),
                 None => false,
             };
             if !is_there && addresses.own().is_none() {
@@ -47,9 +49,9 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
             find(seeds, &local, &addresses).await;
         }
         // No peer verifies the leader's address. A node without a leader may have advertised a wrong one.
-        if (leads || lost)
-            && let Some(own) = addresses.own().filter(|own| addresses.said_by(local.id).as_ref() != Some(own))
-            && checked.is_none_or(|at| at.elapsed() >= CHECK_AGAIN)
+        if (leads || is_leaderless)
+            && let Some(own) = addresses.own().filter(|own| addresses.advertised_by(local.id).as_ref() != Some(own))
+            && checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)
         {
             checked = Some(Instant::now());
             check_own(&own, &local, &addresses).await;
@@ -58,7 +60,7 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
             continue;
         }
         let moved = page.members.nodes.iter().find_map(|member| {
-            let address = addresses.said_by(member.id).filter(|address| **address != member.address)?;
+            let address = addresses.advertised_by(member.id).filter(|address| **address != member.address)?;
             Some((member, address))
         });
         if let Some((member, address)) = moved {
@@ -77,7 +79,7 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
 /// Looks for members at the `--join` addresses.
 async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
     for seed in seeds {
-        match who_is_at(seed, local).await {
+        match node_id_at(seed, local).await {
             Ok(node) if node != local.id => addresses.found(node, seed),
             Ok(_) => {}
             Err(problem) => tracing::debug!(%seed, %problem, "--join: no node of this cluster at this address"),
@@ -86,7 +88,7 @@ async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
 }
 
 async fn check_own(own: &str, local: &Local, addresses: &Addresses) {
-    match who_is_at(own, local).await {
+    match node_id_at(own, local).await {
         Ok(node) if node == local.id => addresses.found(node, own),
         Ok(node) => {
             tracing::warn!(address = own, there = node, "--advertise: another node already uses this address")

@@ -27,7 +27,7 @@ use crate::accept;
 use crate::clock::Clock;
 use crate::config::Settings;
 use crate::discover;
-use crate::driver::{Driver, Handle, Parts, Stopped, Verdict};
+use crate::driver::{Driver, DriverConfig, Handle, PeerRejection, Stopped};
 pub use crate::exit::Exit;
 use crate::founding;
 use crate::gauges;
@@ -47,7 +47,7 @@ use crate::telemetry;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
 
 /// How long a shutdown waits for the leadership transfer and the last responses.
-const DRAIN: Duration = Duration::from_secs(3);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// After a fail-over, all workers connect at once. A connection beyond the backlog is retried only after a second. The kernel
 /// caps this at `net.core.somaxconn`.
@@ -55,7 +55,7 @@ const BACKLOG: u32 = 65_535;
 
 /// The signals of a shutdown.
 #[derive(Debug)]
-struct Switches {
+struct Shutdown {
     /// Rejects new mutations and ends watches.
     draining: watch::Sender<bool>,
     /// Ends the streams from peers.
@@ -85,76 +85,76 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     settings.auth.start().map_err(|e| Exit::Fatal(format!("cannot start a thread: {e}")))?;
     settings.auth.warn_if_open(settings.listen);
     let known = tokio::select! {
-        known = join::settle(&settings) => known?,
-        () = signals.asked() => return Ok(()),
+        known = join::identify(&settings) => known?,
+        () = signals.shutdown_requested() => return Ok(()),
     };
     // Two processes can bind one port, but only one can listen. So listen before writing anything.
     let listener = port.listen(BACKLOG).map_err(|e| cannot_listen(settings.listen, &e))?;
     let serving = listener.local_addr().map_err(|e| cannot_listen(settings.listen, &e))?;
-    let vain = founding::quotas_in_vain(&settings.quotas, &known.identity.founding);
-    if !vain.is_empty() {
-        tracing::warn!(flags = vain.join(", "), "ignoring flags that apply only when a cluster is first created");
+    let ignored = founding::ignored_quota_flags(&settings.quotas, &known.identity.founding);
+    if !ignored.is_empty() {
+        tracing::warn!(flags = ignored.join(", "), "ignoring flags that apply only when a cluster is first created");
     }
     let (health, health_service) = tonic_health::server::health_reporter();
     set_health(&health, false).await;
     let health_routes = Routes::new(health_service.max_decoding_message_size(SMALL));
     let startup = Startup::new(&known.identity, health_routes.clone());
-    let arriving = MemoryBudget::new(settings.in_flight_bytes.into());
+    let request_budget = MemoryBudget::new(settings.in_flight_bytes.into());
     let connections = accept::connections(listener, files, settings.auth.clone());
-    let server = tokio::spawn(serve(connections, startup.clone(), RequestMemory::new(arriving.clone())));
+    let server = tokio::spawn(serve(connections, startup.clone(), RequestMemory::new(request_budget.clone())));
     let loaded = tokio::select! {
         loaded = load(&settings, &known, serving) => loaded?,
         // The store survives an exit at any moment.
-        () = signals.asked() => return Ok(()),
+        () = signals.shutdown_requested() => return Ok(()),
     };
-    let card = Arc::clone(&loaded.card);
-    let local = join::local(&settings, &card.identity(), card.start());
-    levels::look_at_hold(settings.group.raise_to, card.level());
+    let identity_file = Arc::clone(&loaded.identity_file);
+    let local = join::local(&settings, &identity_file.identity(), identity_file.start());
+    levels::look_at_hold(settings.group.raise_to, identity_file.level());
     let members = known.members;
     let moved = known.founding.is_some_and(|founding| !founding.same_peers(&local.founding));
     let addresses = moves::addresses(&settings, &members, moved);
-    let (core, mut ended, outbound) = start_core(&settings, &local, &addresses, &members, loaded)?;
+    let (core, mut driver_task, outbound) = start_core(&settings, &local, &addresses, &members, loaded)?;
     tokio::spawn(discover::until_initialized(
         settings.cluster.seeds.clone(),
         local.clone(),
         core.clone(),
         Arc::clone(&outbound),
     ));
-    let switches = Switches { draining: watch::channel(false).0, closing: watch::channel(false).0 };
+    let shutdown = Shutdown { draining: watch::channel(false).0, closing: watch::channel(false).0 };
     let clock = Clock::new(settings.clock_control.clone());
     let own = (&local, settings.address.as_str());
-    let (gossip, packets, hearsay) =
+    let (gossip, packets, gossip_view) =
         Gossip::new(own, &members, clock, settings.planted, outbound, core.clone()).map_err(Exit::Fatal)?;
-    tokio::spawn(gossip.run(switches.draining.subscribe()));
+    tokio::spawn(gossip.run(shutdown.draining.subscribe()));
     let store_bytes = watch_size(settings.data.clone());
     if settings.metrics_listen.is_some() {
         let store_bytes = Arc::clone(&store_bytes);
-        tokio::spawn(gauges::report(core.clone(), arriving.clone(), move || store_bytes()));
+        tokio::spawn(gauges::report(core.clone(), request_budget.clone(), move || store_bytes()));
     }
     tokio::spawn(moves::keep(settings.clone(), core.clone(), local.clone(), addresses.clone()));
-    tokio::spawn(levels::mark(core.clone(), Arc::clone(&card)));
-    let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&card));
-    let inbound = Inbound::new(roster, packets, addresses.clone(), switches.closing.subscribe());
-    tokio::spawn(report_health(health, core.ready(), switches.draining.subscribe(), local.auth.expired()));
-    let gate = Gate::new(core.clone(), hearsay, switches.draining.subscribe());
+    tokio::spawn(levels::mark(core.clone(), Arc::clone(&identity_file)));
+    let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&identity_file));
+    let inbound = Inbound::new(roster, packets, addresses.clone(), shutdown.closing.subscribe());
+    tokio::spawn(report_health(health, core.ready(), shutdown.draining.subscribe(), local.auth.expired()));
+    let gate = Gate::new(core.clone(), gossip_view, shutdown.draining.subscribe());
     let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
     let routes = add_services(health_routes, inbound, gate, cluster);
     let dialer = settings.auth.dialer();
-    let forwarder = Forwarder::new(core.clone(), addresses.clone(), dialer, switches.draining.subscribe());
+    let forwarder = Forwarder::new(core.clone(), addresses.clone(), dialer, shutdown.draining.subscribe());
     startup.finish(Front::new(routes, forwarder.clone()));
     started(serving);
     let outcome = tokio::select! {
-        outcome = wait(&core, &card, &mut ended, &mut signals) => outcome,
-        Err(exit) = join::meet(&settings, &addresses, &card, &members), if !card.identity().met => Err(exit),
+        outcome = wait(&core, &identity_file, &mut driver_task, &mut signals) => outcome,
+        Err(exit) = join::contact_founders(&settings, &addresses, &identity_file, &members), if !identity_file.identity().met => Err(exit),
     };
     if outcome.is_ok() {
-        drain(&core, &forwarder, &switches).await;
+        drain(&core, &forwarder, &shutdown).await;
     }
     core.stop();
     server.abort();
     // The driver writes and syncs what is left, and closes the store.
-    if !ended.is_finished() {
-        let _ = ended.await;
+    if !driver_task.is_finished() {
+        let _ = driver_task.await;
     }
     tracing::info!(node = %local.name, "stopped");
     outcome
@@ -181,12 +181,12 @@ fn start_core(
     local: &Local,
     addresses: &Addresses,
     members: &[Member],
-    Loaded { disk, card, group, clock }: Loaded,
+    Loaded { disk, identity_file, group, clock }: Loaded,
 ) -> Result<Started, Exit> {
     let slot = Arc::new(OnceLock::new());
     let runtime = tokio::runtime::Handle::current();
-    let met = card.met();
-    let outbound = Outbound::new(local.clone(), card, members, addresses.clone(), Arc::clone(&slot), runtime);
+    let met = identity_file.met();
+    let outbound = Outbound::new(local.clone(), identity_file, members, addresses.clone(), Arc::clone(&slot), runtime);
     let outbound = Arc::new(Mutex::new(outbound));
     let shared = Arc::clone(&outbound);
     let send = move |message, members: &[_]| {
@@ -199,7 +199,7 @@ fn start_core(
     let system = |e: std::io::Error| Exit::Fatal(format!("cannot start a thread: {e}"));
     let (driver, core) = Driver::new(
         group,
-        Parts {
+        DriverConfig {
             storage: disk,
             clock,
             planted: settings.planted,
@@ -216,27 +216,27 @@ fn start_core(
 /// Waits for a signal, this node's removal, its rejection by a peer, or a fatal error.
 async fn wait(
     core: &Handle,
-    card: &IdentityFile,
-    ended: &mut JoinHandle<Stopped>,
+    identity_file: &IdentityFile,
+    driver_task: &mut JoinHandle<Stopped>,
     signals: &mut Signals,
 ) -> Result<(), Exit> {
     tokio::select! {
-        () = signals.asked() => {}
+        () = signals.shutdown_requested() => {}
         () = removed(core) => tracing::warn!("this node was removed from the cluster: stopping"),
-        verdict = core.condemned() => match verdict {
-            Verdict::Removed(line) => tracing::warn!(%line, "this node was removed from the cluster: stopping"),
-            Verdict::Unfit(line) => return Err(Exit::Config(line)),
-            Verdict::SetBack(line) => {
-                card.give_up(&line)?;
+        rejection = core.rejected() => match rejection {
+            PeerRejection::Removed(line) => tracing::warn!(%line, "this node was removed from the cluster: stopping"),
+            PeerRejection::Incompatible(line) => return Err(Exit::Config(line)),
+            PeerRejection::SetBack(line) => {
+                identity_file.give_up(&line)?;
                 return Err(Exit::Config(line));
             }
         },
-        stopped = ended => return Err(Exit::Fatal(match stopped {
+        stopped = driver_task => return Err(Exit::Fatal(match stopped {
             Ok(Stopped::Store(error)) => error.to_string(),
             Ok(Stopped::Group(line)) => line,
             Ok(Stopped::SetBack(line)) => {
                 // Mark the folder, because another leader might accept it.
-                card.give_up(&line)?;
+                identity_file.give_up(&line)?;
                 line
             }
             Ok(Stopped::Asked) | Err(_) => "the consensus task stopped unexpectedly".into(),
@@ -260,10 +260,10 @@ async fn removed(core: &Handle) {
 }
 
 /// Transfers leadership and finishes requests in flight, so that no client gets an indefinite error.
-async fn drain(core: &Handle, forwarder: &Forwarder, switches: &Switches) {
-    switches.draining.send_replace(true);
+async fn drain(core: &Handle, forwarder: &Forwarder, shutdown: &Shutdown) {
+    shutdown.draining.send_replace(true);
     let leads = core.status().await.is_some_and(|page| page.status.role == Role::Leader && !page.removed);
-    let handover = async {
+    let transfer = async {
         if leads && let Err(failure) = core.change(Change::TransferLeader { to: None }).await {
             tracing::info!(%failure, "leadership transfer failed");
         }
@@ -272,10 +272,10 @@ async fn drain(core: &Handle, forwarder: &Forwarder, switches: &Switches) {
         }
         forwarder.idle().await;
     };
-    if tokio::time::timeout(DRAIN, handover).await.is_err() {
+    if tokio::time::timeout(DRAIN_TIMEOUT, transfer).await.is_err() {
         tracing::warn!("stopping with requests in flight");
     }
-    switches.closing.send_replace(true);
+    shutdown.closing.send_replace(true);
     // Give the connections time to send the last responses.
     tokio::time::sleep(Duration::from_millis(50)).await;
 }

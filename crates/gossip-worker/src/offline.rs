@@ -77,7 +77,7 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     check_node_name("--id", &id).map_err(|e| Exit::Config(e.to_string()))?;
     let (members, own) = founders(&id, &peers).map_err(|e| Exit::Config(e.to_string()))?;
     let not_empty = |node: &str| {
-        Exit::Config(format!("data folder {} is that of node {node}: a backup needs an empty one", data.display()))
+        Exit::Config(format!("data folder {} belongs to node {node}: a restore needs an empty one", data.display()))
     };
     let earlier = look(&data)?;
     if let Some(found) = earlier.as_ref().filter(|found| !found.restored || found.node != id || !found.lives.is_empty())
@@ -92,7 +92,7 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     let founding = founding.map_err(|e| Exit::Config(format!("{}: {e}", file.display())))?;
     check_room(&data, founding.record.data.len() as u64)?;
     let alone = members.nodes.len() == 1;
-    let identity = Identity::restored(founding.cluster, id.clone(), own.id, founding.words, alone);
+    let identity = Identity::restored(founding.cluster, id.clone(), own.id, founding.description, alone);
     let identity = match earlier {
         // Other founders may already know this folder, so it keeps its identity.
         Some(found) if found.stored && found.cluster == identity.cluster => found,

@@ -29,7 +29,7 @@ impl Signals {
     }
 
     /// Returns when the process is to stop.
-    pub(crate) async fn asked(&mut self) {
+    pub(crate) async fn shutdown_requested(&mut self) {
         loop {
             tokio::select! {
                 _ = self.terminate.recv() => return tracing::info!("SIGTERM: stopping"),

@@ -1,4 +1,4 @@
-//! The binary itself, over its pipes.
+//! Tests the Maelstrom binary through stdin and stdout.
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -9,7 +9,7 @@ use protobuf::Message as _;
 use raft::eraftpb::{Message, MessageType};
 use serde_json::{Value, json};
 
-/// Starts the binary, gives it these lines, and takes what it wrote until it ended.
+/// Runs the binary with these input lines, and returns its output.
 fn run(lines: &[&[u8]]) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_maelstrom_gossip"))
         .stdin(Stdio::piped())
@@ -32,7 +32,7 @@ fn init(nodes: &[&str]) -> String {
 }
 
 #[test]
-fn the_process_answers_line_by_line_and_ends_with_its_input() {
+fn the_process_responds_to_each_line_and_exits_at_end_of_input() {
     let lines = [
         message("c1", &json!({ "type": "echo", "msg_id": 2, "echo": "hello" })),
         message("c1", &json!({ "type": "broadcast", "msg_id": 3, "message": 7 })),
@@ -50,9 +50,9 @@ fn the_process_answers_line_by_line_and_ends_with_its_input() {
     assert_eq!(stderr.lines().filter(|line| line.starts_with("not an envelope")).count(), 2, "{stderr}");
 }
 
-/// The leader speaks of entries that this node acknowledged and does not have.
+/// The leader refers to entries that this node acknowledged but does not have.
 #[test]
-fn a_node_that_cannot_go_on_ends_its_process_with_one_line() {
+fn a_fatal_error_exits_with_a_one_line_message() {
     let write = message("c1", &json!({ "type": "write", "msg_id": 2, "key": 1, "value": 2 }));
     let heartbeat =
         Message { msg_type: MessageType::MsgHeartbeat, to: 1, from: 2, term: 5, commit: 1000, ..Message::default() };

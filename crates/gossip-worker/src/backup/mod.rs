@@ -12,13 +12,13 @@ use gossip_core::consensus::{Frozen, Group, SnapshotRecord};
 use gossip_core::coordination::State;
 use sha2::{Digest, Sha256};
 
-/// Bytes of one piece of a backup that is sent.
+/// The size of each chunk of a streamed backup.
 const PIECE: usize = 512 << 10;
 
 /// A backup in memory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Backup {
-    /// What it holds.
+    /// Its header.
     pub head: Head,
     /// The state.
     state: Bytes,
@@ -66,7 +66,7 @@ impl Backup {
     /// Reads a file, or stdin if `path` is `-`, and verifies its checksum.
     ///
     /// # Errors
-    /// One line that says what is wrong with it.
+    /// A one-line description of the problem.
     pub fn read(path: &Path) -> Result<Self, String> {
         if path == Path::new("-") {
             return Backup::read_from(io::stdin().lock()).map_err(|problem| format!("stdin: {problem}"));
@@ -84,13 +84,13 @@ impl Backup {
         let mut check = Check::default();
         bytes.chunks(PIECE).for_each(|piece| check.feed(piece));
         let head = check.end()?;
-        // What was checked has this length at least.
+        // The check has verified this length.
         bytes.truncate(bytes.len() - SUM);
         let state = bytes.split_off(bytes.len() - head.bytes as usize).into();
         Ok(Backup { head, state })
     }
 
-    /// The state as the group's core takes it.
+    /// Converts it to a snapshot record.
     pub fn record(self) -> SnapshotRecord {
         let Head { index, term, .. } = self.head;
         SnapshotRecord { index, term, data: self.state, ..SnapshotRecord::default() }
@@ -105,7 +105,7 @@ impl Backup {
     }
 }
 
-/// A backup as it is written.
+/// A backup with its checksum, ready to be written.
 #[derive(Debug)]
 pub struct Sealed {
     head: Vec<u8>,
@@ -162,21 +162,22 @@ mod tests {
     }
 
     #[test]
-    fn it_comes_back_as_it_was_in_pieces_of_any_size() {
+    fn a_backup_round_trips_in_chunks_of_any_size() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, bytes) = (folder.path().join("b"), file());
+        let path = folder.path().join("b");
+        let bytes = file();
         fs::write(&path, &bytes).unwrap();
         assert_eq!(Backup::read(&path), Ok(backup()));
         for size in [1_000, 33, 32, 31, 1] {
             let mut check = Check::default();
-            // The state is long enough for a few hundred thousand of the smallest.
+            // The state is large enough for a few hundred thousand one-byte chunks.
             bytes.chunks(size).for_each(|piece| check.feed(piece));
             assert_eq!(check.end(), Ok(backup().head), "{size}");
         }
     }
 
     #[test]
-    fn a_file_that_is_cut_changed_or_something_else_is_refused_in_one_line() {
+    fn a_truncated_modified_or_foreign_file_is_rejected_in_one_line() {
         let good = file();
         for length in [20, 60, 500, good.len() / 2, good.len() - 1] {
             assert!(problem(&good[..length]).starts_with("truncated"), "{length}");

@@ -1,4 +1,4 @@
-//! The node's process.
+//! The server's entry point.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
@@ -6,12 +6,12 @@ use std::process::ExitCode;
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
-use gossip_worker::config::{Cli, Command, LogFormat, NodeArgs};
+use gossip_worker::config::{Cli, Command, NodeArgs};
 use gossip_worker::node::{self, Exit};
 use gossip_worker::store::is_opening;
 use gossip_worker::{dev, logs, offline, telemetry};
 
-/// When another thread frees a large value, glibc's allocator stalls the core's thread for up to 100 ms.
+/// When another thread frees a large value, glibc's allocator stalls the consensus thread for up to 100 ms.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         }
         Err(error) => return fail(&Exit::Config(in_one_line(&error.to_string()))),
     };
-    std::panic::set_hook(Box::new(|panic| end_with(panic)));
+    std::panic::set_hook(Box::new(|panic| exit_on_panic(panic)));
     let outcome = match cli.command {
         Some(Command::Dev { listen }) => dev::run(listen),
         Some(Command::Export { data, file }) => offline::export(&data, &file),
@@ -42,14 +42,14 @@ fn main() -> ExitCode {
 }
 
 /// A panic in any thread ends the process. The store survives a crash at any moment.
-fn end_with(panic: &PanicHookInfo<'_>) -> ! {
+fn exit_on_panic(panic: &PanicHookInfo<'_>) -> ! {
     // sled panics when it cannot read its files.
     if is_opening() || panic.location().is_some_and(|at| at.file().contains("/sled-")) {
         let payload = panic.payload();
         let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref().copied());
         let words: Vec<&str> = text.unwrap_or("the database panicked").split_whitespace().collect();
         let exit = Exit::Fatal(format!("the store is damaged: {}", words.join(" ")));
-        tell(&exit);
+        report(&exit);
         std::process::exit(exit.code().into());
     }
     let thread = std::thread::current();
@@ -64,12 +64,13 @@ fn end_with(panic: &PanicHookInfo<'_>) -> ! {
 }
 
 fn start(args: NodeArgs) -> Result<(), Exit> {
-    let (log, format): (String, LogFormat) = (args.log.clone(), args.log_format);
+    let log = args.log.clone();
+    let format = args.log_format;
     let settings = args.settings().map_err(|problem| {
         let line: Vec<_> = std::env::args_os().collect();
         let variable = gossip_flags::variable(&Cli::command(), &line, &problem.field);
-        let whence = variable.map(|name| format!(" ({} has its value from {name})", problem.field));
-        Exit::Config(format!("{problem}{}", whence.unwrap_or_default()))
+        let source = variable.map(|name| format!(" ({} has its value from {name})", problem.field));
+        Exit::Config(format!("{problem}{}", source.unwrap_or_default()))
     })?;
     telemetry::start_logs(&log, format).map_err(|e| Exit::Config(e.to_string()))?;
     node::run_to_end(settings, &mut |_| {})
@@ -83,11 +84,11 @@ fn in_one_line(text: &str) -> String {
 }
 
 fn fail(exit: &Exit) -> ExitCode {
-    tell(exit);
+    report(exit);
     ExitCode::from(exit.code())
 }
 
-fn tell(exit: &Exit) {
+fn report(exit: &Exit) {
     logs::say(&format!("gossip-worker: {exit}"));
     logs::finish();
 }

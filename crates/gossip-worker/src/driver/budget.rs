@@ -12,13 +12,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::memory::{MemoryBudget, Reserved};
 
-/// Requests between their caller and the core. The core takes hundreds at a time, so more than this means that it is not running.
+/// The limit on requests that wait for the consensus task. It takes hundreds at a time, so a longer queue means that it
+/// is stalled.
 const QUEUED: usize = 8_192;
 
-/// Bytes of peers' messages between their streams and the core. Each stream holds no more than one message beside these.
+/// The size limit for peer messages that wait for the consensus task. Each stream holds at most one more.
 const PEER_BYTES: u32 = 64 << 20;
 
-/// What a request takes beyond its own bytes: the answer's place, the token, the log's numbers.
+/// The memory overhead of a request: its response channel, token and log metadata.
 const OVERHEAD: usize = 256;
 
 /// The budgets of one node. Clones share them.
@@ -30,13 +31,13 @@ pub(super) struct Budget {
     peers: Arc<Semaphore>,
 }
 
-/// A request's place in the queue, given back when the core takes it.
+/// A request's slot in the queue. It is released when the consensus task takes the request.
 #[derive(Debug)]
 pub(super) struct QueueSlot(#[expect(dead_code, reason = "released when dropped")] OwnedSemaphorePermit);
 
-/// The bytes of a peer's message, given back when the core takes it.
+/// The memory reserved for a peer's message. It is released when the consensus task takes the message.
 #[derive(Debug)]
-pub(super) struct Bytes(#[expect(dead_code, reason = "released when dropped")] OwnedSemaphorePermit);
+pub(super) struct PeerPermit(#[expect(dead_code, reason = "released when dropped")] OwnedSemaphorePermit);
 
 impl Budget {
     pub(super) fn new(bytes: u32) -> Self {
@@ -59,9 +60,9 @@ impl Budget {
     }
 
     fn enter(&self, budget: &MemoryBudget, bytes: usize) -> Option<(QueueSlot, Reserved)> {
-        let place = Arc::clone(&self.queue).try_acquire_owned().ok()?;
+        let slot = Arc::clone(&self.queue).try_acquire_owned().ok()?;
         let bytes = budget.try_take(bytes.saturating_add(OVERHEAD))?;
-        Some((QueueSlot(place), bytes))
+        Some((QueueSlot(slot), bytes))
     }
 
     /// Reserves memory for a response even beyond the budget, because an applied mutation must be reported.
@@ -69,14 +70,14 @@ impl Budget {
         self.mutations.take(bytes)
     }
 
-    /// Bytes of mutations and of reads under way, answers included.
+    /// The memory used by mutations and by reads in flight, including responses.
     pub(super) fn used(&self) -> (u64, u64) {
         (self.mutations.used(), self.reads.used())
     }
 
     /// Waits until a peer's message of this size fits.
-    pub(super) async fn admit_peer(&self, bytes: usize) -> Option<Bytes> {
+    pub(super) async fn admit_peer(&self, bytes: usize) -> Option<PeerPermit> {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(PEER_BYTES);
-        Arc::clone(&self.peers).acquire_many_owned(bytes).await.ok().map(Bytes)
+        Arc::clone(&self.peers).acquire_many_owned(bytes).await.ok().map(PeerPermit)
     }
 }

@@ -1,29 +1,29 @@
-//! Whether the disk finishes its writes.
+//! Detects a hung disk.
 
 use std::time::{Duration, Instant};
 
 use gossip_core::consensus::Ticket;
 
-/// A write that takes longer hangs.
+/// A write that takes longer than this counts as hung.
 const HUNG: Duration = Duration::from_secs(5);
 
-/// The writes that are under way.
+/// Tracks the pending writes.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     newest: Option<Ticket>,
-    /// The last write was finished then, or the oldest began.
+    /// The time of the last progress, while a write is pending.
     since: Option<Instant>,
-    /// It was said that the disk hangs.
-    said: bool,
+    /// Whether the warning was logged.
+    warned: bool,
 }
 
 impl Disk {
-    pub(super) fn begins(&mut self, ticket: Ticket) {
+    pub(super) fn write_started(&mut self, ticket: Ticket) {
         self.newest = Some(ticket);
         self.since.get_or_insert_with(Instant::now);
     }
 
-    pub(super) fn wrote(&mut self, ticket: Ticket) {
+    pub(super) fn write_finished(&mut self, ticket: Ticket) {
         self.since = self.newest.is_some_and(|newest| newest > ticket).then(Instant::now);
     }
 
@@ -33,14 +33,14 @@ impl Disk {
     }
 
     /// Like `hangs`, and logs each change.
-    pub(super) fn look(&mut self) -> bool {
+    pub(super) fn check(&mut self) -> bool {
         let hangs = self.hangs();
-        if hangs && !self.said {
+        if hangs && !self.warned {
             tracing::warn!("the disk hangs: a write has been pending for {} s", HUNG.as_secs());
-        } else if self.said && !hangs {
+        } else if self.warned && !hangs {
             tracing::warn!("the disk has recovered");
         }
-        self.said = hangs;
+        self.warned = hangs;
         hangs
     }
 }
@@ -50,19 +50,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_hangs_while_no_write_ends() {
+    fn a_disk_is_hung_while_no_write_completes() {
         let mut disk = Disk::default();
-        disk.begins(Ticket(1));
-        disk.begins(Ticket(2));
-        assert!(!disk.look());
+        disk.write_started(Ticket(1));
+        disk.write_started(Ticket(2));
+        assert!(!disk.check());
         let long_ago = || Instant::now().checked_sub(HUNG * 2);
         disk.since = long_ago();
-        assert!(disk.look());
-        disk.wrote(Ticket(1));
-        assert!(!disk.look(), "one of two has ended just now");
+        assert!(disk.check());
+        disk.write_finished(Ticket(1));
+        assert!(!disk.check(), "one of two has ended just now");
         disk.since = long_ago();
-        assert!(disk.look());
-        disk.wrote(Ticket(2));
-        assert!(!disk.look() && disk.since.is_none());
+        assert!(disk.check());
+        disk.write_finished(Ticket(2));
+        assert!(!disk.check() && disk.since.is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! The core's loop: a task beside the connections, on the same thread, so that no request pays for a switch.
+//! The consensus task. It runs on the same thread as the connections, so that requests need no context switch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::budget::{Budget, Bytes, QueueSlot};
+use super::budget::{Budget, PeerPermit, QueueSlot};
+use super::commit_updates::CommitUpdates;
 use super::disk::Disk;
-use super::handle::{Failure, Handle, ReadAnswer, Reply, Seen, StatusPage};
-use super::notices::Notices;
+use super::handle::{Failure, Handle, Published, ReadAnswer, Reply, StatusPage};
 use super::{ServiceGroup, ServiceInput, ServiceOutput};
 use crate::backup::Draft;
 use crate::clock::Clock;
@@ -52,10 +52,10 @@ pub(super) enum Event {
     },
     Cancel(Token),
     Status(oneshot::Sender<StatusPage>),
-    Standing(oneshot::Sender<Option<u64>>),
+    LongestStall(oneshot::Sender<Option<u64>>),
     Backup(String, oneshot::Sender<Result<Draft, String>>),
     Snapshots(oneshot::Sender<Snapshots>),
-    Peer(Box<Message>, #[expect(dead_code, reason = "released when dropped")] Bytes),
+    Peer(Box<Message>, #[expect(dead_code, reason = "released when dropped")] PeerPermit),
     Unreachable(NodeId),
     SnapshotSent(NodeId, bool),
     SnapshotProgressed(NodeId),
@@ -65,44 +65,44 @@ pub(super) enum Event {
     Stop,
 }
 
-/// Why the core ended.
+/// Why the consensus task stopped.
 #[derive(Debug)]
 pub enum Stopped {
-    /// It was asked to.
+    /// A normal shutdown.
     Asked,
     /// The store failed.
     Store(StoreError),
-    /// The group cannot go on.
+    /// Consensus hit a fatal error.
     Group(String),
-    /// Likewise, because the store lacks what it had.
+    /// The store has lost acknowledged entries.
     SetBack(String),
 }
 
-/// What the driver needs beside the group.
+/// The driver's dependencies and limits.
 #[derive(Debug)]
-pub struct Parts<F> {
+pub struct DriverConfig<F> {
     /// The node's store.
     pub storage: store::Disk,
     /// The node's clock.
     pub clock: Clock,
     /// The planted bug.
     pub planted: Planted,
-    /// Bytes of mutations, and as many of reads, under way before a new one is refused.
+    /// The memory limit for mutations in flight. Reads have a separate limit of the same size.
     pub in_flight_bytes: u32,
     /// The limit on events that share one write and one message to each follower.
     pub batch: usize,
-    /// Takes messages for other nodes, with the members as they stand. Must not block.
+    /// Sends a message to a peer, given the current members. Must not block.
     pub send: F,
 }
 
 #[derive(Debug)]
-enum Waiting {
+enum Responder {
     Answer(Reply<(Answer, Decided)>),
     Read(Reply<ReadAnswer>),
     Change(Reply<NodeId>),
 }
 
-/// The core.
+/// Connects consensus to the store, the clock and the transport.
 #[derive(Debug)]
 pub struct Driver<F> {
     group: ServiceGroup,
@@ -112,10 +112,10 @@ pub struct Driver<F> {
     snapshots: Snapshots,
     encoder: std::sync::mpsc::Sender<Frozen>,
     send: F,
-    /// Who waits, with the bytes of the request.
-    waiting: BTreeMap<Token, (Waiting, Reserved)>,
+    /// The pending requests, each with its memory reservation.
+    waiting: BTreeMap<Token, (Responder, Reserved)>,
     outbox: Outbox<Box<Message>>,
-    notices: Notices,
+    commit_updates: CommitUpdates,
     batch: usize,
     writes: Vec<Persist>,
     disk: Disk,
@@ -129,26 +129,32 @@ pub struct Driver<F> {
 }
 
 impl<F: FnMut(Message, &[Member])> Driver<F> {
-    /// Joins group, store, clock and transport. Nothing runs until [`Driver::run`].
+    /// Creates the driver. Nothing runs until [`Driver::run`].
     ///
     /// # Errors
-    /// The system gives no thread for the store.
-    pub fn new(group: ServiceGroup, parts: Parts<F>) -> std::io::Result<(Self, Handle)> {
+    /// A thread cannot be started.
+    pub fn new(group: ServiceGroup, parts: DriverConfig<F>) -> std::io::Result<(Self, Handle)> {
         let (sender, events) = unbounded_channel();
-        let (reports, encoded) = (sender.clone(), sender.clone());
+        let reports = sender.clone();
+        let encoded = sender.clone();
         let snapshots = parts.storage.snapshots();
         let encoder =
             snapshots.clone().start(move |record| drop(encoded.send(Event::Encoded(record.map(Box::new)))))?;
         let writer = Writer::start(parts.storage, parts.planted, move |report| {
-            // The core may have ended first: then nobody waits for this.
+            // The consensus task may already have stopped.
             let _ = reports.send(Event::Stored(report));
         })?;
-        let (applied, applied_seen) = watch::channel(0);
-        let (ready, ready_seen) = watch::channel(false);
-        let (members, members_seen) = watch::channel(group.members().clone());
-        let (level, level_seen) = watch::channel(group.level());
-        let seen = Seen { applied: applied_seen, ready: ready_seen, members: members_seen, level: level_seen };
-        let handle = Handle::new(sender, Budget::new(parts.in_flight_bytes), seen);
+        let (applied, applied_receiver) = watch::channel(0);
+        let (ready, ready_receiver) = watch::channel(false);
+        let (members, members_receiver) = watch::channel(group.members().clone());
+        let (level, level_receiver) = watch::channel(group.level());
+        let published = Published {
+            applied: applied_receiver,
+            ready: ready_receiver,
+            members: members_receiver,
+            level: level_receiver,
+        };
+        let handle = Handle::new(sender, Budget::new(parts.in_flight_bytes), published);
         let driver = Driver {
             group,
             clock: parts.clock,
@@ -159,7 +165,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             send: parts.send,
             waiting: BTreeMap::new(),
             outbox: Outbox::default(),
-            notices: Notices::default(),
+            commit_updates: CommitUpdates::default(),
             batch: parts.batch,
             writes: Vec::new(),
             disk: Disk::default(),
@@ -173,16 +179,16 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         Ok((driver, handle))
     }
 
-    /// Runs until it is stopped or cannot go on.
+    /// Runs until it is stopped or fails.
     pub async fn run(mut self) -> Stopped {
         let mut inputs = Vec::new();
-        // Outputs of the start itself.
+        // Startup may have produced outputs.
         if let Some(stopped) = self.take_outputs() {
             return stopped;
         }
         loop {
-            let patience = self.clock.until(self.group.deadline().min(self.notices.deadline()));
-            match timeout(patience, self.events.recv()).await {
+            let wait = self.clock.until(self.group.deadline().min(self.commit_updates.deadline()));
+            match timeout(wait, self.events.recv()).await {
                 Ok(Some(event)) => {
                     if let Some(stopped) = self.accept(event, &mut inputs) {
                         return stopped;
@@ -208,8 +214,8 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             if let Some(stopped) = self.take_outputs() {
                 return stopped;
             }
-            while let Some(notice) = self.notices.due(now) {
-                (self.send)(notice, &self.group.members().nodes);
+            while let Some(update) = self.commit_updates.due(now) {
+                (self.send)(update, &self.group.members().nodes);
             }
             self.publish();
         }
@@ -218,15 +224,15 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     fn accept(&mut self, event: Event, inputs: &mut Vec<ServiceInput>) -> Option<Stopped> {
         match event {
             Event::Submit { token, command, wait, reply, room: (_, bytes) } => {
-                self.waiting.insert(token, (Waiting::Answer(reply), bytes));
+                self.waiting.insert(token, (Responder::Answer(reply), bytes));
                 inputs.push(ServiceInput::Submit { token, command, wait });
             }
             Event::Query { token, query, consistency, reply, room: (_, bytes) } => {
-                self.waiting.insert(token, (Waiting::Read(reply), bytes));
+                self.waiting.insert(token, (Responder::Read(reply), bytes));
                 inputs.push(ServiceInput::Query { token, query, consistency });
             }
             Event::Change { token, change, op_id, reply, room: (_, bytes) } => {
-                self.waiting.insert(token, (Waiting::Change(reply), bytes));
+                self.waiting.insert(token, (Responder::Change(reply), bytes));
                 inputs.push(ServiceInput::Change { token, change, op_id });
             }
             Event::Cancel(token) => {
@@ -237,15 +243,16 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             Event::Status(reply) => {
                 let members = self.group.members().clone();
                 let removed = self.group.is_removed();
-                let (machine, mut status) = (self.group.machine(), self.group.status());
+                let machine = self.group.machine();
+                let mut status = self.group.status();
                 status.ready &= !self.disk.hangs();
-                // Whoever asked may have gone.
+                // The caller may have disconnected.
                 let totals = machine.totals();
                 let levels = self.group.levels();
                 let removed_nodes = self.group.removed_nodes();
                 let _ = reply.send(StatusPage { status, members, removed, totals, levels, removed_nodes });
             }
-            Event::Standing(reply) => drop(reply.send(self.group.machine().longest_standing())),
+            Event::LongestStall(reply) => drop(reply.send(self.group.machine().longest_standing())),
             Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
             Event::Snapshots(reply) => drop(reply.send(self.snapshots.clone())),
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),
@@ -264,10 +271,10 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         None
     }
 
-    /// Sends what waited for the writes that are durable now.
+    /// Sends the messages that were waiting for these writes.
     fn persisted(&mut self, ticket: Ticket) -> ServiceInput {
         self.outbox.set_durable(ticket);
-        self.disk.wrote(ticket);
+        self.disk.write_finished(ticket);
         while let Some(message) = self.outbox.release() {
             (self.send)(*message, &self.group.members().nodes);
         }
@@ -287,7 +294,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 Output::Encode(frozen) => drop(self.encoder.send(frozen)),
                 Output::Send { message, after } => {
                     let Some(message) = self.outbox.admit(message, after) else { continue };
-                    for message in self.notices.pass(self.clock.now(), *message) {
+                    for message in self.commit_updates.pass(self.clock.now(), *message) {
                         (self.send)(message, &self.group.members().nodes);
                     }
                 }
@@ -300,7 +307,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             }
         }
         if let Some(last) = self.writes.last() {
-            self.disk.begins(Ticket(last.ticket));
+            self.disk.write_started(Ticket(last.ticket));
         }
         let ticket = self.writer.send(std::mem::take(&mut self.writes))?;
         let input = self.persisted(ticket);
@@ -309,16 +316,16 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     }
 
     fn answer(&mut self, output: ServiceOutput) {
-        // A request that was cancelled has nobody waiting any more; a reply whose caller has gone is dropped.
+        // Responses to cancelled requests are dropped.
         match output {
             Output::Applied { token, place, answer } => {
-                if let Some((Waiting::Answer(reply), _)) = self.waiting.remove(&token) {
-                    let told = answer.map(|answer| (answer, place));
-                    let _ = reply.send(told.map_err(|rejection| Failure::Rejected(rejection, place)));
+                if let Some((Responder::Answer(reply), _)) = self.waiting.remove(&token) {
+                    let result = answer.map(|answer| (answer, place));
+                    let _ = reply.send(result.map_err(|rejection| Failure::Rejected(rejection, place)));
                 }
             }
             Output::Read { token, applied, view } => {
-                if let Some((Waiting::Read(reply), room)) = self.waiting.remove(&token) {
+                if let Some((Responder::Read(reply), room)) = self.waiting.remove(&token) {
                     let lease_clock_ms = self.group.machine().clock().0;
                     let read = view.map(|view| ReadAnswer { view, applied, lease_clock_ms, room });
                     let place = Decided { index: applied, effect: 0, stamp: lease_clock_ms };
@@ -326,7 +333,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 }
             }
             Output::Changed { token, node } => {
-                if let Some((Waiting::Change(reply), _)) = self.waiting.remove(&token) {
+                if let Some((Responder::Change(reply), _)) = self.waiting.remove(&token) {
                     let _ = reply.send(Ok(node));
                 }
             }
@@ -336,7 +343,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             | Output::Send { .. }
             | Output::BadMessage { .. }
             | Output::Fatal(_) => {
-                unreachable!("taken before")
+                unreachable!("handled by take_outputs")
             }
         }
     }
@@ -349,14 +356,14 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         let member = self.group.members().nodes.iter().find(|m| Some(m.id) == leader).cloned();
         let failure = Failure::Refused(refusal, member);
         match self.waiting.remove(&token) {
-            Some((Waiting::Answer(reply), _)) => drop(reply.send(Err(failure))),
-            Some((Waiting::Read(reply), _)) => drop(reply.send(Err(failure))),
-            Some((Waiting::Change(reply), _)) => drop(reply.send(Err(failure))),
+            Some((Responder::Answer(reply), _)) => drop(reply.send(Err(failure))),
+            Some((Responder::Read(reply), _)) => drop(reply.send(Err(failure))),
+            Some((Responder::Change(reply), _)) => drop(reply.send(Err(failure))),
             None => {}
         }
     }
 
-    /// One line for each change of the leader that this node knows.
+    /// Logs a change of leader.
     fn log_leader(&mut self, status: &Status) {
         let named = |id: NodeId| {
             let member = self.group.members().nodes.iter().find(|member| member.id == id);
@@ -382,16 +389,16 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         (self.logged_leader, self.logged_term) = (status.leader, term);
     }
 
-    /// Tells the async world what has moved.
+    /// Publishes changes to other tasks, and updates the metrics.
     fn publish(&mut self) {
         let mut status = self.group.status();
-        status.ready &= !self.disk.look();
-        self.applied.send_if_modified(|seen| std::mem::replace(seen, status.applied) != status.applied);
-        self.ready.send_if_modified(|seen| std::mem::replace(seen, status.ready) != status.ready);
+        status.ready &= !self.disk.check();
+        self.applied.send_if_modified(|published| std::mem::replace(published, status.applied) != status.applied);
+        self.ready.send_if_modified(|published| std::mem::replace(published, status.ready) != status.ready);
         if *self.members.borrow() != *self.group.members() {
             self.members.send_replace(self.group.members().clone());
         }
-        if self.level.send_if_modified(|seen| std::mem::replace(seen, status.level) != status.level) {
+        if self.level.send_if_modified(|published| std::mem::replace(published, status.level) != status.level) {
             tracing::info!(level = status.level.0, "the cluster's level was raised");
         }
         let leads = status.role == Role::Leader;

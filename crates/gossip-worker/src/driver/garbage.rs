@@ -1,4 +1,5 @@
-//! A thread that frees large values. On the core's thread, freeing a million shards would outlast the election time-out.
+//! A thread that frees large values. On the consensus thread, freeing a million shards would take longer than the
+//! election timeout.
 
 use std::sync::LazyLock;
 use std::sync::mpsc::{Sender, channel};
@@ -7,7 +8,7 @@ use gossip_core::consensus::Garbage;
 
 static QUEUE: LazyLock<Sender<Garbage>> = LazyLock::new(|| {
     let (sender, values) = channel();
-    // If the system gives no thread, each send fails and frees its value itself.
+    // If the thread cannot be started, each send fails and drops its value.
     let _ = std::thread::Builder::new().name("garbage".into()).spawn(move || values.iter().for_each(drop));
     sender
 });

@@ -14,7 +14,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 
 use super::budget::{Budget, QueueSlot};
-use super::pump::Event;
+use super::event_loop::Event;
 use crate::backup::Draft;
 use crate::memory::Reserved;
 use crate::store::thread::Report;
@@ -23,58 +23,58 @@ use crate::store::{Snapshots, StoreError};
 /// Why a request failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
-    /// The state machine refused it, there in the log.
+    /// The state machine rejected it, at this log position.
     #[error("{0}")]
     Rejected(Rejection, Decided),
-    /// The group could not carry it out; the member to ask instead, if one is known.
+    /// Consensus could not process it. Includes the leader, if known.
     #[error("{0}")]
     Refused(Refusal, Option<Member>),
 }
 
-/// A node's status with what only the core knows beside it.
+/// A node's status.
 #[derive(Clone, Debug)]
 pub struct StatusPage {
-    /// Of the group.
+    /// The Raft status.
     pub status: Status,
-    /// Who is in it.
+    /// The members.
     pub members: Members,
     /// Whether this node was removed.
     pub removed: bool,
-    /// How much there is in the state as it stands here.
+    /// The totals of the local state.
     pub totals: Totals,
-    /// Up to which level each member goes along, as far as this node was told.
+    /// The highest level that each member has announced.
     pub levels: BTreeMap<NodeId, Level>,
     /// The names of recently removed nodes.
     pub removed_nodes: BTreeMap<NodeId, String>,
 }
 
-/// A peer's verdict that this node must stop.
+/// A peer's rejection, after which this node must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum PeerRejection {
     /// It was removed while it was down.
     Removed(String),
     /// It has lost its data, or its build does not know the cluster's level.
-    Unfit(String),
-    /// Its data folder was set back to an older copy.
+    Incompatible(String),
+    /// Its data folder was rolled back to an older copy.
     SetBack(String),
 }
 
 pub(super) type Reply<T> = oneshot::Sender<Result<T, Failure>>;
 
-/// A read's answer.
+/// The result of a read.
 #[derive(Debug)]
 pub struct ReadAnswer {
-    /// What was read.
+    /// The data.
     pub view: View,
-    /// At this index.
+    /// The applied index at the time of the read.
     pub applied: u64,
-    /// The lease clock there.
+    /// The lease clock at that index.
     pub lease_clock_ms: u64,
-    /// Taken of the budget as long as the answer is here.
+    /// The memory reserved for the response.
     pub(crate) room: Reserved,
 }
 
-/// When a request that found no room may try again.
+/// The retry delay for a request that exceeded the budget.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A cloneable handle to the consensus task.
@@ -84,27 +84,27 @@ pub struct Handle {
     events: UnboundedSender<Event>,
     budget: Budget,
     tokens: Arc<AtomicU64>,
-    seen: Seen,
-    verdict: Arc<watch::Sender<Option<Verdict>>>,
+    published: Published,
+    verdict: Arc<watch::Sender<Option<PeerRejection>>>,
 }
 
 /// The values that consensus publishes.
 #[derive(Clone, Debug)]
-pub(super) struct Seen {
+pub(super) struct Published {
     pub(super) applied: watch::Receiver<u64>,
     pub(super) ready: watch::Receiver<bool>,
     pub(super) members: watch::Receiver<Members>,
     pub(super) level: watch::Receiver<Level>,
 }
 
-/// Tells the core that nobody waits for an answer any more, unless one came.
-struct Abandon<'a> {
+/// Cancels a request if its caller stops waiting before the response.
+struct CancelOnDrop<'a> {
     handle: &'a Handle,
     token: Token,
     answered: bool,
 }
 
-impl Drop for Abandon<'_> {
+impl Drop for CancelOnDrop<'_> {
     fn drop(&mut self) {
         if !self.answered {
             self.handle.send(Event::Cancel(self.token));
@@ -113,17 +113,17 @@ impl Drop for Abandon<'_> {
 }
 
 impl Handle {
-    pub(super) fn new(events: UnboundedSender<Event>, budget: Budget, seen: Seen) -> Self {
+    pub(super) fn new(events: UnboundedSender<Event>, budget: Budget, published: Published) -> Self {
         let verdict = Arc::new(watch::channel(None).0);
-        Handle { events, budget, tokens: Arc::new(AtomicU64::new(1)), seen, verdict }
+        Handle { events, budget, tokens: Arc::new(AtomicU64::new(1)), published, verdict }
     }
 
     pub(super) fn send(&self, event: Event) {
-        // A core that is gone ends the process; requests see their reply's sender dropped.
+        // If the consensus task has stopped, the process is exiting. Callers then see their response channel closed.
         let _ = self.events.send(event);
     }
 
-    async fn ask<T>(
+    async fn request<T>(
         &self,
         room: Option<(QueueSlot, Reserved)>,
         make: impl FnOnce(Token, Reply<T>, (QueueSlot, Reserved)) -> Event,
@@ -133,11 +133,11 @@ impl Handle {
         };
         let token = Token(self.tokens.fetch_add(1, Ordering::Relaxed));
         let (reply, answer) = oneshot::channel();
-        let mut abandon = Abandon { handle: self, token, answered: false };
+        let mut cancel = CancelOnDrop { handle: self, token, answered: false };
         self.send(make(token, reply, room));
         let answer = answer.await;
-        abandon.answered = true;
-        // The core dropped the reply: the node is going down, and nobody knows what became of the request.
+        cancel.answered = true;
+        // A closed channel means that the node is stopping, and the outcome is unknown.
         answer.unwrap_or(Err(Failure::Refused(Refusal::LeadershipLost, None)))
     }
 
@@ -147,19 +147,19 @@ impl Handle {
     /// [`Failure`].
     pub async fn submit(&self, command: Command, wait: Duration) -> Result<(Answer, Decided), Failure> {
         let room = self.budget.admit(command.size());
-        self.ask(room, |token, reply, room| Event::Submit { token, command, wait, reply, room }).await
+        self.request(room, |token, reply, room| Event::Submit { token, command, wait, reply, room }).await
     }
 
-    /// A read.
+    /// Performs a read.
     ///
     /// # Errors
     /// [`Failure`].
     pub async fn query(&self, query: TenantQuery, consistency: Consistency) -> Result<ReadAnswer, Failure> {
         let room = self.budget.admit_read(query.query.page_bytes());
-        self.ask(room, |token, reply, room| Event::Query { token, query, consistency, reply, room }).await
+        self.request(room, |token, reply, room| Event::Query { token, query, consistency, reply, room }).await
     }
 
-    /// A change of members or leader; answers with the node concerned.
+    /// Changes the membership or transfers leadership. Returns the affected node's id.
     ///
     /// # Errors
     /// [`Failure`].
@@ -167,16 +167,16 @@ impl Handle {
         self.change_under(None, change).await
     }
 
-    /// The same under an op id of the caller's.
+    /// Like [`Handle::change`], with the caller's op id.
     ///
     /// # Errors
     /// [`Failure`].
     pub async fn change_under(&self, op_id: Option<OpId>, change: Change) -> Result<NodeId, Failure> {
         let room = self.budget.admit(0);
-        self.ask(room, |token, reply, room| Event::Change { token, change, op_id, reply, room }).await
+        self.request(room, |token, reply, room| Event::Change { token, change, op_id, reply, room }).await
     }
 
-    /// The whole state as it stands here, as a backup of `cluster`; `None` when the core is gone.
+    /// Takes a backup of the local state, labelled with `cluster`. `None` if consensus has stopped.
     pub async fn backup(&self, cluster: &str) -> Option<Result<Draft, String>> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Backup(cluster.to_owned(), reply));
@@ -188,7 +188,7 @@ impl Handle {
         self.budget.answer(bytes)
     }
 
-    /// Bytes of mutations and of reads under way, their answers included.
+    /// The memory used by mutations and by reads in flight, including responses.
     pub fn held(&self) -> (u64, u64) {
         self.budget.used()
     }
@@ -203,11 +203,11 @@ impl Handle {
     /// The longest time since a leased shard's cursor moved, in milliseconds. It visits every lease.
     pub async fn longest_standing(&self) -> Option<u64> {
         let (reply, answer) = oneshot::channel();
-        self.send(Event::Standing(reply));
+        self.send(Event::LongestStall(reply));
         answer.await.ok().flatten()
     }
 
-    /// A message of another node. Waits while the core has more of them than it can take.
+    /// Delivers a peer's message. Waits while too many are queued.
     pub async fn deliver(&self, message: Message) {
         let entries: usize = message.entries.iter().map(|entry| entry.data.len() + 64).sum();
         let bytes = 256 + entries + message.get_snapshot().data.len();
@@ -216,12 +216,12 @@ impl Handle {
         }
     }
 
-    /// Another node cannot be reached at the moment.
+    /// Reports that a peer is unreachable.
     pub fn unreachable(&self, node: NodeId) {
         self.send(Event::Unreachable(node));
     }
 
-    /// A snapshot for `node` left whole, or was lost.
+    /// Reports whether a snapshot for `node` was sent completely.
     pub fn snapshot_sent(&self, node: NodeId, arrived: bool) {
         self.send(Event::SnapshotSent(node, arrived));
     }
@@ -231,55 +231,55 @@ impl Handle {
         self.send(Event::SnapshotProgressed(node));
     }
 
-    /// The data of this node's snapshots. `None`: the core has ended.
+    /// Access to this node's stored snapshots. `None` if consensus has stopped.
     pub async fn snapshots(&self) -> Option<Snapshots> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::Snapshots(reply));
         answer.await.ok()
     }
 
-    /// Ends the core, because its store cannot be read.
+    /// Stops consensus, because the store cannot be read.
     pub fn store_failed(&self, error: StoreError) {
         self.send(Event::Stored(Report::Failed(error)));
     }
 
-    /// Ends the core.
+    /// Stops consensus.
     pub fn stop(&self) {
         self.send(Event::Stop);
     }
 
-    /// The applied index, as it moves.
+    /// Subscribes to the applied index.
     pub fn applied(&self) -> watch::Receiver<u64> {
-        self.seen.applied.clone()
+        self.published.applied.clone()
     }
 
-    /// Whether the node can serve, as it changes.
+    /// Subscribes to the node's readiness.
     pub fn ready(&self) -> watch::Receiver<bool> {
-        self.seen.ready.clone()
+        self.published.ready.clone()
     }
 
-    /// Who is in the group, as far as this node has applied; nobody on a node that joined and has heard nothing yet.
+    /// Subscribes to the member list. It is empty on a new node until its first snapshot.
     pub fn members(&self) -> watch::Receiver<Members> {
-        self.seen.members.clone()
+        self.published.members.clone()
     }
 
-    /// The cluster's level, as it rises here.
+    /// Subscribes to the cluster's level.
     pub fn level(&self) -> watch::Receiver<Level> {
-        self.seen.level.clone()
+        self.published.level.clone()
     }
 
     /// Reports the highest level that another node accepts.
-    pub fn hear_level(&self, node: NodeId, level: Level) {
+    pub fn report_level(&self, node: NodeId, level: Level) {
         self.send(Event::Level(node, level));
     }
 
-    /// Another node knows that this one must stop.
-    pub fn condemn(&self, verdict: Verdict) {
+    /// Reports that a peer has permanently rejected this node.
+    pub fn report_rejection(&self, verdict: PeerRejection) {
         self.verdict.send_replace(Some(verdict));
     }
 
-    /// What another node said of this one, once one does.
-    pub async fn condemned(&self) -> Verdict {
+    /// Waits until a peer has permanently rejected this node.
+    pub async fn rejected(&self) -> PeerRejection {
         let mut verdict = self.verdict.subscribe();
         // The sender lives as long as this handle.
         match verdict.wait_for(Option::is_some).await.ok().and_then(|verdict| verdict.clone()) {
@@ -304,13 +304,13 @@ mod tests {
 
     fn handle() -> (Handle, UnboundedReceiver<Event>) {
         let (events, queue) = unbounded_channel();
-        let seen = Seen {
+        let published = Published {
             applied: watch::channel(0).1,
             ready: watch::channel(false).1,
             members: watch::channel(Members::default()).1,
             level: watch::channel(Level::default()).1,
         };
-        (Handle::new(events, Budget::new(BUDGET), seen), queue)
+        (Handle::new(events, Budget::new(BUDGET), published), queue)
     }
 
     fn command(bytes: usize) -> Command {
@@ -327,21 +327,21 @@ mod tests {
     }
 
     #[test]
-    fn what_is_under_way_is_bounded_in_bytes_and_beyond_it_nothing_happens() {
+    fn requests_in_flight_are_limited_in_bytes_and_rejected_definitely() {
         let (handle, mut queue) = handle();
         let half = BUDGET as usize / 2 - 1_000;
         let mut first = pin!(handle.submit(command(half), Duration::ZERO));
         let mut second = pin!(handle.submit(command(half), Duration::ZERO));
         let mut third = pin!(handle.submit(command(half), Duration::ZERO));
         assert!(poll(first.as_mut()).is_pending() && poll(second.as_mut()).is_pending());
-        let Poll::Ready(Err(Failure::Refused(refusal, None))) = poll(third.as_mut()) else { panic!("it was let in") };
+        let Poll::Ready(Err(Failure::Refused(refusal, None))) = poll(third.as_mut()) else { panic!("it was admitted") };
         assert!(refusal.is_definite() && matches!(refusal, Refusal::Overloaded { .. }));
-        // Reads need next to nothing of it.
+        // A small request still fits.
         assert!(poll(pin!(handle.change(Change::TransferLeader { to: None })).as_mut()).is_pending());
-        // The bytes are held until the answer, wherever the request is by then.
+        // The memory stays reserved until the response, even after the request has left the queue.
         let Some(Event::Submit { reply, room, .. }) = queue.try_recv().ok() else { panic!("another event") };
-        let (place, bytes) = room;
-        drop(place);
+        let (slot, bytes) = room;
+        drop(slot);
         let mut fourth = pin!(handle.submit(command(half), Duration::ZERO));
         assert!(poll(fourth.as_mut()).is_ready());
         drop(bytes);
@@ -351,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn the_queue_is_bounded_in_number() {
+    fn the_queue_length_is_limited() {
         let (handle, mut queue) = handle();
         let mut asked = Vec::new();
         for _ in 0..20_000 {
@@ -362,7 +362,7 @@ mod tests {
             asked.push(change);
         }
         assert!(asked.len() < 10_000, "{} requests are queued", asked.len());
-        // The core took one: there is room for one.
+        // Dequeuing one request frees one slot.
         assert!(matches!(queue.try_recv(), Ok(Event::Change { .. })));
         assert!(poll(pin!(handle.change(Change::TransferLeader { to: None })).as_mut()).is_pending());
     }

@@ -1,16 +1,16 @@
 //! Runs consensus in one tokio task, and holds back messages until their writes are durable.
 
 mod budget;
+mod commit_updates;
 mod disk;
+mod event_loop;
 mod garbage;
 mod handle;
-mod notices;
-mod pump;
 
+pub use event_loop::{Driver, DriverConfig, Stopped};
 pub use garbage::discard;
 pub(crate) use handle::RETRY_AFTER;
-pub use handle::{Failure, Handle, ReadAnswer, StatusPage, Verdict};
-pub use pump::{Driver, Parts, Stopped};
+pub use handle::{Failure, Handle, PeerRejection, ReadAnswer, StatusPage};
 
 use gossip_core::consensus::{Group, Input, Output};
 use gossip_core::coordination::State;

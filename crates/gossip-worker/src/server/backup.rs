@@ -18,7 +18,7 @@ use crate::backup::Draft;
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The retry delay while another backup is running.
-const BUSY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) type Pieces = ReceiverStream<Result<v1::BackupResponse, Status>>;
 
@@ -34,39 +34,39 @@ impl Default for Backups {
 
 impl Backups {
     pub(super) fn begin(&self) -> Result<OwnedSemaphorePermit, Status> {
-        let busy = |_| refused(&Refusal::Overloaded { retry_after: BUSY }, None);
+        let busy = |_| refused(&Refusal::Overloaded { retry_after: RETRY_DELAY }, None);
         Arc::clone(&self.0).try_acquire_owned().map_err(busy)
     }
 }
 
 /// Sends the backup in pieces, until it is complete, or the client disconnects or loses access.
-pub(super) async fn send(draft: Draft, place: OwnedSemaphorePermit, auth: AuthContext) -> Result<Pieces, Status> {
+pub(super) async fn send(draft: Draft, permit: OwnedSemaphorePermit, auth: AuthContext) -> Result<Pieces, Status> {
     let encode = move || {
         let backup = draft.encode();
         tracing::info!(entry = backup.head.index, "sending a backup");
-        (backup.seal(), place)
+        (backup.seal(), permit)
     };
-    let (sealed, place) = tokio::task::spawn_blocking(encode).await.map_err(|e| broken(e.to_string()))?;
+    let (sealed, permit) = tokio::task::spawn_blocking(encode).await.map_err(|e| broken(e.to_string()))?;
     // One slot is for a piece, and one is kept free for an error.
     let (out, stream) = mpsc::channel(2);
     tokio::spawn(async move {
-        let _place = place;
+        let _permit = permit;
         let mut revoked = std::pin::pin!(auth.revoked());
         for piece in sealed.pieces() {
-            let answer = v1::BackupResponse { piece: piece.to_vec() };
-            let room = tokio::select! {
+            let response = v1::BackupResponse { piece: piece.to_vec() };
+            let slot = tokio::select! {
                 biased;
                 error = &mut revoked => Err(error),
-                room = tokio::time::timeout(PIECE_TIMEOUT, out.reserve_many(2)) => {
-                    room.map_err(|_| refused(&Refusal::Timeout { in_flight: false }, None))
+                slot = tokio::time::timeout(PIECE_TIMEOUT, out.reserve_many(2)) => {
+                    slot.map_err(|_| refused(&Refusal::Timeout { in_flight: false }, None))
                 }
             };
-            let room = match room {
-                Ok(room) => room,
+            let slot = match slot {
+                Ok(slot) => slot,
                 Err(error) => return drop(out.try_send(Err(error))),
             };
-            match room.map(|mut places| places.next()) {
-                Ok(Some(place)) => place.send(Ok(answer)),
+            match slot.map(|mut slots| slots.next()) {
+                Ok(Some(permit)) => permit.send(Ok(response)),
                 _ => return,
             }
         }

@@ -38,10 +38,10 @@ const MAX_HEADERS: usize = 8 << 10;
 pub const MAX_HEADERS_WITH_TOKEN: usize = gossip_tls::MAX_TOKEN_BYTES + 2 * MAX_HEADERS;
 
 /// The limit on forwarded requests in flight.
-const UNDER_WAY: u32 = 4_096;
+const MAX_IN_FLIGHT: u32 = 4_096;
 
 /// How long the leader's identity is cached.
-const FRESH: Duration = Duration::from_millis(50);
+const LEADER_CACHE_TIME: Duration = Duration::from_millis(50);
 
 /// Forwards requests to the leader. Clones share it.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub struct Forwarder {
     addresses: Addresses,
     dialer: Dialer,
     draining: watch::Receiver<bool>,
-    under_way: Arc<Semaphore>,
+    in_flight: Arc<Semaphore>,
     state: Arc<Mutex<State>>,
 }
 
@@ -58,20 +58,20 @@ pub struct Forwarder {
 struct State {
     /// `None` if this node is the leader, or knows of none.
     leader: Option<Member>,
-    asked: Option<Instant>,
+    cached_at: Option<Instant>,
     channels: BTreeMap<Arc<str>, Channel>,
 }
 
 impl Forwarder {
     /// It stops forwarding once `draining` is set.
     pub fn new(core: Handle, addresses: Addresses, dialer: Dialer, draining: watch::Receiver<bool>) -> Self {
-        let under_way = Arc::new(Semaphore::new(UNDER_WAY as usize));
-        Forwarder { core, addresses, dialer, draining, under_way, state: Arc::default() }
+        let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
+        Forwarder { core, addresses, dialer, draining, in_flight, state: Arc::default() }
     }
 
     /// Waits until no forwarded request is in flight.
     pub async fn idle(&self) {
-        drop(self.under_way.acquire_many(UNDER_WAY).await);
+        drop(self.in_flight.acquire_many(MAX_IN_FLIGHT).await);
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {
@@ -81,7 +81,7 @@ impl Forwarder {
     async fn leader(&self) -> Option<Member> {
         {
             let state = self.lock();
-            if state.asked.is_some_and(|at| at.elapsed() < FRESH) {
+            if state.cached_at.is_some_and(|at| at.elapsed() < LEADER_CACHE_TIME) {
                 return state.leader.clone();
             }
         }
@@ -89,7 +89,7 @@ impl Forwarder {
         let other = page.status.leader.filter(|leader| *leader != page.status.id);
         let leader = page.members.nodes.into_iter().find(|member| Some(member.id) == other);
         let mut state = self.lock();
-        (state.leader, state.asked) = (leader.clone(), Some(Instant::now()));
+        (state.leader, state.cached_at) = (leader.clone(), Some(Instant::now()));
         leader
     }
 
@@ -107,7 +107,7 @@ impl Forwarder {
 
     async fn send(&self, mut request: Request<Body>, leader: &Member) -> Result<Response<Body>, Status> {
         let unreached = || refused(&Refusal::NotLeader { leader: Some(leader.id) }, Some(leader));
-        let Ok(_place) = self.under_way.try_acquire() else {
+        let Ok(_permit) = self.in_flight.try_acquire() else {
             return Err(refused(&Refusal::Overloaded { retry_after: RETRY_AFTER }, None));
         };
         let address = self.addresses.of(leader);
@@ -122,10 +122,10 @@ impl Forwarder {
             outcome = channel.oneshot(request) => outcome,
             error = auth.revoked() => return Err(error),
         };
-        let unknown = |answer: &Response<Body>| {
-            Status::from_header_map(answer.headers()).is_some_and(|status| status.code() == Code::Unauthenticated)
+        let is_unauthenticated = |response: &Response<Body>| {
+            Status::from_header_map(response.headers()).is_some_and(|status| status.code() == Code::Unauthenticated)
         };
-        if outcome.as_ref().map_or(true, unknown) {
+        if outcome.as_ref().map_or(true, is_unauthenticated) {
             // Reconnect, with this node's newest certificate.
             self.lock().channels.remove(&address);
         }
@@ -155,7 +155,7 @@ pub struct Front<S> {
 }
 
 impl<S> Front<S> {
-    /// In front of `services`.
+    /// Wraps `services`.
     pub fn new(services: S, forwarder: Forwarder) -> Self {
         Front { services, forwarder }
     }
@@ -199,14 +199,15 @@ where
             let full = refused(&Refusal::Overloaded { retry_after: Duration::from_secs(1) }, None);
             return Box::pin(async move { Ok(full.into_http()) });
         }
-        let asks = request.headers().get(FORWARD).is_some_and(|value| value == "1")
+        let is_requested = request.headers().get(FORWARD).is_some_and(|value| value == "1")
             && rule(path).is_some_and(|rule| rule.forwarded);
-        if !asks || *self.forwarder.draining.borrow() {
+        if !is_requested || *self.forwarder.draining.borrow() {
             return Box::pin(self.services.call(request));
         }
         // tower requires calling the instance that was polled for readiness.
         let fresh = self.services.clone();
-        let (mut services, forwarder) = (std::mem::replace(&mut self.services, fresh), self.forwarder.clone());
+        let mut services = std::mem::replace(&mut self.services, fresh);
+        let forwarder = self.forwarder.clone();
         Box::pin(async move {
             match forwarder.leader().await {
                 Some(leader) => Ok(forwarder.send(request, &leader).await.unwrap_or_else(Status::into_http)),

@@ -10,7 +10,7 @@ use super::error::rejected;
 
 /// Rewrites such a rejection, and passes other responses through. A status in the headers concerns the request.
 pub(super) fn explain(response: Response<Body>) -> Response<Body> {
-    match Status::from_header_map(response.headers()).as_ref().and_then(unread) {
+    match Status::from_header_map(response.headers()).as_ref().and_then(decoding_error) {
         Some((operation, rejection)) => {
             let outcome = rejection.reason();
             metrics::counter!("gossip_operations_total", "operation" => operation, "outcome" => outcome).increment(1);
@@ -21,7 +21,7 @@ pub(super) fn explain(response: Response<Body>) -> Response<Body> {
 }
 
 /// All of our own statuses have details, including internal errors after which a mutation may have been applied.
-fn unread(status: &Status) -> Option<(&'static str, Rejection)> {
+fn decoding_error(status: &Status) -> Option<(&'static str, Rejection)> {
     if !status.details().is_empty() {
         return None;
     }
@@ -37,7 +37,8 @@ fn unread(status: &Status) -> Option<(&'static str, Rejection)> {
 
 fn too_large(message: &str) -> Option<Rejection> {
     let mut numbers = message.split_whitespace().filter_map(|word| word.parse().ok());
-    let (actual, max) = (numbers.next()?, numbers.next()?);
+    let actual = numbers.next()?;
+    let max = numbers.next()?;
     Some(Rejection::LimitExceeded { field: "request".into(), max, actual })
 }
 
@@ -54,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_large_is_told_with_both_numbers() {
+    fn an_oversized_request_reports_its_size_and_the_limit() {
         let words = "Error, decoded message length too large: found 104857600 bytes, the limit is: 8388608 bytes";
         let detail = explained(Status::out_of_range(words));
         assert_eq!(detail.reason, "LIMIT_EXCEEDED");
@@ -63,16 +64,16 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_told_of_the_request() {
+    fn an_undecodable_request_is_a_definite_invalid_argument() {
         let detail = explained(Status::internal("failed to decode Protobuf message: invalid wire type value: 7"));
         assert_eq!((detail.reason.as_str(), detail.definite), ("INVALID_ARGUMENT", true));
     }
 
     #[test]
-    fn what_is_ours_or_of_something_else_stays() {
-        assert!(unread(&rejected(Rejection::CursorOutOfRange)).is_none());
+    fn other_errors_pass_through() {
+        assert!(decoding_error(&rejected(Rejection::CursorOutOfRange)).is_none());
         let detail = explained(surprise(&"an answer to something else"));
-        assert_eq!((detail.code, detail.definite), (Code::Internal, false), "it may have taken place");
-        assert!(unread(&Status::unimplemented("")).is_none());
+        assert_eq!((detail.code, detail.definite), (Code::Internal, false), "it may have taken effect");
+        assert!(decoding_error(&Status::unimplemented("")).is_none());
     }
 }

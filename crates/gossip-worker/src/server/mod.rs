@@ -48,7 +48,7 @@ use crate::memory::Reserved;
 /// The limit on queueing for a lease. Clients queue again after it.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
-/// What the services of runs and shards share.
+/// The state that the run and shard services share.
 #[derive(Clone, Debug)]
 pub struct Gate {
     core: Handle,
@@ -80,7 +80,8 @@ impl Gate {
         wait_ms: u64,
         op: Result<Op, Invalid>,
     ) -> Result<MutationResult, Status> {
-        let (started, name) = (Instant::now(), op.as_ref().map_or("malformed", Op::name));
+        let started = Instant::now();
+        let name = op.as_ref().map_or("malformed", Op::name);
         let outcome = self.carry_out(target, wait_ms, op).await;
         count(name, started, outcome.as_ref().err());
         let Target { auth, tenant, run, op_id } = target;
@@ -115,7 +116,8 @@ impl Gate {
 
     /// Returns once this node has applied this entry of the log.
     async fn reach(&self, auth: &AuthContext, at_least: u64) -> Result<(), Status> {
-        let (mut applied, mut draining) = (self.core.applied(), self.draining.clone());
+        let mut applied = self.core.applied();
+        let mut draining = self.draining.clone();
         tokio::select! {
             // If consensus has stopped, the read itself reports that.
             biased;
@@ -129,7 +131,7 @@ impl Gate {
         }
     }
 
-    /// The answer to a mutation.
+    /// Wraps a mutation's response, and reserves memory for it.
     fn mutation_response<M: prost::Message>(&self, message: M) -> Response<M> {
         response_memory::leave(message, |bytes| self.core.answer(bytes))
     }
@@ -140,7 +142,8 @@ impl Gate {
         fresh: Freshness,
         query: Result<Query, Invalid>,
     ) -> Result<ReadAnswer, Status> {
-        let (started, name) = (Instant::now(), query.as_ref().map_or("malformed", read_name));
+        let started = Instant::now();
+        let name = query.as_ref().map_or("malformed", read_name);
         let outcome = match auth.authorize(audit::Resource::tenant(tenant)) {
             Ok(()) => self.look(auth, tenant, fresh, query).await,
             Err(refused) => Err(refused),

@@ -23,18 +23,18 @@ use crate::memory::{MemoryBudget, Reserved, SMALL};
 pub const LARGEST_REQUEST: usize = 8 << 20;
 
 /// The timeout for receiving a message. The largest one needs 2.3 Mbit/s.
-const WHOLE: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The size limit for a peer's hello. It fits the names and addresses of five founders.
-const HELLO: usize = 16 << 10;
+const MAX_HELLO: usize = 16 << 10;
 
-/// Bytes before each message: a flag and its length.
+/// The gRPC message prefix: a compression flag and the length.
 const PREFIX: usize = 5;
 
-/// Whose message it is.
+/// The sender of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Origin {
-    /// One message and no more.
+    /// A client, which sends a single message.
     Caller,
     /// A stream that starts with a hello. The later messages have a separate budget.
     Peer,
@@ -45,12 +45,12 @@ enum Origin {
 pub struct RequestMemory(MemoryBudget);
 
 impl RequestMemory {
-    /// Counts in `budget`.
+    /// Charges requests to `budget`.
     pub fn new(budget: MemoryBudget) -> Self {
         RequestMemory(budget)
     }
 
-    /// The request with its bytes counted as they come.
+    /// Wraps a request, so that its body is charged as it arrives.
     pub fn counted(&self, request: Request<Body>) -> Request<Body> {
         let path = request.uri().path();
         let from = match path.strip_prefix("/gossip.v1.") {
@@ -59,30 +59,40 @@ impl RequestMemory {
             // Pipelines, health and reflection take small messages only.
             _ => return request,
         };
-        request.map(|body| Body::new(Arriving::new(body, from, self.0.clone())))
+        request.map(|body| Body::new(CountedBody::new(body, from, self.0.clone())))
     }
 }
 
 /// A request body that is being received.
-struct Arriving {
+struct CountedBody {
     body: Body,
     from: Origin,
     budget: MemoryBudget,
     prefix: [u8; PREFIX],
-    /// How much of the prefix is there.
+    /// The number of prefix bytes received.
     known: usize,
-    /// Bytes of the first message that are still to come, once it has said how many they are.
+    /// The remaining bytes of the first message, once its length is known.
     left: usize,
-    room: Option<Reserved>,
-    began: Instant,
-    /// Most messages are there at once and need no timer.
+    reservation: Option<Reserved>,
+    started: Instant,
+    /// Created lazily, because most messages arrive at once.
     late: Option<Pin<Box<Sleep>>>,
 }
 
-impl Arriving {
+impl CountedBody {
     fn new(body: Body, from: Origin, budget: MemoryBudget) -> Self {
-        let began = Instant::now();
-        Arriving { body, from, budget, prefix: [0; PREFIX], known: 0, left: 0, room: None, began, late: None }
+        let started = Instant::now();
+        CountedBody {
+            body,
+            from,
+            budget,
+            prefix: [0; PREFIX],
+            known: 0,
+            left: 0,
+            reservation: None,
+            started,
+            late: None,
+        }
     }
 
     /// Whether the rest of the body passes unchecked.
@@ -113,13 +123,13 @@ impl Arriving {
 
     fn admit(&mut self, length: usize) -> Result<(), Status> {
         match self.from {
-            Origin::Peer if length > HELLO => {
-                let problem = format!("a peer's hello has at most {HELLO} bytes, not {length}");
+            Origin::Peer if length > MAX_HELLO => {
+                let problem = format!("a peer's hello has at most {MAX_HELLO} bytes, not {length}");
                 Err(ErrorDetail::new("INVALID_ARGUMENT", problem).with("field", "hello").into_status())
             }
             Origin::Caller if length > SMALL && length <= LARGEST_REQUEST => {
-                self.room = self.budget.try_take(length);
-                if self.room.is_some() {
+                self.reservation = self.budget.try_take(length);
+                if self.reservation.is_some() {
                     return Ok(());
                 }
                 count("OVERLOADED");
@@ -134,13 +144,13 @@ impl Arriving {
         if self.passes() {
             return Poll::Pending;
         }
-        let due = self.began + WHOLE;
+        let due = self.started + RECEIVE_TIMEOUT;
         let late = self.late.get_or_insert_with(|| Box::pin(sleep_until(due)));
         if late.as_mut().poll(cx).is_pending() {
             return Poll::Pending;
         }
         count("TIMEOUT");
-        let problem = format!("the request did not arrive in full within {WHOLE:?}");
+        let problem = format!("the request did not arrive in full within {RECEIVE_TIMEOUT:?}");
         Poll::Ready(Some(Err(ErrorDetail::new("TIMEOUT", problem).definite(true).into_status())))
     }
 }
@@ -149,7 +159,7 @@ fn count(outcome: &'static str) {
     metrics::counter!("gossip_operations_total", "operation" => "arriving", "outcome" => outcome).increment(1);
 }
 
-impl http_body::Body for Arriving {
+impl http_body::Body for CountedBody {
     type Data = Bytes;
     type Error = Status;
 

@@ -1,4 +1,4 @@
-//! Bodies fed by hand.
+//! Tests with request bodies that arrive in controlled chunks.
 
 use std::future::poll_fn;
 use std::task::Waker;
@@ -17,21 +17,21 @@ fn call(budget: &MemoryBudget, path: &str) -> (Feed, Body) {
     (feed, RequestMemory::new(budget.clone()).counted(request).into_body())
 }
 
-fn begun(announced: u32, sent: usize) -> Bytes {
+fn partial_message(announced: u32, sent: usize) -> Bytes {
     let mut bytes = vec![0];
     bytes.extend_from_slice(&announced.to_be_bytes());
     bytes.resize(PREFIX + sent, 7);
     bytes.into()
 }
 
-/// What is there by now.
-fn look(body: &mut Body) -> Poll<Option<Result<usize, Status>>> {
+/// Polls once, and returns the size of the next chunk.
+fn poll_once(body: &mut Body) -> Poll<Option<Result<usize, Status>>> {
     let frame = Pin::new(body).poll_frame(&mut Context::from_waker(Waker::noop()));
     frame.map(|frame| frame.map(|frame| frame.map(|frame| frame.into_data().unwrap().len())))
 }
 
 fn refusal(body: &mut Body) -> ErrorDetail {
-    match look(body) {
+    match poll_once(body) {
         Poll::Ready(Some(Err(status))) => ErrorDetail::from_status(&status),
         other => panic!("no refusal: {other:?}"),
     }
@@ -42,15 +42,16 @@ const PEER: &str = "/gossip.v1.PeerService/Messages";
 const MIB: u32 = 1 << 20;
 
 #[tokio::test]
-async fn what_is_half_sent_has_a_bound_and_gives_back_what_it_took() {
+async fn partial_requests_are_limited_and_release_their_memory() {
     let budget = MemoryBudget::new(u64::from(4 * MIB));
     let mut halves = Vec::new();
-    let (mut let_in, mut refused) = (0, 0);
+    let mut admitted = 0;
+    let mut refused = 0;
     for _ in 0..50 {
         let (mut feed, mut body) = call(&budget, CALL);
-        feed.send_data(begun(MIB, 1_000)).await.unwrap();
-        match look(&mut body) {
-            Poll::Ready(Some(Ok(_))) => let_in += 1,
+        feed.send_data(partial_message(MIB, 1_000)).await.unwrap();
+        match poll_once(&mut body) {
+            Poll::Ready(Some(Ok(_))) => admitted += 1,
             Poll::Ready(Some(Err(status))) => {
                 let detail = ErrorDetail::from_status(&status);
                 assert_eq!((detail.reason.as_str(), detail.definite), ("OVERLOADED", true));
@@ -62,14 +63,14 @@ async fn what_is_half_sent_has_a_bound_and_gives_back_what_it_took() {
         halves.push((feed, body));
         assert!(budget.used() <= u64::from(4 * MIB));
     }
-    assert_eq!((let_in, refused), (4, 46));
-    // What is small needs no room, and peers have nothing to do with it.
+    assert_eq!((admitted, refused), (4, 46));
+    // Small requests and peers are not charged.
     for (path, announced) in [(CALL, 4 << 10), (PEER, 16 << 10)] {
         let (mut feed, mut body) = call(&budget, path);
-        feed.send_data(begun(announced, announced as usize)).await.unwrap();
-        assert!(matches!(look(&mut body), Poll::Ready(Some(Ok(_)))), "{path}");
+        feed.send_data(partial_message(announced, announced as usize)).await.unwrap();
+        assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(_)))), "{path}");
     }
-    // One goes away.
+    // One client disconnects.
     halves.remove(0);
     assert_eq!(budget.used(), u64::from(3 * MIB));
     halves.clear();
@@ -77,20 +78,20 @@ async fn what_is_half_sent_has_a_bound_and_gives_back_what_it_took() {
 }
 
 #[tokio::test]
-async fn the_length_may_come_byte_by_byte_and_nothing_goes_on_after_the_message() {
+async fn the_prefix_may_arrive_byte_by_byte_and_data_after_the_message_is_dropped() {
     let budget = MemoryBudget::new(u64::from(4 * MIB));
     let (mut feed, mut body) = call(&budget, CALL);
-    let message = begun(10_000, 10_000);
+    let message = partial_message(10_000, 10_000);
     for byte in &message[..PREFIX] {
         assert_eq!(budget.used(), 0);
         feed.send_data(vec![*byte].into()).await.unwrap();
-        assert!(matches!(look(&mut body), Poll::Ready(Some(Ok(1)))));
+        assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(1)))));
     }
     assert_eq!(budget.used(), 10_000);
     feed.send_data(message.slice(PREFIX..)).await.unwrap();
-    assert!(matches!(look(&mut body), Poll::Ready(Some(Ok(10_000)))));
-    feed.send_data(begun(8 * MIB, 100_000)).await.unwrap();
-    assert!(look(&mut body).is_pending(), "a second message went on");
+    assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(10_000)))));
+    feed.send_data(partial_message(8 * MIB, 100_000)).await.unwrap();
+    assert!(poll_once(&mut body).is_pending(), "a second message went on");
     drop(feed);
     // The channel's end without a trailer is an abort.
     let end = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await;
@@ -98,16 +99,16 @@ async fn the_length_may_come_byte_by_byte_and_nothing_goes_on_after_the_message(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_does_not_come_whole_is_given_up_in_time() {
+async fn an_incomplete_message_times_out() {
     let budget = MemoryBudget::new(u64::from(4 * MIB));
     for (path, announced) in [(CALL, MIB), (CALL, 10), (PEER, 10)] {
         let (mut feed, mut body) = call(&budget, path);
-        feed.send_data(begun(announced, 9)).await.unwrap();
-        assert!(matches!(look(&mut body), Poll::Ready(Some(Ok(_)))));
-        assert!(look(&mut body).is_pending());
-        tokio::time::advance(WHOLE - Duration::from_secs(1)).await;
-        // A byte now and then does not help.
-        assert!(look(&mut body).is_pending());
+        feed.send_data(partial_message(announced, 9)).await.unwrap();
+        assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(_)))));
+        assert!(poll_once(&mut body).is_pending());
+        tokio::time::advance(RECEIVE_TIMEOUT - Duration::from_secs(1)).await;
+        // Polling does not extend the timeout.
+        assert!(poll_once(&mut body).is_pending());
         tokio::time::advance(Duration::from_secs(1)).await;
         let late = refusal(&mut body);
         assert_eq!((late.reason.as_str(), late.definite), ("TIMEOUT", true));
@@ -116,18 +117,18 @@ async fn a_message_that_does_not_come_whole_is_given_up_in_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_peer_is_looked_at_until_its_hello_is_whole() {
+async fn a_peer_is_only_limited_until_its_hello_is_complete() {
     let budget = MemoryBudget::new(u64::from(MIB));
     let (mut feed, mut body) = call(&budget, PEER);
-    feed.send_data(begun(16 * MIB, 0)).await.unwrap();
+    feed.send_data(partial_message(16 * MIB, 0)).await.unwrap();
     let detail = refusal(&mut body);
     assert_eq!((detail.reason.as_str(), detail.metadata["field"].as_str()), ("INVALID_ARGUMENT", "hello"));
     let (mut feed, mut body) = call(&budget, PEER);
-    feed.send_data(begun(100, 100)).await.unwrap();
-    assert!(matches!(look(&mut body), Poll::Ready(Some(Ok(105)))));
-    tokio::time::advance(10 * WHOLE).await;
-    assert!(look(&mut body).is_pending());
-    feed.send_data(begun(16 * MIB, 50_000)).await.unwrap();
-    assert!(matches!(look(&mut body), Poll::Ready(Some(Ok(50_005)))));
+    feed.send_data(partial_message(100, 100)).await.unwrap();
+    assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(105)))));
+    tokio::time::advance(10 * RECEIVE_TIMEOUT).await;
+    assert!(poll_once(&mut body).is_pending());
+    feed.send_data(partial_message(16 * MIB, 50_000)).await.unwrap();
+    assert!(matches!(poll_once(&mut body), Poll::Ready(Some(Ok(50_005)))));
     assert_eq!(budget.used(), 0);
 }

@@ -15,35 +15,35 @@ use crate::memory::{Reserved, SMALL};
 
 /// Memory reserved until the response is sent.
 #[derive(Clone, Debug)]
-struct Room(#[expect(dead_code, reason = "released when dropped")] Arc<Reserved>);
+struct Reservation(#[expect(dead_code, reason = "released when dropped")] Arc<Reserved>);
 
 /// Wraps a message. If it is large, `room` reserves memory for its encoded size.
 pub(super) fn leave<M: prost::Message>(message: M, room: impl FnOnce(usize) -> Reserved) -> Response<M> {
     let size = message.encoded_len();
     let mut response = Response::new(message);
     if size > SMALL {
-        response.extensions_mut().insert(Room(Arc::new(room(size))));
+        response.extensions_mut().insert(Reservation(Arc::new(room(size))));
     }
     response
 }
 
 /// Holds the reservation for as long as the response's bytes exist.
 pub(super) fn counted(mut response: http::Response<Body>) -> http::Response<Body> {
-    match response.extensions_mut().remove::<Room>() {
-        Some(room) => response.map(|body| Body::new(Leaving { body, room })),
+    match response.extensions_mut().remove::<Reservation>() {
+        Some(room) => response.map(|body| Body::new(CountedBody { body, room })),
         None => response,
     }
 }
 
-struct Leaving {
+struct CountedBody {
     body: Body,
-    room: Room,
+    room: Reservation,
 }
 
 /// Bytes that the connection holds until they are written.
 struct Chunk {
     bytes: Bytes,
-    _room: Room,
+    _reservation: Reservation,
 }
 
 impl AsRef<[u8]> for Chunk {
@@ -52,14 +52,14 @@ impl AsRef<[u8]> for Chunk {
     }
 }
 
-impl http_body::Body for Leaving {
+impl http_body::Body for CountedBody {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let frame = std::task::ready!(Pin::new(&mut self.body).poll_frame(cx));
         let room = &self.room;
-        let tied = |bytes| Bytes::from_owner(Chunk { bytes, _room: room.clone() });
+        let tied = |bytes| Bytes::from_owner(Chunk { bytes, _reservation: room.clone() });
         Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(tied))))
     }
 
@@ -84,7 +84,7 @@ mod tests {
     use crate::memory::MemoryBudget;
 
     #[tokio::test]
-    async fn an_answer_is_counted_until_its_last_byte_is_let_go() {
+    async fn a_response_is_charged_until_its_last_byte_is_dropped() {
         let budget = MemoryBudget::new(1 << 20);
         let small = leave(v1::AddNodeResponse { node_id: 1 }, |bytes| budget.take(bytes));
         assert_eq!((small.extensions().len(), budget.used()), (0, 0));

@@ -10,8 +10,8 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 
 use super::{Local, Refused, connect};
 
-/// How long a node may take to say who it is.
-const ANSWER: Duration = Duration::from_secs(2);
+/// The timeout for asking a node for its id.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Overrides from flags and from the nodes themselves. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -23,14 +23,14 @@ struct Declared {
     detours: BTreeMap<String, Arc<str>>,
     /// This node's advertised address.
     own: Option<Arc<str>>,
-    /// What this node's flags say of the others.
+    /// The peers' addresses from this node's flags.
     flags: BTreeMap<NodeId, Arc<str>>,
     /// Advertised addresses at which the peers were reached.
     nodes: BTreeMap<NodeId, Arc<str>>,
 }
 
 impl Addresses {
-    /// What the flags say of this node and of `members`, if that may be news to the group.
+    /// `own` and `members` are addresses from the flags that may differ from the member list.
     pub fn new(detours: &BTreeMap<String, String>, own: Option<&str>, members: &[Member]) -> Self {
         Addresses(Arc::new(Mutex::new(Declared {
             detours: detours.iter().map(|(name, address)| (name.clone(), address.as_str().into())).collect(),
@@ -54,20 +54,21 @@ impl Addresses {
         self.lock().own = Some(own.into());
     }
 
-    /// Where to dial a node that the group believes to be at `known`.
+    /// The address to connect to, for a node whose recorded address is `known`.
     pub fn dial(&self, node: NodeId, name: &str, known: &Arc<str>) -> Arc<str> {
-        let said = self.lock();
-        let first = said.detours.get(name).or_else(|| said.nodes.get(&node)).or_else(|| said.flags.get(&node));
+        let overrides = self.lock();
+        let first =
+            overrides.detours.get(name).or_else(|| overrides.nodes.get(&node)).or_else(|| overrides.flags.get(&node));
         Arc::clone(first.unwrap_or(known))
     }
 
-    /// Where to dial a member.
+    /// The address to connect to, for a member.
     pub fn of(&self, member: &Member) -> Arc<str> {
         self.dial(member.id, &member.name, &member.address.as_str().into())
     }
 
     /// A node's advertised address, once it was reached there.
-    pub fn said_by(&self, node: NodeId) -> Option<Arc<str>> {
+    pub fn advertised_by(&self, node: NodeId) -> Option<Arc<str>> {
         self.lock().nodes.get(&node).cloned()
     }
 
@@ -81,13 +82,13 @@ impl Addresses {
 ///
 /// # Errors
 /// It is unreachable, or belongs to another cluster.
-pub async fn who_is_at(address: &str, local: &Local) -> Result<NodeId, String> {
-    let ask = async {
+pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> {
+    let request = async {
         let channel = connect(address, &local.auth.dialer()).await.map_err(|refused: Refused| refused.to_string())?;
-        let answer = ClusterServiceClient::new(channel).status(v1::StatusRequest {}).await;
-        answer.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+        let response = ClusterServiceClient::new(channel).status(v1::StatusRequest {}).await;
+        response.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
     };
-    let status = tokio::time::timeout(ANSWER, ask).await.map_err(|_| "no answer".to_owned())??;
+    let status = tokio::time::timeout(STATUS_TIMEOUT, request).await.map_err(|_| "no response".to_owned())??;
     if status.cluster_id == local.cluster {
         Ok(status.node_id)
     } else {

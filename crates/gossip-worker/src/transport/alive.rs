@@ -1,4 +1,4 @@
-//! Tells a restarted node from a second process on a copy of its data folder.
+//! Distinguishes a restarted node from a second process on a copy of its data folder.
 //!
 //! Both have a higher start count. But after a restart the old stream is closed, while the original of a copy keeps
 //! sending.
@@ -14,30 +14,30 @@ const SILENCE: Duration = Duration::from_secs(3);
 const LATE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
-struct Speaker {
+struct PeerStream {
     /// The newest stream, and when its last frame came.
     stream: Option<(u64, Instant)>,
-    /// The mark of the new start, and when it was first rejected.
-    heir: Option<(u64, Instant)>,
+    /// The random id of the new process, and when it was first rejected.
+    successor: Option<(u64, Instant)>,
 }
 
 /// The open streams from peers.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Alive(Arc<Mutex<(u64, BTreeMap<u64, Speaker>)>>);
+pub(super) struct OpenStreams(Arc<Mutex<(u64, BTreeMap<u64, PeerStream>)>>);
 
-/// The verdict on a node's new start.
+/// The decision on a restarted node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Restart {
     /// The previous process is gone.
-    Follows,
+    Accepted,
     /// The previous process may still be exiting, so the new one must retry.
-    Waits,
+    Pending,
     /// The previous process is still running, so the new one runs from a copy.
     Copy,
 }
 
-impl Alive {
-    fn lock(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Speaker>)> {
+impl OpenStreams {
+    fn lock(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, PeerStream>)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -46,23 +46,23 @@ impl Alive {
         let mut all = self.lock();
         all.0 += 1;
         let number = all.0;
-        all.1.insert(node, Speaker { stream: Some((number, now)), heir: None });
-        Stream { alive: self.clone(), node, number }
+        all.1.insert(node, PeerStream { stream: Some((number, now)), successor: None });
+        Stream { open_streams: self.clone(), node, number }
     }
 
-    /// Whether a start of `node` that was not met before, with this mark, follows the one that was.
-    pub(super) fn heir(&self, node: u64, mark: u64, now: Instant) -> Restart {
+    /// Decides whether a new process of `node`, with the random id `mark`, may replace the previous one.
+    pub(super) fn check_restart(&self, node: u64, mark: u64, now: Instant) -> Restart {
         let mut all = self.lock();
-        let Some(speaker) = all.1.get_mut(&node) else { return Restart::Follows };
-        let Some((_, heard)) = speaker.stream.filter(|&(_, heard)| now - heard < SILENCE) else {
-            return Restart::Follows;
+        let Some(peer) = all.1.get_mut(&node) else { return Restart::Accepted };
+        let Some((_, last_frame)) = peer.stream.filter(|&(_, last_frame)| now - last_frame < SILENCE) else {
+            return Restart::Accepted;
         };
-        match speaker.heir {
-            Some((known, since)) if known == mark && heard > since + LATE => Restart::Copy,
-            Some((known, _)) if known == mark => Restart::Waits,
+        match peer.successor {
+            Some((known, since)) if known == mark && last_frame > since + LATE => Restart::Copy,
+            Some((known, _)) if known == mark => Restart::Pending,
             _ => {
-                speaker.heir = Some((mark, now));
-                Restart::Waits
+                peer.successor = Some((mark, now));
+                Restart::Pending
             }
         }
     }
@@ -71,28 +71,27 @@ impl Alive {
 /// An open stream.
 #[derive(Debug)]
 pub(super) struct Stream {
-    alive: Alive,
+    open_streams: OpenStreams,
     node: u64,
     number: u64,
 }
 
 impl Stream {
-    /// A frame has come.
-    pub(super) fn heard(&self, now: Instant) {
-        if let Some(speaker) = self.alive.lock().1.get_mut(&self.node)
-            && let Some((number, heard)) = &mut speaker.stream
+    /// Records that a frame has arrived.
+    pub(super) fn record_frame(&self, now: Instant) {
+        if let Some(peer) = self.open_streams.lock().1.get_mut(&self.node)
+            && let Some((number, last_frame)) = &mut peer.stream
             && *number == self.number
         {
-            *heard = now;
+            *last_frame = now;
         }
     }
 }
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        let mut all = self.alive.lock();
-        if all.1.get(&self.node).is_some_and(|speaker| speaker.stream.is_some_and(|(number, _)| number == self.number))
-        {
+        let mut all = self.open_streams.lock();
+        if all.1.get(&self.node).is_some_and(|peer| peer.stream.is_some_and(|(number, _)| number == self.number)) {
             all.1.remove(&self.node);
         }
     }
@@ -105,32 +104,35 @@ mod tests {
     const N3: u64 = 3;
 
     #[test]
-    fn a_start_follows_at_once_when_the_stream_before_has_ended() {
-        let (alive, now) = (Alive::default(), Instant::now());
-        assert_eq!(alive.heir(N3, 7, now), Restart::Follows);
-        let stream = alive.open(N3, now);
-        assert_eq!(alive.heir(N3, 7, now), Restart::Waits);
+    fn a_restart_is_accepted_once_the_previous_stream_is_closed() {
+        let open_streams = OpenStreams::default();
+        let now = Instant::now();
+        assert_eq!(open_streams.check_restart(N3, 7, now), Restart::Accepted);
+        let stream = open_streams.open(N3, now);
+        assert_eq!(open_streams.check_restart(N3, 7, now), Restart::Pending);
         drop(stream);
-        assert_eq!(alive.heir(N3, 7, now), Restart::Follows);
+        assert_eq!(open_streams.check_restart(N3, 7, now), Restart::Accepted);
     }
 
     #[test]
-    fn a_silent_stream_holds_a_start_up_for_three_seconds() {
-        let (alive, now) = (Alive::default(), Instant::now());
-        let _stream = alive.open(N3, now);
-        assert_eq!(alive.heir(N3, 7, now + SILENCE / 2), Restart::Waits);
-        assert_eq!(alive.heir(N3, 7, now + SILENCE), Restart::Follows);
+    fn a_silent_stream_delays_a_restart_for_three_seconds() {
+        let open_streams = OpenStreams::default();
+        let now = Instant::now();
+        let _stream = open_streams.open(N3, now);
+        assert_eq!(open_streams.check_restart(N3, 7, now + SILENCE / 2), Restart::Pending);
+        assert_eq!(open_streams.check_restart(N3, 7, now + SILENCE), Restart::Accepted);
     }
 
     #[test]
-    fn a_copy_is_known_by_what_its_origin_still_says() {
-        let (alive, now) = (Alive::default(), Instant::now());
-        let stream = alive.open(N3, now);
-        assert_eq!(alive.heir(N3, 7, now), Restart::Waits);
-        stream.heard(now + LATE / 2);
-        assert_eq!(alive.heir(N3, 7, now + LATE), Restart::Waits, "it may have been on its way");
-        stream.heard(now + 2 * LATE);
-        assert_eq!(alive.heir(N3, 7, now + 2 * LATE), Restart::Copy);
-        assert_eq!(alive.heir(N3, 8, now + 2 * LATE), Restart::Waits, "another start");
+    fn a_copy_is_detected_because_the_original_keeps_sending() {
+        let open_streams = OpenStreams::default();
+        let now = Instant::now();
+        let stream = open_streams.open(N3, now);
+        assert_eq!(open_streams.check_restart(N3, 7, now), Restart::Pending);
+        stream.record_frame(now + LATE / 2);
+        assert_eq!(open_streams.check_restart(N3, 7, now + LATE), Restart::Pending, "the frame may have been delayed");
+        stream.record_frame(now + 2 * LATE);
+        assert_eq!(open_streams.check_restart(N3, 7, now + 2 * LATE), Restart::Copy);
+        assert_eq!(open_streams.check_restart(N3, 8, now + 2 * LATE), Restart::Pending, "another start");
     }
 }

@@ -1,5 +1,5 @@
-//! Raft's messages as our protobuf types. `raft` brings an old protobuf library; its decoder sees nothing of the network
-//! but a change of members inside an entry, whose length is bounded.
+//! Converts Raft messages to and from our protobuf types. `raft` uses an old protobuf library, which therefore only
+//! decodes one kind of network input: membership changes, whose size is limited.
 
 use bytes::Bytes;
 use gossip_proto::v1;
@@ -9,7 +9,7 @@ pub(super) fn frame(message: v1::peer_message::Message) -> v1::PeerMessage {
     v1::PeerMessage { message: Some(message) }
 }
 
-/// A message as it is sent. The snapshot's data is left out: it goes ahead in parts.
+/// Converts a message for sending. A snapshot's data is omitted, because it is sent ahead in chunks.
 pub(super) fn encode(message: Message) -> v1::RaftMessage {
     let snapshot = message.snapshot.as_ref().filter(|_| message.get_msg_type() == MessageType::MsgSnapshot);
     v1::RaftMessage {
@@ -58,7 +58,7 @@ fn encode_snapshot(snapshot: &Snapshot) -> v1::RaftSnapshot {
     }
 }
 
-/// A message as it came, with the snapshot's data that came ahead; `None` if it is not one of Raft's.
+/// Converts a received message, and adds the snapshot data that preceded it. `None` if it is not a valid Raft message.
 pub(super) fn decode(message: v1::RaftMessage, snapshot_data: Vec<u8>) -> Option<Message> {
     let mut decoded = Message::default();
     decoded.set_msg_type(message_type(message.msg_type)?);
@@ -134,12 +134,12 @@ mod tests {
     }
 
     #[test]
-    fn a_message_survives_the_wire() {
+    fn a_message_round_trips() {
         assert_eq!(decode(encode(append()), Vec::new()), Some(append()));
     }
 
     #[test]
-    fn a_snapshot_gets_its_data_from_the_parts_ahead() {
+    fn a_snapshot_gets_its_data_from_the_preceding_chunks() {
         let mut message = Message { to: 2, from: 1, term: 5, ..Message::default() };
         message.set_msg_type(MessageType::MsgSnapshot);
         let mut snapshot = Snapshot::default();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_raft_does_not_know_is_no_message() {
+    fn an_unknown_type_is_rejected() {
         let mut sent = encode(append());
         sent.msg_type = 99;
         assert_eq!(decode(sent, Vec::new()), None);

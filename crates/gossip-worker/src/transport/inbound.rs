@@ -14,10 +14,10 @@ use gossip_proto::v1::peer_service_server::PeerService;
 use tokio::sync::{mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::alive::{Alive, Restart};
+use super::alive::{OpenStreams, Restart};
 use super::liveness::{self, Reports};
 use super::presence::{Entry, Presence, Processes, write_token};
-use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, who_is_at};
+use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, node_id_at};
 use crate::accept::ConnectionInfo;
 use crate::auth::AuthContext;
 use crate::driver::Handle;
@@ -36,20 +36,22 @@ pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
 pub struct Roster {
     local: Local,
     core: Handle,
-    card: Arc<IdentityFile>,
-    alive: Alive,
+    identity_file: Arc<IdentityFile>,
+    open_streams: OpenStreams,
 }
 
 impl Roster {
-    /// The roster of `local`, whose data folder has `card`.
-    pub fn new(local: Local, core: Handle, card: Arc<IdentityFile>) -> Self {
-        Roster { local, core, card, alive: Alive::default() }
+    /// Creates the roster of the node `local`.
+    pub fn new(local: Local, core: Handle, identity_file: Arc<IdentityFile>) -> Self {
+        Roster { local, core, identity_file, open_streams: OpenStreams::default() }
     }
 
-    /// Admits the sender of `hello`, and stores its data folder id unless `look` is set.
-    async fn admit(&self, hello: &v1::PeerHello, look: bool) -> Result<(), Status> {
+    /// Admits the sender of `hello`, and stores its data folder id unless `dry_run` is set.
+    async fn admit(&self, hello: &v1::PeerHello, dry_run: bool) -> Result<(), Status> {
         self.check_cluster(hello)?;
-        let (id, name, own) = (hello.from, &hello.from_name, &self.local.name);
+        let id = hello.from;
+        let name = &hello.from_name;
+        let own = &self.local.name;
         if removed(&self.core, id) {
             let problem = format!(
                 "{own} reports that {name} (node {id}) was removed from the cluster. If it was replaced, start it with an empty folder and --join"
@@ -57,8 +59,8 @@ impl Roster {
             return Err(self.refusal("NODE_REMOVED", problem).into_status());
         }
         levels::check(*self.core.level().borrow(), name, hello.level)?;
-        let known = match self.card.knows(id, hello.life) {
-            Ok(known) if !look => self.remember(hello, known.is_some()).await?,
+        let known = match self.identity_file.knows(id, hello.life) {
+            Ok(known) if !dry_run => self.remember(hello, known.is_some()).await?,
             Ok(_) => Ok(()),
             Err(stranger) => Err(stranger),
         };
@@ -111,25 +113,28 @@ impl Roster {
                 );
             }
         }
-        let lives = self.card.identity().met;
-        Err(ErrorDetail::new("CLUSTER_MISMATCH", problem).with("founded", lives).into_status())
+        let is_founded = self.identity_file.identity().met;
+        Err(ErrorDetail::new("CLUSTER_MISMATCH", problem).with("founded", is_founded).into_status())
     }
 
     async fn remember(&self, hello: &v1::PeerHello, life_known: bool) -> Result<Result<(), Stranger>, Status> {
-        let (id, life) = (hello.from, hello.life);
+        let id = hello.from;
+        let life = hello.life;
         let start = Start { count: hello.start, marks: hello.marks.iter().copied().collect() };
-        if life_known && self.card.knows_start(id, &start) {
+        if life_known && self.identity_file.knows_start(id, &start) {
             return Ok(Ok(()));
         }
         if let Some(mark) = start.marks.back() {
             self.replaces(hello, *mark)?;
         }
-        let (card, core) = (Arc::clone(&self.card), self.core.clone());
+        let identity_file = Arc::clone(&self.identity_file);
+        let core = self.core.clone();
         // This writes and syncs a file.
-        let written = tokio::task::spawn_blocking(move || match card.remember(id, life, |id| removed(&core, id))? {
-            Ok(()) => card.meet(id, &start),
-            stranger => Ok(stranger),
-        });
+        let written =
+            tokio::task::spawn_blocking(move || match identity_file.remember(id, life, |id| removed(&core, id))? {
+                Ok(()) => identity_file.meet(id, &start),
+                stranger => Ok(stranger),
+            });
         match written.await {
             Ok(Ok(known)) => Ok(known),
             Ok(Err(error)) => Err(broken(error.to_string())),
@@ -139,13 +144,15 @@ impl Roster {
 
     /// Admits a restarted node only once its previous process is gone.
     fn replaces(&self, hello: &v1::PeerHello, mark: u64) -> Result<(), Status> {
-        let (id, name, own) = (hello.from, &hello.from_name, &self.local.name);
-        match self.alive.heir(id, mark, Instant::now()) {
-            Restart::Follows => Ok(()),
-            Restart::Waits => {
+        let id = hello.from;
+        let name = &hello.from_name;
+        let own = &self.local.name;
+        match self.open_streams.check_restart(id, mark, Instant::now()) {
+            Restart::Accepted => Ok(()),
+            Restart::Pending => {
                 Err(Status::unavailable(format!("another process of {name} is still connected to {own}")))
             }
-            Restart::Copy => Err(self.refusal("NODE_REPLACED", twin(own, name, id)).into_status()),
+            Restart::Copy => Err(self.refusal("NODE_REPLACED", duplicate(own, name, id)).into_status()),
         }
     }
 }
@@ -156,18 +163,18 @@ fn recovery_hint(name: &str) -> String {
     )
 }
 
-fn twin(own: &str, name: &str, id: u64) -> String {
+fn duplicate(own: &str, name: &str, id: u64) -> String {
     format!(
         "{own} reports that two processes run as {name} (node {id}) with copies of one data folder. The cluster continues with the other one. Stop this one, empty its folder, and add it to the cluster under a name of its own"
     )
 }
 
 fn removed(core: &Handle, id: u64) -> bool {
-    lacks(&core.members().borrow(), id)
+    was_removed(&core.members().borrow(), id)
 }
 
-/// Whether this number was given to a node that is a member no more.
-fn lacks(members: &Members, id: u64) -> bool {
+/// Whether this id belongs to a removed node.
+fn was_removed(members: &Members, id: u64) -> bool {
     id < members.next_id && !members.nodes.iter().any(|member| member.id == id)
 }
 
@@ -180,7 +187,7 @@ pub struct Inbound {
     draining: watch::Receiver<bool>,
     /// Each node's newest stream. It is ended with a token when another replaces it.
     streams: Mutex<BTreeMap<u64, oneshot::Sender<u64>>>,
-    places: Mutex<Processes>,
+    processes: Mutex<Processes>,
     addresses: Addresses,
     warned: Mutex<BTreeMap<u64, String>>,
 }
@@ -188,13 +195,15 @@ pub struct Inbound {
 impl Inbound {
     /// Serves the peers on `roster` until `draining` turns true.
     pub fn new(roster: Roster, gossip: Packets, addresses: Addresses, draining: watch::Receiver<bool>) -> Self {
-        let met = roster.card.met();
-        let (streams, places, warned) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Inbound { roster, gossip, met, draining, streams, places, addresses, warned }
+        let met = roster.identity_file.met();
+        let streams = Mutex::default();
+        let processes = Mutex::default();
+        let warned = Mutex::default();
+        Inbound { roster, gossip, met, draining, streams, processes, addresses, warned }
     }
 
-    async fn admit(&self, hello: &v1::PeerHello, look: bool) -> Result<(), Status> {
-        let outcome = self.roster.admit(hello, look).await;
+    async fn admit(&self, hello: &v1::PeerHello, dry_run: bool) -> Result<(), Status> {
+        let outcome = self.roster.admit(hello, dry_run).await;
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
         match &outcome {
             Ok(()) => drop(warned.remove(&hello.from)),
@@ -220,14 +229,16 @@ impl Inbound {
         known.map_or(Ok(()), |member| auth.authorize_node(&member.name))
     }
 
-    /// Ends the stream that this node had before, unless this is the later one of two processes with one identity.
+    /// Closes the peer's previous stream. Fails if the caller is the newer of two processes with one identity.
     fn replace_stream(&self, hello: &v1::PeerHello, presence: &Presence) -> Result<oneshot::Receiver<u64>, Status> {
-        let entry = self.places.lock().unwrap_or_else(PoisonError::into_inner).enter(hello.from, presence);
-        let (id, name, own) = (hello.from, &hello.from_name, &self.roster.local.name);
+        let entry = self.processes.lock().unwrap_or_else(PoisonError::into_inner).enter(hello.from, presence);
+        let id = hello.from;
+        let name = &hello.from_name;
+        let own = &self.roster.local.name;
         let token = match entry {
-            Entry::Taken(token) => token,
-            Entry::Twin { first } => {
-                let problem = twin(own, name, id);
+            Entry::Accepted(token) => token,
+            Entry::Duplicate { first } => {
+                let problem = duplicate(own, name, id);
                 if first {
                     tracing::warn!(peer = id, name, %problem, "rejected a peer");
                 }
@@ -237,21 +248,22 @@ impl Inbound {
         let (end, ended) = oneshot::channel();
         let before = self.streams.lock().unwrap_or_else(PoisonError::into_inner).insert(id, end);
         if let Some(before) = before {
-            // It may have ended by itself.
+            // The previous stream may already be closed.
             let _ = before.send(token);
         }
         Ok(ended)
     }
 
     /// Adopts a peer's advertised address once the peer was reached there.
-    fn look_for(&self, from: u64, presence: &Presence) {
+    fn verify_address(&self, from: u64, presence: &Presence) {
         let Some(address) = presence.address.clone() else { return };
-        if self.addresses.said_by(from).is_some_and(|known| *known == *address) {
+        if self.addresses.advertised_by(from).is_some_and(|known| *known == *address) {
             return;
         }
-        let (addresses, local) = (self.addresses.clone(), self.roster.local.clone());
+        let addresses = self.addresses.clone();
+        let local = self.roster.local.clone();
         tokio::spawn(async move {
-            let problem = match who_is_at(&address, &local).await {
+            let problem = match node_id_at(&address, &local).await {
                 Ok(node) if node == from => return addresses.found(from, &address),
                 Ok(node) => format!("node {node} has this address"),
                 Err(problem) => problem,
@@ -329,7 +341,8 @@ impl Snapshot {
 #[tonic::async_trait]
 impl PeerService for Inbound {
     async fn messages(&self, request: Request<Streaming<v1::PeerMessage>>) -> Result<Response<v1::PeerClosed>, Status> {
-        let (presence, auth) = (Presence::read(request.metadata()), AuthContext::of(request.extensions()));
+        let presence = Presence::read(request.metadata());
+        let auth = AuthContext::of(request.extensions());
         let mut stream = request.into_inner();
         let mut draining = self.draining.clone();
         let mut members = self.roster.core.members();
@@ -340,17 +353,17 @@ impl PeerService for Inbound {
         };
         self.check_name(&auth, &hello)?;
         self.admit(&hello, false).await?;
-        self.roster.core.hear_level(hello.from, Level(hello.raise_to));
+        self.roster.core.report_level(hello.from, Level(hello.raise_to));
         tracing::debug!(peer = hello.from, name = hello.from_name, "peer connected");
         let replaced = self.replace_stream(&hello, &presence)?;
-        self.look_for(hello.from, &presence);
-        let speaks = self.roster.alive.open(hello.from, Instant::now());
+        self.verify_address(hello.from, &presence);
+        let activity = self.roster.open_streams.open(hello.from, Instant::now());
         let over = async {
             tokio::select! {
                 token = replaced => token.unwrap_or_default(),
                 _ = draining.wait_for(|draining| *draining) => 0,
                 // A removed node may never receive the entry that removes it. It reconnects, and is then told.
-                _ = members.wait_for(|members| lacks(members, hello.from)) => 0,
+                _ = members.wait_for(|members| was_removed(members, hello.from)) => 0,
             }
         };
         let mut over = std::pin::pin!(over);
@@ -365,7 +378,7 @@ impl PeerService for Inbound {
                 write_token(token, closed.metadata_mut());
                 return Ok(closed);
             };
-            speaks.heard(Instant::now());
+            activity.record_frame(Instant::now());
             if !self.take(hello.from, frame, &mut snapshot).await {
                 return Err(ErrorDetail::new("INVALID_ARGUMENT", "a snapshot is too large, or not the announced size")
                     .with("field", "snapshot_part")
@@ -384,10 +397,10 @@ impl PeerService for Inbound {
 
     async fn greet(&self, request: Request<v1::GreetRequest>) -> Result<Response<v1::GreetResponse>, Status> {
         let auth = AuthContext::of(request.extensions());
-        let v1::GreetRequest { hello, look } = request.into_inner();
+        let v1::GreetRequest { hello, look: dry_run } = request.into_inner();
         let hello = hello.unwrap_or_default();
         self.check_name(&auth, &hello)?;
-        self.admit(&hello, look).await?;
+        self.admit(&hello, dry_run).await?;
         Ok(Response::new(v1::GreetResponse { level: Level::NEWEST.0 }))
     }
 }
@@ -397,14 +410,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_what_was_announced() {
+    fn a_snapshot_must_have_the_announced_size() {
         let mut snapshot = Snapshot::default();
         assert!(!snapshot.extend(b"a"), "nothing was announced");
         let mut snapshot = Snapshot::default();
         assert!(snapshot.announce(4) && snapshot.extend(b"ab") && snapshot.extend(b"cd"));
         assert_eq!(snapshot.take(), Some(b"abcd".to_vec()));
         assert!(snapshot.announce(4) && snapshot.extend(b"ab"));
-        assert_eq!(snapshot.take(), None, "it is not whole");
+        assert_eq!(snapshot.take(), None, "it is incomplete");
         assert!(snapshot.announce(4) && !snapshot.extend(b"abcde"));
         assert!(!snapshot.announce(MAX_SNAPSHOT + 1));
     }

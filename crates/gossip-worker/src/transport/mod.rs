@@ -14,7 +14,7 @@ mod presence;
 mod queue;
 mod snapshot;
 
-pub use addresses::{Addresses, who_is_at};
+pub use addresses::{Addresses, node_id_at};
 pub use inbound::{Inbound, Packets, Roster};
 pub use outbound::Outbound;
 
@@ -51,24 +51,24 @@ const LIFE: &str = "life";
 pub struct Local {
     /// The cluster's id.
     pub cluster: String,
-    /// Raft's number.
+    /// The Raft id.
     pub id: u64,
     /// The name given by `--id`.
     pub name: String,
     /// The random id of its data folder.
     pub life: u64,
-    /// What the cluster was founded with, in words; empty on a node that joined later.
+    /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
     /// The highest level that it accepts.
     pub raise_to: Level,
-    /// Which start of its folder this is.
+    /// Identifies this process among all starts on this data folder.
     pub start: Start,
     /// Its credentials.
     pub auth: Auth,
 }
 
 impl Local {
-    /// As this node introduces itself to node `to`.
+    /// The handshake message for node `to`.
     pub fn hello(&self, to: u64) -> v1::PeerHello {
         v1::PeerHello {
             cluster_id: self.cluster.clone(),
@@ -88,9 +88,9 @@ impl Local {
 /// Why a connection to a peer failed.
 #[derive(Clone, Debug)]
 pub enum Refused {
-    /// It could not be reached, or did not answer.
+    /// It is unreachable, or did not respond.
     Unreachable(String),
-    /// Its name cannot be resolved: a mistake, or not yet.
+    /// Its host name does not resolve.
     NoSuchHost(String),
     /// The peer rejected this node.
     By(ErrorDetail),
@@ -110,8 +110,8 @@ impl std::fmt::Display for Refused {
     }
 }
 
-/// How long a greeting may take, beyond the connection.
-const GREETING: Duration = Duration::from_secs(2);
+/// The timeout for the handshake, after connecting.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects to another node for small requests. The connection fails if a ping is not answered within 2 s.
 ///
@@ -151,8 +151,8 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
 pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result<u32, Refused> {
     let request = v1::GreetRequest { hello: Some(hello), look };
     let mut client = PeerServiceClient::new(channel);
-    match tokio::time::timeout(GREETING, client.greet(request)).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner().level),
+    match tokio::time::timeout(GREETING_TIMEOUT, client.greet(request)).await {
+        Ok(Ok(response)) => Ok(response.into_inner().level),
         Err(_) => Err(Refused::Unreachable("no response".into())),
         Ok(Err(status)) => {
             let detail = ErrorDetail::from_status(&status);
@@ -162,9 +162,10 @@ pub async fn greet(channel: Channel, hello: v1::PeerHello, look: bool) -> Result
     }
 }
 
-/// The innermost reason, and whether it was a name that could not be resolved.
+/// Returns the innermost error, and whether it is a DNS failure.
 pub fn root_cause(error: &tonic::transport::Error) -> (String, bool) {
-    let (mut cause, mut lookup) = (error.to_string(), false);
+    let mut cause = error.to_string();
+    let mut lookup = false;
     let mut source = error.source();
     while let Some(error) = source {
         cause = error.to_string();

@@ -17,8 +17,8 @@ use crate::store::IdentityFile;
 #[derive(Debug)]
 pub struct Outbound {
     local: Local,
-    card: Arc<IdentityFile>,
-    /// Where to reach the founding nodes, until the group itself knows.
+    identity_file: Arc<IdentityFile>,
+    /// The peers' addresses. Until the log provides them, they come from the flags.
     known: BTreeMap<NodeId, Arc<str>>,
     /// Overrides for `known`.
     addresses: Addresses,
@@ -35,10 +35,11 @@ struct Link {
 }
 
 impl Outbound {
-    /// Links of `local`, whose data folder has `card`, and which first knows `members`. The core's handle is set in `core` before the first message.
+    /// Creates the links of the node `local`, with `members` as its initial peers. `core` must be set before the first
+    /// message.
     pub fn new(
         local: Local,
-        card: Arc<IdentityFile>,
+        identity_file: Arc<IdentityFile>,
         members: &[Member],
         addresses: Addresses,
         core: Arc<OnceLock<Handle>>,
@@ -46,7 +47,7 @@ impl Outbound {
     ) -> Self {
         let mut outbound = Outbound {
             local,
-            card,
+            identity_file,
             known: BTreeMap::new(),
             addresses,
             names: BTreeMap::new(),
@@ -72,7 +73,7 @@ impl Outbound {
         self.known.get(&member.id).is_some_and(|address| **address == member.address)
     }
 
-    /// Sends a message of the group; `members` as they stand.
+    /// Sends a Raft message. `members` is the current member list.
     pub fn send(&mut self, message: Message, members: &[Member]) {
         let to = message.to;
         let snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
@@ -90,7 +91,7 @@ impl Outbound {
         }
     }
 
-    /// Sends a packet of the gossip to a node that consensus may not know yet.
+    /// Sends a gossip packet. The node need not be a member yet.
     pub fn gossip(&mut self, to: NodeId, address: Option<String>, packet: Vec<u8>) {
         if let Some(address) = address
             && !self.known.contains_key(&to)
@@ -104,14 +105,14 @@ impl Outbound {
         }
     }
 
-    /// The link to a node, made if there is none; `None` if nobody knows where it is.
+    /// Returns the link to a node, and creates it if necessary. `None` if its address is unknown.
     fn link(&mut self, to: NodeId, members: &[Member]) -> Option<&Link> {
         // The member list takes precedence over addresses from the gossip.
         let member = members.iter().find(|member| member.id == to);
-        let misled = member.is_some_and(|member| !self.knows(member));
-        if misled || !self.known.contains_key(&to) || self.links.len() > members.len() {
+        let is_outdated = member.is_some_and(|member| !self.knows(member));
+        if is_outdated || !self.known.contains_key(&to) || self.links.len() > members.len() {
             self.learn(members);
-            // A link to a node that was removed ends with its queue; the founding nodes count until the group knows its members.
+            // Dropping a removed node's queue closes its link. While the member list is empty, all links are kept.
             if !members.is_empty() {
                 self.links.retain(|id, _| members.iter().any(|member| member.id == *id));
             }
@@ -122,8 +123,9 @@ impl Outbound {
         if self.links.get(&to).is_none_or(|link| link.address != address) {
             let (queue, waiting) = queue();
             let peer = Peer { id: to, address: Arc::clone(&address) };
-            let (local, card) = (self.local.clone(), Arc::clone(&self.card));
-            let link = link::run(local, card, self.addresses.clone(), peer, waiting, core.clone());
+            let local = self.local.clone();
+            let identity_file = Arc::clone(&self.identity_file);
+            let link = link::run(local, identity_file, self.addresses.clone(), peer, waiting, core.clone());
             self.runtime.spawn(link);
             self.links.insert(to, Link { address, queue });
         }

@@ -16,7 +16,7 @@ const ADDRESS: &str = "gossip-address";
 /// In a response, a token that says another process has displaced the caller. In a request, that token.
 const DISPLACED: &str = "gossip-displaced";
 
-/// This process's number. One that began later has a higher one, as far as clocks agree.
+/// This process's id. A later process has a higher one, if the clocks agree.
 static OWN: LazyLock<u64> = LazyLock::new(|| {
     let began = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
     began << 20 | random() >> 44
@@ -26,19 +26,19 @@ fn random() -> u64 {
     OpId::random().get() as u64
 }
 
-/// What a process says of itself.
+/// The metadata that a process sends when it connects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Presence {
-    /// Its number; 0 from a build that does not say it.
+    /// Its process id. Older builds send none, which is read as 0.
     pub(super) process: u64,
-    /// Where it is, if that may be news.
+    /// Its advertised address, if peers may not know it.
     pub(super) address: Option<String>,
-    /// The token that it was given with the loss of its place; 0: none.
+    /// The token that it got when it was displaced, or 0.
     pub(super) token: u64,
 }
 
 impl Presence {
-    /// Of this process.
+    /// The metadata of this process.
     pub(super) fn own(address: Option<&str>, token: u64) -> Self {
         Presence { process: *OWN, address: address.map(str::to_owned), token }
     }
@@ -58,12 +58,12 @@ impl Presence {
     }
 }
 
-/// Tells a process that another one took its place.
+/// Tells a process that another one has displaced it.
 pub(super) fn write_token(token: u64, metadata: &mut MetadataMap) {
     metadata.insert(DISPLACED, token.into());
 }
 
-/// The token in an answer; 0: none.
+/// The token in a response, or 0.
 pub(super) fn read_token(metadata: &MetadataMap) -> u64 {
     Presence::read(metadata).token
 }
@@ -75,11 +75,11 @@ pub(super) struct Processes(BTreeMap<u64, PeerProcess>);
 #[derive(Debug, Default)]
 struct PeerProcess {
     holder: u64,
-    /// How often in a row the holder and the one before it came back with a token.
+    /// The number of consecutive reconnections with a valid token.
     returns: u32,
     lost: Option<Lost>,
-    /// The later one of two that are alive.
-    twin: Option<u64>,
+    /// The newer of two live processes.
+    duplicate: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -88,42 +88,42 @@ struct Lost {
     token: u64,
 }
 
-/// The verdict on a connecting process.
+/// The decision on a connecting process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
-    /// It has it. If another one had it before, that one is given this token; 0: it was none that says its number.
-    Taken(u64),
-    /// It is the later one of two that are alive. `first`: this has just shown.
-    Twin { first: bool },
+    /// The process is accepted. The one that it displaces gets this token; 0 means that there is none.
+    Accepted(u64),
+    /// It is the newer of two live processes. `first` is set when that is first detected.
+    Duplicate { first: bool },
 }
 
 impl Processes {
-    /// Gives the place of `node` to the process that says this, if there is no doubt about it.
+    /// Makes this the current process of `node`, unless it is a duplicate.
     pub(super) fn enter(&mut self, node: u64, presence: &Presence) -> Entry {
-        let place = self.0.entry(node).or_default();
+        let peer = self.0.entry(node).or_default();
         let token = random() | 1;
         let process = presence.process;
-        if process == 0 || process == place.holder {
-            place.holder = process;
-            return Entry::Taken(0);
+        if process == 0 || process == peer.holder {
+            peer.holder = process;
+            return Entry::Accepted(0);
         }
-        if place.twin == Some(process) {
-            return Entry::Twin { first: false };
+        if peer.duplicate == Some(process) {
+            return Entry::Duplicate { first: false };
         }
-        let back = place.lost.take().is_some_and(|lost| lost.process == process && lost.token == presence.token);
-        place.returns = if back { place.returns + 1 } else { 0 };
-        if place.returns >= 2 && place.twin.is_none() {
-            let later = process.max(place.holder);
-            place.twin = Some(later);
+        let back = peer.lost.take().is_some_and(|lost| lost.process == process && lost.token == presence.token);
+        peer.returns = if back { peer.returns + 1 } else { 0 };
+        if peer.returns >= 2 && peer.duplicate.is_none() {
+            let later = process.max(peer.holder);
+            peer.duplicate = Some(later);
             if later == process {
-                return Entry::Twin { first: true };
+                return Entry::Duplicate { first: true };
             }
         }
-        if place.holder != 0 {
-            place.lost = Some(Lost { process: place.holder, token });
+        if peer.holder != 0 {
+            peer.lost = Some(Lost { process: peer.holder, token });
         }
-        place.holder = process;
-        Entry::Taken(token)
+        peer.holder = process;
+        Entry::Accepted(token)
     }
 }
 
@@ -131,53 +131,53 @@ impl Processes {
 mod tests {
     use super::*;
 
-    /// Asks for the place of node 7 and answers the token for the one before.
-    fn enter(places: &mut Processes, process: u64, token: u64) -> Option<u64> {
-        match places.enter(7, &Presence { process, address: None, token }) {
-            Entry::Taken(token) => Some(token),
-            Entry::Twin { .. } => None,
+    /// Connects as node 7. Returns the token for the displaced process.
+    fn enter(processes: &mut Processes, process: u64, token: u64) -> Option<u64> {
+        match processes.enter(7, &Presence { process, address: None, token }) {
+            Entry::Accepted(token) => Some(token),
+            Entry::Duplicate { .. } => None,
         }
     }
 
     #[test]
-    fn of_two_that_are_alive_the_later_one_has_to_go() {
-        let mut places = Processes::default();
-        enter(&mut places, 10, 0).unwrap();
-        let for_first = enter(&mut places, 20, 0).unwrap();
-        let for_second = enter(&mut places, 10, for_first).unwrap();
-        assert_eq!(enter(&mut places, 20, for_second), None);
-        assert_eq!(enter(&mut places, 20, 0), None, "it comes back without a token");
-        assert!(enter(&mut places, 10, 0).is_some());
-        // Whatever began in a third place later is another matter.
-        assert!(enter(&mut places, 30, 0).is_some());
+    fn the_newer_of_two_live_processes_is_rejected() {
+        let mut processes = Processes::default();
+        enter(&mut processes, 10, 0).unwrap();
+        let for_first = enter(&mut processes, 20, 0).unwrap();
+        let for_second = enter(&mut processes, 10, for_first).unwrap();
+        assert_eq!(enter(&mut processes, 20, for_second), None);
+        assert_eq!(enter(&mut processes, 20, 0), None, "it comes back without a token");
+        assert!(enter(&mut processes, 10, 0).is_some());
+        // A third process is not affected.
+        assert!(enter(&mut processes, 30, 0).is_some());
     }
 
     #[test]
-    fn the_later_one_is_told_also_when_the_earlier_one_gives_the_proof() {
-        let mut places = Processes::default();
-        enter(&mut places, 20, 0).unwrap();
-        let for_later = enter(&mut places, 10, 0).unwrap();
-        let for_earlier = enter(&mut places, 20, for_later).unwrap();
-        assert!(enter(&mut places, 10, for_earlier).is_some());
-        assert_eq!(enter(&mut places, 20, 0), None);
+    fn the_newer_process_is_rejected_even_if_the_older_one_reconnects_last() {
+        let mut processes = Processes::default();
+        enter(&mut processes, 20, 0).unwrap();
+        let for_later = enter(&mut processes, 10, 0).unwrap();
+        let for_earlier = enter(&mut processes, 20, for_later).unwrap();
+        assert!(enter(&mut processes, 10, for_earlier).is_some());
+        assert_eq!(enter(&mut processes, 20, 0), None);
     }
 
     #[test]
-    fn what_an_ended_process_sent_and_restarts_prove_nothing() {
-        let mut places = Processes::default();
+    fn late_requests_and_restarts_are_not_duplicates() {
+        let mut processes = Processes::default();
         for round in 0..100 {
-            // What the old one sent comes late, behind what the new one sent.
-            assert!(enter(&mut places, 10, 0).is_some());
-            assert!(enter(&mut places, 20 + round % 2, 0).is_some());
+            // The old process's request arrives after the new one's.
+            assert!(enter(&mut processes, 10, 0).is_some());
+            assert!(enter(&mut processes, 20 + round % 2, 0).is_some());
         }
-        // It was displaced by what came late, and is alive; the other one is not.
-        let token = enter(&mut places, 10, 0).unwrap();
-        assert!(enter(&mut places, 21, token).is_some());
-        assert!(enter(&mut places, 30, 0).is_some());
+        // A live process was displaced by a late request of a dead one.
+        let token = enter(&mut processes, 10, 0).unwrap();
+        assert!(enter(&mut processes, 21, token).is_some());
+        assert!(enter(&mut processes, 30, 0).is_some());
     }
 
     #[test]
-    fn it_survives_the_wire() {
+    fn the_metadata_round_trips() {
         let presence = Presence { process: u64::MAX, address: Some("[::1]:7001".into()), token: 5 };
         let mut metadata = MetadataMap::new();
         presence.write(&mut metadata);

@@ -8,14 +8,14 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Messages of Raft that wait for one peer. Beyond it they are dropped, and the group is told.
+/// The limit on queued Raft messages for one peer. Further ones are dropped, and Raft is told.
 const RAFT: usize = 1024;
 
-/// Packets of the gossip that wait for one peer. A node sends a peer a few a second, and an old one is worth little.
+/// The limit on queued gossip packets for one peer. There are only a few per second, and old ones are useless.
 const GOSSIP: usize = 64;
 
-/// Messages of Raft that may pass in front of a packet that waits. A snapshot is hundreds of frames: behind all of them a probe
-/// would be lost, and its receiver suspected.
+/// The number of Raft frames that may overtake a gossip packet. A snapshot has hundreds of frames, and a probe that
+/// waited for all of them would time out.
 const AHEAD: u32 = 16;
 
 /// The sending end. It never blocks.
@@ -25,7 +25,7 @@ pub(super) struct Queue {
     gossip: mpsc::Sender<Vec<u8>>,
 }
 
-/// The link's end.
+/// The receiving end.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) raft: mpsc::Receiver<Box<Message>>,
@@ -51,7 +51,7 @@ impl Queue {
     }
 }
 
-/// Raft's frames in their order, and the gossip's where Raft has none, or has had [`AHEAD`] since the last of them.
+/// Merges both queues. Gossip is sent when Raft is idle, or after [`AHEAD`] Raft frames.
 #[derive(Debug)]
 pub(super) struct Merged<T> {
     raft: ReceiverStream<T>,
@@ -85,7 +85,7 @@ impl<T> Stream for Merged<T> {
                 self.since_gossip = self.since_gossip.saturating_add(1);
                 Poll::Ready(Some(frame))
             }
-            // The session has ended: what gossip waits then is lost with it.
+            // The connection is closing, so queued gossip is dropped.
             Poll::Ready(None) => Poll::Ready(None),
             Poll::Pending => self.poll_gossip(cx).map_or(Poll::Pending, |frame| Poll::Ready(Some(frame))),
         }
@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_gossip_drops_nothing_of_raft() {
+    fn a_flood_of_gossip_drops_no_raft_message() {
         let (queue, mut waiting) = queue();
         let taken = (0..10_000).filter(|_| queue.gossip(vec![0; 100])).count();
         assert_eq!(taken, GOSSIP);
@@ -108,7 +108,7 @@ mod tests {
         assert!((0..RAFT).all(|_| waiting.raft.try_recv().is_ok()));
     }
 
-    /// What comes out where both hold frames: Raft's are positive, the gossip's negative.
+    /// The merged order of two filled queues. Raft frames are positive, and gossip frames negative.
     async fn order(raft: i32, gossip: i32) -> Vec<i32> {
         let (to_raft, raft_frames) = mpsc::channel(2000);
         let (to_gossip, gossip_frames) = mpsc::channel(2000);

@@ -14,7 +14,8 @@ use crate::store::StoreError;
 pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &Handle) -> bool {
     let mut sending = Sending { core, peer: message.to, arrived: false };
     let Some(store) = core.snapshots().await else { return false };
-    let (snapshot, out) = (message.get_snapshot().clone(), frames.clone());
+    let snapshot = message.get_snapshot().clone();
+    let out = frames.clone();
     let index = snapshot.get_metadata().index;
     tracing::info!(peer = message.to, index, "sending a snapshot");
     let peer = message.to;
@@ -33,7 +34,7 @@ pub(super) async fn send(message: Message, frames: &Sender<PeerMessage>, core: &
     sending.arrived
 }
 
-/// Whether all `size` bytes left.
+/// Returns whether all `size` bytes were sent.
 fn send_data(
     size: u64,
     parts: impl Iterator<Item = Result<Vec<u8>, StoreError>>,

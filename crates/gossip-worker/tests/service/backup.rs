@@ -1,4 +1,4 @@
-//! A cluster that is lost goes on from a backup, and nobody who worked for the lost one gets in its way.
+//! Backup and restore. Workers of the lost cluster must not be able to write to the restored one.
 
 use std::fs;
 use std::path::Path;
@@ -26,7 +26,7 @@ fn restore(file: &Path, data: &Path, id: &str, peers: &str, more: &[&str]) -> Ou
     run_to_end(&[&["restore", text(file), "--data", text(data), "--id", id, "--peers", peers], more].concat())
 }
 
-/// Founds a cluster of so many nodes from a backup, in folders below `folder`.
+/// Restores a cluster of `count` nodes from a backup, with data folders under `folder`.
 async fn restored(file: &Path, folder: tempfile::TempDir, count: usize, more: &[&str]) -> Cluster {
     let addresses = free_addresses(count);
     let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
@@ -50,7 +50,7 @@ async fn cursor(cluster: &Cluster, node: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_lost_cluster_goes_on_from_a_backup_that_was_taken_under_load() {
+async fn a_cluster_is_restored_from_a_backup_taken_under_load() {
     let mut lost = Cluster::start(3, &["--snapshot-entries", "200"]).await;
     lost.prepare(1).await;
     let key = |n: u32| if n == 0 || n == 500 { String::new() } else { format!("{n:03}") };
@@ -81,7 +81,7 @@ async fn a_lost_cluster_goes_on_from_a_backup_that_was_taken_under_load() {
         let found = cursor(&cluster, node).await;
         assert!(before <= found && found <= last, "{found:?} is not from between {before:?} and {last:?}");
     }
-    // Who worked for the lost cluster: under a lease from before the backup, and under one that the backup knows nothing of.
+    // Workers of the lost cluster: one with a lease from before the backup, and one with a later lease.
     let held = LeaseRef { shard: "s0".into(), worker: "w1".into(), fence: old.fence };
     for (run, lease) in [(RUN, held), ("many", after.lease.clone())] {
         for node in 0..3 {
@@ -95,7 +95,7 @@ async fn a_lost_cluster_goes_on_from_a_backup_that_was_taken_under_load() {
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, Duration::ZERO).await.unwrap();
     assert!((started..micros()).contains(&grant.lease.fence), "{grant:?}");
 
-    // That one is lost as well, and the same backup serves once more.
+    // The restored cluster is lost too, and the same backup is restored again.
     drop(cluster);
     let third = restored(&file, tempfile::tempdir().unwrap(), 1, &["--times", "2"]).await;
     let late = third.client.checkpoint(OpId::random(), RUN, &grant.lease, Cursor::at("z")).await.unwrap_err();
@@ -112,7 +112,8 @@ async fn one_folder_is_enough_when_the_majority_is_lost() {
     load.more(100).await;
     let last = load.stop().await;
     until("the last cursor on n3", async || cursor(&lost, 2).await == last).await;
-    let (data, file) = (lost.folder.path().join("n3"), lost.folder.path().join("backup"));
+    let data = lost.folder.path().join("n3");
+    let file = lost.folder.path().join("backup");
     let running = run_to_end(&["export", "--data", text(&data), text(&file)]);
     assert_eq!(running.status.code(), Some(2), "{running:?}");
     assert!(String::from_utf8(running.stderr).unwrap().contains("in use by another process"));
@@ -121,14 +122,14 @@ async fn one_folder_is_enough_when_the_majority_is_lost() {
     assert!(made.status.success(), "{made:?}");
     let cluster = restored(&file, tempfile::tempdir().unwrap(), 1, &[]).await;
     assert_eq!(cursor(&cluster, 0).await, last);
-    // The folder is as good as before.
+    // The export left the folder usable.
     lost.nodes.iter_mut().for_each(Node::start);
     lost.ready().await;
     assert_eq!(cursor(&lost, 2).await, last);
 }
 
 #[tokio::test]
-async fn what_cannot_be_restored_is_refused_in_one_line_and_changes_nothing() {
+async fn an_invalid_restore_fails_with_one_line_and_changes_nothing() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(3).await;
     let file = cluster.folder.path().join("b");
@@ -157,10 +158,10 @@ async fn what_cannot_be_restored_is_refused_in_one_line_and_changes_nothing() {
     refused(&file, &fresh, "n2=a:1", "--id: n1 is not among --peers");
     refused(&cluster.folder.path().join("missing"), &fresh, &peers, "No such file");
     let data = cluster.folder.path().join("n1");
-    refused(&file, &data, &peers, "is that of node n1: a backup needs an empty one");
+    refused(&file, &data, &peers, "belongs to node n1: a restore needs an empty one");
     cluster.nodes[0].kill();
     let identity = fs::read(data.join("identity")).unwrap();
-    refused(&file, &data, &peers, "is that of node n1: a backup needs an empty one");
+    refused(&file, &data, &peers, "belongs to node n1: a restore needs an empty one");
     assert_eq!(fs::read(data.join("identity")).unwrap(), identity);
     refused(&file, cluster.folder.path(), &peers, "it must be empty or belong to a node");
 }
@@ -244,14 +245,14 @@ async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_serv
     assert!(shard.lease.is_some(), "{shard:?}");
 }
 
-/// The figures in `docs/operating.md`. It asserts no time, and takes its own: so it is asked for by name.
+/// Prints the figures in `docs/performance.md`. It is slow and asserts no time, so it only runs on request.
 #[tokio::test]
 #[ignore = "measures: run it with --release --ignored --nocapture"]
 async fn measure_a_backup_of_100_000_shards_under_load() {
     let lost = Cluster::start(3, &[]).await;
     for run in 0..10 {
-        let (name, key) =
-            (format!("r{run}"), |n: u32| if n.is_multiple_of(10_000) { String::new() } else { format!("{n:05}") });
+        let name = format!("r{run}");
+        let key = |n: u32| if n.is_multiple_of(10_000) { String::new() } else { format!("{n:05}") };
         let shard =
             |n: u32| ShardSpec { metadata: vec![7; 100], ..ShardSpec::new(format!("s{n}"), key(n), key(n + 1)) };
         lost.client.create_run(OpId::random(), &name, Vec::new()).await.unwrap();
@@ -259,7 +260,9 @@ async fn measure_a_backup_of_100_000_shards_under_load() {
     }
     let done = Arc::new(AtomicU64::new(0));
     for worker in 0..16 {
-        let (client, done, run) = (lost.client.clone(), Arc::clone(&done), format!("r{}", worker % 10));
+        let client = lost.client.clone();
+        let done = Arc::clone(&done);
+        let run = format!("r{}", worker % 10);
         tokio::spawn(async move {
             while let Ok(grant) = client.claim(OpId::random(), &run, &format!("w{worker}"), LEASE, Duration::ZERO).await
             {
@@ -276,10 +279,14 @@ async fn measure_a_backup_of_100_000_shards_under_load() {
         (done.load(Ordering::Relaxed) - before) as f64 / time.as_secs_f64()
     };
     let usual = rate(Duration::from_secs(2)).await;
-    let (file, endpoints) = (lost.folder.path().join("b"), [lost.nodes[1].address.clone()]);
-    let (begun, before, path) = (Instant::now(), done.load(Ordering::Relaxed), file.clone());
+    let file = lost.folder.path().join("b");
+    let endpoints = [lost.nodes[1].address.clone()];
+    let begun = Instant::now();
+    let before = done.load(Ordering::Relaxed);
+    let path = file.clone();
     let taken = tokio::task::spawn_blocking(move || gossipctl(&endpoints, &["backup", text(&path)])).await.unwrap();
-    let (took, during) = (begun.elapsed(), done.load(Ordering::Relaxed) - before);
+    let took = begun.elapsed();
+    let during = done.load(Ordering::Relaxed) - before;
     println!("{}", String::from_utf8_lossy(&taken.stdout));
     println!("backup: {took:?}, {} bytes", fs::metadata(&file).unwrap().len());
     println!("operations a second: {usual:.0} before, {:.0} during it", during as f64 / took.as_secs_f64());

@@ -1,5 +1,5 @@
-//! What clients begin and do not end has a bound, and the others are served meanwhile. These clients speak HTTP/2 below gRPC, since
-//! no gRPC library does what they do.
+//! Unfinished requests and unread responses use limited memory, and do not block other clients. These tests use raw
+//! HTTP/2, because gRPC libraries do not misbehave like this.
 
 use std::time::{Duration, Instant};
 
@@ -18,26 +18,26 @@ use tonic::codegen::http::Request;
 use crate::kit::{Cluster, RUN, free_addresses, scrape, until};
 
 const LEASE: Duration = Duration::from_secs(60);
-/// The least that `--in-flight-mib` takes.
+/// The minimum of `--in-flight-mib`.
 const BUDGET: u64 = 16 << 20;
 
 /// One connection. It ends with its task.
-struct Rude {
+struct RawClient {
     requests: SendRequest<Bytes>,
     connection: JoinHandle<()>,
 }
 
-impl Rude {
-    /// A connection whose answers may have `window` bytes each before they are read.
+impl RawClient {
+    /// A connection with a flow control window of `window` bytes for each response.
     async fn connect(address: &str, window: u32) -> Self {
         let stream = TcpStream::connect(address).await.unwrap();
         let (requests, connection) =
             h2::client::Builder::new().initial_window_size(window).handshake(stream).await.unwrap();
         let connection = tokio::spawn(async move {
-            // It may end in any way: that is the node's affair.
+            // The node may close the connection in any way.
             let _ = connection.await;
         });
-        Rude { requests, connection }
+        RawClient { requests, connection }
     }
 
     async fn begin(&mut self, path: &str, bytes: Vec<u8>, end: bool) -> (ResponseFuture, SendStream<Bytes>) {
@@ -53,7 +53,7 @@ impl Rude {
     }
 }
 
-impl Drop for Rude {
+impl Drop for RawClient {
     fn drop(&mut self) {
         self.connection.abort();
     }
@@ -66,7 +66,7 @@ fn message(announced: usize, sent: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The refusal that came, if one has.
+/// The error response, if one has arrived.
 async fn refusal(answer: ResponseFuture) -> Option<ErrorDetail> {
     let answer = tokio::time::timeout(Duration::from_millis(200), answer).await.ok()?.unwrap();
     Status::from_header_map(answer.headers()).map(|status| ErrorDetail::from_status(&status))
@@ -95,15 +95,18 @@ async fn others_are_served(client: &Client) {
 }
 
 #[tokio::test]
-async fn requests_that_are_half_sent_take_no_more_than_their_budget() {
+async fn partial_requests_stay_within_their_budget() {
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--in-flight-mib", "16", "--metrics-listen", &metrics]).await;
     cluster.prepare(1).await;
-    let (client, once) = (&cluster.client, cluster.at(0));
+    let client = &cluster.client;
+    let once = cluster.at(0);
     client.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
-    let (mut rude, mut halves, mut refused) = (Vec::new(), Vec::new(), 0);
+    let mut rude = Vec::new();
+    let mut halves = Vec::new();
+    let mut refused = 0;
     for _ in 0..4 {
-        let mut connection = Rude::connect(&cluster.nodes[0].address, 64 << 10).await;
+        let mut connection = RawClient::connect(&cluster.nodes[0].address, 64 << 10).await;
         for _ in 0..25 {
             let half = message(7 << 20, &[7; 10_000]);
             halves.push(connection.begin("/gossip.v1.RunService/RegisterShards", half, false).await);
@@ -124,18 +127,19 @@ async fn requests_that_are_half_sent_take_no_more_than_their_budget() {
     let overloaded = large_run(&once, "large", 200).await.unwrap_err();
     assert_eq!((overloaded.reason.as_str(), overloaded.definite), ("OVERLOADED", true), "{overloaded}");
     assert!(overloaded.retry_after.is_some());
-    // They go away.
+    // The clients disconnect.
     drop((rude, bodies));
     until("room", async || large_run(&once, "large", 200).await.is_ok()).await;
     until("the gauge", async || counted(&metrics, "arriving") == Some(0)).await;
 }
 
 #[tokio::test]
-async fn answers_that_nobody_reads_take_no_more_than_their_budget() {
+async fn unread_responses_stay_within_their_budget() {
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--in-flight-mib", "16", "--metrics-listen", &metrics]).await;
     cluster.prepare(1).await;
-    let (client, once) = (&cluster.client, cluster.at(0));
+    let client = &cluster.client;
+    let once = cluster.at(0);
     client.create_run(OpId::random(), "large", Vec::new()).await.unwrap();
     large_run(client, "large", 200).await.unwrap();
     let request = v1::ListShardsRequest {
@@ -146,8 +150,9 @@ async fn answers_that_nobody_reads_take_no_more_than_their_budget() {
         ..v1::ListShardsRequest::default()
     };
     let request = request.encode_to_vec();
-    let mut rude = Rude::connect(&cluster.nodes[0].address, 1_000).await;
-    let (mut unread, mut refused): (Vec<RecvStream>, _) = (Vec::new(), 0);
+    let mut rude = RawClient::connect(&cluster.nodes[0].address, 1_000).await;
+    let mut unread: Vec<RecvStream> = Vec::new();
+    let mut refused = 0;
     for _ in 0..60 {
         let whole = message(request.len(), &request);
         let (answer, _) = rude.begin("/gossip.v1.ShardService/ListShards", whole, true).await;
@@ -175,10 +180,10 @@ async fn answers_that_nobody_reads_take_no_more_than_their_budget() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_refused_definitely_and_counted() {
+async fn undecodable_requests_are_rejected_definitely_and_counted() {
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--metrics-listen", &metrics]).await;
-    let mut rude = Rude::connect(&cluster.nodes[0].address, 64 << 10).await;
+    let mut rude = RawClient::connect(&cluster.nodes[0].address, 64 << 10).await;
     let garbage = [message(4, &[0xff; 4]), message(100, &[1; 10]), vec![0, 0, 0], Vec::new()];
     for bytes in garbage {
         let (answer, _body) = rude.begin("/gossip.v1.ShardService/Acquire", bytes.clone(), true).await;

@@ -1,4 +1,4 @@
-//! Certificates for tests, made as users make them; and what `gossipctl certs` says.
+//! Creates test certificates with `gossipctl certs`, and tests that command.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ impl Certs {
         certs
     }
 
-    /// Of n1, n2 and n3, and of an operator.
+    /// Certificates for n1, n2, n3 and an operator.
     pub(crate) fn of_three_nodes() -> Self {
         let certs = Certs::new();
         certs.make(&["node", "n1", "n2", "n3"]);
@@ -43,7 +43,7 @@ impl Certs {
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     }
 
-    /// Issues a certificate that is valid from and until so many days from now.
+    /// Issues a certificate whose validity is given in days from now.
     pub(crate) fn odd(&self, file: &str, role: &str, from: i64, until: i64) {
         self.custom(file, &format!("gossip:{role}"), from * 86_400..until * 86_400, Vec::new());
     }
@@ -78,7 +78,7 @@ impl Certs {
         files.into_iter().flat_map(|(flag, name)| [flag.to_owned(), file(name)]).collect()
     }
 
-    /// What a client shows with this certificate.
+    /// A client's TLS settings with this certificate.
     pub(crate) fn tls(&self, name: &str) -> Tls {
         let own = (self.file(&format!("{name}.crt")), self.file(&format!("{name}.key")));
         Tls::open(self.file("ca.crt"), Some(own)).unwrap()

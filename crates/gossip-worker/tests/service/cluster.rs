@@ -1,4 +1,4 @@
-//! Three nodes: leaders come and go, nothing that was acknowledged does.
+//! Leader changes in a cluster of three nodes lose no acknowledged write.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ async fn kill_9_of_one_and_of_all_loses_nothing_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_asked_to_stop_hands_over() {
+async fn a_leader_transfers_leadership_on_shutdown() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();
@@ -63,13 +63,13 @@ async fn a_leader_that_is_asked_to_stop_hands_over() {
     cluster.client.checkpoint(OpId::random(), RUN, &grant.lease, Cursor::at("k")).await.unwrap();
     assert!(cluster.nodes[leader].ended().success(), "{}", cluster.nodes[leader].log());
     let other = cluster.leader().await;
-    // One term further: nobody had to notice a silence and campaign against others.
+    // The term rose by exactly one, so there was no contested election.
     assert_eq!(cluster.at(other).status().await.unwrap().term, before + 1);
     assert_eq!(cursor_of(&cluster, other).await.as_deref(), Some(&b"k"[..]));
 }
 
 #[tokio::test]
-async fn leadership_goes_where_it_is_sent() {
+async fn leadership_is_transferred_to_the_named_node() {
     let cluster = Cluster::start(3, &[]).await;
     for target in ["n1", "n2", "n3", "n1"] {
         assert_eq!(cluster.client.transfer_leader(Some(target)).await.unwrap(), target);

@@ -1,4 +1,4 @@
-//! Callers by the hundred, and calls that are dropped by the dozen.
+//! Many connections, and many cancelled calls.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use tokio::task::JoinSet;
 
 use crate::kit::{Cluster, until};
 
-/// What a client of HTTP/2 says first, with settings of nothing.
-const FIRST: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+/// The HTTP/2 preface, with an empty SETTINGS frame.
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Opens a connection, keeps it, and opens the next when it is closed.
 async fn hold(address: String) {
     loop {
         if let Ok(mut connection) = TcpStream::connect(&address).await
-            && connection.write_all(FIRST).await.is_ok()
+            && connection.write_all(PREFACE).await.is_ok()
         {
             let mut bytes = [0; 1_000];
             while connection.read(&mut bytes).await.is_ok_and(|count| count > 0) {}
@@ -27,20 +27,20 @@ async fn hold(address: String) {
 }
 
 #[tokio::test]
-async fn callers_that_take_all_connections_do_not_keep_a_node_from_coming_back() {
+async fn clients_that_use_all_connections_do_not_keep_a_peer_from_reconnecting() {
     let mut cluster = Cluster::with_files(3, 150).await;
     let leader = cluster.leader().await;
     let mut callers = JoinSet::new();
     for _ in 0..300 {
         callers.spawn(hold(cluster.nodes[leader].address.clone()));
     }
-    until("a crowd", async || cluster.nodes[leader].log().contains("too many connections")).await;
+    until("the connection limit", async || cluster.nodes[leader].log().contains("too many connections")).await;
     let other = (leader + 1) % 3;
     cluster.nodes[other].kill();
     cluster.nodes[other].start();
     let client = cluster.at(other);
     until("the node that comes back", async || client.status().await.is_ok_and(|status| status.ready)).await;
-    // Who comes now is told, and nothing of it has happened.
+    // A new client is rejected, and its request has no effect.
     let options = Options { deadline: Duration::from_secs(1), ..Options::default() };
     let late = gossip_client::Client::lazy(vec![cluster.nodes[leader].address.clone()], options).unwrap();
     late.create_run(OpId::random(), "late", Vec::new()).await.unwrap_err();
@@ -49,14 +49,14 @@ async fn callers_that_take_all_connections_do_not_keep_a_node_from_coming_back()
 }
 
 #[tokio::test]
-async fn calls_that_are_dropped_while_a_node_stands_still_cost_no_connection() {
+async fn calls_cancelled_while_a_node_is_paused_do_not_close_the_connection() {
     let cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
     let address = &cluster.nodes[0].address;
     let stream = TcpStream::connect(address).await.unwrap();
     let (requests, connection) = h2::client::handshake(stream).await.unwrap();
     let connection = tokio::spawn(connection);
-    // Both sides have told their settings.
+    // Wait until both sides have sent their settings.
     tokio::time::sleep(Duration::from_millis(200)).await;
     cluster.nodes[0].signal(Signal::SIGSTOP);
     for _ in 0..200 {

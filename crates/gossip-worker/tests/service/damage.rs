@@ -1,4 +1,4 @@
-//! Disks that fail, and folders that are not what they were.
+//! Failing disks, and corrupted or copied data folders.
 
 use std::fs;
 use std::path::Path;
@@ -17,13 +17,14 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn damage_of_any_kind_ends_a_start_with_words() {
+async fn any_corruption_fails_the_start_with_a_message() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.journaled().await;
     cluster.prepare(300).await;
     cluster.nodes[0].signal(Signal::SIGTERM);
     assert!(cluster.nodes[0].ended().success());
-    let (folder, kept) = (cluster.folder.path().join("n1"), cluster.folder.path().join("kept"));
+    let folder = cluster.folder.path().join("n1");
+    let kept = cluster.folder.path().join("kept");
     copy(&folder, &kept);
     let files = ["db", "journal"].into_iter().flat_map(|inner| fs::read_dir(kept.join(inner)).unwrap());
     let files: Vec<_> = files.map(|entry| entry.unwrap().path()).collect();
@@ -32,14 +33,15 @@ async fn damage_of_any_kind_ends_a_start_with_words() {
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (random >> 33) as usize % below
     };
-    let (mut refused, mut rounds) = (0, 0);
+    let mut refused = 0;
+    let mut rounds = 0;
     for file in files.iter().filter(|file| file.is_file() && file.metadata().unwrap().len() > 0).cycle().take(40) {
         rounds += 1;
         fs::remove_dir_all(&folder).unwrap();
         copy(&kept, &folder);
         let damaged = folder.join(file.strip_prefix(&kept).unwrap());
         let mut bytes = fs::read(&damaged).unwrap();
-        // What is written lies at the beginning.
+        // The data is at the start of the file.
         let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or_default() + 1;
         match draw(4) {
             0 => bytes.truncate(draw(used)),
@@ -53,7 +55,7 @@ async fn damage_of_any_kind_ends_a_start_with_words() {
         let node = &mut cluster.nodes[0];
         until("an end or a start", async || node.has_ended() || node.log().contains("leads in term")).await;
         if !node.has_ended() {
-            // It harmed nothing that counts.
+            // The damage hit no live data.
             node.kill();
             continue;
         }
@@ -66,9 +68,9 @@ async fn damage_of_any_kind_ends_a_start_with_words() {
     assert!(refused > rounds / 4, "{refused} of {rounds} damaged stores were refused");
 }
 
-/// Each of the two is what the others know as n3.
+/// Both processes have the identity of n3.
 #[tokio::test]
-async fn a_copy_of_a_folder_that_is_started_beside_its_origin_ends_with_words() {
+async fn a_node_on_a_copy_of_a_running_nodes_folder_exits_with_a_message() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     cluster.nodes[2].kill();
@@ -82,7 +84,8 @@ async fn a_copy_of_a_folder_that_is_started_beside_its_origin_ends_with_words() 
     let lines = |cluster: &Cluster| cluster.nodes.iter().map(|node| node.log().lines().count()).sum::<usize>();
     let before = lines(&cluster);
     assert_eq!(copied.ended().code(), Some(2), "{}", copied.log());
-    let (log, says) = (copied.log(), |word: &str| copied.log().lines().last().unwrap_or_default().contains(word));
+    let log = copied.log();
+    let says = |word: &str| copied.log().lines().last().unwrap_or_default().contains(word);
     assert!(says("process") && says("n3") && says("cop"), "the cause is not named: {log}");
     cluster.ready().await;
     assert!(lines(&cluster) - before < 40, "{}", cluster.nodes[0].log());
@@ -97,7 +100,8 @@ async fn an_export_saves_what_precedes_the_damage_and_warns_of_the_rest() {
         cluster.client.create_run(cluster.client.op_id(), &format!("r{run}"), vec![7; 16_000]).await.unwrap();
     }
     cluster.nodes[0].kill();
-    let (data, file) = (cluster.folder.path().join("n1"), cluster.folder.path().join("backup"));
+    let data = cluster.folder.path().join("n1");
+    let file = cluster.folder.path().join("backup");
     let export = || {
         let ended = run_to_end(&["export", "--data", data.to_str().unwrap(), file.to_str().unwrap()]);
         assert!(ended.status.success(), "{ended:?}");

@@ -18,7 +18,7 @@ mod example {
 }
 
 #[tokio::test]
-async fn it_works_on_every_shard_and_ends_the_run() {
+async fn the_example_processes_every_shard_and_completes_the_run() {
     let mut node = Command::new(env!("CARGO_BIN_EXE_gossip-worker"))
         .args(["dev", "--listen", "127.0.0.1:0"])
         .stdout(Stdio::piped())

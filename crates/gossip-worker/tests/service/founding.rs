@@ -1,4 +1,4 @@
-//! A cluster begins once, with founders that agree; nobody comes back without its memory unnoticed.
+//! Bootstrap needs founders with matching flags, and a node that lost its data is detected.
 
 use std::fs;
 use std::path::Path;
@@ -23,7 +23,7 @@ fn founder(folder: &Path, number: usize, addresses: &[String], flags: &[&str]) -
 }
 
 #[tokio::test]
-async fn founders_that_differ_do_not_mix() {
+async fn founders_with_different_flags_reject_each_other() {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);
     let odd = ["--shards-per-tenant", "5"];
@@ -46,7 +46,7 @@ async fn founders_that_differ_do_not_mix() {
         let status = client.pinned(address).status().await.unwrap();
         assert!(!status.ready && status.leader.is_empty(), "{status:?}");
     }
-    // It took no part, so its folder may be founded otherwise.
+    // It never participated, so it may start again with other flags.
     nodes[0].signal(Signal::SIGTERM);
     assert!(nodes[0].ended().success());
     nodes[0] = founder(folder.path(), 0, &addresses, &[]);
@@ -57,7 +57,7 @@ async fn founders_that_differ_do_not_mix() {
 
 /// The same flags give the same cluster id.
 #[tokio::test]
-async fn a_folder_of_an_earlier_founding_stops_no_other_node() {
+async fn a_folder_of_an_earlier_cluster_stops_no_other_node() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.ready().await;
     let [n1, n2, n3, old] = ["n1", "n2", "n3", "old"].map(|name| cluster.folder.path().join(name));
@@ -99,7 +99,7 @@ async fn holds(cluster: &Cluster, node: usize, key: &str) {
 }
 
 #[tokio::test]
-async fn a_founder_that_lost_its_data_takes_no_part() {
+async fn a_founder_that_lost_its_data_does_not_participate() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();
@@ -113,7 +113,7 @@ async fn a_founder_that_lost_its_data_takes_no_part() {
     cluster.nodes[1].kill();
     let data = cluster.folder.path().join("n1");
     fs::remove_dir_all(&data).unwrap();
-    // n3 alone knows that n1 has lived before: not what it has acknowledged.
+    // Only n3 knows n1's previous data folder, and it does not know which entries n1 acknowledged.
     cluster.nodes[2].start();
     cluster.nodes[0].start();
     let status = cluster.nodes[0].ended();
@@ -123,12 +123,12 @@ async fn a_founder_that_lost_its_data_takes_no_part() {
     cluster.ready().await;
     holds(&cluster, 1, "k2").await;
     holds(&cluster, 2, "k2").await;
-    // Where somebody answers at once, nothing is written.
+    // If a peer responds immediately, no data folder is created.
     let _ = fs::remove_dir_all(&data);
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(2), "{}", cluster.nodes[0].log());
     assert!(!data.exists(), "a refused start made the data folder");
-    // As the line says: removed, and added again.
+    // Follow the message: remove the node, and add it again.
     cluster.client.remove_node("n1").await.unwrap();
     let address = cluster.nodes[0].address.clone();
     cluster.client.add_node("n1", &address).await.unwrap();
@@ -150,9 +150,9 @@ async fn a_founder_that_lost_its_data_takes_no_part() {
     write(&cluster, "k3").await;
 }
 
-/// What tells it may never reach it: the others drop their links as soon as they know.
+/// The entry may never reach it, because its peers close their links once they have applied the removal.
 #[tokio::test]
-async fn a_node_that_was_removed_while_it_stood_still_hears_of_it_and_stops() {
+async fn a_node_removed_while_paused_exits() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.client.transfer_leader(Some("n1")).await.unwrap();
     cluster.nodes[2].signal(Signal::SIGSTOP);
@@ -162,7 +162,7 @@ async fn a_node_that_was_removed_while_it_stood_still_hears_of_it_and_stops() {
 }
 
 #[tokio::test]
-async fn a_leader_that_is_removed_hands_over_and_stops() {
+async fn a_removed_leader_transfers_leadership_and_exits() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     cluster.client.remove_node(&format!("n{}", leader + 1)).await.unwrap();
@@ -171,7 +171,7 @@ async fn a_leader_that_is_removed_hands_over_and_stops() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_removed_while_it_was_down_hears_of_it_and_stops() {
+async fn a_node_removed_while_down_exits_after_its_restart() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.nodes[2].kill();
     cluster.client.remove_node("n3").await.unwrap();

@@ -1,4 +1,4 @@
-//! What anybody can send to a port leaves the cluster serving.
+//! Invalid input on the port does not disrupt the cluster.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -9,16 +9,16 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::kit::{Cluster, RUN};
 
-/// Connections that say nothing, as many as this machine lets one process open; the nodes raise their own limit by themselves.
+/// The number of idle connections to open, if this process's limit allows. The nodes raise their own limit.
 const IDLE: usize = 10_000;
 
-/// With fewer the test would show nothing.
+/// With fewer connections, the test would prove nothing.
 const FEWEST: usize = 1_000;
 
 /// How many of them this process may open, with some left for the rest of the test.
 fn idle() -> usize {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
-    // Where it is not permitted the present limit counts.
+    // If the limit cannot be raised, the current one applies.
     let _ = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
     let (soft, _) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     let room = usize::try_from(soft).unwrap_or(usize::MAX).saturating_sub(500);
@@ -35,11 +35,13 @@ async fn garbage_on_the_ports() {
     cluster.prepare(1).await;
     let lease = Duration::from_secs(600);
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", lease, Duration::ZERO).await.unwrap();
-    let (idle, mut open, mut halves) = (idle(), Vec::new(), Vec::new());
+    let idle = idle();
+    let mut open = Vec::new();
+    let mut halves = Vec::new();
     for node in &cluster.nodes {
         let mut noise = TcpStream::connect(&node.address).unwrap();
         let bytes: Vec<u8> = (0..100_000u32).map(|n| (n.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
-        // The node may hang up in the middle of it.
+        // The node may close the connection during the write.
         let _ = noise.write_all(&bytes);
         open.push(noise);
         let mut half = TcpStream::connect(&node.address).unwrap();
@@ -59,12 +61,12 @@ async fn garbage_on_the_ports() {
     for (index, node) in cluster.nodes.iter().enumerate() {
         assert!(cluster.at(index).status().await.unwrap().ready, "{}", node.log());
     }
-    // What never said what it is goes in time: each holds a file descriptor.
+    // Connections without a preface time out, because each holds a file descriptor.
     for mut half in halves {
         half.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
         match half.read(&mut [0; 64]) {
             Ok(0) => {}
-            // What it had sent was never read.
+            // The node closed the connection with unread data.
             Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
             other => panic!("the node did not hang up: {other:?}"),
         }

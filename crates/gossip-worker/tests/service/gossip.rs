@@ -1,4 +1,4 @@
-//! What nodes learn of each other by gossip: health, facts, and where the leader is.
+//! Gossip between real nodes: health, metadata and leader hints.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -21,26 +21,27 @@ fn fact<'a>(view: &'a BTreeMap<String, Member>, node: &str, key: &str) -> &'a st
     view.get(node).and_then(|member| member.facts.get(key)).map_or("", String::as_str)
 }
 
-/// Whom a refusal names as the leader.
+/// The leader hint of an error.
 fn named<T: std::fmt::Debug>(answer: Result<T, Error>) -> Option<String> {
     answer.expect_err("there is no leader to answer").metadata.get("leader-address").cloned()
 }
 
-/// Whom a node names to callers with a mutation and with a read.
+/// The leader hints that a node returns for a mutation and for a read.
 async fn hints(node: &Client) -> [Option<String>; 2] {
     let written = node.create_run(OpId::random(), "other", Vec::new()).await;
     [named(written), named(node.get_run(RUN, Consistency::Linearizable).await)]
 }
 
-/// Two of three die. The survivor sends callers to them no longer than it takes to see that they are gone.
+/// Two of three nodes die. The survivor stops redirecting to them once it detects that.
 #[tokio::test]
 async fn a_survivor_stops_naming_a_dead_leader() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     let leader = cluster.leader().await;
     let survivor = (leader + 1) % 3;
-    let (name, node) = (cluster.nodes[survivor].name.clone(), cluster.at(survivor));
-    until("everybody's word on who leads", async || {
+    let name = cluster.nodes[survivor].name.clone();
+    let node = cluster.at(survivor);
+    until("all leader hints", async || {
         let view = view(&node).await;
         ["n1", "n2", "n3"].iter().all(|of| fact(&view, of, "leader").starts_with(&format!("{}@", leader + 1)))
     })
@@ -51,7 +52,7 @@ async fn a_survivor_stops_naming_a_dead_leader() {
     let killed = Instant::now();
     until("no more hints", async || hints(&node).await == [None, None]).await;
     assert!(killed.elapsed() < Duration::from_secs(15), "{:?}", killed.elapsed());
-    until("its own word withdrawn", async || {
+    until("the withdrawal of its hint", async || {
         let view = view(&node).await;
         view[&name].facts["leader"].is_empty()
     })
@@ -62,7 +63,7 @@ async fn a_survivor_stops_naming_a_dead_leader() {
     }
 }
 
-/// What `gossipctl members` prints of each endpoint's view.
+/// The output of `gossipctl members` for each endpoint.
 async fn printed(endpoints: String) -> Value {
     let run = move || {
         let mut ctl = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
@@ -97,7 +98,7 @@ async fn a_killed_node_is_dead_in_every_view_and_a_removed_one_is_still_seen() {
         })
         .await;
     }
-    // Removed from the group, it is known to the gossip alone.
+    // After its removal, only the gossip knows it.
     cluster.client.remove_node(&gone).await.unwrap();
     let endpoints: Vec<_> = cluster.nodes.iter().map(|node| node.address.clone()).collect();
     let printed = printed(endpoints.join(",")).await;
@@ -119,7 +120,7 @@ async fn a_killed_node_is_dead_in_every_view_and_a_removed_one_is_still_seen() {
     }
 }
 
-/// Passes connections on until its task is aborted, and then breaks them.
+/// Proxies connections until its task is aborted, and then closes them.
 async fn passage(to: String) -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -138,7 +139,7 @@ async fn passage(to: String) -> (String, JoinHandle<()>) {
     (address, task)
 }
 
-/// Three nodes of which n1 and n2 cannot reach each other. They could when the cluster began: all its founders must meet.
+/// Three nodes, of which n1 and n2 are partitioned. The partition starts after the bootstrap, which needs all founders.
 async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);
@@ -163,15 +164,15 @@ async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     (folder, nodes, client)
 }
 
-/// Consensus at n1 cannot know that n2 leads. The gossip can: through n3.
+/// Raft on n1 cannot learn that n2 is the leader, but the gossip can, through n3.
 #[tokio::test]
-async fn who_cannot_hear_the_leader_names_it_all_the_same() {
+async fn a_node_partitioned_from_the_leader_still_redirects_to_it() {
     let (_folder, nodes, client) = with_a_cut_link().await;
     let [n1, n2] = [0, 1].map(|index| client.pinned(&nodes[index].address));
     let start = Instant::now();
     loop {
         let leads = n2.status().await.is_ok_and(|status| status.leader == "n2" && status.ready);
-        // While n1 itself leads it takes the run.
+        // If n1 is the leader, it creates the run.
         let tried = n1.create_run(OpId::random(), "other", Vec::new()).await;
         let hint = tried.err().and_then(|error| error.metadata.get("leader-address").cloned());
         if leads && hint.as_deref() == Some(&nodes[1].address) {
@@ -179,13 +180,13 @@ async fn who_cannot_hear_the_leader_names_it_all_the_same() {
         }
         assert!(start.elapsed() < PATIENCE, "n2 leads: {leads}; n1 names {hint:?}\n{}", nodes[0].log());
         if !leads {
-            // By way of n3, which both hear. A transfer may fail while another one is under way.
+            // Transfer through n3, which both can reach. A transfer may fail while another is in progress.
             let _ = client.transfer_leader(Some("n3")).await;
             let _ = client.transfer_leader(Some("n2")).await;
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    until("word of n2 by way of n3", async || {
+    until("the hint through n3", async || {
         let seen = view(&n1).await;
         fact(&seen, "n2", "role") == "leader" && seen["n2"].health() == Health::Alive
     })

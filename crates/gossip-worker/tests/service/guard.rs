@@ -1,4 +1,5 @@
-//! A lease guard over three real nodes: it keeps its lease when the leader is killed, and tells when all are gone.
+//! A lease guard with three real nodes. It keeps its lease when the leader is killed, and reports the loss when all
+//! nodes are.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
@@ -32,7 +33,8 @@ impl Drop for Node {
     }
 }
 
-/// Three nodes. With `published`, they know each other by names that mean nothing to a client, as behind Docker's published ports.
+/// Starts three nodes. With `published`, their peer addresses are unreachable for clients, as behind Docker's published
+/// ports.
 fn start(folder: &std::path::Path, published: bool) -> Vec<Node> {
     let sockets: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
     let addresses: Vec<_> = sockets.iter().map(|socket| socket.local_addr().unwrap().to_string()).collect();
@@ -64,12 +66,12 @@ fn start(folder: &std::path::Path, published: bool) -> Vec<Node> {
 }
 
 #[tokio::test]
-async fn a_guard_outlives_its_leader_and_tells_when_no_node_is_left() {
+async fn a_guard_survives_a_fail_over_and_reports_the_loss_of_all_nodes() {
     outlives_its_leader(false).await;
 }
 
 #[tokio::test]
-async fn a_guard_outlives_its_leader_where_no_hint_can_be_followed() {
+async fn a_guard_survives_a_fail_over_when_leader_hints_are_unreachable() {
     outlives_its_leader(true).await;
 }
 
@@ -89,7 +91,7 @@ async fn outlives_its_leader(published: bool) {
     nodes.iter_mut().find(|node| node.address.ends_with(port)).unwrap().kill();
     let killed = client.now();
     guard.checkpoint(client.op_id(), Cursor::at("k")).await.unwrap();
-    // Only a renewal that was sent after the kill can make the belief last this long.
+    // Only a renewal that was sent after the kill can extend the lease this far.
     while guard.believed_until() <= killed.after(LEASE.mul_f64(1.0 - gossip_client::DRIFT_MARGIN)) {
         assert_eq!(guard.check(), Ok(()));
         sleep(Duration::from_millis(10)).await;

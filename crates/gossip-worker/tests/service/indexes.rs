@@ -1,4 +1,4 @@
-//! Every answer says where in the log it was decided, and a read at that index shows it on any node.
+//! Every response has a log index, and a read at that index sees the write on any node.
 
 use gossip_client::{Consistency, Error, LogPlace, OpId, with_place};
 
@@ -8,10 +8,12 @@ use crate::kit::Cluster;
 async fn a_caller_reads_its_own_writes_from_any_node() {
     let cluster = Cluster::start(3, &[]).await;
     for number in 0..20 {
-        let (run, op) = (format!("r{number}"), OpId::random());
+        let run = format!("r{number}");
+        let op = OpId::random();
         let create = |op| with_place(cluster.client.create_run(op, &run, Vec::new()));
         let (made, first) = create(op).await;
-        let (made, first) = (made.unwrap(), first.unwrap());
+        let made = made.unwrap();
+        let first = first.unwrap();
         assert_eq!((first.index, first.effect_index), (made.changed_at, made.changed_at));
         let (again, second) = create(op).await;
         let LogPlace { index, effect_index, lease_clock_ms } = second.unwrap();
@@ -28,7 +30,7 @@ async fn a_caller_reads_its_own_writes_from_any_node() {
 }
 
 #[tokio::test]
-async fn a_refused_read_says_what_it_was_refused_by_and_one_of_the_future_ends_with_its_time() {
+async fn a_rejected_read_reports_its_index_and_a_read_at_a_future_index_times_out() {
     let cluster = Cluster::start(1, &[]).await;
     let node = cluster.at(0);
     let (refused, place) = with_place(node.at_least(1).get_run("none", Consistency::Stale)).await;

@@ -14,16 +14,16 @@ use tempfile::TempDir;
 
 pub(crate) const RUN: &str = "r";
 
-/// Longer than anything here takes on a busy machine.
+/// A timeout that suffices even on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The node's binary. Tests of planted bugs are given one that has them.
+/// The server binary. Tests of planted bugs override it with a build that has them.
 pub(crate) fn program() -> Command {
     let other = std::env::var_os("GOSSIP_TEST_WORKER");
     without_flags(Command::new(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_gossip-worker").into())))
 }
 
-/// The environment may hold flags that are meant for others.
+/// Removes inherited `GOSSIP_` variables.
 fn without_flags(mut command: Command) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GOSSIP_")) {
         command.env_remove(name);
@@ -54,7 +54,7 @@ pub(crate) fn gossipctl(endpoints: &[String], args: &[&str]) -> Output {
     gossipctl_command(endpoints, args).output().unwrap()
 }
 
-/// Runs to its end, which must come by itself.
+/// Runs the server until it exits.
 pub(crate) fn run_to_end(args: &[&str]) -> Output {
     program().args(args).stdin(Stdio::null()).output().unwrap()
 }
@@ -65,7 +65,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     args: Vec<String>,
     log: PathBuf,
-    /// File descriptors that it may have, if not as many as this process.
+    /// Its limit on file descriptors, if it is not inherited.
     files: Option<u32>,
 }
 
@@ -88,7 +88,7 @@ impl Node {
     }
 
     pub(crate) fn start(&mut self) {
-        assert!(self.child.is_none(), "{} runs already", self.name);
+        assert!(self.child.is_none(), "{} is already running", self.name);
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&self.log).unwrap();
         let mut command = program();
         if let Some(files) = self.files {
@@ -100,7 +100,7 @@ impl Node {
         self.child = Some(command.spawn().unwrap());
     }
 
-    /// Starts it anew, with these flags beside those that it has always had.
+    /// Restarts it with additional flags.
     pub(crate) fn restart_with(&mut self, more: &[String]) {
         self.signal(Signal::SIGTERM);
         self.ended();
@@ -126,7 +126,7 @@ impl Node {
         assert_eq!(waitpid(pid, Some(WaitPidFlag::WUNTRACED)), Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
     }
 
-    /// Waits for its end, which must come.
+    /// Waits until it exits.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let start = Instant::now();
@@ -136,7 +136,7 @@ impl Node {
             }
             if start.elapsed() > PATIENCE {
                 self.child = Some(child);
-                panic!("{} goes on\n{}", self.name, self.log());
+                panic!("{} has not exited\n{}", self.name, self.log());
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -173,7 +173,7 @@ impl Cluster {
         Cluster::start_as(count, flags, None, |_| Vec::new()).await
     }
 
-    /// The same with flags that differ from node to node, for a client that shows this.
+    /// Like `start`, with additional flags for each node, and TLS settings for the client.
     pub(crate) async fn start_as(
         count: usize,
         flags: &[&str],
@@ -205,7 +205,8 @@ impl Cluster {
         let mut how = vec!["--peers", &peers];
         how.extend(flags);
         let start = |(n, address): (usize, &String)| {
-            let (name, mut how) = (format!("n{n}"), how.clone());
+            let name = format!("n{n}");
+            let mut how = how.clone();
             let own = own(&name);
             how.extend(own.iter().map(String::as_str));
             Node::new(folder.path(), &name, address, &how)
@@ -216,7 +217,7 @@ impl Cluster {
         Cluster { nodes, client, folder }
     }
 
-    /// The same with nodes that have no more than this many file descriptors.
+    /// Like `start`, with a limit on each node's file descriptors.
     pub(crate) async fn with_files(count: usize, files: u32) -> Self {
         let mut cluster = Cluster::start(count, &[]).await;
         for node in &mut cluster.nodes {
@@ -232,7 +233,7 @@ impl Cluster {
         self.client.pinned(&self.nodes[index].address)
     }
 
-    /// Until every node that runs can serve.
+    /// Waits until every running node is ready.
     pub(crate) async fn ready(&self) {
         for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.child.is_some()) {
             let serves = async || self.at(index).status().await.is_ok_and(|status| status.ready);
@@ -240,7 +241,7 @@ impl Cluster {
         }
     }
 
-    /// Until n1 has moved its log into a journal, which it does with the first write at level 1.
+    /// Waits until n1 has moved its log into a journal, which happens with the first write at level 1.
     pub(crate) async fn journaled(&self) {
         let has_moved = async || {
             self.client.start_run(OpId::random(), "none").await.unwrap_err();
@@ -266,7 +267,7 @@ impl Cluster {
         }
     }
 
-    /// Makes the run with these shards, which cover the key space one after the other.
+    /// Creates the run, with shards that cover the whole key space.
     pub(crate) async fn prepare(&self, shards: usize) {
         let key = |n: usize| if n == 0 || n == shards { Vec::new() } else { format!("{n:05}").into_bytes() };
         let shards = (0..shards).map(|n| ShardSpec::new(format!("s{n}"), key(n), key(n + 1))).collect();
@@ -284,7 +285,7 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// The page of metrics that is served at this address.
+/// Fetches the metrics from this address.
 pub(crate) fn scrape(address: &str) -> String {
     let mut connection = TcpStream::connect(address).unwrap();
     write!(connection, "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();

@@ -1,4 +1,4 @@
-//! One node, every call: what is answered, and what is refused with which details.
+//! Every call on one node: its response, and its errors with their details.
 
 use std::fs::File;
 use std::time::{Duration, Instant};
@@ -51,7 +51,7 @@ async fn a_run_from_its_creation_to_its_deletion() {
     assert_eq!(fenced.reason, "FENCE_MISMATCH");
     assert!(fenced.metadata.contains_key("fence"));
 
-    // Ended, and forgotten.
+    // Ended, and deleted.
     let unfinished = client.complete_run(OpId::random(), RUN).await.unwrap_err();
     assert_eq!(unfinished.reason, "RUN_UNFINISHED");
     assert_eq!(client.cancel_run(OpId::random(), RUN, "enough").await.unwrap().status, RunStatus::Cancelled);
@@ -69,7 +69,7 @@ async fn a_run_from_its_creation_to_its_deletion() {
 }
 
 #[tokio::test]
-async fn metrics_tell_of_reads_of_refusals_and_of_what_there_is() {
+async fn metrics_count_reads_rejections_and_state() {
     let address = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--metrics-listen", &address]).await;
     cluster.prepare(3).await;
@@ -105,7 +105,7 @@ async fn metrics_tell_of_reads_of_refusals_and_of_what_there_is() {
 }
 
 #[tokio::test]
-async fn a_watch_on_a_node_that_is_cut_off_ends() {
+async fn a_watch_on_a_partitioned_node_ends() {
     let cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     let leader = cluster.leader().await;
@@ -114,7 +114,7 @@ async fn a_watch_on_a_node_that_is_cut_off_ends() {
     assert!(watch.next().await.unwrap().is_ok());
     let others: Vec<usize> = (0..3).filter(|&node| node != alone).collect();
     others.iter().for_each(|&node| cluster.nodes[node].signal(Signal::SIGSTOP));
-    let ended = tokio::time::timeout(PATIENCE, watch.next()).await.expect("the watch goes on in silence");
+    let ended = tokio::time::timeout(PATIENCE, watch.next()).await.expect("the watch is still open");
     let error = ended.unwrap().unwrap_err();
     assert_eq!((error.reason.as_str(), error.definite), ("READ_UNCONFIRMED", true));
     others.iter().for_each(|&node| cluster.nodes[node].signal(Signal::SIGCONT));
@@ -122,9 +122,9 @@ async fn a_watch_on_a_node_that_is_cut_off_ends() {
     assert!(watch.next().await.unwrap().is_ok());
 }
 
-/// The line is at the leader: nobody polls through the log meanwhile.
+/// The leader queues the claim, so waiting adds no log entries.
 #[tokio::test]
-async fn a_claim_waits_for_a_shard_to_come_back() {
+async fn a_claim_waits_until_a_shard_is_released() {
     let cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
     let client = &cluster.client;
@@ -133,7 +133,7 @@ async fn a_claim_waits_for_a_shard_to_come_back() {
     let waiting = cluster.client.clone();
     let waiter = tokio::spawn(async move { waiting.claim(OpId::random(), RUN, "w2", LEASE, LEASE).await });
     let in_line = async || client.status().await.is_ok_and(|status| status.waiters == 1);
-    crate::kit::until("a waiter in line", in_line).await;
+    crate::kit::until("a queued request", in_line).await;
     let before = client.status().await.unwrap().last_index;
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(client.status().await.unwrap().last_index, before, "it polls through the log");
@@ -142,7 +142,7 @@ async fn a_claim_waits_for_a_shard_to_come_back() {
     let waiting = cluster.client.clone();
     let waiter = tokio::spawn(async move { waiting.claim(OpId::random(), RUN, "w3", LEASE, LEASE).await });
     client.complete(OpId::random(), RUN, &grant.lease, None).await.unwrap();
-    crate::kit::until("a waiter in line", in_line).await;
+    crate::kit::until("a queued request", in_line).await;
     client.complete_run(OpId::random(), RUN).await.unwrap();
     assert_eq!(waiter.await.unwrap().unwrap_err().reason, "RUN_ENDED");
 }
@@ -151,7 +151,8 @@ async fn a_claim_waits_for_a_shard_to_come_back() {
 async fn listings_come_in_pages() {
     let cluster = Cluster::start(1, &[]).await;
     cluster.prepare(25).await;
-    let (mut after, mut names) = (None, Vec::new());
+    let mut after = None;
+    let mut names = Vec::new();
     loop {
         let page = cluster.client.list_shards(RUN, None, after.as_deref(), 10, Consistency::Linearizable).await;
         let page = page.unwrap().value;
@@ -174,13 +175,13 @@ async fn a_waiter_gets_the_lease_when_it_is_released() {
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();
     let client = cluster.client.clone();
     let waiter = tokio::spawn(async move { client.claim(OpId::random(), RUN, "w2", LEASE, LEASE).await });
-    crate::kit::until("a waiter in line", async || cluster.client.status().await.is_ok_and(|s| s.waiters == 1)).await;
+    crate::kit::until("a queued request", async || cluster.client.status().await.is_ok_and(|s| s.waiters == 1)).await;
     cluster.client.release(OpId::random(), RUN, &grant.lease).await.unwrap();
     assert_eq!(waiter.await.unwrap().unwrap().lease.fence, grant.lease.fence + 1);
 }
 
 #[tokio::test]
-async fn a_node_that_says_that_it_has_stopped_has_closed_its_store() {
+async fn a_node_closes_its_store_before_it_logs_that_it_stopped() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(2_000).await;
     for _ in 0..5 {

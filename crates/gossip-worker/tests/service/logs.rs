@@ -1,4 +1,4 @@
-//! Whatever becomes of the log, the node goes on.
+//! A node keeps serving when its log output fails or blocks.
 
 use std::fs::File;
 use std::io::Read;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::kit::{PATIENCE, free_addresses, program, scrape, until};
 
-/// A cluster of one node whose log goes elsewhere.
+/// A single node with a custom stderr.
 struct Alone {
     child: Child,
     client: Client,
@@ -61,14 +61,14 @@ impl Alone {
 
 impl Drop for Alone {
     fn drop(&mut self) {
-        // It has ended, most likely.
+        // It has probably exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
 #[tokio::test]
-async fn a_full_disk_under_the_log_costs_the_lines_and_nothing_else() {
+async fn a_full_log_disk_only_loses_log_lines() {
     let full = File::options().write(true).open("/dev/full").unwrap();
     let mut node = Alone::start(full.into(), &[]).await;
     node.write(3).await;
@@ -77,7 +77,7 @@ async fn a_full_disk_under_the_log_costs_the_lines_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn a_reader_of_the_log_that_goes_away_takes_no_node_along() {
+async fn a_closed_log_pipe_does_not_stop_the_node() {
     let mut node = Alone::start(Stdio::piped(), &["--log", "debug", "--log-format", "json"]).await;
     drop(node.child.stderr.take());
     node.write(30).await;
@@ -86,8 +86,8 @@ async fn a_reader_of_the_log_that_goes_away_takes_no_node_along() {
 }
 
 #[tokio::test]
-async fn a_reader_of_the_log_that_hangs_holds_no_node_up() {
-    // What nobody reads of a pipe has 64 KiB.
+async fn a_blocked_log_pipe_does_not_block_the_node() {
+    // A pipe buffers 64 KiB.
     let mut node = Alone::start(Stdio::piped(), &["--log", "trace"]).await;
     node.write(1_000).await;
     assert_eq!(node.stop().code(), Some(0));

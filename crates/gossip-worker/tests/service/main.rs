@@ -1,4 +1,4 @@
-//! The service as its users meet it: real processes, real ports, real disks.
+//! End-to-end tests with real processes, ports and disks.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
@@ -6,7 +6,7 @@ mod backup;
 mod bounds;
 mod certs;
 mod cluster;
-mod crowd;
+mod connections;
 mod damage;
 mod first_worker;
 mod founding;

@@ -1,4 +1,4 @@
-//! Nodes come, go, and catch up by snapshot, while clients write.
+//! Nodes are added, removed, and catch up by snapshot, while clients write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -21,8 +21,11 @@ pub(crate) struct Load {
 impl Load {
     pub(crate) async fn start(cluster: &Cluster) -> Self {
         let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w1", LEASE, NOW).await.unwrap();
-        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (client, stopped, counter) = (cluster.client.clone(), Arc::clone(&stop), Arc::clone(&written));
+        let stop = Arc::new(AtomicBool::new(false));
+        let written = Arc::new(AtomicU64::new(0));
+        let client = cluster.client.clone();
+        let stopped = Arc::clone(&stop);
+        let counter = Arc::clone(&written);
         let task = tokio::spawn(async move {
             for n in 1.. {
                 if stopped.load(Ordering::Relaxed) {
@@ -84,7 +87,7 @@ async fn from_three_nodes_to_five_and_back_under_load() {
 }
 
 #[tokio::test]
-async fn a_node_that_slept_through_the_truncation_catches_up_by_snapshot() {
+async fn a_node_that_was_down_during_compaction_catches_up_by_snapshot() {
     let mut cluster = Cluster::start(3, &["--snapshot-entries", "100"]).await;
     cluster.prepare(1).await;
     let load = Load::start(&cluster).await;
@@ -103,7 +106,7 @@ async fn a_node_that_slept_through_the_truncation_catches_up_by_snapshot() {
     .await;
     let snapshot = cluster.at(sleeper).status().await.unwrap().snapshot_index;
     assert!(snapshot > slept_at + 500, "snapshot at {snapshot}, slept at {slept_at}");
-    // What came by snapshot is on its disk too.
+    // The received snapshot is durable.
     cluster.nodes[sleeper].kill();
     cluster.nodes[sleeper].start();
     cluster.ready().await;

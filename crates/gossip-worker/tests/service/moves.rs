@@ -1,4 +1,4 @@
-//! Nodes at other addresses than before, and callers that cannot reach all of them.
+//! Address changes, and forwarding for clients that cannot reach every node.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn stop(cluster: &mut Cluster, node: usize) {
     assert!(cluster.nodes[node].ended().success(), "{}", cluster.nodes[node].log());
 }
 
-/// Until each node tells these addresses.
+/// Waits until every node reports these addresses.
 async fn know(cluster: &Cluster, addresses: &[String]) {
     for node in 0..cluster.nodes.len() {
         until("the new addresses", async || {
@@ -38,19 +38,20 @@ async fn know(cluster: &Cluster, addresses: &[String]) {
 }
 
 #[tokio::test]
-async fn a_node_that_says_where_it_is_now_is_found_there() {
+async fn a_node_is_reached_at_its_newly_advertised_address() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     let before = peers(&addresses(&cluster));
     for node in [2, 0] {
         stop(&mut cluster, node);
         let address = free_addresses(1).remove(0);
-        let (name, folder) = (cluster.nodes[node].name.clone(), cluster.folder.path().to_path_buf());
+        let name = cluster.nodes[node].name.clone();
+        let folder = cluster.folder.path().to_path_buf();
         cluster.nodes[node] = Node::new(&folder, &name, &address, &["--peers", &before, "--advertise", &address]);
         cluster.ready().await;
         know(&cluster, &addresses(&cluster)).await;
     }
-    // It holds when nobody says it any more: the others have it on disk.
+    // The address stays without the flag, because it is in the log.
     cluster.nodes[1].kill();
     cluster.nodes[1].start();
     cluster.ready().await;
@@ -58,9 +59,10 @@ async fn a_node_that_says_where_it_is_now_is_found_there() {
 }
 
 #[tokio::test]
-async fn a_founder_may_be_elsewhere_from_the_first_moment() {
+async fn a_founder_can_advertise_another_address_at_its_first_start() {
     let folder = tempfile::tempdir().unwrap();
-    let (entries, third) = (free_addresses(3), free_addresses(1).remove(0));
+    let entries = free_addresses(3);
+    let third = free_addresses(1).remove(0);
     let peers = peers(&entries);
     let nodes = vec![
         Node::new(folder.path(), "n1", &entries[0], &["--peers", &peers]),
@@ -88,7 +90,8 @@ async fn all_addresses_may_change_at_once() {
     for round in 0..2 {
         (0..4).for_each(|node| cluster.nodes[node].kill());
         let now = free_addresses(4);
-        let (peers, seeds) = (peers(&now[..3]), now[..3].join(","));
+        let peers = peers(&now[..3]);
+        let seeds = now[..3].join(",");
         for (node, address) in now.iter().enumerate() {
             let how = if node < 3 { ["--peers", &peers] } else { ["--join", &seeds] };
             cluster.nodes[node] = Node::new(cluster.folder.path(), &format!("n{}", node + 1), address, &how);
@@ -102,7 +105,7 @@ async fn all_addresses_may_change_at_once() {
     }
 }
 
-/// Creates a run at this node and nowhere else, and asks it to pass that on.
+/// Sends a request to create a run to this node only, with the forwarding header.
 async fn create_through(address: &str, run: &str, op: OpId) -> Result<v1::RunResponse, Status> {
     let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.unwrap();
     let run = run.to_owned();
@@ -118,11 +121,12 @@ async fn create_through(address: &str, run: &str, op: OpId) -> Result<v1::RunRes
 }
 
 #[tokio::test]
-async fn a_node_passes_on_what_is_for_the_leader_when_it_is_asked_to() {
+async fn a_follower_forwards_to_the_leader_on_request() {
     let cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     for node in 0..3 {
-        let (name, op) = (format!("through-{node}"), OpId::random());
+        let name = format!("through-{node}");
+        let op = OpId::random();
         let address = &cluster.nodes[node].address;
         let first = create_through(address, &name, op).await.unwrap();
         let second = create_through(address, &name, op).await.unwrap();
@@ -130,7 +134,7 @@ async fn a_node_passes_on_what_is_for_the_leader_when_it_is_asked_to() {
         assert_eq!((effect(&second), &second.run), (effect(&first), &first.run), "the op id tells that it is the same");
         let again = ErrorDetail::from_status(&create_through(address, &name, OpId::random()).await.unwrap_err());
         assert_eq!((again.reason.as_str(), again.definite), ("RUN_EXISTS", true));
-        // Who does not ask is told where the leader is, as ever.
+        // Without the header, the client is redirected as usual.
         let plain = cluster.at(node).create_run(OpId::random(), &format!("plain-{node}"), Vec::new()).await;
         assert_eq!(plain.is_ok(), node == leader);
     }
@@ -139,11 +143,11 @@ async fn a_node_passes_on_what_is_for_the_leader_when_it_is_asked_to() {
     let mut request = Request::new(v1::TransferLeaderRequest { to: "n9".into() });
     request.metadata_mut().insert("gossip-forward", "1".parse().unwrap());
     let refused = ClusterServiceClient::new(channel).transfer_leader(request).await.unwrap_err();
-    assert_eq!(ErrorDetail::from_status(&refused).reason, "BAD_CHANGE", "the leader's own word");
+    assert_eq!(ErrorDetail::from_status(&refused).reason, "BAD_CHANGE", "the leader's own error");
 }
 
 #[tokio::test]
-async fn where_the_leader_is_gone_a_request_to_pass_on_did_not_take_place_or_may_have() {
+async fn forwarding_to_a_dead_leader_reports_whether_the_outcome_is_known() {
     let mut cluster = Cluster::start(3, &[]).await;
     let leader = cluster.leader().await;
     let follower = cluster.nodes[(leader + 1) % 3].address.clone();

@@ -19,9 +19,9 @@ async fn acquire(client: &Client, shard: usize) -> Result<LeaseRef, Error> {
     Ok(client.acquire(client.op_id(), RUN, &shard, "w", Duration::from_secs(600), Duration::ZERO).await?.lease)
 }
 
-/// More workers than a stream holds calls.
+/// There are more workers than a stream can queue calls.
 #[tokio::test]
-async fn each_worker_of_a_busy_client_gets_its_own_answers_and_refusals() {
+async fn each_worker_of_a_busy_client_gets_its_own_responses_and_errors() {
     const WORKERS: usize = 3_000;
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--metrics-listen", &metrics]).await;
@@ -44,7 +44,7 @@ async fn each_worker_of_a_busy_client_gets_its_own_answers_and_refusals() {
 }
 
 #[tokio::test]
-async fn a_call_whose_stream_breaks_may_have_taken_place() {
+async fn a_call_whose_stream_breaks_is_indefinite() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(21).await;
     for shard in 0..20 {
@@ -62,7 +62,7 @@ async fn a_call_whose_stream_breaks_may_have_taken_place() {
     acquire(&cluster.client, 20).await.unwrap();
 }
 
-/// Otherwise a token would count for ever.
+/// Otherwise a token would be valid forever.
 #[tokio::test]
 async fn a_node_ends_a_stream_that_its_caller_keeps_open() {
     let cluster = Cluster::start(1, &[]).await;

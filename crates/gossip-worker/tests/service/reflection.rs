@@ -1,4 +1,4 @@
-//! Tools that generate no code ask a node for its contract, the older ones by an older name.
+//! gRPC reflection, including the `v1alpha` service that older tools use.
 
 use tonic::transport::Endpoint;
 use tonic_reflection::pb::v1alpha::ServerReflectionRequest;
@@ -9,7 +9,7 @@ use tonic_reflection::pb::v1alpha::server_reflection_response::MessageResponse;
 use crate::kit::Cluster;
 
 #[tokio::test]
-async fn an_older_tool_learns_which_services_there_are() {
+async fn the_v1alpha_service_lists_all_services() {
     let cluster = Cluster::start(1, &[]).await;
     let node = Endpoint::from_shared(format!("http://{}", cluster.nodes[0].address)).unwrap();
     let mut client = ServerReflectionClient::new(node.connect().await.unwrap());

@@ -1,7 +1,7 @@
-//! What a release left on its disks opens, whole.
+//! Data folders written by a release open without loss.
 //!
-//! `released/VERSION.tar.gz` holds the data folders of three nodes of that version after a busy life: every kind of run and shard, splits, a
-//! deletion, snapshots and a log behind them. `tools/keep-released` makes one for the next release.
+//! `released/VERSION.tar.gz` has the data folders of three nodes of that version, with every kind of run and shard,
+//! splits, a deletion, snapshots and log entries after them. `tools/keep-released` creates one for the next release.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options};
 
 use crate::kit::{Cluster, Node, PATIENCE, free_addresses};
 
-/// Starts three nodes on what `version` has left, where they are now.
+/// Starts three nodes on the data of `version`, at new addresses.
 async fn opened(version: &str) -> Cluster {
     let folder = tempfile::tempdir().unwrap();
     let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/service/released/{version}.tar.gz"));
@@ -27,7 +27,7 @@ async fn opened(version: &str) -> Cluster {
     cluster
 }
 
-/// All that a tenant has, a line each.
+/// A tenant's runs and shards, one per line.
 async fn all_of(client: &Client) -> Vec<String> {
     let mut lines = Vec::new();
     for run in client.list_runs(None, 100, Consistency::Linearizable).await.unwrap().value.items {
@@ -46,7 +46,7 @@ async fn all_of(client: &Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_version_0_1_0_stored_is_all_there() {
+async fn the_data_of_version_0_1_0_is_complete() {
     let cluster = opened("0.1.0").await;
     for node in 0..3 {
         let client = cluster.at(node);
@@ -72,11 +72,9 @@ async fn what_version_0_1_0_stored_is_all_there() {
         let other = ["crawl active \"\" \"\"", "  s1 active 201 \"\" \"last\" \"\"", "  s2 active 0 \"\" \"\" \"\""];
         assert_eq!(all_of(&client.for_tenant("other")).await, other);
     }
-    // An old op id gets its first answer again.
-    let (op, lease) = (
-        OpId::again(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f),
-        LeaseRef { shard: "a".into(), worker: "host-a/1".into(), fence: 1 },
-    );
+    // An old op id returns its original response.
+    let op = OpId::again(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f);
+    let lease = LeaseRef { shard: "a".into(), worker: "host-a/1".into(), fence: 1 };
     let again = cluster.client.checkpoint(op, "crawl", &lease, Cursor::at("cat")).await;
     assert_eq!(again, Ok(Cursor::at("cat")));
 }

@@ -6,11 +6,13 @@ use gossip_client::{Client, Options};
 
 use crate::kit::{Cluster, Node, PATIENCE, free_addresses, gossipctl, until};
 
-/// Three founders as a set of pods has them: the same `--peers` and `--join` for all.
+/// Three founders as in a StatefulSet, with the same `--peers` and `--join`.
 async fn pods() -> Cluster {
-    let (folder, addresses) = (tempfile::tempdir().unwrap(), free_addresses(3));
+    let folder = tempfile::tempdir().unwrap();
+    let addresses = free_addresses(3);
     let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
-    let (peers, seeds) = (peers.join(","), addresses.join(","));
+    let peers = peers.join(",");
+    let seeds = addresses.join(",");
     let how = ["--peers", &peers, "--join", &seeds];
     let nodes = (1..).zip(&addresses).map(|(n, address)| Node::new(folder.path(), &format!("n{n}"), address, &how));
     let nodes: Vec<_> = nodes.collect();
@@ -47,7 +49,7 @@ async fn a_pod_without_its_volume_comes_back_with_the_same_flags() {
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     cluster.nodes[2].start();
     replaced(&cluster).await;
-    // From now on its folder says who it is.
+    // From now on, its data folder determines its identity.
     for node in 0..3 {
         cluster.nodes[node].kill();
         cluster.nodes[node].start();
@@ -56,12 +58,12 @@ async fn a_pod_without_its_volume_comes_back_with_the_same_flags() {
 }
 
 #[tokio::test]
-async fn one_that_met_nobody_when_it_came_back_learns_it_at_its_next_start() {
+async fn a_founder_that_restarts_empty_while_its_peers_are_down_is_detected_later() {
     let mut cluster = pods().await;
     cluster.nodes.iter_mut().for_each(Node::kill);
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     cluster.nodes[2].start();
-    until("n3 to begin anew", async || {
+    until("the restart of n3", async || {
         cluster.nodes[2].log().lines().filter(|line| line.contains("starting")).count() > 1
     })
     .await;

@@ -1,4 +1,4 @@
-//! A node whose disk was set back to an older copy of itself does not help to undo what was acknowledged.
+//! A node whose disk was rolled back to an older copy cannot help to undo acknowledged writes.
 
 use std::fs;
 use std::path::Path;
@@ -24,10 +24,11 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn it_is_refused_by_who_has_met_it_since_and_its_folder_stays_refused() {
+async fn peers_reject_a_rolled_back_folder_and_it_stays_unusable() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
-    let (data, old) = (cluster.folder.path().join("n3"), cluster.folder.path().join("old"));
+    let data = cluster.folder.path().join("n3");
+    let old = cluster.folder.path().join("old");
     cluster.nodes[2].kill();
     copy(&data, &old);
     let starts = cluster.folder.path().join("n2/starts");
@@ -36,7 +37,7 @@ async fn it_is_refused_by_who_has_met_it_since_and_its_folder_stays_refused() {
     cluster.ready().await;
     until("n2 to meet the newer n3", async || fs::read(&starts).unwrap() != before).await;
 
-    // n2 misses how the shard is finished.
+    // n2 is down while the shard is completed.
     cluster.nodes[1].kill();
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();
     cluster.client.complete(OpId::random(), RUN, &grant.lease, None).await.unwrap();
@@ -45,7 +46,7 @@ async fn it_is_refused_by_who_has_met_it_since_and_its_folder_stays_refused() {
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&old, &data).unwrap();
     cluster.nodes[1].start();
-    // Also when it is started again and again, with nobody there to ask.
+    // It also refuses to start later, when no peer is running.
     for _ in 0..3 {
         cluster.nodes[2].start();
         assert_eq!(cluster.nodes[2].ended().code(), Some(2), "{}", cluster.nodes[2].log());
@@ -66,13 +67,14 @@ async fn it_is_refused_by_who_has_met_it_since_and_its_folder_stays_refused() {
     }
 }
 
-/// A copy that was made while the node ran has the same number of starts as the node: those who have met it cannot tell.
+/// A copy of a running node's folder has the same start count, so peers cannot detect it.
 #[tokio::test]
-async fn a_node_that_has_what_the_others_lost_says_so_and_keeps_it() {
+async fn a_node_with_entries_that_the_majority_lost_exits_and_keeps_them() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.journaled().await;
     cluster.prepare(1).await;
-    let (data, old) = (cluster.folder.path().join("n3"), cluster.folder.path().join("old"));
+    let data = cluster.folder.path().join("n3");
+    let old = cluster.folder.path().join("old");
     cluster.nodes[1].kill();
     // If n2 led, the copy must have the next term. Otherwise that term is used twice, and its entries cannot be told apart.
     cluster.client.create_run(OpId::random(), "elected", Vec::new()).await.unwrap();

@@ -1,4 +1,4 @@
-//! What is wrong at start is said in one line, with exit code 2, and changes nothing.
+//! Startup errors print one line, exit with code 2, and change nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +23,7 @@ fn refused(args: &[&str], code: i32, says: &str) {
 }
 
 #[test]
-fn flags_that_make_no_sense() {
+fn invalid_flags_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let data = data.to_str().unwrap();
@@ -57,9 +57,9 @@ fn a_port_in_use() {
     refused(&args, 2, "--metrics-listen");
 }
 
-/// Whoever is first has the port, and the other one changes nothing.
+/// The first process gets the port, and the other changes nothing.
 #[test]
-fn two_that_start_at_once_on_one_port() {
+fn only_one_of_two_nodes_gets_a_port() {
     for _ in 0..10 {
         let folder = tempfile::tempdir().unwrap();
         let free = &free_addresses(1)[0];
@@ -82,11 +82,12 @@ fn two_that_start_at_once_on_one_port() {
             }
             std::thread::sleep(Duration::from_millis(5));
         };
-        let (lost, data) = (started.remove(loser).wait_with_output().unwrap(), nodes.remove(loser));
+        let lost = started.remove(loser).wait_with_output().unwrap();
+        let data = nodes.remove(loser);
         let says = String::from_utf8_lossy(&lost.stderr);
         assert_eq!(lost.status.code(), Some(2), "{says}");
         assert!(says.lines().last().unwrap_or_default().contains("cannot listen on"), "{says}");
-        assert!(!data.exists(), "who lost made its folder");
+        assert!(!data.exists(), "the second process created its folder");
         let winner = started.remove(0);
         while !nodes[0].join("witness").exists() {
             assert!(began.elapsed() < PATIENCE, "the winner has no store");
@@ -99,11 +100,12 @@ fn two_that_start_at_once_on_one_port() {
 }
 
 #[tokio::test]
-async fn the_folder_of_someone_else() {
+async fn another_nodes_folder_is_rejected() {
     let mut cluster = Cluster::start(1, &[]).await;
     let data = cluster.folder.path().join("n1").display().to_string();
     let free = &free_addresses(1)[0];
-    let (others, other) = (format!("n1={free},n2=127.0.0.1:1,n3=127.0.0.1:2"), format!("n2={free}"));
+    let others = format!("n1={free},n2=127.0.0.1:1,n3=127.0.0.1:2");
+    let other = format!("n2={free}");
     let args = |id: &'static str, peers: &str| {
         ["--id", id, "--listen", free, "--data", &data, "--peers", peers].map(str::to_owned)
     };
@@ -120,12 +122,12 @@ async fn the_folder_of_someone_else() {
     check(args("n2", &other), 2, "belongs to node n1, not n2");
     check(args("n1", &others), 2, "founded with other names");
     assert!(contents(&folder) == before, "a refused start changed the data folder");
-    // None of it kept the owner from going on.
+    // The owner can still use its folder.
     cluster.nodes[0].start();
     cluster.ready().await;
 }
 
-/// Every file in the folder and what is in it.
+/// All files in the folder, with their contents.
 fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -140,7 +142,7 @@ fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_folder_that_is_no_nodes() {
+fn a_folder_with_unrelated_files_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let free = &free_addresses(1)[0];
     let peers = format!("n1={free}");
@@ -159,7 +161,7 @@ fn a_folder_that_is_no_nodes() {
 }
 
 #[tokio::test]
-async fn a_database_that_is_gone_or_anothers_is_not_replaced() {
+async fn a_missing_or_foreign_database_is_not_replaced() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
     cluster.nodes[0].signal(Signal::SIGTERM);
@@ -192,7 +194,8 @@ async fn a_database_that_is_gone_or_anothers_is_not_replaced() {
 #[tokio::test]
 async fn a_node_that_joined_later_is_no_founder() {
     let cluster = Cluster::start(1, &[]).await;
-    let (seed, free) = (&cluster.nodes[0].address, &free_addresses(1)[0]);
+    let seed = &cluster.nodes[0].address;
+    let free = &free_addresses(1)[0];
     cluster.client.add_node("n2", free).await.unwrap();
     let mut node = Node::new(cluster.folder.path(), "n2", free, &["--join", seed]);
     until("a vote", async || {
@@ -207,7 +210,7 @@ async fn a_node_that_joined_later_is_no_founder() {
 }
 
 #[tokio::test]
-async fn a_node_that_nobody_lets_in_says_so_and_can_be_stopped() {
+async fn a_node_that_is_not_admitted_logs_it_and_can_be_stopped() {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(2);
     let mut node = Node::new(folder.path(), "n4", &addresses[0], &["--join", &addresses[1]]);
@@ -218,23 +221,23 @@ async fn a_node_that_nobody_lets_in_says_so_and_can_be_stopped() {
 }
 
 #[test]
-fn what_the_environment_holds_for_real_nodes_does_not_reach_dev() {
+fn dev_ignores_the_environment_of_real_nodes() {
     let mut command = program();
     command.args(["dev", "--listen", "127.0.0.1:0"]).env("GOSSIP_JOIN", "127.0.0.1:1").env("GOSSIP_ID", "n7");
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut first = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut first).unwrap();
     let pid = Pid::from_raw(i32::try_from(child.id()).unwrap());
-    // It may have ended by itself, which is what this test is about.
+    // It may already have exited, which the test checks.
     let _ = kill(pid, Signal::SIGTERM);
     let output = child.wait_with_output().unwrap();
     assert!(first.starts_with("A node serves at 127.0.0.1:"), "{first}{}", String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success());
 }
 
-/// As Compose files pass them on.
+/// Compose files pass unset variables as empty strings.
 #[tokio::test]
-async fn variables_that_hold_nothing_count_as_not_set() {
+async fn empty_variables_count_as_unset() {
     let help = String::from_utf8(program().arg("--help").output().unwrap().stdout).unwrap();
     let names = help.split("[env: ").skip(1).filter_map(|rest| rest.split('=').next());
     let names: Vec<&str> = names.chain(["GOSSIP_PEER_VIA", "GOSSIP_CLOCK_CONTROL"]).collect();
@@ -261,7 +264,7 @@ async fn variables_that_hold_nothing_count_as_not_set() {
 }
 
 #[test]
-fn help_for_a_reader_that_has_gone_is_no_failure() {
+fn help_succeeds_with_a_closed_stdout() {
     let mut child = program().arg("--help").stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(child.stdout.take());
     let output = child.wait_with_output().unwrap();

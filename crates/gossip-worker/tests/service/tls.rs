@@ -1,4 +1,4 @@
-//! Nodes and clients that speak TLS, and the way there.
+//! TLS between nodes and clients, and the migration to it.
 
 use std::fs;
 use std::time::Duration;
@@ -24,8 +24,9 @@ fn client(cluster: &Cluster, tls: impl Into<Option<Tls>>) -> Client {
 }
 
 #[tokio::test]
-async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
-    let (certs, metrics) = (Certs::of_three_nodes(), free_addresses(3));
+async fn with_certificates_all_traffic_uses_tls_and_rejections_name_the_cause() {
+    let certs = Certs::of_three_nodes();
+    let metrics = free_addresses(3);
     certs.make(&["client", "worker/search"]);
     let own = |name: &str| {
         let number: usize = name[1..].parse().unwrap();
@@ -44,7 +45,7 @@ async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
     assert!(refused.message.contains("--tls-ca"), "{refused}");
     let channel = Endpoint::from_shared(format!("http://{}", cluster.nodes[0].address)).unwrap().connect().await;
     let health = HealthClient::new(channel.unwrap()).check(HealthCheckRequest::default()).await;
-    health.expect("probes know no TLS");
+    health.expect("health checks work without TLS");
 
     let worker = certs.tls("worker-search");
     let refused = client(&cluster, worker.clone()).get_run(RUN, Consistency::Linearizable).await.unwrap_err();
@@ -52,12 +53,14 @@ async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
     let nowhere = client(&cluster, worker).for_tenant("never-heard-of").get_run(RUN, Consistency::Stale).await;
     assert_eq!(nowhere.unwrap_err().message, refused.message.replace("default", "never-heard-of"));
 
-    // A node that passes a call on does so for its caller, who has no more rights than before.
+    // A forwarded call has the rights of its original caller.
     certs.make(&["client", "worker/default"]);
     let follower = &cluster.nodes[(leader + 1) % 3].address;
     let channel = connect(&certs, "worker-default", follower).await;
     let claim = |tenant: &str| {
-        let (tenant, run, op_id) = (tenant.to_owned(), RUN.to_owned(), OpId::random().to_string());
+        let tenant = tenant.to_owned();
+        let run = RUN.to_owned();
+        let op_id = OpId::random().to_string();
         let message = v1::ClaimRequest { tenant, run, op_id, worker: "w".into(), lease_ms: 10_000, wait_ms: 0 };
         let mut request = Request::new(message);
         request.metadata_mut().insert("gossip-forward", "1".parse().unwrap());
@@ -70,7 +73,7 @@ async fn with_certificates_all_is_tls_and_strangers_are_told_what_they_lack() {
     assert_eq!(refused.message(), words);
     assert!(cluster.nodes[leader].log().contains(words), "the leader has decided it");
 
-    // A node speaks for itself only.
+    // A node cannot use another node's name.
     let channel = connect(&certs, "n2", &cluster.nodes[0].address).await;
     for (from, from_name, refused) in [(2, "n1", true), (1, "n2", true), (2, "n2", false)] {
         let hello = v1::PeerHello { from, from_name: from_name.into(), ..v1::PeerHello::default() };
@@ -99,7 +102,8 @@ fn strs(all: &[String]) -> Vec<&str> {
 
 #[tokio::test]
 async fn from_plain_to_tls_in_two_rolling_restarts() {
-    let (certs, metrics) = (Certs::of_three_nodes(), free_addresses(3));
+    let certs = Certs::of_three_nodes();
+    let metrics = free_addresses(3);
     let own = |name: &str| {
         let number: usize = name[1..].parse().unwrap();
         vec!["--metrics-listen".into(), metrics[number - 1].clone()]
@@ -115,7 +119,7 @@ async fn from_plain_to_tls_in_two_rolling_restarts() {
         load.more(100).await;
     }
     let last = load.stop().await;
-    // The clients change over.
+    // The clients switch to TLS.
     cluster.client = client(&cluster, certs.tls("operator"));
     until("no more plain connections", async || {
         metrics.iter().all(|address| scrape(address).contains("gossip_connections{tls=\"no\"} 0"))
@@ -139,8 +143,9 @@ async fn from_plain_to_tls_in_two_rolling_restarts() {
 }
 
 #[tokio::test]
-async fn another_ca_takes_over_while_all_go_on_and_half_a_change_counts_for_nothing() {
-    let (old, new) = (Certs::of_three_nodes(), Certs::of_three_nodes());
+async fn the_ca_rotates_under_load_and_a_partial_update_is_ignored() {
+    let old = Certs::of_three_nodes();
+    let new = Certs::of_three_nodes();
     let cluster = Cluster::start_as(3, &[], old.tls("operator"), |name| old.flags(name)).await;
     cluster.prepare(1).await;
     let load = Load::start(&cluster).await;
@@ -169,7 +174,7 @@ async fn another_ca_takes_over_while_all_go_on_and_half_a_change_counts_for_noth
     load.stop().await;
     let again = client(&cluster, old.tls("operator"));
     again.status().await.expect("the new ones are good");
-    // What was lost is worth nothing any more. Its holder trusts the old CA only, and so gets no further than the node's certificate.
+    // The old certificate is now useless. Its holder trusts only the old CA, and so rejects the node's certificate.
     let stranger = Client::lazy_tls(
         vec![cluster.nodes[0].address.clone()],
         Options { deadline: Duration::from_secs(2), ..Options::default() },
@@ -180,8 +185,9 @@ async fn another_ca_takes_over_while_all_go_on_and_half_a_change_counts_for_noth
 }
 
 #[tokio::test]
-async fn certificates_that_do_not_hold_are_refused_in_one_clear_line() {
-    let (certs, other) = (Certs::of_three_nodes(), Certs::of_three_nodes());
+async fn invalid_certificates_are_rejected_in_one_line() {
+    let certs = Certs::of_three_nodes();
+    let other = Certs::of_three_nodes();
     certs.odd("old", "node/n1", -3, -1);
     certs.odd("early", "node/n1", 1, 3);
     certs.make(&["client", "worker/n1"]);
@@ -211,7 +217,7 @@ async fn certificates_that_do_not_hold_are_refused_in_one_clear_line() {
     }
     assert!(!data.path().join("n1").exists(), "nothing was changed");
 
-    // Clients hear from the node what is wrong with theirs.
+    // The node tells clients what is wrong with their certificates.
     certs.odd("late", "operator/*", -3, -1);
     certs.odd("king", "king/search", -1, 3);
     let cluster = Cluster::start_as(1, &[], certs.tls("operator"), |name| certs.flags(name)).await;
@@ -232,7 +238,7 @@ async fn certificates_that_do_not_hold_are_refused_in_one_clear_line() {
 }
 
 #[tokio::test]
-async fn flags_that_make_no_sense_together_are_refused() {
+async fn conflicting_flags_are_rejected() {
     let certs = Certs::of_three_nodes();
     let cert = certs.file("n1.crt").display().to_string();
     let usual = ["--id", "n1", "--listen", "127.0.0.1:0", "--data", "/nowhere", "--peers", "n1=127.0.0.1:1"];

@@ -1,4 +1,4 @@
-//! Callers who show a token instead of a certificate.
+//! Callers that authenticate with a token instead of a certificate.
 
 use std::fs;
 use std::path::PathBuf;
@@ -33,7 +33,7 @@ impl Issuer {
         json!({ "kty": "OKP", "crv": "Ed25519", "use": "sig", "kid": self.id, "x": x })
     }
 
-    /// A token that counts from and until so many seconds from now.
+    /// A token whose validity is given in seconds from now.
     pub(crate) fn token(&self, subject: &str, audience: &str, from: i64, until: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() as i64;
         let claims = json!({ "sub": subject, "aud": [audience], "nbf": now + from, "exp": now + until });
@@ -47,7 +47,7 @@ pub(crate) fn keys(of: &[&Issuer]) -> String {
     json!({ "keys": of.iter().map(|issuer| issuer.public()).collect::<Vec<_>>() }).to_string()
 }
 
-/// A client without a certificate that shows the token in this file.
+/// A client without a certificate, which uses the token in this file.
 pub(crate) fn client(cluster: &Cluster, certs: &Certs, token: &str) -> Client {
     let tls = Tls::open(certs.file("ca.crt"), None::<(PathBuf, PathBuf)>).unwrap().with_token(certs.file(token));
     let options = Options { deadline: PATIENCE, ..Options::default() };
@@ -56,7 +56,9 @@ pub(crate) fn client(cluster: &Cluster, certs: &Certs, token: &str) -> Client {
 
 #[tokio::test]
 async fn a_token_has_the_roles_that_its_subject_was_granted() {
-    let (certs, issuer, next) = (Certs::of_three_nodes(), Issuer::new("1"), Issuer::new("2"));
+    let certs = Certs::of_three_nodes();
+    let issuer = Issuer::new("1");
+    let next = Issuer::new("2");
     let file = |name: &str| certs.file(name).display().to_string();
     let token = |name: &str, text: String| fs::write(certs.file(name), text + "\n").unwrap();
     fs::write(certs.file("keys.json"), keys(&[&issuer])).unwrap();
@@ -90,7 +92,7 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
         assert!(refused.reason == "UNAUTHENTICATED" && refused.message.contains(words), "{words}: {refused}");
     }
 
-    // The issuer changes its key, and somebody gets another role: both sides notice it by themselves.
+    // The issuer rotates its key, and a grant changes. Client and node reload their files automatically.
     fs::write(certs.file("keys.json"), keys(&[&next])).unwrap();
     fs::write(certs.file("grants"), format!("{CRAWLER} operator/default\n")).unwrap();
     until("the old key is gone", async || worker.get_run(RUN, Consistency::Stale).await.is_err()).await;
@@ -110,15 +112,17 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
 }
 
 #[tokio::test]
-async fn files_for_tokens_that_make_no_sense_are_refused() {
+async fn invalid_token_files_are_rejected() {
     let certs = Certs::of_three_nodes();
     let usual = ["--id", "n1", "--listen", "127.0.0.1:0", "--data", "/nowhere", "--peers", "n1=127.0.0.1:1"];
     let file = |name: &str, text: &str| {
         fs::write(certs.file(name), text).unwrap();
         certs.file(name).display().to_string()
     };
-    let (good, bad) = (file("keys", &keys(&[&Issuer::new("1")])), file("bad", "{}"));
-    let (grants, king) = (file("grants", "a worker/b"), file("king", "a king/b"));
+    let good = file("keys", &keys(&[&Issuer::new("1")]));
+    let bad = file("bad", "{}");
+    let grants = file("grants", "a worker/b");
+    let king = file("king", "a king/b");
     let tls = certs.flags("n1");
     let tls: Vec<&str> = tls.iter().map(String::as_str).collect();
     for (tls, flags, words) in [

@@ -25,7 +25,7 @@ use wire::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 pub(crate) struct Worker {
     client: KvClient<Channel>,
     key: Vec<u8>,
-    /// The key's creation revision: what etcd's users take for a fence.
+    /// The key's creation revision, which serves as the fence.
     revision: i64,
 }
 
@@ -43,7 +43,7 @@ impl Worker {
         let success = vec![RequestOp { request: Some(request) }];
         let answer = self.client.txn(TxnRequest { compare: vec![guard], success }).await?.into_inner();
         ensure!(answer.succeeded, "etcd refused a guarded write");
-        Ok(answer.header.context("etcd answered without a header")?.revision)
+        Ok(answer.header.context("etcd's response has no header")?.revision)
     }
 }
 
@@ -69,7 +69,7 @@ impl Cycle for Worker {
     }
 }
 
-/// etcd, as the system has it installed.
+/// The installed etcd.
 pub(crate) struct Etcd {
     servers: Vec<Server>,
     _folder: TempDir,
@@ -90,7 +90,8 @@ impl Service for Etcd {
         let (clients, peers) = addresses.split_at(NODES);
         let cluster: Vec<String> = (1..).zip(peers).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
         let start = |(n, (client, peer)): (usize, (&String, &String))| {
-            let (client_url, peer_url) = (format!("http://{client}"), format!("http://{peer}"));
+            let client_url = format!("http://{client}");
+            let peer_url = format!("http://{peer}");
             let mut command = Command::new("etcd");
             command.args(["--name", &format!("n{n}"), "--initial-cluster", &cluster.join(",")]);
             command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);

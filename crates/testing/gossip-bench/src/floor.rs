@@ -1,4 +1,4 @@
-//! What one durable write costs on this machine without any service.
+//! Measures the cost of one durable write on this machine, without any service.
 
 use std::io::{Read, Result, Write};
 use std::net::{TcpListener, TcpStream};
@@ -15,10 +15,11 @@ pub(crate) fn parallel_syncs() -> Result<Duration> {
     Ok(median(syncer()?)?.max(other.join().expect("syncing does not panic")?))
 }
 
-/// Disk and network, for a majority of three. A caller sends one byte over TCP. The leader passes it to one follower, both sync, and the
-/// answers travel back.
+/// A write to a majority of three. A client sends one byte over TCP. The leader forwards it to one follower, both sync,
+/// and the responses travel back.
 pub(crate) fn replicated_write() -> Result<Duration> {
-    let (mut follower, mut sync) = (serve(syncer()?)?, syncer()?);
+    let mut follower = serve(syncer()?)?;
+    let mut sync = syncer()?;
     let mut leader = serve(move || {
         follower.write_all(&[0])?;
         sync()?;
@@ -29,13 +30,14 @@ pub(crate) fn replicated_write() -> Result<Duration> {
 
 /// Syncs a file now and then while `task` runs, and returns the slowest sync. No durable call is faster while the disk stalls.
 pub(crate) async fn slowest_sync<T>(task: impl Future<Output = T>) -> Result<(T, Duration)> {
-    let ((running, ended), mut sync) = (channel::<()>(), syncer()?);
+    let (running, ended) = channel::<()>();
+    let mut sync = syncer()?;
     let probe = spawn(move || {
         let mut slowest = Duration::ZERO;
         while ended.recv_timeout(Duration::from_millis(20)) == Err(RecvTimeoutError::Timeout) {
-            let begun = Instant::now();
+            let started = Instant::now();
             sync()?;
-            slowest = slowest.max(begun.elapsed());
+            slowest = slowest.max(started.elapsed());
         }
         Ok(slowest)
     });
@@ -44,10 +46,11 @@ pub(crate) async fn slowest_sync<T>(task: impl Future<Output = T>) -> Result<(T,
     probe.join().expect("syncing does not panic").map(|slowest| (outcome, slowest))
 }
 
-/// Connects to a thread that answers each byte after `work`. The thread ends with the connection.
+/// Connects to a thread that responds to each byte after calling `work`. The thread exits when the connection closes.
 fn serve(mut work: impl FnMut() -> Result<()> + Send + 'static) -> Result<TcpStream> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let (caller, (mut server, _)) = (TcpStream::connect(listener.local_addr()?)?, listener.accept()?);
+    let caller = TcpStream::connect(listener.local_addr()?)?;
+    let (mut server, _) = listener.accept()?;
     caller.set_nodelay(true)?;
     server.set_nodelay(true)?;
     spawn(move || -> Result<()> {
@@ -69,9 +72,9 @@ fn syncer() -> Result<impl FnMut() -> Result<()>> {
 fn median(mut write: impl FnMut() -> Result<()>) -> Result<Duration> {
     let mut took = Vec::new();
     for _ in 0..WRITES {
-        let begun = Instant::now();
+        let started = Instant::now();
         write()?;
-        took.push(begun.elapsed());
+        took.push(started.elapsed());
     }
     Ok(*took.select_nth_unstable(WRITES / 2).1)
 }

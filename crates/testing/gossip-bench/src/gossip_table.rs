@@ -1,6 +1,6 @@
 //! The gossip table: real nodes of `gossip-core` in virtual time, from 5 to 1000.
 //!
-//! The network and the measurements are those of the tests of `gossip-core`; there they are held to bounds.
+//! The network and the measurements are shared with the tests of `gossip-core`, which assert bounds on them.
 
 use std::time::Duration;
 
@@ -17,17 +17,17 @@ mod measure;
 #[path = "../../../gossip-core/tests/gossip/net.rs"]
 pub(crate) mod net;
 
-/// How much is measured of a cluster of one size.
+/// The sample sizes for one cluster size.
 #[derive(Clone, Copy, Debug)]
 struct Size {
     nodes: u64,
-    /// Facts followed until all know them.
+    /// The number of updates whose propagation is timed.
     facts: usize,
     /// Seconds over which messages are counted.
     seconds: u32,
     /// Joins, leaves and crashes.
     changes: u64,
-    /// Worlds with a node in trouble, of each kind.
+    /// The number of runs with a faulty node, for each kind of fault.
     troubled: u64,
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn print(largest: u64) {
 
 fn print_spread(sizes: &[Size]) {
     println!(
-        "Until all know a fact (push-pull). Rounds: each node opens one exchange a round, all at once, nobody probes."
+        "Until all know a fact (push-pull). Rounds: each node opens one exchange a round, all at once, without probes."
     );
     println!(
         "Seconds: default settings; the interval of exchanges is 0.5 s, in more than 32 nodes stretched by log2(n / 32) + 1."
@@ -78,7 +78,7 @@ fn print_spread(sizes: &[Size]) {
 }
 
 fn print_costs(sizes: &[Size]) {
-    println!("\nWhat one node sends: nothing happens | every node publishes a new value each second");
+    println!("\nTraffic of one node: idle | every node publishes a new value each second");
     println!("      n    messages/s     bytes/s |   messages/s     bytes/s");
     for size in sizes {
         let [quiet, busy] = [false, true].map(|busy| cost(size.nodes, busy, size.seconds));
@@ -93,10 +93,10 @@ fn print_costs(sizes: &[Size]) {
     }
 }
 
-/// What a node in trouble costs the healthy ones.
+/// Measures how a faulty node affects the healthy ones.
 fn print_troubles(sizes: &[Size]) {
     println!(
-        "\nBeside one node in trouble, in one run: suspicions of healthy nodes, mean / most (each refuted), and deaths of healthy"
+        "\nWith one faulty node, per run: suspicions of healthy nodes, mean / max (each refuted), and deaths of healthy"
     );
     println!(
         "ones in all runs. Stall: 4 s of every 6 s for 2 min, judged by all. Deaf, mute: cut off one way for 3 min, judged by"

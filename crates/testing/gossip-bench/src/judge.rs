@@ -1,5 +1,5 @@
-//! The judge beside its peers: histories read as EDN beside `clojure-reader`, and searched for a linearization beside
-//! Porcupine, which gets the very same histories and a model of the calls in them (`porcupine/main.go`).
+//! Benchmarks the history checker: EDN parsing against `clojure-reader`, and linearizability checking against
+//! Porcupine. Porcupine gets the same histories, and a model of their operations (`porcupine/main.go`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -50,7 +50,7 @@ fn parsing() -> Result<()> {
 
 fn searching() -> Result<()> {
     let peer = Peer::build()?;
-    println!("Searching for a linearization, seconds; Porcupine is given the history taken apart by shard");
+    println!("Searching for a linearization, seconds; Porcupine is given the history partitioned by shard");
     println!("  {:44} {:>8} {:>10} {:>10} {:>10} {:>8}", "history", "verdict", "apart", "search", "Porcupine", "ratio");
     let whole = Shape { shards: 100, operations: 100_000, ..SHAPE };
     for (name, shape) in [
@@ -62,7 +62,7 @@ fn searching() -> Result<()> {
         row(name, time_shards(&ops)?, peer.as_ref(), || shards_for_peer(&ops))?;
     }
     let lied = with_a_lie(generate::shards(&whole))?;
-    row("100 shards, 100,000 calls, one read lies", time_shards(&lied)?, peer.as_ref(), || shards_for_peer(&lied))?;
+    row("100 shards, 100,000 calls, one wrong read", time_shards(&lied)?, peer.as_ref(), || shards_for_peer(&lied))?;
     for (name, lost) in [("register, 10 clients, 5,000 calls", 0), ("register, 10 clients, 5,000 calls, 2 lost", 2)] {
         let entries = generate::register(&Shape { lost, ..SHAPE });
         let begun = Instant::now();
@@ -88,7 +88,7 @@ fn row(
 ) -> Result<()> {
     print!("  {name:44} {verdict:>8} {:10.4} {:10.4}", ours.apart, ours.search);
     match peer {
-        None => println!("    skipped (go is not installed, or its modules cannot be had)"),
+        None => println!("    skipped (go is not installed, or its modules are unavailable)"),
         Some(peer) => {
             let (said, theirs) = peer.judge(&history()?)?;
             ensure!(said == verdict, "Porcupine says {said} of {name:?}, and we say {verdict}");
@@ -113,7 +113,7 @@ fn time_shards(ops: &[Op]) -> Result<(&'static str, Took)> {
     Ok((verdict, took))
 }
 
-/// The words of Porcupine.
+/// The verdict, spelled as Porcupine does.
 fn verdict<S>(outcome: &Outcome<S>) -> &'static str {
     match outcome {
         Outcome::Linearizable(_) => "Ok",
@@ -122,7 +122,7 @@ fn verdict<S>(outcome: &Outcome<S>) -> &'static str {
     }
 }
 
-/// One read, two thirds into the history, shows a fence that nobody was granted.
+/// Corrupts one read, two thirds into the history, so that it returns a fence that was never granted.
 fn with_a_lie(mut ops: Vec<Op>) -> Result<Vec<Op>> {
     let from = ops.len() * 2 / 3;
     let read = ops[from..].iter_mut().find(|op| op.f == "read-shard" && op.value.some("fence").is_some());
@@ -131,7 +131,7 @@ fn with_a_lie(mut ops: Vec<Op>) -> Result<Vec<Op>> {
     Ok(ops)
 }
 
-/// Porcupine, built from its module by the `go` of this machine.
+/// Porcupine, built with the installed `go`.
 struct Peer {
     program: PathBuf,
     _folder: tempfile::TempDir,
@@ -163,7 +163,7 @@ impl Peer {
         let output = child.wait_with_output()?;
         ensure!(output.status.success(), "Porcupine ended with {}", output.status);
         let said = String::from_utf8(output.stdout)?;
-        let (verdict, seconds) = said.trim().split_once(' ').context("an answer of Porcupine in two words")?;
+        let (verdict, seconds) = said.trim().split_once(' ').context("Porcupine must print two words")?;
         Ok((verdict.to_owned(), seconds.parse()?))
     }
 }
@@ -182,12 +182,14 @@ fn shards_for_peer(ops: &[Op]) -> Result<Value> {
     Ok(json!({ "model": "shard", "parts": parts.collect::<Vec<_>>() }))
 }
 
-/// With the hints that keep its search small: the fences that lost grants may have made, and those with a lost renewal.
+/// Adds hints that keep its search small: the fences that unanswered acquires may have created, and those with an
+/// unanswered renewal.
 fn shard_part([start, end]: [Option<&str>; 2], calls: &[&Call<'_>]) -> Value {
     let fences = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<i64> {
         calls.iter().filter(|call| is_wanted(call)).filter_map(|call| call.output_int("fence")).collect()
     };
-    let (told, unsure) = (fences(|call| call.f() == "acquire"), fences(|call| call.f() == "renew" && call.open()));
+    let told = fences(|call| call.f() == "acquire");
+    let unsure = fences(|call| call.f() == "renew" && call.open());
     let highest = fences(|_| true).pop_last().unwrap_or(0);
     let lost: Vec<i64> = (1..=highest).filter(|fence| !told.contains(fence)).collect();
     let mut ops = vec![op(0, Some(1), "create", &json!({}), &json!({}))];
@@ -201,7 +203,8 @@ fn shard_op(call: &Call<'_>) -> Value {
         "read-shard" => "read",
         f => f,
     };
-    let (text, number) = (|key| call.output(key)?.as_str(), |key| call.output_int(key));
+    let text = |key| call.output(key)?.as_str();
+    let number = |key| call.output_int(key);
     let worker = text("worker").and_then(|name| name.strip_prefix('w')?.parse::<i64>().ok());
     let input = json!({ "worker": worker, "fence": number("fence"), "cursor": text("cursor") });
     let output = json!({

@@ -52,7 +52,8 @@ impl Service for Postgres {
     }
 
     async fn start(workers: usize) -> Result<Self> {
-        let (folder, programs) = (tempfile::tempdir()?, programs().context("PostgreSQL is not installed")?);
+        let folder = tempfile::tempdir()?;
+        let programs = programs().context("PostgreSQL is not installed")?;
         let is_root = folder.path().metadata()?.uid() == 0;
         if is_root {
             chown(folder.path(), Some(NOBODY), Some(NOBODY))?;
@@ -85,7 +86,7 @@ impl Service for Postgres {
         &self.server
     }
 
-    /// The work is done by child processes that come and go.
+    /// Unknown, because short-lived child processes do the work.
     fn cpu_seconds(&self) -> Option<f64> {
         None
     }

@@ -1,4 +1,4 @@
-//! The simulator's speed. No peer of its kind can be run beside it; the published figure of one is printed instead.
+//! The simulator's speed. No comparable simulator can be run here, so a published figure is printed instead.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::run::Plan;
 use gossip_sim::sweep::{Swept, Until, sweep};
 
-/// TigerBeetle's simulator: 39 minutes in 3.3 seconds, says its article of 2023-07-11.
+/// TigerBeetle's simulator runs 39 minutes in 3.3 seconds, according to its article of 2023-07-11.
 const PUBLISHED: f64 = 709.0;
 
-/// The aim for a short seed with every check of the nodes' state, on one core: seeds a second.
+/// The target for short runs with all state checks, in seeds per second on one core.
 const AIM: f64 = 2_000.0;
 
 /// Prints the table; each line takes `seconds` on one core.
@@ -29,7 +29,7 @@ pub(crate) fn print(seconds: f64) {
     let storm = |seed| Plan { nodes: Some(5), ..Plan::new(seed, Level::Stormy, Length::Long(60)) };
     let swept = sweep(Level::Stormy, 1, time, storm);
     println!(
-        "  5 nodes, a minute of storm and its end {:34.0} x real time, {}\n",
+        "  5 nodes, a minute of faults, and recovery {:34.0} x real time, {}\n",
         speed(&swept),
         against(speed(&swept), PUBLISHED, "what TigerBeetle published")
     );
@@ -39,7 +39,7 @@ fn speed(swept: &Swept) -> f64 {
     swept.simulated.as_secs_f64() / swept.took.as_secs_f64()
 }
 
-/// How a figure stands to what it should be.
+/// Compares a figure with its target.
 fn against(figure: f64, aim: f64, whose: &str) -> String {
     let word = if figure >= aim { "held" } else { "missed" };
     format!("{:.2}x {whose}, {aim:.0}: {word}", figure / aim)

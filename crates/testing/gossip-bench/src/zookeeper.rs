@@ -69,7 +69,8 @@ impl Service for ZooKeeper {
     }
 
     async fn leads(&self, endpoint: &str) -> Result<bool> {
-        let (mut stream, mut status) = (TcpStream::connect(endpoint).await?, String::new());
+        let mut stream = TcpStream::connect(endpoint).await?;
+        let mut status = String::new();
         stream.write_all(b"srvr").await?;
         stream.read_to_string(&mut status).await?;
         Ok(status.contains("Mode: leader"))

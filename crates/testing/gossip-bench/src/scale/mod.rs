@@ -62,11 +62,15 @@ async fn wait_for_idle_disk() -> Result<()> {
 /// Prints one row of the table.
 async fn phase(service: &Gossip<false>, name: &str, load: impl Future<Output = Result<Times>>) -> Result<Times> {
     let term = async || anyhow::Ok(service.connect(&service.leader().await?).await?.status().await?.term);
-    let (before, started) = (term().await?, Instant::now());
+    let before = term().await?;
+    let started = Instant::now();
     let (times, sync) = slowest_sync(load).await?;
-    let (times, sync) = (times?, sync.as_millis());
-    let (seconds, elections) = (started.elapsed().as_secs_f64(), term().await? - before);
-    let (calls, slowest) = (times.calls(), times.slowest_ms());
+    let times = times?;
+    let sync = sync.as_millis();
+    let seconds = started.elapsed().as_secs_f64();
+    let elections = term().await? - before;
+    let calls = times.calls();
+    let slowest = times.slowest_ms();
     println!("  {name:40} {seconds:8.1} {calls:9} {slowest:11} {sync:8} {elections:10} {:6}", peak_mib(service)?);
     Ok(times)
 }
@@ -84,7 +88,8 @@ async fn measure(runs: usize, registered: usize) -> Result<Times> {
         .await?;
     times.add(phase(&service, &format!("{WORKERS} workers"), during(&client, runs, rest(TIME))).await?);
     catch_up(&service, runs).await?;
-    let (peak, state) = (peak_mib(&service)?, state_memory::measure(&client).await?);
+    let peak = peak_mib(&service)?;
+    let state = state_memory::measure(&client).await?;
     println!(
         "  After these calls, the state alone takes {state} MiB. The peak is {:.1}x that.",
         peak as f64 / state as f64
@@ -122,7 +127,8 @@ async fn register(client: &Client, kept: usize, all: usize) -> Result<Times> {
 async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
     let leader = service.leader().await?;
     let follower = service.servers().iter().find(|server| server.endpoint != leader).context("no follower")?;
-    let (client, behind) = (service.client(vec![leader])?, service.connect(&follower.endpoint).await?);
+    let client = service.client(vec![leader])?;
+    let behind = service.connect(&follower.endpoint).await?;
     let pause = async {
         let needed = client.status().await?.last_index;
         follower.signal(Signal::SIGSTOP)?;

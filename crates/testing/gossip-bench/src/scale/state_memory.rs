@@ -37,7 +37,8 @@ pub(crate) fn load_backup() -> Result<()> {
     let mut data = vec![0; head["bytes"].as_u64().context("the backup names no size")?.try_into()?];
     stdin.read_exact(&mut data)?;
     let snapshot = Some(SnapshotRecord { index: 1, term: 1, data: data.into(), ..SnapshotRecord::default() });
-    let (before, empty) = (mib(std::process::id(), "VmRSS")?, State::new(Quotas::default(), Planted::NONE));
+    let before = mib(std::process::id(), "VmRSS")?;
+    let empty = State::new(Quotas::default(), Planted::NONE);
     let _loaded = Group::read_through(Recovered { snapshot, ..Recovered::default() }, empty)?;
     println!("{}", mib(std::process::id(), "VmRSS")?.saturating_sub(before));
     Ok(())

@@ -84,11 +84,13 @@ async fn gather(mut workers: JoinSet<Result<Times>>) -> Result<Times> {
 }
 
 async fn work(client: Client, number: usize, runs: usize, turns: impl Iterator<Item = usize>) -> Result<Times> {
-    let (worker, mut times) = (format!("w{number}"), Times::default());
+    let worker = format!("w{number}");
+    let mut times = Times::default();
     for turn in turns {
         let run = format!("r{}", turn % runs);
         let grant = times.of("claim", client.claim(client.op_id(), &run, &worker, LEASE, Duration::ZERO)).await?;
-        let (lease, fence) = (&grant.lease, grant.lease.fence);
+        let lease = &grant.lease;
+        let fence = grant.lease.fence;
         let key = |tail: String| [&grant.range.start, tail.as_bytes()].concat();
         for n in 0..CHECKPOINTS {
             let cursor = Cursor::at(key(format!("/{fence:06}{n}")));
