@@ -137,6 +137,17 @@ impl TlsConfig {
         TlsAcceptor::from(config).accept(tcp).await
     }
 
+    /// Like [`TlsConfig::accept`], but also offers HTTP/1.1.
+    ///
+    /// # Errors
+    /// As for [`TlsConfig::accept`].
+    pub async fn accept_http(&self, tcp: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        let config = self.server.as_deref().ok_or_else(|| io::Error::other("no server certificate is configured"))?;
+        let mut config = config.clone();
+        config.alpn_protocols.push(b"http/1.1".to_vec());
+        TlsAcceptor::from(Arc::new(config)).accept(tcp).await
+    }
+
     /// Verifies a client's certificate chain at the current time, and returns the certificate's URIs.
     ///
     /// # Errors

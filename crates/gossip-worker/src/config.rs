@@ -1,8 +1,9 @@
 //! The flags and environment variables. They are validated before anything is written.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -54,6 +55,9 @@ pub enum Command {
         /// The address to listen on; port 0 picks a free one
         #[arg(long, env = "GOSSIP_LISTEN", default_value = DEFAULT_ENDPOINT, value_parser = listen_address)]
         listen: SocketAddr,
+        /// The address of the status page; a free port is used if this one is taken
+        #[arg(long, env = "GOSSIP_HTTP_LISTEN", default_value = "127.0.0.1:7080", value_parser = listen_address)]
+        http_listen: SocketAddr,
     },
     /// Write a backup from a stopped node's data folder
     Export {
@@ -122,6 +126,9 @@ pub struct NodeArgs {
     /// Serve Prometheus metrics here, at /metrics
     #[arg(long, env = "GOSSIP_METRICS_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
     pub metrics_listen: Option<SocketAddr>,
+    /// Serve the status page, /metrics, /ready and /live here. Without TLS, every caller sees all tenants
+    #[arg(long, env = "GOSSIP_HTTP_LISTEN", value_name = "ADDR:PORT", value_parser = listen_address)]
+    pub http_listen: Option<SocketAddr>,
     /// How logs are written
     #[arg(long, env = "GOSSIP_LOG_FORMAT", value_enum, default_value_t)]
     pub log_format: LogFormat,
@@ -176,6 +183,15 @@ pub struct Cluster {
     pub seeds: Vec<String>,
 }
 
+/// Where the status page is served.
+#[derive(Clone, Debug)]
+pub enum HttpListen {
+    /// An address that the node binds when it starts.
+    Address(SocketAddr),
+    /// A socket that is already listening.
+    Socket(Arc<TcpListener>),
+}
+
 /// The validated flags.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -195,6 +211,8 @@ pub struct Settings {
     pub auth: Auth,
     /// Where to serve metrics.
     pub metrics_listen: Option<SocketAddr>,
+    /// Where to serve the status page.
+    pub http: Option<HttpListen>,
     /// The consensus settings, without the random seed.
     pub group: Config,
     /// The quotas of a new cluster.
@@ -261,7 +279,7 @@ pub fn founders(id: &str, peers: &str) -> Result<(Members, Member), Invalid> {
 }
 
 /// The address at which a local process reaches `listen`.
-fn reachable(listen: SocketAddr) -> SocketAddr {
+pub(crate) fn reachable(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -284,6 +302,7 @@ impl NodeArgs {
             data: Some(data.into()),
             auth: AuthArgs::default(),
             metrics_listen: None,
+            http_listen: None,
             log_format: LogFormat::Text,
             log: "info".into(),
             election_timeout_ms: ELECTION_TIMEOUT_MS,
@@ -374,6 +393,7 @@ impl NodeArgs {
             data,
             auth,
             metrics_listen: self.metrics_listen,
+            http: self.http_listen.map(HttpListen::Address),
             group: Config {
                 tick: Duration::from_millis(self.election_timeout_ms) / election_ticks,
                 snapshot_entries: self.snapshot_entries,
@@ -394,7 +414,6 @@ impl NodeArgs {
             quotas: Quotas { shards_per_tenant: self.shards_per_tenant, runs_per_tenant: self.runs_per_tenant },
             in_flight_bytes: self.in_flight_mib << 20,
             clock_control: self.clock_control,
-            detours: self.peer_via.map(|via| pairs("--peer-via", &via)).transpose()?.unwrap_or_default(),
             tuning,
             planted,
         })
@@ -416,62 +435,4 @@ fn planted(name: Option<&str>, testing: bool) -> Result<Planted, Invalid> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::founding::Founding;
-
-    fn settings(line: &str) -> Result<Settings, String> {
-        let cli = Cli::try_parse_from(line.split_whitespace()).map_err(|e| e.to_string())?;
-        cli.node.settings().map_err(|e| e.to_string())
-    }
-
-    const THREE: &str = "gossip-worker --listen 127.0.0.1:1 --data d --peers n2=b:2,n1=a:1,n3=c:3";
-
-    #[test]
-    fn founders_are_numbered_by_name_whatever_the_order() {
-        let one = settings(&format!("{THREE} --id n2")).unwrap();
-        let members = one.cluster.founders.unwrap();
-        assert_eq!(
-            members.nodes.iter().map(|m| (m.id, m.name.as_str())).collect::<Vec<_>>(),
-            [(1, "n1"), (2, "n2"), (3, "n3")]
-        );
-        assert_eq!(one.address, "b:2");
-        let line = "w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a:1,n2=b:2,n3=c:3";
-        let other = settings(line).unwrap().cluster.founders.unwrap();
-        let founding = |members, quotas| Founding::of(members, quotas).cluster;
-        let quotas = Quotas::default();
-        assert_eq!(founding(&members, &quotas), founding(&other, &quotas));
-        let fewer = Quotas { runs_per_tenant: 7, ..quotas.clone() };
-        assert_ne!(founding(&members, &quotas), founding(&members, &fewer), "founders that differ must not mix");
-    }
-
-    #[test]
-    fn each_mistake_names_its_flag() {
-        for (line, start) in [
-            ("w", "--id, --listen, --data: are missing"),
-            ("w --id n1 --data d", "--listen: is missing"),
-            (
-                "w --id n1 --listen 0.0.0.0:1 --data d --join a:1 --advertise 0.0.0.0:1",
-                "--advertise: 0.0.0.0:1 is an address to",
-            ),
-            ("w --id n1 --listen 0.0.0.0:1 --data d --peers n1=[::]:1", "--peers: [::]:1 is an address to"),
-            ("w --id n1 --listen 127.0.0.1:1 --data d", "--peers: give --peers to create a cluster"),
-            ("w --id n1 --listen 127.0.0.1:1 --data \"d\" --peers n1=a:1", "--data: \"\\\"d\\\"\" has quotes"),
-            (&format!("{THREE} --id n4"), "--id: n4 is not among --peers"),
-            (&format!("{THREE} --id n/1"), "--id: \"n/1\" must be"),
-            (&format!("{THREE} --id n1 --clock-control f"), "--clock-control: is for tests only"),
-            ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a:1,n1=b:2", "--peers: n1 is named twice"),
-            ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a:1,n2=a:1", "--peers: two nodes at a:1"),
-            ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a", "--peers: \"a\" must be HOST:PORT"),
-            ("w --id n1 --listen 127.0.0.1:1 --data d --peers n1", "--peers: \"n1\" must be NAME=HOST:PORT"),
-            (
-                "w --id n1 --listen 127.0.0.1:1 --data d --peers n1=a:1,n2=a:2",
-                "--peers: a cluster has 1, 3 or 5 founders, not 2",
-            ),
-            ("w --id n1 --listen 127.0.0.1:1 --data d --join a:0", "--join: \"a:0\" must be HOST:PORT"),
-        ] {
-            let problem = settings(line).map(|_| ()).unwrap_err();
-            assert!(problem.starts_with(start), "{line}: {problem}");
-        }
-    }
-}
+mod tests;

@@ -1,50 +1,63 @@
-//! One node in a temporary folder, for trying things.
+//! `gossip-worker dev`: a single node with a temporary data folder, for experiments.
 
-use std::io::Write;
-use std::net::SocketAddr;
+use std::io::{self, Write};
+use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 
 use gossip_common::DEFAULT_ENDPOINT;
 
-use crate::config::{LogFormat, NodeArgs};
+use crate::config::{HttpListen, LogFormat, NodeArgs, reachable};
 use crate::node::{self, Exit};
 use crate::telemetry;
 
 /// Runs the node until it is stopped, and then deletes its folder.
 ///
 /// # Errors
-/// [`Exit`].
-pub fn run(listen: SocketAddr) -> Result<(), Exit> {
-    let listen = free_port(listen)?;
+/// The node could not start, or failed.
+pub fn run(listen: SocketAddr, http_listen: SocketAddr) -> Result<(), Exit> {
+    // The cluster id depends on the port, so port 0 must be resolved before the node starts. The socket stays open
+    // until the status page has its own port.
+    let (reservation, listen) = bind(listen).map_err(|e| cannot_listen("--listen", listen, &e))?;
+    let (http_socket, http_address) = bind(http_listen)
+        .or_else(|_| bind(SocketAddr::new(http_listen.ip(), 0)))
+        .map_err(|e| cannot_listen("--http-listen", http_listen, &e))?;
+    drop(reservation);
     let folder = tempfile::Builder::new().prefix("gossip-dev-").tempdir();
     let folder = folder.map_err(|e| Exit::Config(format!("cannot create a temporary folder: {e}")))?;
     let data = folder.path().display().to_string();
     // Bypass clap, because the environment may have flags for a real node.
     let flags = NodeArgs::alone("dev", listen, folder.path());
-    let settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
+    let mut settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
+    settings.http = Some(HttpListen::Socket(Arc::new(http_socket)));
     telemetry::start_logs("warn", LogFormat::Text).map_err(|e| Exit::Config(e.to_string()))?;
     let mut greet = |serving| {
-        let text = welcome(serving, &data);
+        let text = welcome(serving, reachable(http_address), &data);
         // A closed or blocked stdout must not stop the node.
-        let write = move || drop(std::io::stdout().write_all(text.as_bytes()));
+        let write = move || drop(io::stdout().write_all(text.as_bytes()));
         let _ = std::thread::Builder::new().name("greeting".into()).spawn(write);
     };
     node::run_to_end(settings, &mut greet)
 }
 
-/// The cluster's id depends on the port, so it must be known before the start.
-fn free_port(listen: SocketAddr) -> Result<SocketAddr, Exit> {
-    let taken = |e: std::io::Error| Exit::Config(format!("--listen: cannot listen on {listen}: {e}"));
-    std::net::TcpListener::bind(listen).and_then(|socket| socket.local_addr()).map_err(taken)
+fn bind(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let socket = TcpListener::bind(address)?;
+    let bound = socket.local_addr()?;
+    Ok((socket, bound))
 }
 
-fn welcome(serving: SocketAddr, data: &str) -> String {
+fn cannot_listen(flag: &str, address: SocketAddr, error: &io::Error) -> Exit {
+    Exit::Config(format!("{flag}: cannot listen on {address}: {error}"))
+}
+
+fn welcome(serving: SocketAddr, status_page: SocketAddr, data: &str) -> String {
     // gossipctl needs no flag for its default endpoint.
     let export = match serving.to_string() {
-        usual if usual == DEFAULT_ENDPOINT => String::new(),
-        other => format!("  export GOSSIP_ENDPOINTS={other}\n"),
+        endpoint if endpoint == DEFAULT_ENDPOINT => String::new(),
+        endpoint => format!("  export GOSSIP_ENDPOINTS={endpoint}\n"),
     };
     format!(
         "A node serves at {serving}; its data is in {data} until you press Ctrl-C.
+The status page is at http://{status_page}/
 
 In another terminal:
 {export}  gossipctl status

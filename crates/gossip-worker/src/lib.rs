@@ -22,6 +22,7 @@ pub mod node;
 pub mod offline;
 pub mod server;
 mod signals;
+mod status;
 pub mod store;
 pub mod telemetry;
 pub mod transport;

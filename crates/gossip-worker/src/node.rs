@@ -42,6 +42,7 @@ use crate::server::{
     finished,
 };
 use crate::signals::Signals;
+use crate::status;
 use crate::store::{IdentityFile, watch_size};
 use crate::telemetry;
 use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outbound, Roster};
@@ -78,12 +79,11 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let mut signals = Signals::new().map_err(|e| Exit::Fatal(format!("cannot install signal handlers: {e}")))?;
     // Bind without listening, so that no client waits while this node looks for its cluster.
     let port = bind(settings.listen)?;
-    if let Some(listen) = settings.metrics_listen {
-        telemetry::start_metrics(listen).map_err(|e| Exit::Config(e.to_string()))?;
-    }
+    let metrics = telemetry::start_metrics(&settings).map_err(|e| Exit::Config(e.to_string()))?;
     let files = raise_file_limit();
     settings.auth.start().map_err(|e| Exit::Fatal(format!("cannot start a thread: {e}")))?;
     settings.auth.warn_if_open(settings.listen);
+    let status_page = status::start(&settings, metrics.clone(), files)?;
     let known = tokio::select! {
         known = join::identify(&settings) => known?,
         () = signals.shutdown_requested() => return Ok(()),
@@ -127,10 +127,16 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
         Gossip::new(own, &members, clock, settings.planted, outbound, core.clone()).map_err(Exit::Fatal)?;
     tokio::spawn(gossip.run(shutdown.draining.subscribe()));
     let store_bytes = watch_size(settings.data.clone());
-    if settings.metrics_listen.is_some() {
+    if metrics.is_some() {
         let store_bytes = Arc::clone(&store_bytes);
         tokio::spawn(gauges::report(core.clone(), request_budget.clone(), move || store_bytes()));
     }
+    status_page.attach(status::Node {
+        core: core.clone(),
+        gossip: gossip_view.clone(),
+        draining: shutdown.draining.subscribe(),
+        store_bytes: Arc::clone(&store_bytes),
+    });
     tokio::spawn(moves::keep(settings.clone(), core.clone(), local.clone(), addresses.clone()));
     tokio::spawn(levels::mark(core.clone(), Arc::clone(&identity_file)));
     let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&identity_file));

@@ -1,14 +1,16 @@
 //! Logs and metrics.
 
+use std::error::Error;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use gossip_core::coordination::Invalid;
 use metrics::{describe_counter, describe_gauge, describe_histogram};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
+use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use tracing_subscriber::EnvFilter;
 
-use crate::config::LogFormat;
+use crate::config::{LogFormat, Settings};
 use crate::logs;
 
 /// A typo such as `inof` would be read as a module name, and nothing would be logged.
@@ -47,28 +49,57 @@ pub fn start_logs(filter: &str, format: LogFormat) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// Serves metrics at `listen`. Called inside the runtime.
+/// Starts recording metrics if any listener serves them, and starts `--metrics-listen`. Must be called inside the
+/// runtime.
 ///
 /// # Errors
-/// The address cannot be used.
-pub fn start_metrics(listen: SocketAddr) -> Result<(), Invalid> {
-    // The exporter detects a port in use only after startup.
-    std::net::TcpListener::bind(listen)
-        .map_err(|e| Invalid::new("--metrics-listen", format!("cannot listen on {listen}: {e}")))?;
-    let in_use = |e: metrics_exporter_prometheus::BuildError| {
-        Invalid::new("--metrics-listen", format!("cannot listen on {listen}: {e}"))
+/// The address of `--metrics-listen` cannot be used.
+pub fn start_metrics(settings: &Settings) -> Result<Option<PrometheusHandle>, Invalid> {
+    let handle = match (settings.metrics_listen, &settings.http) {
+        (None, None) => return Ok(None),
+        (Some(listen), _) => {
+            export(listen).map_err(|e| Invalid::new("--metrics-listen", format!("cannot listen on {listen}: {e}")))?
+        }
+        (None, Some(_)) => record().map_err(|e| Invalid::new("--http-listen", e.to_string()))?,
     };
-    PrometheusBuilder::new()
-        .with_http_listener(listen)
-        .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS)
-        .and_then(|builder| builder.set_buckets_for_metric(Matcher::Full("gossip_store_group_writes".into()), &COUNTS))
-        .and_then(|builder| builder.set_buckets_for_metric(Matcher::Full("gossip_core_batch_inputs".into()), &COUNTS))
-        .and_then(PrometheusBuilder::install)
-        .map_err(in_use)?;
     describe();
     metrics::counter!("gossip_log_lines_lost_total").absolute(logs::lost());
-    Ok(())
+    Ok(Some(handle))
 }
+
+/// Installs the recorder with the exporter's own listener.
+fn export(listen: SocketAddr) -> Result<PrometheusHandle, Box<dyn Error>> {
+    // The exporter detects a port in use only after startup.
+    std::net::TcpListener::bind(listen)?;
+    let (recorder, exporter) = builder()?.with_http_listener(listen).build()?;
+    let handle = recorder.handle();
+    metrics::set_global_recorder(recorder).map_err(BuildError::from)?;
+    tokio::spawn(exporter);
+    Ok(handle)
+}
+
+/// Installs the recorder without a listener.
+fn record() -> Result<PrometheusHandle, BuildError> {
+    let handle = builder()?.install_recorder()?;
+    let upkeep = handle.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            upkeep.run_upkeep();
+        }
+    });
+    Ok(handle)
+}
+
+fn builder() -> Result<PrometheusBuilder, BuildError> {
+    PrometheusBuilder::new()
+        .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS)?
+        .set_buckets_for_metric(Matcher::Full("gossip_store_group_writes".into()), &COUNTS)?
+        .set_buckets_for_metric(Matcher::Full("gossip_core_batch_inputs".into()), &COUNTS)
+}
+
+/// How often histogram samples are moved into their buckets. Without this they would pile up between scrapes.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Histogram buckets for durations.
 const SECONDS: [f64; 15] =

@@ -12,6 +12,7 @@ mod claims;
 pub mod command;
 pub mod error;
 pub use crate::ids;
+pub mod inspect;
 mod invariants;
 mod leases;
 pub mod limits;

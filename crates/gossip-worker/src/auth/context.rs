@@ -77,12 +77,7 @@ pub fn authenticate(
         return Ok(());
     }
     let rule = rule(path);
-    let mut caller = caller.clone();
-    if let Some(token) = authorization.as_ref().and_then(bearer_token).and_then(|token| caller.policy.verify(token)) {
-        caller.credential = token.map_or_else(|problem| Credential::invalid(&problem), Credential::Token);
-    }
-    let principal = caller.credential.resolve(&caller.policy);
-    let mut context = AuthContext { caller, principal, rule: rule.unwrap_or(&UNKNOWN), forwarded: None };
+    let mut context = AuthContext::new(caller, authorization.as_ref(), rule.unwrap_or(&UNKNOWN));
     if let Some(behalf) = behalf {
         context.accept_forwarding(&behalf, behalf_name.as_ref(), is_member)?;
     }
@@ -109,6 +104,16 @@ fn bearer_token(authorization: &HeaderValue) -> Option<&str> {
 }
 
 impl AuthContext {
+    /// Looks up a caller's roles. A bearer token takes precedence over the connection's certificate.
+    pub(super) fn new(caller: &Caller, authorization: Option<&HeaderValue>, rule: &'static Rule) -> Self {
+        let mut caller = caller.clone();
+        if let Some(token) = authorization.and_then(bearer_token).and_then(|token| caller.policy.verify(token)) {
+            caller.credential = token.map_or_else(|problem| Credential::invalid(&problem), Credential::Token);
+        }
+        let principal = caller.credential.resolve(&caller.policy);
+        AuthContext { caller, principal, rule, forwarded: None }
+    }
+
     /// The context of a request. A request without one has no access.
     pub fn of(extensions: &Extensions) -> Self {
         extensions.get().cloned().unwrap_or_else(|| {
@@ -225,7 +230,7 @@ impl AuthContext {
         }
     }
 
-    fn denial(&self, resource: Option<Resource<'_>>) -> Status {
+    pub(super) fn denial(&self, resource: Option<Resource<'_>>) -> Status {
         if let Principal::Unauthenticated(problem) = &self.principal {
             return self.deny("UNAUTHENTICATED", problem.to_string(), resource);
         }

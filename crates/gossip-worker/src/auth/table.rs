@@ -34,6 +34,11 @@ const fn row(call: &'static str, requires: Requirement, audited: bool, forwarded
     Rule { call, requires, audited, forwarded }
 }
 
+/// A rule for the HTTP listener, which only reads.
+pub(super) const fn http_rule(call: &'static str, requires: Requirement) -> Rule {
+    row(call, requires, NO, NO)
+}
+
 const YES: bool = true;
 const NO: bool = false;
 

@@ -27,7 +27,7 @@ fn main() -> ExitCode {
     };
     std::panic::set_hook(Box::new(|panic| exit_on_panic(panic)));
     let outcome = match cli.command {
-        Some(Command::Dev { listen }) => dev::run(listen),
+        Some(Command::Dev { listen, http_listen }) => dev::run(listen, http_listen),
         Some(Command::Export { data, file }) => offline::export(&data, &file),
         Some(Command::Restore(order)) => offline::restore(order),
         None => start(cli.node),

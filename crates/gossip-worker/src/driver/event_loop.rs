@@ -7,7 +7,7 @@ use gossip_core::consensus::{
     Change, Consistency, Decided, Frozen, Member, Members, NodeId, Output, Persist, Refusal, Role, SnapshotRecord,
     Status, Ticket, Token,
 };
-use gossip_core::coordination::{Answer, Command, OpId, TenantQuery};
+use gossip_core::coordination::{Answer, Command, OpId, State, TenantQuery};
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use gossip_storage::Outbox;
@@ -53,6 +53,7 @@ pub(super) enum Event {
     Cancel(Token),
     Status(oneshot::Sender<StatusPage>),
     LongestStall(oneshot::Sender<Option<u64>>),
+    Inspect(Inspector),
     Backup(String, oneshot::Sender<Result<Draft, String>>),
     Snapshots(oneshot::Sender<Snapshots>),
     Peer(Box<Message>, #[expect(dead_code, reason = "released when dropped")] PeerPermit),
@@ -63,6 +64,15 @@ pub(super) enum Event {
     Stored(Report),
     Encoded(Result<Box<SnapshotRecord>, StoreError>),
     Stop,
+}
+
+/// A function that reads the state machine.
+pub(super) struct Inspector(pub(super) Box<dyn FnOnce(&State) + Send>);
+
+impl std::fmt::Debug for Inspector {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Inspector")
+    }
 }
 
 /// Why the consensus task stopped.
@@ -253,6 +263,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 let _ = reply.send(StatusPage { status, members, removed, totals, levels, removed_nodes });
             }
             Event::LongestStall(reply) => drop(reply.send(self.group.machine().longest_standing())),
+            Event::Inspect(Inspector(inspect)) => inspect(self.group.machine()),
             Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
             Event::Snapshots(reply) => drop(reply.send(self.snapshots.clone())),
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),

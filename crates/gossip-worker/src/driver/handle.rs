@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use gossip_core::consensus::{Change, Consistency, Decided, Member, Members, NodeId, Refusal, Status, Token};
 use gossip_core::coordination::answer::View;
-use gossip_core::coordination::{Answer, Command, OpId, Rejection, TenantQuery, Totals};
+use gossip_core::coordination::{Answer, Command, OpId, Rejection, State, TenantQuery, Totals};
 use gossip_core::level::Level;
 use raft::eraftpb::Message;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::{oneshot, watch};
 
 use super::budget::{Budget, QueueSlot};
-use super::event_loop::Event;
+use super::event_loop::{Event, Inspector};
 use crate::backup::Draft;
 use crate::memory::Reserved;
 use crate::store::thread::Report;
@@ -205,6 +205,14 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         self.send(Event::LongestStall(reply));
         answer.await.ok().flatten()
+    }
+
+    /// Calls `read` on this node's state machine. Consensus waits meanwhile, so it must be quick. Returns `None` if
+    /// consensus has stopped.
+    pub async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&State) -> T + Send + 'static) -> Option<T> {
+        let (reply, result) = oneshot::channel();
+        self.send(Event::Inspect(Inspector(Box::new(move |state| drop(reply.send(read(state)))))));
+        result.await.ok()
     }
 
     /// Delivers a peer's message. Waits while too many are queued.

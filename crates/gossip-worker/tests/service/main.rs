@@ -32,5 +32,6 @@ mod revocation;
 mod rights;
 mod set_back;
 mod start_up;
+mod status;
 mod tls;
 mod tokens;

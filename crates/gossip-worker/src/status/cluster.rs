@@ -1,0 +1,84 @@
+//! The state of this node and of the other members, from consensus and gossip.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use gossip_core::consensus::{Member, Status};
+use gossip_core::gossip::keys::{APPLIED, BUILD, ROLE};
+use gossip_core::gossip::membership::Status as Health;
+use tokio::sync::watch;
+
+use crate::auth::Auth;
+use crate::driver::{Handle, StatusPage};
+use crate::gossip::GossipView;
+
+/// The parts of a running node that the status page reads.
+pub(crate) struct Node {
+    pub(crate) core: Handle,
+    pub(crate) gossip: GossipView,
+    /// Set when the node begins to shut down.
+    pub(crate) draining: watch::Receiver<bool>,
+    /// Returns the size of the data folder.
+    pub(crate) store_bytes: Arc<dyn Fn() -> u64 + Send + Sync>,
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").finish_non_exhaustive()
+    }
+}
+
+/// The cluster as this node sees it.
+#[derive(Debug)]
+pub(super) struct ClusterView {
+    /// This node's name.
+    pub(super) name: String,
+    pub(super) status: Status,
+    pub(super) members: Vec<MemberRow>,
+    pub(super) store_bytes: u64,
+    /// The time until this node's certificate expires. `None` without TLS.
+    pub(super) certificate: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(super) struct MemberRow {
+    pub(super) member: Member,
+    /// `None` if gossip has not heard of the member.
+    pub(super) health: Option<Health>,
+    /// `None` unless the member is alive, because its last reported role may be outdated.
+    pub(super) role: Option<String>,
+    pub(super) applied: Option<u64>,
+    /// The number of log entries by which it trails the most advanced member.
+    pub(super) lag: Option<u64>,
+    pub(super) build: Option<String>,
+}
+
+impl ClusterView {
+    /// Returns `None` if consensus has stopped.
+    pub(super) async fn read(node: &Node, name: &str, auth: &Auth) -> Option<Self> {
+        let StatusPage { status, members, .. } = node.core.status().await?;
+        let gossip = node.gossip.members();
+        let row = |member: Member| {
+            let view = gossip.get(&member.id);
+            let health = view.map(|view| view.standing.status);
+            let fact = |key| view.and_then(|view| view.facts.get(key)).cloned();
+            MemberRow {
+                member,
+                health,
+                role: fact(ROLE).filter(|_| health == Some(Health::Alive)),
+                // This node's index also comes from gossip, so that all indexes are about equally old.
+                applied: fact(APPLIED).and_then(|index| index.parse().ok()),
+                lag: None,
+                build: fact(BUILD),
+            }
+        };
+        let mut members: Vec<MemberRow> = members.nodes.into_iter().map(row).collect();
+        let newest = members.iter().filter_map(|row| row.applied).max().unwrap_or(0);
+        for row in &mut members {
+            row.lag = row.applied.map(|applied| newest - applied);
+        }
+        let store_bytes = (node.store_bytes)();
+        Some(ClusterView { name: name.into(), status, members, store_bytes, certificate: auth.expires_in() })
+    }
+}

@@ -1,0 +1,146 @@
+//! The data for a run's own page. Its size is limited, however many shards the run has.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use gossip_common::job::{ItemFailure, Job, ShardState};
+use gossip_core::coordination::inspect::{FrozenRun, ShardRef};
+use gossip_core::coordination::{Fence, Key, Range, ShardId, Stamp, WorkerId};
+
+use super::key_space::{self, Cell};
+use super::phase::{ItemSpan, Phase, idle_time};
+use super::report::RunReport;
+
+/// The row limit of each table.
+pub(super) const MAX_ROWS: usize = 200;
+
+#[derive(Debug)]
+pub(super) struct RunDetail {
+    pub(super) report: RunReport,
+    /// The metadata that the user gave the run.
+    pub(super) metadata: Vec<u8>,
+    pub(super) cells: Vec<Cell>,
+    /// In key order.
+    pub(super) parked: Table,
+    /// Those that have been idle longest come first.
+    pub(super) stuck: Table,
+    /// Shards whose lease has expired, and that no worker has claimed since. In key order.
+    pub(super) expired: Table,
+    /// Ordered by worker.
+    pub(super) leased: Table,
+}
+
+/// The first rows of a list of shards.
+#[derive(Debug)]
+pub(super) struct Table {
+    pub(super) rows: Vec<ShardRow>,
+    /// The length of the whole list.
+    pub(super) total: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct ShardRow {
+    pub(super) name: ShardId,
+    pub(super) range: Range,
+    pub(super) cursor: Option<Key>,
+    /// Set in a job.
+    pub(super) items: Option<ItemSpan>,
+    pub(super) lease: Option<LeaseRow>,
+    pub(super) reason: String,
+    /// Why a job's item is parked.
+    pub(super) failure: Option<ItemFailure>,
+}
+
+#[derive(Debug)]
+pub(super) struct LeaseRow {
+    pub(super) worker: WorkerId,
+    pub(super) fence: Fence,
+    /// The time until the deadline, or since it if the lease has expired.
+    pub(super) deadline: Duration,
+    /// `None` at level 0, like `idle`.
+    pub(super) held: Option<Duration>,
+    pub(super) idle: Option<Duration>,
+}
+
+impl RunDetail {
+    /// Iterates over the run's shards. `now` is the lease clock.
+    pub(super) fn new(run: &FrozenRun, now: Stamp) -> Self {
+        let report = RunReport::new(run, now);
+        let job = report.job.as_ref();
+        let mut parked = Smallest::default();
+        let mut stuck = Smallest::default();
+        let mut expired = Smallest::default();
+        let mut leased = Smallest::default();
+        for shard in run.leaves() {
+            match (Phase::of(&shard, now), shard.lease) {
+                (Phase::Parked, _) => parked.push(shard.range, shard),
+                (Phase::Stuck, _) => stuck.push((Reverse(idle_time(&shard, now)), shard.range), shard),
+                (Phase::Waiting, Some(_)) => expired.push(shard.range, shard),
+                (Phase::Leased, Some((worker, ..))) => leased.push((worker, shard.range), shard),
+                _ => {}
+            }
+        }
+        RunDetail {
+            metadata: job.map_or_else(|| run.summary.metadata.clone(), |job| job.metadata.clone().into_bytes()),
+            cells: match job {
+                Some(job) => key_space::by_items(run, job, now),
+                None => key_space::by_shards(run, report.shards.total(), now),
+            },
+            parked: parked.into_table(job, now),
+            stuck: stuck.into_table(job, now),
+            expired: expired.into_table(job, now),
+            leased: leased.into_table(job, now),
+            report,
+        }
+    }
+}
+
+/// Keeps the [`MAX_ROWS`] shards with the smallest keys, in constant memory.
+struct Smallest<'a, K> {
+    kept: Vec<(K, ShardRef<'a>)>,
+    total: u64,
+}
+
+impl<K> Default for Smallest<'_, K> {
+    fn default() -> Self {
+        Smallest { kept: Vec::new(), total: 0 }
+    }
+}
+
+impl<'a, K: Ord> Smallest<'a, K> {
+    fn push(&mut self, key: K, shard: ShardRef<'a>) {
+        self.total += 1;
+        self.kept.push((key, shard));
+        if self.kept.len() == 4 * MAX_ROWS {
+            self.kept.select_nth_unstable_by(MAX_ROWS, |a, b| a.0.cmp(&b.0));
+            self.kept.truncate(MAX_ROWS);
+        }
+    }
+
+    fn into_table(mut self, job: Option<&Job>, now: Stamp) -> Table {
+        self.kept.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        let rows = self.kept.iter().take(MAX_ROWS).map(|(_, shard)| ShardRow::new(shard, job, now)).collect();
+        Table { rows, total: self.total }
+    }
+}
+
+impl ShardRow {
+    fn new(shard: &ShardRef<'_>, job: Option<&Job>, now: Stamp) -> Self {
+        let lease = shard.lease.map(|(worker, fence, deadline)| LeaseRow {
+            worker: worker.clone(),
+            fence,
+            deadline: Duration::from_millis(deadline.0.abs_diff(now.0)),
+            held: shard.granted.map(|granted| Duration::from_millis(now.min(deadline).since(granted))),
+            idle: idle_time(shard, now),
+        });
+        ShardRow {
+            name: shard.name.clone(),
+            range: shard.range.clone(),
+            cursor: shard.cursor.map(|cursor| cursor.key.clone()),
+            items: job.and_then(|job| ItemSpan::of(job, shard)),
+            lease,
+            reason: shard.reason.into(),
+            failure: job.and(shard.cursor).and_then(|cursor| ShardState::decode(&cursor.token).failure),
+        }
+    }
+}

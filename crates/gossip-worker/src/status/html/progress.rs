@@ -1,0 +1,108 @@
+//! How both pages show a run's progress and problems.
+
+use gossip_core::coordination::RunStatus;
+use maud::{Markup, html};
+
+use super::format;
+use crate::status::phase::{Phase, STUCK_AFTER, Tally};
+use crate::status::report::{Problem, RunReport};
+
+/// The width of a progress bar in SVG units, and the least width of a segment. A single failed item must be visible.
+const BAR_WIDTH: f64 = 1_000.0;
+const MIN_SEGMENT: f64 = 6.0;
+
+/// The CSS class that gives a phase its colour.
+pub(super) fn class(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Done => "done",
+        Phase::Skipped => "skipped",
+        Phase::Cancelled => "cancelled",
+        Phase::Waiting => "waiting",
+        Phase::Leased => "leased",
+        Phase::Stuck => "stuck",
+        Phase::Parked => "parked",
+    }
+}
+
+/// The name of a phase. `gossipctl` calls the parked items of a job "failed".
+pub(super) fn label(run: &RunReport, phase: Phase) -> &'static str {
+    if phase == Phase::Parked && run.job.is_some() { "failed" } else { class(phase) }
+}
+
+/// What the run's progress is counted in.
+pub(super) fn unit(run: &RunReport) -> &'static str {
+    if run.job.is_some() { "item" } else { "shard" }
+}
+
+/// For example `3 done, 1 parked`.
+pub(super) fn describe(run: &RunReport, tally: &Tally) -> String {
+    let parts = tally.iter().map(|(phase, count)| format!("{} {}", format::number(count), label(run, phase)));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// For example `31,204 of 50,000 items`.
+pub(super) fn fraction(run: &RunReport) -> String {
+    format!("{} of {}", format::number(run.progress[Phase::Done]), format::count(run.progress.total(), unit(run)))
+}
+
+pub(super) fn percent(run: &RunReport) -> String {
+    format::percent(run.progress[Phase::Done], run.progress.total())
+}
+
+pub(super) fn badge(run: &RunReport) -> Markup {
+    let colour = match run.status {
+        RunStatus::Open => "waiting",
+        RunStatus::Active => "leased",
+        RunStatus::Done => "done",
+        RunStatus::Failed => "parked",
+        RunStatus::Cancelled => "cancelled",
+    };
+    html! {
+        @if run.is_paused() {
+            span.badge.waiting { "paused" }
+        } @else {
+            span.badge.(colour) { (run.status.name()) }
+            @if let Some(limit) = run.limit.filter(|_| !run.status.is_terminal()) {
+                " " span.badge.waiting title="The limit on concurrent leases" { "limit " (limit) }
+            }
+        }
+    }
+}
+
+pub(super) fn bar(run: &RunReport) -> Markup {
+    let total = run.progress.total() as f64;
+    let mut end = 0.0;
+    let mut segments = Vec::new();
+    for (phase, count) in run.progress.iter() {
+        let width = (count as f64 / total * BAR_WIDTH).max(MIN_SEGMENT).round();
+        segments.push((class(phase), end, width));
+        end += width;
+    }
+    html! {
+        svg.bar viewBox={ "0 0 " (end.max(1.0)) " 1" } preserveAspectRatio="none" role="img" {
+            title { (describe(run, &run.progress)) }
+            @for (class, x, width) in segments { rect class=(class) x=(x) width=(width) height="1" {} }
+        }
+    }
+}
+
+/// One line of the list of problems. `subject` names the run, unless the page is about that run.
+pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Markup {
+    let (colour, title, text) = match problem {
+        Problem::Parked(count) if run.job.is_some() => {
+            ("parked", "failed", format!("{} failed", format::count(count, "item")))
+        }
+        Problem::Parked(count) => ("parked", "parked", format!("{} parked", format::count(count, "shard"))),
+        Problem::Stuck(count) => {
+            let shards = format::count(count, "shard");
+            ("stuck", "stuck", format!("{shards} without progress for more than {}", format::duration(STUCK_AFTER)))
+        }
+        Problem::NoWorkers => {
+            let waiting = format::count(run.progress[Phase::Waiting], unit(run));
+            ("stuck", "no workers", format!("{waiting} waiting, and no worker holds a lease"))
+        }
+        Problem::Failed if run.reason.is_empty() => ("parked", "run failed", "no reason was given".into()),
+        Problem::Failed => ("parked", "run failed", run.reason.clone()),
+    };
+    html! { li { span.badge.(colour) { (title) } span { (subject) bdi { (text) } } } }
+}

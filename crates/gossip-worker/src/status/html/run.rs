@@ -1,0 +1,271 @@
+//! The page of one run: progress, problems, the key space and leases.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use gossip_core::coordination::RunStatus;
+use maud::{Markup, html};
+
+use super::layout::Layout;
+use super::{format, progress};
+use crate::status::cluster::ClusterView;
+use crate::status::detail::{RunDetail, ShardRow, Table};
+use crate::status::key_space::{Cell, Contents};
+use crate::status::phase::Phase;
+use crate::status::report::{Problem, RunReport};
+
+/// Limits on user text that can be many kilobytes long.
+const MAX_TEXT_CHARS: usize = 500;
+const MAX_STDERR_CHARS: usize = 2_000;
+
+/// Up to this many cells are drawn as one row.
+const ONE_ROW: usize = 50;
+
+/// A table of problems shows this many rows at first, so that the rest of the page stays in view.
+const VISIBLE_PROBLEMS: usize = 5;
+
+pub(in crate::status) fn run(layout: &Layout<'_>, cluster: &ClusterView, detail: &RunDetail) -> String {
+    let run = &detail.report;
+    let content = html! {
+        nav {
+            a href=(layout.overview_link()) { "All runs" } " / "
+            a href=(layout.tenant_link(&run.tenant)) { (run.tenant) }
+        }
+        h1 { (run.name) " " (progress::badge(run)) }
+        @if !detail.metadata.is_empty() { p.note { bdi { (format::text_or_hex(&detail.metadata, MAX_TEXT_CHARS)) } } }
+        @if run.status == RunStatus::Cancelled && !run.reason.is_empty() { p.note { "Reason: " bdi { (run.reason) } } }
+        (summary(run))
+        (problems(layout, detail))
+        @if !detail.cells.is_empty() { (key_space(detail)) }
+        @if detail.leased.total > 0 {
+            section #leases {
+                h2 { "Leases " small { (format::number(detail.leased.total)) } }
+                (lease_table(run, &detail.leased.rows, "Expires in"))
+                (omitted(run, &detail.leased))
+            }
+        }
+    };
+    layout.page(&format!("{} {}", run.name, progress::percent(run)), cluster, content)
+}
+
+fn summary(run: &RunReport) -> Markup {
+    let unknown = || "–".to_owned();
+    html! {
+        div.card.padded {
+            dl.figures {
+                div { dt { (progress::fraction(run)) } dd { (progress::percent(run)) } }
+                @if run.status == RunStatus::Active {
+                    div { dt { "Time left" } dd { (run.time_left().map_or_else(unknown, format::duration)) } }
+                    div { dt { "Rate" } dd { (run.rate.map_or_else(unknown, format::rate)) } }
+                    div { dt { "Workers" } dd { (format::number(run.workers)) } }
+                }
+            }
+            (progress::bar(run))
+            ul.legend {
+                @for (phase, count) in run.progress.iter() {
+                    li { i class=(progress::class(phase)) {} (format::number(count)) " " (progress::label(run, phase)) }
+                }
+            }
+        }
+    }
+}
+
+fn problems(layout: &Layout<'_>, detail: &RunDetail) -> Markup {
+    let run = &detail.report;
+    let shows_all = layout.parameter("problems") == Some("all");
+    let table = |table: &Table, render: &dyn Fn(&[ShardRow]) -> Markup| {
+        if shows_all || table.rows.len() <= VISIBLE_PROBLEMS {
+            return html! { (render(&table.rows)) (omitted(run, table)) };
+        }
+        html! {
+            (render(&table.rows[..VISIBLE_PROBLEMS]))
+            p.note { a href=(layout.link_with("problems", "all")) { "Show " (table.rows.len() - VISIBLE_PROBLEMS) " more" } }
+        }
+    };
+    html! {
+        @if run.problems().next().is_some() || detail.expired.total > 0 {
+            section #problems {
+                h2 { "Needs attention" }
+                @for problem in run.problems() {
+                    ul.problems.heading { (progress::problem(run, problem, html! {})) }
+                    @match problem {
+                        Problem::Parked(_) => {
+                            (table(&detail.parked, &|rows| parked_table(run, rows)))
+                            (parked_hint(run))
+                        }
+                        Problem::Stuck(_) => { (table(&detail.stuck, &|rows| lease_table(run, rows, "Expires in"))) }
+                        Problem::NoWorkers | Problem::Failed => {}
+                    }
+                }
+                @if detail.expired.total > 0 {
+                    ul.problems.heading { li {
+                        span.badge.stuck { "expired" }
+                        span { (format::count(detail.expired.total, "lease")) " expired and not yet taken over" }
+                    } }
+                    (table(&detail.expired, &|rows| lease_table(run, rows, "Expired for")))
+                }
+            }
+        }
+    }
+}
+
+/// The start of a `gossipctl` command for the run's tenant.
+fn gossipctl(run: &RunReport) -> String {
+    match run.tenant.as_str() {
+        "default" => "gossipctl".into(),
+        tenant => format!("gossipctl --tenant {tenant}"),
+    }
+}
+
+fn parked_hint(run: &RunReport) -> Markup {
+    html! {
+        p.note {
+            @if run.job.is_some() {
+                "Continue with " code { (gossipctl(run)) " run retry " (run.name) }
+                " or " code { (gossipctl(run)) " run skip " (run.name) }
+            } @else {
+                "Continue with " code { (gossipctl(run)) " unpark " (run.name) " SHARD" }
+            }
+        }
+    }
+}
+
+fn omitted(run: &RunReport, table: &Table) -> Markup {
+    let omitted = table.total - table.rows.len() as u64;
+    html! {
+        @if omitted > 0 {
+            p.note { "List the other " (format::number(omitted)) " with " code { (gossipctl(run)) " shard list " (run.name) } }
+        }
+    }
+}
+
+fn parked_table(run: &RunReport, rows: &[ShardRow]) -> Markup {
+    html! {
+        table.card {
+            thead { tr {
+                @if run.job.is_some() { th { "Item" } th { "Worker" } } @else { th { "Shard" } th { "Range" } th { "Cursor" } }
+                th { "Reason" }
+            } }
+            tbody {
+                @for row in rows {
+                    tr {
+                        @if let Some(failure) = &row.failure {
+                            th scope="row" { bdi { (format::truncate(&failure.item, MAX_TEXT_CHARS)) } }
+                            td data-label="Worker" { bdi { (format::truncate(&failure.worker, MAX_TEXT_CHARS)) } }
+                            td.reason data-label="Reason" {
+                                bdi { (format::truncate(&failure.cause.to_string(), MAX_TEXT_CHARS)) }
+                                @if failure.tries == 1 { " after 1 try" } @else { " after " (failure.tries) " tries" }
+                                @if !failure.stderr.is_empty() {
+                                    pre { (format::truncate(&failure.stderr.join("\n"), MAX_STDERR_CHARS)) }
+                                }
+                            }
+                        } @else {
+                            @if let Some(items) = &row.items {
+                                th scope="row" { (positions(&items.remaining)) }
+                                td data-label="Worker" { "–" }
+                            } @else {
+                                th scope="row" { (row.name) }
+                                (position_cells(row))
+                            }
+                            td.reason data-label="Reason" { bdi { (row.reason) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Markup {
+    let optional = |time: Option<Duration>| time.map_or_else(|| "–".into(), format::duration);
+    html! {
+        table.card {
+            thead { tr {
+                th { "Worker" } th { "Shard" }
+                @if run.job.is_some() { th { "Items" } th { "Done" } } @else { th { "Range" } th { "Cursor" } }
+                th.number { "Held for" } th.number { "Idle for" } th.number { (deadline_label) } th.number { "Fence" }
+            } }
+            tbody {
+                @for (row, lease) in rows.iter().filter_map(|row| Some((row, row.lease.as_ref()?))) {
+                    tr {
+                        th scope="row" { (lease.worker) }
+                        td data-label="Shard" { (row.name) }
+                        (position_cells(row))
+                        td.number data-label="Held for" { (optional(lease.held)) }
+                        td.number data-label="Idle for" { (optional(lease.idle)) }
+                        td.number data-label=(deadline_label) { (format::duration(lease.deadline)) }
+                        td.number.corner data-label="Fence" { (lease.fence.0) }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Two cells: what the shard covers, and how much of it is processed.
+fn position_cells(row: &ShardRow) -> Markup {
+    let key = |key: &[u8]| html! { bdi { (format::key(key)) } };
+    html! {
+        @if let Some(items) = &row.items {
+            @let all = items.processed.start..items.remaining.end;
+            td data-label="Items" { (positions(&all)) }
+            td data-label="Done" {
+                (format::number(items.processed.end - all.start)) " of " (format::number(all.end - all.start))
+            }
+        } @else {
+            td.key data-label="Range" { (key(&row.range.start)) span.muted { ".." } (key(&row.range.end)) }
+            td.key data-label="Cursor" { @if let Some(cursor) = &row.cursor { (key(cursor)) } @else { "–" } }
+        }
+    }
+}
+
+/// Numbers items from 1, like the lines of a list.
+fn positions(items: &Range<u64>) -> String {
+    let first = format::number(items.start.saturating_add(1));
+    if items.end - items.start > 1 {
+        format!("#{first} – #{}", format::number(items.end))
+    } else {
+        format!("#{first}")
+    }
+}
+
+fn key_space(detail: &RunDetail) -> Markup {
+    let run = &detail.report;
+    let cells = detail.cells.len() as u64;
+    let total = run.progress.total();
+    html! {
+        section #key-space {
+            h2 {
+                "Key space "
+                small {
+                    @if total == cells {
+                        "one box for each " (progress::unit(run))
+                    } @else {
+                        "about " (format::count((total as f64 / cells as f64).round() as u64, progress::unit(run)))
+                        " per box, coloured by the most urgent"
+                    }
+                }
+            }
+            div.card.padded.cells.row[detail.cells.len() <= ONE_ROW] role="img" aria-label=(progress::describe(run, &run.progress)) {
+                @for cell in &detail.cells { i class=(cell_class(cell)) title=(cell_title(run, cell)) {} }
+            }
+        }
+    }
+}
+
+fn cell_class(cell: &Cell) -> &'static str {
+    match cell.tally.iter().map(|(phase, _)| phase).max().unwrap_or(Phase::Waiting) {
+        // Otherwise a run with scattered progress would look as if it had not started.
+        Phase::Waiting if cell.tally[Phase::Done] > 0 => "partial",
+        phase => progress::class(phase),
+    }
+}
+
+fn cell_title(run: &RunReport, cell: &Cell) -> String {
+    let contents = match &cell.contents {
+        Contents::Items(items) => positions(items),
+        Contents::Shards(name, start) if start.is_empty() => format!("From {name}"),
+        Contents::Shards(name, start) => format!("From {name} at {}", format::key(start)),
+    };
+    format!("{contents}: {}", progress::describe(run, &cell.tally))
+}
