@@ -20,7 +20,7 @@ use crate::auth::{Auth, AuthArgs};
 use crate::tuning::Tuning;
 
 const EXAMPLES: &str = "Examples:
-  # One node in a temporary folder, to try things
+  # A single node with a temporary data folder, for experiments
   gossip-worker dev
 
   # Three nodes on one machine, one line each
@@ -32,7 +32,7 @@ const EXAMPLES: &str = "Examples:
   # A fourth one, after `gossipctl add n4 127.0.0.1:7004`
   gossip-worker --id n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001,127.0.0.1:7002 --data /tmp/gossip/n4
 
-Exit codes: 0 stopped when asked, or removed from the cluster; 2 the command line, a port or the data folder is wrong (nothing
+Exit codes: 0 stopped by a signal, or removed from the cluster; 2 a flag, a port or the data folder is invalid (nothing
 was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error.";
 
 const IN_FLIGHT_MIB: u32 = 64;
@@ -50,7 +50,7 @@ pub struct Cli {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start one node in a temporary folder and print what to type first
+    /// Start a single node with a temporary data folder, and print example commands
     Dev {
         /// The address to listen on; port 0 picks a free one
         #[arg(long, env = "GOSSIP_LISTEN", default_value = DEFAULT_ENDPOINT, value_parser = listen_address)]
@@ -64,25 +64,25 @@ pub enum Command {
         /// The node's data folder
         #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
         data: PathBuf,
-        /// Where to write it
+        /// The backup file to write
         file: PathBuf,
     },
     /// Create a founder's data folder from a backup
     Restore(Restore),
 }
 
-/// What a founder of a cluster needs that takes the place of a lost one.
+/// The flags for restoring one founder of a new cluster from a backup.
 #[derive(Args, Clone, Debug)]
 pub struct Restore {
     /// The backup, the same for each founder; - for stdin
     pub file: PathBuf,
-    /// The founder's data folder: missing or empty
+    /// The founder's data folder, which must be missing or empty
     #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
     pub data: PathBuf,
     /// The founder's name
     #[arg(long, env = "GOSSIP_ID", value_name = "NAME")]
     pub id: String,
-    /// All founders of the new cluster, as for its start
+    /// All founders of the new cluster: the same list that they will be started with
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: String,
     /// Only used if the clock is wrong: the number of restores so far, including this one
@@ -115,7 +115,7 @@ pub struct NodeArgs {
     /// Join a running cluster through these nodes. A founder uses this only after `gossipctl replace`
     #[arg(long, env = "GOSSIP_JOIN", value_name = "HOST:PORT,…")]
     pub join: Option<String>,
-    /// Where other nodes and clients reach this node, if not at its --peers entry or --listen address
+    /// The address at which nodes and clients reach this node, if it differs from its --peers entry or --listen
     #[arg(long, env = "GOSSIP_ADVERTISE", value_name = "HOST:PORT")]
     pub advertise: Option<String>,
     /// This node's data folder, created if it is missing
@@ -135,13 +135,13 @@ pub struct NodeArgs {
     /// A tracing filter, for example info,gossip_worker=debug
     #[arg(long, env = "GOSSIP_LOG", value_name = "FILTER", default_value = "info")]
     pub log: String,
-    /// A follower starts an election after one to two times this much silence
+    /// A follower starts an election after one to two times this long without a message from the leader
     #[arg(long, env = "GOSSIP_ELECTION_TIMEOUT_MS", default_value_t = ELECTION_TIMEOUT_MS, value_parser = clap::value_parser!(u64).range(50..=60_000))]
     pub election_timeout_ms: u64,
-    /// Entries applied between two snapshots
+    /// Take a snapshot after this many log entries
     #[arg(long, env = "GOSSIP_SNAPSHOT_ENTRIES", default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(100..=10_000_000))]
     pub snapshot_entries: u64,
-    /// MiB of entries applied between two snapshots
+    /// Take a snapshot after this many MiB of log entries
     #[arg(long, env = "GOSSIP_SNAPSHOT_MIB", default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..=65_536))]
     pub snapshot_mib: u64,
     /// The size of each memory budget: arriving requests, mutations and reads
@@ -150,10 +150,11 @@ pub struct NodeArgs {
     /// Keep the cluster from rising above this level, so that you can roll back
     #[arg(long, env = "GOSSIP_HOLD_LEVEL", value_name = "LEVEL")]
     pub hold_level: Option<u32>,
-    /// Shards that one tenant may have, finished ones included. Fixed at founding; must match on all founders
+    /// The shard quota per tenant, including finished shards. Set when the cluster is created; must match on all
+    /// founders
     #[arg(long, env = "GOSSIP_SHARDS_PER_TENANT", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub shards_per_tenant: u64,
-    /// Runs that one tenant may have, ended ones included. Fixed at founding; must match on all founders
+    /// The run quota per tenant, including ended runs. Set when the cluster is created; must match on all founders
     #[arg(long, env = "GOSSIP_RUNS_PER_TENANT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub runs_per_tenant: u64,
     /// Enable the flags for fault injection
@@ -168,9 +169,9 @@ pub struct NodeArgs {
     /// Override internal sizes and limits (needs --unsafe-testing)
     #[arg(long, env = "GOSSIP_TUNING", value_name = "NAME=NUMBER,…", hide = true)]
     pub tuning: Option<Tuning>,
-    /// Plant this bug (needs --unsafe-testing)
+    /// Enable this planted bug (needs --unsafe-testing)
     #[cfg(feature = "mutants")]
-    #[arg(long, env = "GOSSIP_MUTANT", value_name = "NAME", value_parser = bugs(), hide = true)]
+    #[arg(long, env = "GOSSIP_MUTANT", value_name = "NAME", value_parser = mutant_names(), hide = true)]
     pub mutant: Option<String>,
 }
 
@@ -197,15 +198,15 @@ pub enum HttpListen {
 pub struct Settings {
     /// The node's name.
     pub id: String,
-    /// Where to serve.
+    /// The gRPC listening address.
     pub listen: SocketAddr,
-    /// Where others reach it.
+    /// The address at which other nodes and clients reach this node.
     pub address: String,
-    /// Whether `--advertise` says so.
+    /// Whether `address` comes from `--advertise`.
     pub advertised: bool,
-    /// Its cluster.
+    /// How the node finds its cluster.
     pub cluster: Cluster,
-    /// Its folder.
+    /// The data folder.
     pub data: PathBuf,
     /// TLS and authentication.
     pub auth: Auth,
@@ -221,7 +222,7 @@ pub struct Settings {
     pub in_flight_bytes: u32,
     /// The file that skews the clocks in tests.
     pub clock_control: Option<PathBuf>,
-    /// The addresses of a test's proxies, by peer name.
+    /// The addresses of fault-injecting proxies, by peer name.
     pub detours: BTreeMap<String, String>,
     /// Internal sizes and limits.
     pub tuning: Tuning,
@@ -229,11 +230,12 @@ pub struct Settings {
     pub planted: Planted,
 }
 
-/// An environment file keeps quotes that a shell would remove. The node would then start empty in a new folder.
+/// Rejects a path with quotes or spaces around it. An environment file keeps quotes that a shell would remove, and the
+/// node would then start empty in a new folder.
 fn check_folder(data: &Path) -> Result<(), Invalid> {
     let text = data.to_string_lossy();
-    let edge = |c: char| c.is_whitespace() || matches!(c, '"' | '\'');
-    if text.starts_with(edge) || text.ends_with(edge) {
+    let is_stray = |c: char| c.is_whitespace() || matches!(c, '"' | '\'');
+    if text.starts_with(is_stray) || text.ends_with(is_stray) {
         return Err(Invalid::new("--data", format!("{text:?} has quotes or spaces around it: remove them")));
     }
     Ok(())
@@ -244,7 +246,8 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn pairs(field: &str, text: &str) -> Result<BTreeMap<String, String>, Invalid> {
+/// Parses a list of `NAME=HOST:PORT`.
+fn named_addresses(field: &str, text: &str) -> Result<BTreeMap<String, String>, Invalid> {
     let mut pairs = BTreeMap::<String, String>::new();
     for item in items(text) {
         let Some((name, address)) = item.split_once('=') else {
@@ -262,12 +265,12 @@ fn pairs(field: &str, text: &str) -> Result<BTreeMap<String, String>, Invalid> {
     Ok(pairs)
 }
 
-/// The founding members, numbered in order of their names, and which of them `id` is.
+/// The founding members, numbered in the order of their names, and the one that is named `id`.
 ///
 /// # Errors
-/// The flag that is at fault, and why.
+/// The invalid flag.
 pub fn founders(id: &str, peers: &str) -> Result<(Members, Member), Invalid> {
-    let peers = pairs("--peers", peers)?;
+    let peers = named_addresses("--peers", peers)?;
     if !matches!(peers.len(), 1 | 3 | 5) {
         return Err(Invalid::new("--peers", format!("a cluster has 1, 3 or 5 founders, not {}", peers.len())));
     }
@@ -289,7 +292,7 @@ pub(crate) fn reachable(listen: SocketAddr) -> SocketAddr {
 }
 
 impl NodeArgs {
-    /// The flags of a cluster of one node.
+    /// The flags for a single-node cluster.
     pub fn alone(name: &str, listen: SocketAddr, data: &Path) -> Self {
         let Quotas { shards_per_tenant, runs_per_tenant } = Quotas::default();
         let defaults = Config::default();
@@ -321,7 +324,7 @@ impl NodeArgs {
         }
     }
 
-    /// Says which of the flags that every node needs were not given.
+    /// The error that lists the missing required flags.
     fn missing(&self) -> Invalid {
         let needed =
             [("--id", self.id.is_none()), ("--listen", self.listen.is_none()), ("--data", self.data.is_none())];
@@ -330,15 +333,16 @@ impl NodeArgs {
         Invalid::new(flags.join(", "), format!("{verb} missing (see --help)"))
     }
 
-    /// The settings that these flags mean.
+    /// Validates the flags.
     ///
     /// # Errors
-    /// The flag that is at fault, and why.
+    /// The invalid flag.
     pub fn settings(self) -> Result<Settings, Invalid> {
         let (Some(id), Some(listen), Some(data)) = (&self.id, self.listen, &self.data) else {
             return Err(self.missing());
         };
-        let (id, data) = (id.clone(), data.clone());
+        let id = id.clone();
+        let data = data.clone();
         check_node_name("--id", &id)?;
         check_folder(&data)?;
         if let Some(address) = &self.advertise {
@@ -415,13 +419,14 @@ impl NodeArgs {
             in_flight_bytes: self.in_flight_mib << 20,
             clock_control: self.clock_control,
             tuning,
+            detours: self.peer_via.map(|via| named_addresses("--peer-via", &via)).transpose()?.unwrap_or_default(),
             planted,
         })
     }
 }
 
 #[cfg(feature = "mutants")]
-fn bugs() -> clap::builder::PossibleValuesParser {
+fn mutant_names() -> clap::builder::PossibleValuesParser {
     gossip_core::mutants::Mutant::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>().into()
 }
 

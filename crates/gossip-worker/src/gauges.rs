@@ -11,14 +11,14 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Updates the gauges until the node stops. `arriving` is the budget of requests that are being received.
 pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn() -> u64) {
-    let mut look = tokio::time::interval(POLL_INTERVAL);
-    look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut interval = tokio::time::interval(POLL_INTERVAL);
+    interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        look.tick().await;
+        interval.tick().await;
         let Some(page) = core.status().await else { return };
         set(&page);
-        let standing = Duration::from_millis(core.longest_standing().await.unwrap_or(0));
-        gauge!("gossip_oldest_cursor_seconds").set(standing.as_secs_f64());
+        let oldest_cursor = Duration::from_millis(core.longest_standing().await.unwrap_or(0));
+        gauge!("gossip_oldest_cursor_seconds").set(oldest_cursor.as_secs_f64());
         let (mutations, reads) = core.held();
         for (kind, bytes) in [("arriving", arriving.used()), ("mutations", mutations), ("reads", reads)] {
             gauge!("gossip_requests_bytes", "kind" => kind).set(bytes as f64);

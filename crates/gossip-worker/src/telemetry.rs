@@ -13,18 +13,19 @@ use tracing_subscriber::EnvFilter;
 use crate::config::{LogFormat, Settings};
 use crate::logs;
 
-/// A typo such as `inof` would be read as a module name, and nothing would be logged.
+/// Rejects a bare word that is neither a level nor a module. A typo such as `inof` would be read as a module name, and
+/// nothing would be logged.
 fn check_filter(filter: &str) -> Result<(), Invalid> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     let is_level = |word: &str| {
         LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word)) || word.parse::<u8>().is_ok_and(|level| level <= 5)
     };
     // Module names have a path or an underscore, except for these libraries.
-    let is_part = |word: &str| {
+    let is_module = |word: &str| {
         word.contains([':', '_', '[']) || ["raft", "sled", "tonic", "h2", "hyper", "tower"].contains(&word)
     };
     let words = filter.split(',').map(str::trim).filter(|word| !word.is_empty() && !word.contains('='));
-    match words.into_iter().find(|word| !is_level(word) && !is_part(word)) {
+    match words.into_iter().find(|word| !is_level(word) && !is_module(word)) {
         None if filter.trim().is_empty() => {
             Err(Invalid::new("--log", "is empty: use off, error, warn, info, debug or trace"))
         }
@@ -115,7 +116,7 @@ fn describe() {
         ("gossip_peer_dropped_packets_total", "Outgoing gossip packets that were dropped."),
         ("gossip_peer_late_packets_total", "Incoming gossip packets that were dropped."),
         ("gossip_forwarded_requests_total", "Requests forwarded to the leader."),
-        ("gossip_pipelined_calls_total", "Calls that arrived over a Pipeline stream."),
+        ("gossip_pipelined_calls_total", "Requests received over a Pipeline stream."),
         ("gossip_peer_refused_messages_total", "Invalid messages from peers."),
         ("gossip_log_lines_lost_total", "Log lines dropped because stderr was blocked or failed."),
         ("gossip_refused_callers_total", "Requests denied as UNAUTHENTICATED or FORBIDDEN."),
@@ -140,20 +141,23 @@ fn describe() {
         ("gossip_raft_log_entries", "Log entries in memory."),
         ("gossip_raft_log_bytes", "The size of the log entries in memory."),
         ("gossip_requests_in_flight", "Requests in flight on this node."),
-        ("gossip_requests_bytes", "Memory reserved for requests, by budget: arriving, mutations or reads."),
+        (
+            "gossip_requests_bytes",
+            "Memory reserved for requests, by kind: arriving (still being received), mutations or reads.",
+        ),
         ("gossip_waiters", "Requests queued for a lease."),
         ("gossip_runs", "Runs that were not deleted."),
         ("gossip_shards", "Shards, by status."),
-        ("gossip_leases", "Leases that are live as of the last applied entry."),
+        ("gossip_leases", "Unexpired leases, as of the last applied log entry."),
         ("gossip_oldest_cursor_seconds", "The longest time since a leased shard's cursor moved."),
-        ("gossip_level", "The cluster's level."),
+        ("gossip_level", "The cluster's level: the version of its stored formats and rules."),
         ("gossip_connections", "Open connections, with and without TLS."),
         ("gossip_certificate_expires_seconds", "Time until the node's certificate or its CA expires."),
         (
             "gossip_reload_failed",
             "1 while the files of this source cannot be reloaded, and their previous version is in use.",
         ),
-        ("gossip_op_log_entries", "Responses kept for retried requests."),
+        ("gossip_op_log_entries", "Responses stored so that retried requests are idempotent."),
         ("gossip_store_bytes", "The size of the data folder."),
     ] {
         describe_gauge!(name, help);

@@ -1,4 +1,4 @@
-//! The flags for TLS and authentication.
+//! Command-line flags for TLS, tokens and grants.
 
 use std::path::PathBuf;
 

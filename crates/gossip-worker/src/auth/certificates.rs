@@ -1,7 +1,7 @@
 //! Finds open connections whose client certificate has expired, or whose CA is no longer trusted.
 //!
-//! Such a connection is closed, with all of its streams. Every gRPC client then reconnects, and one with a renewed certificate
-//! carries on without an error.
+//! Such a connection is closed, with all of its streams. gRPC clients then reconnect, and those with a renewed
+//! certificate continue without an error.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,7 +1,7 @@
 //! Authorizes requests.
 //!
-//! [`authenticate`] checks what it can from the headers. The handler calls [`AuthContext::authorize`] once it knows the tenant.
-//! A denial never reveals whether a tenant exists.
+//! [`authenticate`] checks everything that the headers allow. The handler calls [`AuthContext::authorize`] once it
+//! knows the tenant. A denial never reveals whether a tenant exists.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,10 +21,10 @@ use super::principal::{ANONYMOUS, Credential, Principal};
 use super::table::{Requirement, Rule, UNKNOWN, rule};
 
 /// In a forwarded request: the original caller's roles.
-const BEHALF: &str = "gossip-behalf";
+const FORWARDED_ROLES: &str = "gossip-behalf";
 
 /// In a forwarded request: the original caller's subject.
-const BEHALF_NAME: &str = "gossip-behalf-name";
+const FORWARDED_SUBJECT: &str = "gossip-behalf-name";
 
 /// How often a stream or a waiting request checks that its caller still has access.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,8 +68,8 @@ pub fn authenticate(
     request: &mut Request<Body>,
     is_member: &dyn Fn(&Role) -> bool,
 ) -> Result<(), Status> {
-    let behalf = request.headers_mut().remove(BEHALF);
-    let behalf_name = request.headers_mut().remove(BEHALF_NAME);
+    let forwarded_roles = request.headers_mut().remove(FORWARDED_ROLES);
+    let forwarded_subject = request.headers_mut().remove(FORWARDED_SUBJECT);
     let authorization = request.headers_mut().remove(AUTHORIZATION);
     let path = request.uri().path();
     if path.starts_with("/grpc.health.v1.Health/") {
@@ -78,8 +78,8 @@ pub fn authenticate(
     }
     let rule = rule(path);
     let mut context = AuthContext::new(caller, authorization.as_ref(), rule.unwrap_or(&UNKNOWN));
-    if let Some(behalf) = behalf {
-        context.accept_forwarding(&behalf, behalf_name.as_ref(), is_member)?;
+    if let Some(forwarded_roles) = forwarded_roles {
+        context.accept_forwarding(&forwarded_roles, forwarded_subject.as_ref(), is_member)?;
     }
     let is_allowed = context.principal.is_allowed(|role| match context.rule.requires {
         Requirement::AnyRole => true,
@@ -223,7 +223,9 @@ impl AuthContext {
 
     /// Identifies the caller in a request that this node forwards.
     pub fn add_forwarding_headers(&self, headers: &mut HeaderMap) {
-        for (header, text) in [(BEHALF, Some(&self.principal.to_string()[..])), (BEHALF_NAME, self.subject())] {
+        for (header, text) in
+            [(FORWARDED_ROLES, Some(&self.principal.to_string()[..])), (FORWARDED_SUBJECT, self.subject())]
+        {
             if let Some(value) = text.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()) {
                 headers.insert(header, value);
             }
@@ -256,26 +258,33 @@ mod tests {
     use super::*;
 
     /// Sends a forwarded request with the certificate `uri` to a cluster whose only member is n1.
-    fn forward(uri: &str, call: &str, behalf: &str, allows_plaintext: bool) -> Result<AuthContext, Status> {
+    fn forward(uri: &str, call: &str, forwarded_roles: &str, allows_plaintext: bool) -> Result<AuthContext, Status> {
         let credential = Credential::Certificate([uri.to_owned()].into());
         let policy = Policy::default();
         let caller = Caller { credential, address: None, allows_plaintext, policy, planted: Planted::NONE };
-        let request = Request::post(format!("/gossip.v1.{call}")).header(BEHALF, behalf).header(BEHALF_NAME, "ann");
+        let request = Request::post(format!("/gossip.v1.{call}"))
+            .header(FORWARDED_ROLES, forwarded_roles)
+            .header(FORWARDED_SUBJECT, "ann");
         let mut request = request.body(Body::empty()).unwrap();
         authenticate(&caller, &mut request, &|role| role.covers("n1"))?;
-        assert!(!request.headers().contains_key(BEHALF));
+        assert!(!request.headers().contains_key(FORWARDED_ROLES));
         Ok(AuthContext::of(request.extensions()))
     }
 
     #[test]
     fn only_members_can_forward_requests() {
-        let claim = |uri, behalf, allows_plaintext| forward(uri, "ShardService/Claim", behalf, allows_plaintext);
+        let claim = |uri, forwarded_roles, allows_plaintext| {
+            forward(uri, "ShardService/Claim", forwarded_roles, allows_plaintext)
+        };
         let is_allowed = |context: &AuthContext, tenant| context.authorize(Resource::tenant(tenant)).is_ok();
         let context = claim("gossip:node/n1", "gossip:worker/a,gossip:reader/b", false).unwrap();
         assert!(is_allowed(&context, "a") && !is_allowed(&context, "b"));
         let mut headers = HeaderMap::new();
         context.add_forwarding_headers(&mut headers);
-        assert_eq!([&headers[BEHALF], &headers[BEHALF_NAME]], ["gossip:worker/a,gossip:reader/b", "ann"]);
+        assert_eq!(
+            [&headers[FORWARDED_ROLES], &headers[FORWARDED_SUBJECT]],
+            ["gossip:worker/a,gossip:reader/b", "ann"]
+        );
         assert!(claim("gossip:node/n1", "anybody", false).is_err(), "this node requires authentication");
         assert!(is_allowed(&claim("gossip:node/n1", "anybody", true).unwrap(), "a"));
 
@@ -286,10 +295,11 @@ mod tests {
     }
 
     #[test]
-    fn a_member_cannot_borrow_roles_for_calls_that_are_never_forwarded() {
-        for (call, behalf) in [("ClusterService/Backup", "gossip:operator/*"), ("PeerService/Greet", "gossip:node/n2")]
+    fn a_member_cannot_use_forwarded_roles_for_calls_that_are_never_forwarded() {
+        for (call, forwarded_roles) in
+            [("ClusterService/Backup", "gossip:operator/*"), ("PeerService/Greet", "gossip:node/n2")]
         {
-            let denied = forward("gossip:node/n1", call, behalf, false).unwrap_err();
+            let denied = forward("gossip:node/n1", call, forwarded_roles, false).unwrap_err();
             assert!(denied.message().contains("cannot be forwarded"), "{denied}");
         }
     }

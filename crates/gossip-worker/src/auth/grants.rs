@@ -42,7 +42,7 @@ mod tests {
 
     #[test]
     fn comments_commas_and_repeated_subjects_are_accepted() {
-        let text = "\u{feff}# who may what\r\n\r\na:b  worker/search, reader/*\r\n\ta:b\toperator # on call\r\n";
+        let text = "\u{feff}# roles by subject\r\n\r\na:b  worker/search, reader/*\r\n\ta:b\toperator # on call\r\n";
         let grants = Grants::parse(&gossip_tls::text::decode(text.as_bytes()).unwrap()).unwrap();
         let roles: Vec<_> = grants.of("a:b").iter().map(Role::to_string).collect();
         assert_eq!(roles, ["gossip:worker/search", "gossip:reader/*", "gossip:operator/*"]);

@@ -1,4 +1,4 @@
-//! Credentials, and the roles that they give at this moment.
+//! Credentials, and the roles that they currently grant.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(super) const ANONYMOUS: &str = "anybody";
 
 const TLS_REQUIRED: &str = "this node requires TLS: set --tls-ca (GOSSIP_TLS_CA), --tls-cert and --tls-key";
 
-/// What a caller presented.
+/// The credential that a caller presented.
 #[derive(Clone, Debug)]
 pub(super) enum Credential {
     /// A credential whose roles cannot change.

@@ -84,22 +84,22 @@ fn explain(error: &Error, audience: &str) -> String {
 /// Verifies signatures with ring, which the project already uses for TLS.
 static RING: CryptoProvider = CryptoProvider {
     signer_factory: |_, _| Err(ErrorKind::UnsupportedAlgorithm.into()),
-    verifier_factory: |algorithm, key| Ok(Box::new(Check { algorithm: *algorithm, key: key.clone() })),
+    verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier { algorithm: *algorithm, key: key.clone() })),
     key_utils: KeyUtils::new_unimplemented(),
 };
 
-struct Check {
+struct RingVerifier {
     algorithm: Algorithm,
     key: DecodingKey,
 }
 
-impl JwtVerifier for Check {
+impl JwtVerifier for RingVerifier {
     fn algorithm(&self) -> Algorithm {
         self.algorithm
     }
 }
 
-impl Verifier<Vec<u8>> for Check {
+impl Verifier<Vec<u8>> for RingVerifier {
     fn verify(&self, message: &[u8], signature: &Vec<u8>) -> Result<(), signature::Error> {
         let verified = match (self.key.kind(), self.algorithm) {
             (DecodingKeyKind::RsaModulusExponent { n, e }, algorithm) => {
@@ -155,13 +155,13 @@ mod tests {
     fn unsigned_and_forged_tokens_are_rejected() {
         let keys = KeySet::parse(KEYS).unwrap();
         let claims = TOKENS.split('.').nth(1).unwrap();
-        let made = |header: &str, signature: &str| format!("{}.{claims}.{signature}", BASE64.encode(header));
+        let forge = |header: &str, signature: &str| format!("{}.{claims}.{signature}", BASE64.encode(header));
         for token in [
-            made(r#"{"alg":"none"}"#, ""),
-            made(r#"{"alg":"HS256","kid":"o"}"#, "c2VjcmV0"),
-            made(r#"{"alg":"HS256","kid":"r"}"#, "c2VjcmV0"),
-            made(r#"{"alg":"ES384","kid":"e"}"#, "c2VjcmV0"),
-            made(r#"{"alg":"RS256","kid":"unknown"}"#, "c2VjcmV0"),
+            forge(r#"{"alg":"none"}"#, ""),
+            forge(r#"{"alg":"HS256","kid":"o"}"#, "c2VjcmV0"),
+            forge(r#"{"alg":"HS256","kid":"r"}"#, "c2VjcmV0"),
+            forge(r#"{"alg":"ES384","kid":"e"}"#, "c2VjcmV0"),
+            forge(r#"{"alg":"RS256","kid":"unknown"}"#, "c2VjcmV0"),
             "a.b.c".into(),
             String::new(),
         ] {

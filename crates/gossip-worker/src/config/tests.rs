@@ -9,7 +9,7 @@ fn settings(line: &str) -> Result<Settings, String> {
 const THREE: &str = "gossip-worker --listen 127.0.0.1:1 --data d --peers n2=b:2,n1=a:1,n3=c:3";
 
 #[test]
-fn founders_are_numbered_by_name_whatever_the_order() {
+fn founders_are_numbered_by_name_in_any_order() {
     let one = settings(&format!("{THREE} --id n2")).unwrap();
     let members = one.cluster.founders.unwrap();
     assert_eq!(
@@ -23,11 +23,15 @@ fn founders_are_numbered_by_name_whatever_the_order() {
     let quotas = Quotas::default();
     assert_eq!(founding(&members, &quotas), founding(&other, &quotas));
     let fewer = Quotas { runs_per_tenant: 7, ..quotas.clone() };
-    assert_ne!(founding(&members, &quotas), founding(&members, &fewer), "founders that differ must not mix");
+    assert_ne!(
+        founding(&members, &quotas),
+        founding(&members, &fewer),
+        "different quotas must give different cluster ids"
+    );
 }
 
 #[test]
-fn each_mistake_names_its_flag() {
+fn each_error_names_its_flag() {
     for (line, start) in [
         ("w", "--id, --listen, --data: are missing"),
         ("w --id n1 --data d", "--listen: is missing"),
