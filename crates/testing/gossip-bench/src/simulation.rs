@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::run::Plan;
-use gossip_sim::sweep::{Swept, Until, sweep};
+use gossip_sim::sweep::{LevelResult, Limit, sweep};
 
 /// TigerBeetle's simulator runs 39 minutes in 3.3 seconds, according to its article of 2023-07-11.
 const PUBLISHED: f64 = 709.0;
@@ -15,11 +15,11 @@ const AIM: f64 = 2_000.0;
 /// Prints the table; each line takes `seconds` on one core.
 pub(crate) fn print(seconds: f64) {
     println!("Simulation, one core; every step of every node is checked");
-    let time = Until::Time(Duration::from_secs_f64(seconds));
+    let time = Limit::Time(Duration::from_secs_f64(seconds));
     for (name, judged) in [("without the judge", false), ("and its history judged", true)] {
         let swept =
             sweep(Level::Sunny, 1, time, |seed| Plan { judged, ..Plan::new(seed, Level::Sunny, Length::Short) });
-        let rate = swept.seeds as f64 / swept.took.as_secs_f64();
+        let rate = swept.seeds as f64 / swept.elapsed.as_secs_f64();
         println!(
             "  short seed, 3 nodes, {:.0} operations, {name:24} {rate:8.0} seeds/s, {}",
             swept.operations as f64 / swept.seeds as f64,
@@ -35,8 +35,8 @@ pub(crate) fn print(seconds: f64) {
     );
 }
 
-fn speed(swept: &Swept) -> f64 {
-    swept.simulated.as_secs_f64() / swept.took.as_secs_f64()
+fn speed(swept: &LevelResult) -> f64 {
+    swept.simulated.as_secs_f64() / swept.elapsed.as_secs_f64()
 }
 
 /// Compares a figure with its target.

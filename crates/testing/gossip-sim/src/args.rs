@@ -18,138 +18,138 @@ use gossip_sim::world::Step;
 #[command(name = "gossip-sim", version)]
 pub(crate) struct Cli {
     #[command(subcommand)]
-    pub(crate) command: Verb,
+    pub(crate) command: Action,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
+pub(crate) enum Action {
     /// Run one seed and print the result
-    Run(One),
+    Run(RunArgs),
     /// Run one seed and print every event
-    Replay(One),
-    /// Play many seeds at one or more levels and print what they reached
-    Sweep(Many),
-    /// Shrink a failing seed to the faults and operations that it needs
-    Shrink(One),
+    Replay(RunArgs),
+    /// Run many seeds at one or more levels and print their coverage
+    Sweep(SweepArgs),
+    /// Reduce a failing seed to the faults and operations that cause the failure
+    Shrink(RunArgs),
     /// Run a seed several times and check that the runs are identical
-    Meta(Again),
+    Meta(MetaArgs),
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct One {
-    /// The seed
+pub(crate) struct RunArgs {
+    /// The random seed
     #[arg(long, env = "SIM_SEED", default_value_t = 1)]
     pub(crate) seed: u64,
-    /// 1 Sunny Day, 2 Stormy, 3 Radioactive, swarm
+    /// The fault level: 1 (none), 2 (common faults), 3 (all faults) or swarm (a random subset)
     #[arg(long, env = "SIM_LEVEL", default_value = "2")]
     pub(crate) level: Level,
-    /// The seed draws which faults exist, instead of a level
+    /// Let the seed choose the kinds of faults, instead of a level
     #[arg(long)]
     pub(crate) swarm: bool,
-    /// short, normal, or seconds of storm
+    /// The run length: short, normal, or the duration of the fault phase in seconds
     #[arg(long, default_value = "normal", value_parser = parse_length)]
     pub(crate) length: Length,
-    /// Nodes, instead of what the seed draws
+    /// The number of nodes [default: chosen by the seed]
     #[arg(long, value_parser = value_parser!(u64).range(3..=7))]
     pub(crate) nodes: Option<u64>,
-    /// new, old or upgraded: which builds the nodes run, instead of what the seed draws
+    /// The builds that the nodes run: new, old or upgraded [default: chosen by the seed]
     #[arg(long)]
     pub(crate) builds: Option<Builds>,
-    /// The first workers scan files together, on a file server that forgets what was not synced
+    /// Let the first workers run a distributed scan, on a file server that loses unsynced data
     #[arg(long)]
     pub(crate) scan: bool,
-    /// Kinds of faults to leave out
+    /// Kinds of faults to omit
     #[arg(long, value_delimiter = ',', value_parser = parse_fault)]
     pub(crate) omit: Vec<Fault>,
-    /// Faults of the schedule to leave out, by number
+    /// Scheduled faults to omit, by number
     #[arg(long, value_delimiter = ',')]
     pub(crate) omit_strikes: Vec<usize>,
-    /// Operations of workers to leave out, by worker and step: 2.17
+    /// Worker operations to omit, as WORKER.STEP, for example 2.17
     #[arg(long, value_delimiter = ',', value_parser = parse_step)]
     pub(crate) omit_operations: Vec<Step>,
-    /// Steps of each worker at most
+    /// The maximum number of steps per worker
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     pub(crate) steps: Option<u32>,
-    /// Workers at most
+    /// The maximum number of workers
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     pub(crate) workers: Option<u16>,
     /// Check only the workers' history, not the nodes' internal state
     #[arg(long)]
     pub(crate) blind: bool,
-    /// Write the history here, as EDN
+    /// Write the history to this file, as EDN
     #[arg(long)]
     pub(crate) history: Option<PathBuf>,
-    /// A planted bug (only in a build with the feature `mutants`)
+    /// Enable this planted bug (needs a build with the feature `mutants`)
     #[arg(long)]
     pub(crate) mutant: Option<String>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Many {
-    /// Levels, one after the other
+pub(crate) struct SweepArgs {
+    /// The fault levels to run, in order
     #[arg(long, visible_alias = "level", env = "SIM_LEVEL", value_delimiter = ',', default_value = "1,2,3")]
     pub(crate) levels: Vec<Level>,
-    /// Each seed draws which faults exist, instead of levels
+    /// Let each seed choose the kinds of faults, instead of levels
     #[arg(long)]
     pub(crate) swarm: bool,
     /// The first seed
     #[arg(long, env = "SIM_SEED", default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Seeds at each level, instead of a time
+    /// The number of seeds per level, instead of a time limit
     #[arg(long, env = "SIM_SEEDS", value_parser = value_parser!(u64).range(1..))]
     pub(crate) seeds: Option<u64>,
-    /// Time for all levels together
+    /// The time limit for all levels together
     #[arg(long, default_value_t = 55, value_parser = value_parser!(u64).range(1..))]
     pub(crate) seconds: u64,
-    /// mixed, short, normal, or seconds of storm
-    #[arg(long, default_value = "mixed", value_parser = parse_mix)]
-    pub(crate) length: Mix,
-    /// Nodes, instead of what the seed draws
+    /// The run length: mixed, short, normal, or the duration of the fault phase in seconds
+    #[arg(long, default_value = "mixed", value_parser = parse_lengths)]
+    pub(crate) length: Lengths,
+    /// The number of nodes [default: chosen by the seed]
     #[arg(long, value_parser = value_parser!(u64).range(3..=7))]
     pub(crate) nodes: Option<u64>,
-    /// A planted bug (only in a build with the feature `mutants`)
+    /// Enable this planted bug (needs a build with the feature `mutants`)
     #[arg(long)]
     pub(crate) mutant: Option<String>,
-    /// Do not send histories to the judge
+    /// Skip the history checker
     #[arg(long)]
     pub(crate) unjudged: bool,
-    /// Do not fail when a fault or a reason was never reached
+    /// Do not fail if a fault or an error reason never occurred
     #[arg(long)]
     pub(crate) any_coverage: bool,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Again {
+pub(crate) struct MetaArgs {
     #[command(flatten)]
-    pub(crate) one: One,
-    /// How often
+    pub(crate) run: RunArgs,
+    /// How many times to run the seed
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(2..))]
     pub(crate) times: u32,
 }
 
-/// How long the seeds of a sweep are.
+/// The run lengths in a sweep.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Mix {
+pub(crate) enum Lengths {
     Mixed,
     All(Length),
 }
 
-/// The longest storm in seconds: one day, which a nanosecond clock can hold even at double rate.
-const LONGEST: u64 = 24 * 3600;
+/// The longest fault phase: one day, which a nanosecond clock can hold even at double rate.
+const MAX_SECONDS: u64 = 24 * 3600;
 
 fn parse_length(text: &str) -> Result<Length, String> {
     match text {
         "short" => Ok(Length::Short),
         "normal" => Ok(Length::Normal),
         other => match other.parse() {
-            Ok(seconds @ 1..=LONGEST) => Ok(Length::Long(seconds)),
-            _ => Err(format!("{other:?} is none of short, normal, or 1 to {LONGEST} seconds")),
+            Ok(seconds @ 1..=MAX_SECONDS) => Ok(Length::Long(seconds)),
+            _ => Err(format!("{other:?} must be short, normal, or 1 to {MAX_SECONDS} seconds")),
         },
     }
 }
 
-fn parse_mix(text: &str) -> Result<Mix, String> {
-    if text == "mixed" { Ok(Mix::Mixed) } else { parse_length(text).map(Mix::All) }
+fn parse_lengths(text: &str) -> Result<Lengths, String> {
+    if text == "mixed" { Ok(Lengths::Mixed) } else { parse_length(text).map(Lengths::All) }
 }
 
 fn parse_fault(text: &str) -> Result<Fault, String> {
@@ -176,18 +176,19 @@ fn planted(name: Option<&str>) -> anyhow::Result<Planted> {
     name.map_or(Ok(Planted::NONE), plant)
 }
 
-impl Many {
+impl SweepArgs {
     pub(crate) fn planted(&self) -> anyhow::Result<Planted> {
         planted(self.mutant.as_deref())
     }
 }
 
-impl One {
+impl RunArgs {
     pub(crate) fn plan(&self, readable: bool) -> anyhow::Result<Plan> {
         let level = if self.swarm { Level::Swarm } else { self.level };
         let mut plan = Plan::new(self.seed, level, self.length);
         plan.nodes = self.nodes.map(|nodes| nodes as usize);
-        (plan.builds, plan.scan) = (self.builds, self.scan);
+        plan.builds = self.builds;
+        plan.scan = self.scan;
         plan.cut = Cut {
             kinds: FaultSet::of(&self.omit),
             strikes: self.omit_strikes.clone(),
@@ -199,7 +200,7 @@ impl One {
         plan.readable = readable;
         plan.blind = self.blind;
         match plan.stray_cut() {
-            Some(stray) => Err(anyhow::anyhow!("cannot leave out {stray}")),
+            Some(omission) => Err(anyhow::anyhow!("cannot omit {omission}")),
             None => Ok(plan),
         }
     }
@@ -211,16 +212,16 @@ impl Cli {
         let matches = gossip_flags::forget_empty(Cli::command()).try_get_matches()?;
         if let Some((_, matches)) = matches.subcommand()
             && matches.get_flag("swarm")
-            && ["level", "levels"].into_iter().any(|id| is_typed(matches, id))
+            && ["level", "levels"].into_iter().any(|id| is_on_command_line(matches, id))
         {
-            let what = "--swarm replaces the level: give only one of them\n";
-            return Err(Cli::command().error(clap::error::ErrorKind::ArgumentConflict, what));
+            let message = "--swarm replaces the level: give only one of them\n";
+            return Err(Cli::command().error(clap::error::ErrorKind::ArgumentConflict, message));
         }
         Cli::from_arg_matches(&matches)
     }
 }
 
-fn is_typed(matches: &ArgMatches, id: &str) -> bool {
+fn is_on_command_line(matches: &ArgMatches, id: &str) -> bool {
     let known = matches.ids().any(|known| known.as_str() == id);
     known && matches.value_source(id) == Some(ValueSource::CommandLine)
 }

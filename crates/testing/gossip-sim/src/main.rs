@@ -1,4 +1,4 @@
-//! `gossip-sim`: plays seeds in a simulated world.
+//! `gossip-sim`: runs seeds in a simulated cluster.
 //!
 //! `sweep` also writes its result as JSON if the environment variable `SIM_RESULT_FILE` names a file.
 
@@ -10,17 +10,18 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use args::{Cli, Many, Mix, One, Verb};
+use args::{Action, Cli, Lengths, RunArgs, SweepArgs};
 use gossip_check::report::stdout;
 use gossip_sim::faults::options::Level;
 use gossip_sim::invariants::Violation;
 use gossip_sim::reach::JUDGED;
 use gossip_sim::run::{Outcome, Plan, commit, run};
 use gossip_sim::shrink::shrink;
-use gossip_sim::sweep::{Demands, Swept, Until, Verdict, mixed, sweep, table, verdict as verdict_on};
+use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, mixed, sweep, table, verdict as verdict_on};
 use serde_json::json;
 
-/// A sweep spends a fifth of its time on short-lived messages and records: this one is faster at it than the system's.
+/// A sweep spends a fifth of its time allocating short-lived values. mimalloc does that faster than the system
+/// allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -37,14 +38,14 @@ fn main() -> ExitCode {
         }
     };
     gossip_sim::run::quiet_panics();
-    let done = match &cli.command {
-        Verb::Run(one) => one.plan(false).and_then(|plan| play(&plan, one)),
-        Verb::Replay(one) => one.plan(true).and_then(|plan| play(&plan, one)),
-        Verb::Sweep(many) => sweep_all(many),
-        Verb::Shrink(one) => one.plan(false).map(|plan| shrink_one(&plan)),
-        Verb::Meta(again) => again.one.plan(true).map(|plan| meta(&plan, again.times)),
+    let result = match &cli.command {
+        Action::Run(args) => args.plan(false).and_then(|plan| run_seed(&plan, args)),
+        Action::Replay(args) => args.plan(true).and_then(|plan| run_seed(&plan, args)),
+        Action::Sweep(args) => sweep_all(args),
+        Action::Shrink(args) => args.plan(false).map(|plan| shrink_one(&plan)),
+        Action::Meta(args) => args.run.plan(true).map(|plan| meta(&plan, args.times)),
     };
-    match done {
+    match result {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             eprintln!("gossip-sim: {error:#}");
@@ -60,12 +61,12 @@ fn print_violation(plan: &Plan, violation: &Violation) {
     stdout::line(format_args!("  {plan}"));
 }
 
-fn play(plan: &Plan, one: &One) -> anyhow::Result<u8> {
+fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<u8> {
     let create = |path: &Path| fs::File::create(path).with_context(|| format!("cannot write {}", path.display()));
-    let file = one.history.as_deref().map(create).transpose()?;
-    let began = Instant::now();
+    let file = args.history.as_deref().map(create).transpose()?;
+    let started = Instant::now();
     let outcome = run(plan);
-    let took = began.elapsed();
+    let elapsed = started.elapsed();
     stdout::text(&outcome.trace);
     let stats = outcome.stats;
     stdout::line(format_args!(
@@ -80,12 +81,12 @@ fn play(plan: &Plan, one: &One) -> anyhow::Result<u8> {
         outcome.digest
     ));
     let counts: Vec<String> = JUDGED.iter().zip(outcome.judged).map(|(id, count)| format!("{id} {count}")).collect();
-    stdout::line(format_args!("whole states compared {}, by the judge {}", stats.compared, counts.join("  ")));
-    // Not on stdout: two processes write the same bytes there.
+    stdout::line(format_args!("state comparisons {}, history checks {}", stats.compared, counts.join("  ")));
+    // The timing goes to stderr, so that stdout is deterministic.
     eprintln!(
         "{:.3} ms, {:.0} x real time",
-        took.as_secs_f64() * 1e3,
-        stats.simulated as f64 / 1e9 / took.as_secs_f64()
+        elapsed.as_secs_f64() * 1e3,
+        stats.simulated as f64 / 1e9 / elapsed.as_secs_f64()
     );
     let code = verdict(plan, &outcome);
     let written = file.map(|file| gossip_check::history::write(file, &outcome.history)).transpose();
@@ -115,7 +116,7 @@ fn verdict(plan: &Plan, outcome: &Outcome) -> u8 {
         }
         None => match &outcome.undecided {
             Some(why) => {
-                stdout::line(format_args!("UNKNOWN the judge could not decide: {why}"));
+                stdout::line(format_args!("UNKNOWN the history checker could not decide: {why}"));
                 UNKNOWN
             }
             None => {
@@ -126,38 +127,40 @@ fn verdict(plan: &Plan, outcome: &Outcome) -> u8 {
     }
 }
 
-fn sweep_all(many: &Many) -> anyhow::Result<u8> {
-    let levels = if many.swarm { vec![Level::Swarm] } else { many.levels.clone() };
-    let share = Duration::from_secs(many.seconds) / u32::try_from(levels.len().max(1))?;
-    let until = many.seeds.map_or(Until::Time(share), Until::Seeds);
-    let (mut swept, planted) = (Vec::new(), many.planted()?);
-    let demands = Demands { coverage: !many.any_coverage, judged: !many.unjudged };
-    // Fails early, and replaces the result of an earlier sweep.
-    write_result(&swept, many.seed, demands)?;
+fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
+    let levels = if args.swarm { vec![Level::Swarm] } else { args.levels.clone() };
+    let share = Duration::from_secs(args.seconds) / u32::try_from(levels.len().max(1))?;
+    let limit = args.seeds.map_or(Limit::Time(share), Limit::Seeds);
+    let mut results = Vec::new();
+    let planted = args.planted()?;
+    let requirements = Requirements { coverage: !args.any_coverage, judged: !args.unjudged };
+    // Fail early if the file cannot be written, and replace the result of an earlier sweep.
+    write_result(&results, args.seed, requirements)?;
     for level in levels {
-        let done = sweep(level, many.seed, until, |seed| {
-            let length = if let Mix::All(length) = many.length { length } else { mixed(seed) };
+        let result = sweep(level, args.seed, limit, |seed| {
+            let length = if let Lengths::All(length) = args.length { length } else { mixed(seed) };
             let mut plan = Plan::new(seed, level, length);
-            plan.nodes = many.nodes.map(|nodes| nodes as usize);
-            (plan.planted, plan.judged) = (planted, !many.unjudged);
-            // Short ones and long ones.
+            plan.nodes = args.nodes.map(|nodes| nodes as usize);
+            plan.planted = planted;
+            plan.judged = !args.unjudged;
+            // This selects both short and normal runs: see `mixed`.
             plan.scan = matches!(seed % 8, 3 | 4);
             plan
         });
-        stdout::line(line(&done, many.seed));
-        done.failures.iter().for_each(|(plan, violation)| print_violation(plan, violation));
-        done.unknown.iter().for_each(|(plan, why)| stdout::line(format_args!("UNKNOWN {why}\n  {plan}")));
-        swept.push(done);
+        stdout::line(summary(&result, args.seed));
+        result.failures.iter().for_each(|(plan, violation)| print_violation(plan, violation));
+        result.unknown.iter().for_each(|(plan, why)| stdout::line(format_args!("UNKNOWN {why}\n  {plan}")));
+        results.push(result);
     }
-    stdout::line(table(&swept));
-    keep_violation(judge_sweep(&swept, demands), write_result(&swept, many.seed, demands))
+    stdout::line(table(&results));
+    keep_violation(print_sweep_verdict(&results, requirements), write_result(&results, args.seed, requirements))
 }
 
 /// Writes the file that `SIM_RESULT_FILE` names, if any.
-fn write_result(swept: &[Swept], first_seed: u64, demands: Demands) -> anyhow::Result<()> {
+fn write_result(results: &[LevelResult], first_seed: u64, requirements: Requirements) -> anyhow::Result<()> {
     let Some(file) = std::env::var_os("SIM_RESULT_FILE").filter(|file| !file.is_empty()) else { return Ok(()) };
-    let level = |level: &Swept| {
-        let (verdict, messages) = verdict_on(std::slice::from_ref(level), demands);
+    let level = |level: &LevelResult| {
+        let (verdict, messages) = verdict_on(std::slice::from_ref(level), requirements);
         let verdict = match verdict {
             Verdict::Pass => "PASS",
             Verdict::Unknown => "UNKNOWN",
@@ -166,31 +169,31 @@ fn write_result(swept: &[Swept], first_seed: u64, demands: Demands) -> anyhow::R
         let failures = level.failures.iter().map(|(plan, violation)| format!("seed {}: {violation}", plan.seed));
         json!({
             "level": level.level.to_string(), "verdict": verdict, "first_seed": first_seed, "seeds": level.seeds,
-            "applies": level.applies, "seconds": level.took.as_secs_f64(), "unreached": level.coverage.missing(level.level),
+            "applies": level.applies, "seconds": level.elapsed.as_secs_f64(), "unreached": level.coverage.missing(level.level),
             "reasons": failures.chain(messages).collect::<Vec<_>>(),
         })
     };
-    let result = json!({ "levels": swept.iter().map(level).collect::<Vec<_>>() });
+    let result = json!({ "levels": results.iter().map(level).collect::<Vec<_>>() });
     fs::write(&file, format!("{result:#}\n")).with_context(|| format!("SIM_RESULT_FILE={}", file.display()))
 }
 
-fn line(swept: &Swept, first: u64) -> String {
-    let seconds = swept.took.as_secs_f64();
+fn summary(result: &LevelResult, first: u64) -> String {
+    let seconds = result.elapsed.as_secs_f64();
     format!(
         "level {}: seeds {first}..{}  {} failed, {} undecided  {:.0} seeds/s  {:.0} x real time  {} operations, {} applies checked  {seconds:.1} s",
-        swept.level,
-        first.wrapping_add(swept.seeds),
-        swept.failed,
-        swept.undecided,
-        swept.seeds as f64 / seconds,
-        swept.simulated.as_secs_f64() / seconds,
-        swept.operations,
-        swept.applies,
+        result.level,
+        first.wrapping_add(result.seeds),
+        result.failed,
+        result.undecided,
+        result.seeds as f64 / seconds,
+        result.simulated.as_secs_f64() / seconds,
+        result.operations,
+        result.applies,
     )
 }
 
-fn judge_sweep(swept: &[Swept], demands: Demands) -> u8 {
-    let (verdict, messages) = verdict_on(swept, demands);
+fn print_sweep_verdict(results: &[LevelResult], requirements: Requirements) -> u8 {
+    let (verdict, messages) = verdict_on(results, requirements);
     messages.iter().for_each(stdout::line);
     match verdict {
         Verdict::Pass => 0,
@@ -216,13 +219,13 @@ fn meta(plan: &Plan, times: u32) -> u8 {
     let first = run(plan);
     stdout::line(format_args!("digest {:016x}, {} bytes of trace", first.digest, first.trace.len()));
     for _ in 1..times {
-        let again = run(plan);
-        if (again.digest, &again.trace) != (first.digest, &first.trace) {
-            let differs = first.trace.lines().zip(again.trace.lines()).find(|(a, b)| a != b);
+        let repeat = run(plan);
+        if (repeat.digest, &repeat.trace) != (first.digest, &first.trace) {
+            let differs = first.trace.lines().zip(repeat.trace.lines()).find(|(a, b)| a != b);
             stdout::line(format_args!("VIOLATION the same seed gave a different run: {differs:?}"));
             return VIOLATION;
         }
     }
-    stdout::line(format_args!("{times} times the same"));
+    stdout::line(format_args!("all {times} runs were identical"));
     0
 }

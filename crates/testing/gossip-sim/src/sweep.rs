@@ -1,4 +1,4 @@
-//! Many seeds in a row, and what they reached together.
+//! Runs many seeds, and adds up their results and coverage.
 
 use std::fmt::Write;
 use std::time::{Duration, Instant};
@@ -8,113 +8,114 @@ use crate::invariants::Violation;
 use crate::reach::{Coverage, JUDGED, Kind};
 use crate::run::{Plan, run};
 
-/// When to stop.
+/// When a sweep stops.
 #[derive(Clone, Copy, Debug)]
-pub enum Until {
-    /// After so many seeds.
+pub enum Limit {
+    /// After this many seeds.
     Seeds(u64),
-    /// After so much time of this machine.
+    /// After this much real time.
     Time(Duration),
 }
 
-/// What a sweep over one level found.
+/// The result of a sweep at one level.
 #[derive(Debug)]
-pub struct Swept {
-    /// The level.
+pub struct LevelResult {
+    /// The fault level.
     pub level: Level,
-    /// Seeds played.
+    /// The number of seeds that ran.
     pub seeds: u64,
-    /// Those that failed, with what they violated: the first few.
+    /// The first few failed plans, with their violations.
     pub failures: Vec<(Plan, Violation)>,
-    /// All that failed.
+    /// The number of seeds that failed.
     pub failed: u64,
-    /// Seeds on which the judge could not decide.
+    /// The number of seeds on which the history checker could not decide.
     pub undecided: u64,
-    /// Why it could not: the first few.
+    /// The first few undecided plans, with the reasons.
     pub unknown: Vec<(Plan, String)>,
-    /// What was reached.
+    /// The faults, error reasons and rare events that occurred.
     pub coverage: Coverage,
-    /// Virtual time that passed.
+    /// The total simulated time.
     pub simulated: Duration,
-    /// Time of this machine.
-    pub took: Duration,
-    /// Operations of workers.
+    /// The real time that the sweep took.
+    pub elapsed: Duration,
+    /// The number of worker operations.
     pub operations: u64,
-    /// Commands applied, over all nodes, each checked.
+    /// The number of commands applied and checked, summed over all nodes.
     pub applies: u64,
-    /// Packets of gossip that were heard.
+    /// The number of gossip packets received.
     pub packets: u64,
-    /// Comparisons that the judge made, in the order of [`JUDGED`].
+    /// The number of history checks for each invariant, in the order of [`JUDGED`].
     pub judged: [u64; JUDGED.len()],
 }
 
-impl Swept {
-    /// The invariants for which the judge made no comparison.
+impl LevelResult {
+    /// The invariants that the history checker never checked.
     pub fn unjudged(&self) -> Vec<&'static str> {
-        // Short seeds do not gossip.
-        let due = |id: &str| id != "G1" || self.packets > 0;
-        let idle = JUDGED.into_iter().zip(self.judged).filter(|&(id, count)| count == 0 && due(id));
-        idle.map(|(id, _)| id).collect()
+        // Short runs have no gossip.
+        let is_expected = |id: &str| id != "G1" || self.packets > 0;
+        let unchecked = JUDGED.into_iter().zip(self.judged).filter(|&(id, count)| count == 0 && is_expected(id));
+        unchecked.map(|(id, _)| id).collect()
     }
 }
 
-/// How a sweep ended.
+/// The overall result of a sweep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// Nothing was violated, and all that should be was reached and compared.
+    /// No seed failed, and all requirements were met.
     Pass,
-    /// Something was not compared, or not decided.
+    /// An invariant was never checked, or a check was undecided.
     Unknown,
-    /// A seed failed, or the seeds are not what their level says.
+    /// A seed failed, or the coverage does not match the level.
     Violation,
 }
 
-/// What a sweep must have besides seeds that do not fail.
+/// What a sweep needs in order to pass, besides having no failed seeds.
 #[derive(Clone, Copy, Debug)]
-pub struct Demands {
-    /// Every fault, reason and event of the level must be reached.
+pub struct Requirements {
+    /// Every fault, error reason and rare event of the level must occur.
     pub coverage: bool,
-    /// The judge had something to compare.
+    /// The history checker must check every invariant at least once.
     pub judged: bool,
 }
 
-/// The verdict for all levels, with messages. A fault that its level excludes is a violation regardless of `demands`.
-pub fn verdict(swept: &[Swept], demands: Demands) -> (Verdict, Vec<String>) {
-    let (mut verdict, mut messages) = (Verdict::Pass, Vec::new());
-    for level in swept {
-        let mut find = |found: Verdict, text: &str, what: &[&str]| {
+/// The verdict for all levels, with messages. A fault that its level excludes is always a violation.
+pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Verdict, Vec<String>) {
+    let mut verdict = Verdict::Pass;
+    let mut messages = Vec::new();
+    for level in results {
+        let mut report = |found: Verdict, text: &str, names: &[&str]| {
             verdict = verdict.max(found);
-            messages.push(format!("level {}: {text}{}", level.level, what.join(", ")));
+            messages.push(format!("level {}: {text}{}", level.level, names.join(", ")));
         };
         if level.failed > 0 {
-            find(Verdict::Violation, "seeds failed", &[]);
+            report(Verdict::Violation, "seeds failed", &[]);
         }
-        let foreign = level.coverage.foreign(level.level);
-        if !foreign.is_empty() {
-            find(Verdict::Violation, "reached faults that do not exist there: ", &foreign);
+        let unexpected = level.coverage.foreign(level.level);
+        if !unexpected.is_empty() {
+            report(Verdict::Violation, "faults occurred that this level excludes: ", &unexpected);
         }
         let missing = level.coverage.missing(level.level);
-        if !missing.is_empty() && demands.coverage {
-            find(Verdict::Violation, "never reached: ", &missing);
+        if !missing.is_empty() && requirements.coverage {
+            report(Verdict::Violation, "never reached: ", &missing);
         }
         let unjudged = level.unjudged();
-        if !unjudged.is_empty() && demands.judged {
-            find(Verdict::Unknown, "UNKNOWN, nothing to compare for ", &unjudged);
+        if !unjudged.is_empty() && requirements.judged {
+            report(Verdict::Unknown, "UNKNOWN, the history checker never checked ", &unjudged);
         }
         if level.undecided > 0 {
-            find(Verdict::Unknown, "UNKNOWN, the judge could not decide on some seeds", &[]);
+            report(Verdict::Unknown, "UNKNOWN, the history checker could not decide on some seeds", &[]);
         }
     }
     (verdict, messages)
 }
 
-/// Failures, and seeds without a verdict, that are kept with their plans.
-const KEPT: usize = 5;
+/// How many failed plans, and how many undecided ones, are kept.
+const MAX_KEPT: usize = 5;
 
-/// Plays seeds from `first` on. `plan` makes the plan of a seed.
-pub fn sweep(level: Level, first: u64, until: Until, plan: impl Fn(u64) -> Plan) -> Swept {
-    let began = Instant::now();
-    let mut swept = Swept {
+/// Runs consecutive seeds, starting at `first`. `plan` builds the plan for a seed.
+pub fn sweep(level: Level, first: u64, limit: Limit, plan: impl Fn(u64) -> Plan) -> LevelResult {
+    let started = Instant::now();
+    let mut result = LevelResult {
         level,
         seeds: 0,
         failures: Vec::new(),
@@ -123,54 +124,55 @@ pub fn sweep(level: Level, first: u64, until: Until, plan: impl Fn(u64) -> Plan)
         unknown: Vec::new(),
         coverage: Coverage::default(),
         simulated: Duration::ZERO,
-        took: Duration::ZERO,
+        elapsed: Duration::ZERO,
         operations: 0,
         applies: 0,
         packets: 0,
         judged: [0; JUDGED.len()],
     };
-    let more = |seeds| match until {
-        Until::Seeds(count) => seeds < count,
-        Until::Time(time) => began.elapsed() < time,
+    let more = |seeds| match limit {
+        Limit::Seeds(count) => seeds < count,
+        Limit::Time(time) => started.elapsed() < time,
     };
-    while more(swept.seeds) {
-        let plan = plan(first.wrapping_add(swept.seeds));
+    while more(result.seeds) {
+        let plan = plan(first.wrapping_add(result.seeds));
         let outcome = run(&plan);
-        swept.seeds += 1;
-        swept.coverage.add(&outcome.reach);
-        swept.simulated += Duration::from_nanos(outcome.stats.simulated);
-        swept.operations += outcome.stats.operations;
-        swept.applies += outcome.stats.applies;
-        swept.packets += outcome.stats.packets;
-        swept.undecided += u64::from(outcome.undecided.is_some());
-        swept.judged.iter_mut().zip(outcome.judged).for_each(|(sum, count)| *sum += count);
+        result.seeds += 1;
+        result.coverage.add(&outcome.reach);
+        result.simulated += Duration::from_nanos(outcome.stats.simulated);
+        result.operations += outcome.stats.operations;
+        result.applies += outcome.stats.applies;
+        result.packets += outcome.stats.packets;
+        result.undecided += u64::from(outcome.undecided.is_some());
+        result.judged.iter_mut().zip(outcome.judged).for_each(|(sum, count)| *sum += count);
         if let Some(why) = outcome.undecided
-            && swept.unknown.len() < KEPT
+            && result.unknown.len() < MAX_KEPT
         {
-            swept.unknown.push((plan.clone(), why));
+            result.unknown.push((plan.clone(), why));
         }
         if let Some(violation) = outcome.violation {
-            swept.failed += 1;
-            if swept.failures.len() < KEPT {
-                swept.failures.push((plan, violation));
+            result.failed += 1;
+            if result.failures.len() < MAX_KEPT {
+                result.failures.push((plan, violation));
             }
         }
     }
-    swept.took = began.elapsed();
-    swept
+    result.elapsed = started.elapsed();
+    result
 }
 
-/// The length of a seed of a mixed sweep: short ones for their number, one in four longer with a schedule of faults.
+/// The run length in a mixed sweep. Most runs are short, so that many seeds run. One in four is long enough for a fault
+/// schedule.
 pub fn mixed(seed: u64) -> Length {
     if seed.is_multiple_of(4) { Length::Normal } else { Length::Short }
 }
 
-/// The table of coverage: for each fault, reason and rare event the share of seeds that reached it, and for each invariant how
-/// often the judge compared something.
-pub fn table(swept: &[Swept]) -> String {
+/// The coverage table: the share of seeds in which each fault, error reason and rare event occurred, and the number of
+/// history checks for each invariant.
+pub fn table(results: &[LevelResult]) -> String {
     let mut text = String::new();
     let mut kind = None;
-    let names: Vec<(Kind, &'static str)> = swept
+    let names: Vec<(Kind, &'static str)> = results
         .first()
         .map(|first| first.coverage.lines().map(|(kind, name, _)| (kind, name)).collect())
         .unwrap_or_default();
@@ -182,10 +184,10 @@ pub fn table(swept: &[Swept]) -> String {
                 Kind::Reason => "reason",
                 Kind::Event => "event",
             };
-            head(&mut text, title, swept);
+            write_header(&mut text, title, results);
         }
         let _ = write!(text, "{name:<26}");
-        for level in swept {
+        for level in results {
             let count = level.coverage.lines().find(|line| (line.0, line.1) == (of, name)).map_or(0, |line| line.2);
             let share = 100.0 * count as f64 / level.seeds.max(1) as f64;
             let cell = if count == 0 { "-".to_owned() } else { format!("{share:.2} %") };
@@ -193,20 +195,20 @@ pub fn table(swept: &[Swept]) -> String {
         }
         text.push('\n');
     }
-    head(&mut text, "compared by the judge", swept);
-    for (place, id) in JUDGED.into_iter().enumerate() {
+    write_header(&mut text, "history checks", results);
+    for (index, id) in JUDGED.into_iter().enumerate() {
         let _ = write!(text, "{id:<26}");
-        swept.iter().for_each(|level| {
-            let _ = write!(text, "{:>12}", level.judged[place]);
+        results.iter().for_each(|level| {
+            let _ = write!(text, "{:>12}", level.judged[index]);
         });
         text.push('\n');
     }
     text
 }
 
-fn head(text: &mut String, title: &str, swept: &[Swept]) {
+fn write_header(text: &mut String, title: &str, results: &[LevelResult]) {
     let _ = write!(text, "\n{title:<26}");
-    swept.iter().for_each(|level| {
+    results.iter().for_each(|level| {
         let _ = write!(text, "{:>12}", format!("level {}", level.level));
     });
     text.push('\n');

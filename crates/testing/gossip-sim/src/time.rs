@@ -1,6 +1,6 @@
-//! Time as this world has it.
+//! Simulated time.
 
-/// Virtual real time in nanoseconds since the world began. No node and no worker can read it.
+/// True time in nanoseconds since the start of the simulation. Nodes and workers can read only their own clocks.
 pub type Nanos = u64;
 
 /// One microsecond.
@@ -10,5 +10,5 @@ pub const MILLI: Nanos = 1_000_000;
 /// One second.
 pub const SECOND: Nanos = 1_000_000_000;
 
-/// The rate of a perfect clock: its nanoseconds per real millisecond.
+/// The rate of an exact clock, in clock nanoseconds per true millisecond.
 pub const TRUE_RATE: u64 = 1_000_000;

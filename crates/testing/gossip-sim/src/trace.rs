@@ -5,7 +5,7 @@ use std::fmt::Write;
 use crate::rng::mix;
 use crate::time::Nanos;
 
-/// Takes in what happens.
+/// Records the events of a run.
 #[derive(Debug)]
 pub struct Trace {
     fingerprint: u64,
@@ -13,29 +13,30 @@ pub struct Trace {
 }
 
 impl Trace {
-    /// With `readable` lines, or with the fingerprint alone.
+    /// Keeps text lines only if `readable` is set. The fingerprint is always computed.
     pub fn new(readable: bool) -> Self {
         Trace { fingerprint: 0, text: readable.then(String::new) }
     }
 
-    /// Whether lines are kept.
+    /// Whether text lines are kept.
     pub fn is_readable(&self) -> bool {
         self.text.is_some()
     }
 
     /// Adds an event to the fingerprint. Cheap and always on.
     #[inline]
-    pub fn mark(&mut self, now: Nanos, what: u64) {
-        self.fingerprint = mix(self.fingerprint ^ now ^ what.rotate_left(40));
+    pub fn mark(&mut self, now: Nanos, event: u64) {
+        self.fingerprint = mix(self.fingerprint ^ now ^ event.rotate_left(40));
     }
 
     /// Adds a line. Its text is only built if lines are kept.
     #[inline]
-    pub fn line(&mut self, now: Nanos, words: impl FnOnce() -> String) {
+    pub fn line(&mut self, now: Nanos, describe: impl FnOnce() -> String) {
         if let Some(text) = &mut self.text {
-            let (seconds, micros) = (now / 1_000_000_000, now / 1_000 % 1_000_000);
+            let seconds = now / 1_000_000_000;
+            let micros = now / 1_000 % 1_000_000;
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "{seconds:>4}.{micros:06}  {}", words());
+            let _ = writeln!(text, "{seconds:>4}.{micros:06}  {}", describe());
         }
     }
 
@@ -44,7 +45,7 @@ impl Trace {
         self.fingerprint
     }
 
-    /// The lines.
+    /// The text of the trace. It is empty unless the trace is readable.
     pub fn into_text(self) -> String {
         self.text.unwrap_or_default()
     }

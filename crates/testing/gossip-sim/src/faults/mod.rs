@@ -1,4 +1,4 @@
-//! What can go wrong, by name.
+//! The kinds of faults that the simulator injects.
 
 pub mod options;
 pub mod schedule;
@@ -6,7 +6,7 @@ pub mod triggered;
 
 macro_rules! faults {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
-        /// A kind of fault. Its name is the word in traces, coverage tables and `--omit`.
+        /// A kind of fault. Its name appears in traces, coverage tables and `--omit`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Fault { $($(#[$doc])* $variant,)* }
 
@@ -14,7 +14,7 @@ macro_rules! faults {
             /// All kinds, in the order of this file.
             pub const ALL: &'static [Fault] = &[$(Fault::$variant,)*];
 
-            /// Its name.
+            /// The name in traces and flags.
             pub const fn name(self) -> &'static str {
                 match self { $(Fault::$variant => $name,)* }
             }
@@ -29,59 +29,61 @@ faults! {
     Duplicate = "duplicate",
     /// A message between nodes is overtaken by later ones.
     Reorder = "reorder",
-    /// A request of a worker, or its answer, is lost.
+    /// A worker's request, or the response to it, is lost.
     LostAnswer = "lost-answer",
-    /// Some links take many times as long.
+    /// Some links have many times their usual latency.
     SlowLink = "slow-link",
-    /// A random majority against the rest.
+    /// A partition between a random majority and the other nodes.
     PartitionHalves = "partition-random-halves",
-    /// One node alone.
+    /// One node is isolated from the others.
     PartitionNode = "partition-random-node",
-    /// Messages pass one way only between two sides.
+    /// Messages between two groups of nodes pass in only one direction.
     PartitionOneWay = "partition-one-way",
-    /// One node sees both sides, which do not see each other.
+    /// Two groups of nodes cannot reach each other, but one node reaches both.
     PartitionBridge = "partition-bridge",
-    /// A worker reaches no node.
+    /// A worker cannot reach any node.
     CutWorker = "cut-worker",
     /// A node's syncs take many times as long.
     SlowSync = "slow-sync",
-    /// A node's sync fails: its process must end.
+    /// A sync fails. The node must exit.
     FailedSync = "failed-sync",
-    /// A node's disk is full: its process must end before its log is torn.
+    /// A node's disk is full. The node must exit without corrupting its log.
     DiskFull = "disk-full",
-    /// A crash loses all that was not synced.
+    /// A crash loses all unsynced data.
     LostTail = "lost-tail",
     /// A crash leaves half of an unsynced write.
     TornTail = "torn-tail",
     /// A crash keeps an unsynced write and loses an earlier one.
     ReorderedTail = "reordered-tail",
-    /// A file is corrupted: if that affects live data, the node must never serve again.
+    /// A file is corrupted. If that affects live data, the node must never serve again.
     FlippedBit = "flipped-bit",
-    /// All processes are killed at once, and a node's disk is set back to an older copy: the others must not take it.
+    /// All processes are killed, and one node's disk is rolled back to an older copy. The other nodes must reject that
+    /// node.
     SetBackDisk = "set-back-disk",
     /// A node's wall clock jumps.
     WallJump = "wall-jump",
-    /// A node's monotonic clock runs off by less than the drift margin allows.
+    /// A node's monotonic clock drifts, within the drift margin.
     NodeRate = "node-rate",
-    /// A worker's monotonic clock runs off by less than the drift margin allows.
+    /// A worker's monotonic clock drifts, within the drift margin.
     WorkerRate = "worker-rate",
-    /// Monotonic clocks run off beyond the drift margin: beliefs may overlap, fences must hold.
+    /// Monotonic clocks drift beyond the margin. Two workers may then both consider a lease theirs, but fencing must
+    /// still hold.
     WildRate = "wild-rate",
-    /// A process is killed and later starts on the same disk.
+    /// A process is killed, and later restarts on the same disk.
     Crash = "kill-random-node",
-    /// A process is killed between two outputs of its core.
+    /// A process is killed between two outputs of its consensus group.
     CrashBetween = "kill-between-outputs",
     /// All processes are killed at once.
     KillAll = "kill-all",
-    /// A process stops for longer than a lease, then goes on.
+    /// A process is paused for longer than a lease.
     PauseNode = "pause-random-node",
-    /// The leader stops for longer than a lease, then goes on.
+    /// The leader is paused for longer than a lease.
     PauseLeader = "pause-leader",
-    /// A worker stops for longer than a lease, then goes on with what it was about to do.
+    /// A worker is paused for longer than a lease, and then continues its operation.
     PauseWorker = "pause-worker",
-    /// A node is removed, its disk wiped, and it joins anew.
+    /// A node is removed, its disk is wiped, and it joins again.
     Membership = "membership",
-    /// Leadership is handed to another node.
+    /// Leadership is transferred to another node.
     TransferLeader = "transfer-leader",
     /// One direction of a link holds its messages, and then releases them in order, in bursts.
     HoldLink = "hold-link",
@@ -99,50 +101,50 @@ impl Fault {
     pub const POWER_LOSS: [Fault; 3] = [Fault::LostTail, Fault::TornTail, Fault::ReorderedTail];
 }
 
-/// A set of kinds.
+/// A set of fault kinds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultSet(u64);
 
 impl FaultSet {
-    /// None of them.
+    /// The empty set.
     pub const NONE: FaultSet = FaultSet(0);
 
-    /// These.
+    /// The set of the given kinds.
     pub fn of(faults: &[Fault]) -> Self {
         faults.iter().fold(FaultSet::NONE, |set, &fault| set.with(fault))
     }
 
-    /// All of them.
+    /// The set of all kinds.
     pub fn all() -> Self {
         Self::of(Fault::ALL)
     }
 
-    /// With this one too.
+    /// This set with `fault` added.
     pub fn with(self, fault: Fault) -> Self {
         FaultSet(self.0 | 1 << fault as u32)
     }
 
-    /// Without this one.
+    /// This set with `fault` removed.
     pub fn without(self, fault: Fault) -> Self {
         FaultSet(self.0 & !(1 << fault as u32))
     }
 
-    /// Whether this one is in it.
+    /// Whether the set contains `fault`.
     pub fn has(self, fault: Fault) -> bool {
         self.0 & (1 << fault as u32) != 0
     }
 
-    /// Those that are in both.
+    /// The intersection.
     pub fn and(self, other: FaultSet) -> Self {
         FaultSet(self.0 & other.0)
     }
 
-    /// Those that are in either.
+    /// The union.
     pub fn or(self, other: FaultSet) -> Self {
         FaultSet(self.0 | other.0)
     }
 
-    /// Its members in order.
+    /// The kinds in the set, in the order of [`Fault::ALL`].
     pub fn iter(self) -> impl Iterator<Item = Fault> {
         Fault::ALL.iter().copied().filter(move |&fault| self.has(fault))
     }

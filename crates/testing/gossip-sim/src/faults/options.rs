@@ -1,4 +1,4 @@
-//! The settings of one run, all drawn from its seed and level.
+//! The settings of one run, derived from its seed and fault level.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,13 +10,13 @@ use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 /// How many faults a run has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// Sunny Day: no faults.
+    /// Level 1: no faults.
     Sunny,
-    /// Stormy: faults that a well-run cluster meets, all at once.
+    /// Level 2: the faults that a well-maintained cluster encounters, combined.
     Stormy,
-    /// Radioactive: everything, often, and clocks beyond their margin in a share of seeds.
+    /// Level 3: all faults, at a higher frequency. In some seeds, clocks drift beyond the margin.
     Radioactive,
-    /// The seed draws which faults exist, and how often they strike.
+    /// The seed chooses a random subset of the faults.
     Swarm,
 }
 
@@ -24,7 +24,7 @@ impl Level {
     /// All levels.
     pub const ALL: [Level; 4] = [Level::Sunny, Level::Stormy, Level::Radioactive, Level::Swarm];
 
-    /// The faults that may exist at this level.
+    /// The faults that may occur at this level.
     pub fn faults(self) -> FaultSet {
         match self {
             Level::Sunny => FaultSet::NONE,
@@ -58,7 +58,7 @@ impl FromStr for Level {
             "2" | "stormy" => Ok(Level::Stormy),
             "3" | "radioactive" => Ok(Level::Radioactive),
             "swarm" => Ok(Level::Swarm),
-            other => Err(format!("level {other:?} is none of 1, 2, 3, swarm")),
+            other => Err(format!("level {other:?} must be 1, 2, 3 or swarm")),
         }
     }
 }
@@ -74,25 +74,25 @@ pub enum Length {
     Long(u64),
 }
 
-/// How a worker makes the op log forget. All of it takes more time than a throwaway run has.
+/// How a worker causes evictions from the op log. A temporary run does not live long enough for that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
-    /// By many writes, in a recorded run.
+    /// By many writes, in a run that the history records.
     Recorded,
-    /// By many writes, in a side run.
+    /// By many writes, in a separate run.
     Number,
-    /// By large cursors, in a side run.
+    /// By large cursors, in a separate run.
     Bytes,
 }
 
 /// Which builds the nodes run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Builds {
-    /// This one, all the time.
+    /// The current build throughout.
     New,
     /// The previous release throughout. No feature of a later level may appear.
     Old,
-    /// The release before, and each node gets this one while the load runs.
+    /// The previous release at first. Each node is upgraded to the current build under load.
     Upgraded,
 }
 
@@ -112,105 +112,105 @@ impl FromStr for Builds {
     fn from_str(text: &str) -> Result<Self, String> {
         let all = [Builds::New, Builds::Old, Builds::Upgraded];
         let found = all.into_iter().find(|builds| builds.to_string() == text);
-        found.ok_or_else(|| format!("{text:?} is none of new, old, upgraded"))
+        found.ok_or_else(|| format!("{text:?} must be new, old or upgraded"))
     }
 }
 
-/// Everything about a run that is fixed before it begins.
+/// The settings that are fixed before a run starts.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The seed.
+    /// The random seed.
     pub seed: u64,
-    /// Nodes at the beginning, 3 or 5.
+    /// The initial number of nodes.
     pub nodes: usize,
-    /// Workers.
+    /// The number of workers.
     pub workers: usize,
-    /// Steps that each worker takes before the liveness phase.
+    /// The number of steps that each worker takes before the liveness phase.
     pub steps: u32,
-    /// Pause between a worker's steps.
+    /// The minimum and maximum pause between a worker's steps.
     pub think: (Nanos, Nanos),
-    /// Runs made at the beginning.
+    /// The number of runs created at the start.
     pub runs: usize,
-    /// Root shards of each run, at most.
+    /// The maximum number of root shards per run.
     pub roots: u64,
-    /// Lease lengths in milliseconds.
+    /// The minimum and maximum lease length, in milliseconds.
     pub lease_ms: (u64, u64),
-    /// Whether nodes gossip beside what they do in the group.
+    /// Whether the nodes run the gossip protocol as well as consensus.
     pub gossip: bool,
-    /// Whether two nodes cannot hear each other's gossip at the end.
+    /// Whether gossip between two nodes is blocked at the end of the run.
     pub mute: bool,
-    /// What the last worker does to the op log, in a share of seeds.
+    /// How the last worker causes evictions from the op log, if it does.
     pub eviction: Option<EvictionBy>,
-    /// Whether the first workers scan.
+    /// Whether the first workers run a distributed scan.
     pub scan: bool,
-    /// When the schedule of faults ends at the latest.
-    pub storm: Nanos,
-    /// Mean time between two planned faults.
+    /// The length of the fault phase. No scheduled fault starts later.
+    pub fault_phase: Nanos,
+    /// The mean time between two scheduled faults.
     pub fault_gap: Nanos,
-    /// The kinds of faults that exist.
+    /// The enabled kinds of faults.
     pub faults: FaultSet,
-    /// The network between nodes.
+    /// The network settings.
     pub net: NetOptions,
-    /// The disks.
+    /// The disk settings.
     pub disk: DiskOptions,
-    /// The group's settings that matter to the simulation.
+    /// The consensus settings that vary between seeds.
     pub group: GroupOptions,
     /// Which builds the nodes run.
     pub builds: Builds,
 }
 
-/// How messages travel.
+/// Network latency and fault probabilities.
 #[derive(Clone, Copy, Debug)]
 pub struct NetOptions {
-    /// One way, in ordinary cases.
+    /// The minimum and maximum one-way latency without faults.
     pub delay: (Nanos, Nanos),
-    /// Lost, in ppm.
+    /// The probability that a message is lost, in ppm.
     pub loss: u32,
-    /// Doubled, in ppm.
+    /// The probability that a message is duplicated, in ppm.
     pub duplicate: u32,
-    /// Held back so that others overtake, in ppm.
+    /// The probability that a message is delayed so that later ones overtake it, in ppm.
     pub reorder: u32,
-    /// Requests or answers of workers lost, in ppm.
+    /// The probability that a worker's request or its response is lost, in ppm.
     pub lost_answer: u32,
 }
 
-/// How disks behave.
+/// Disk latency.
 #[derive(Clone, Copy, Debug)]
 pub struct DiskOptions {
-    /// From a write to its being durable.
+    /// The minimum and maximum time until a write is durable.
     pub sync: (Nanos, Nanos),
 }
 
 /// The randomized part of [`gossip_core::consensus::Config`].
 #[derive(Clone, Copy, Debug)]
 pub struct GroupOptions {
-    /// One tick.
+    /// The length of a Raft tick.
     pub tick: Nanos,
-    /// Entries between snapshots.
+    /// The number of log entries between snapshots.
     pub snapshot_entries: u64,
-    /// Entries kept behind one.
+    /// The number of log entries kept after a snapshot.
     pub keep_entries: u64,
-    /// Requests under way before one is refused.
+    /// The limit on requests in flight.
     pub max_in_flight: usize,
-    /// Waiters in line before one is refused.
+    /// The limit on requests that are queued for a lease.
     pub max_waiters: usize,
 }
 
 impl Options {
-    /// Draws the settings of `seed` at `level`. `nodes` overrides what is drawn.
+    /// Derives the settings from `seed` and `level`. `nodes` overrides the number of nodes.
     pub fn draw(seed: u64, level: Level, length: Length, nodes: Option<usize>) -> Self {
         let mut rng = Rng::stream(seed, Subject::Options);
         let drawn = if rng.chance(400_000) { 5 } else { 3 };
         let faults = draw_faults(&mut rng, seed, level);
-        let force = if level == Level::Radioactive { 4 } else { 1 };
-        let (workers, steps, storm) = match length {
+        let intensity = if level == Level::Radioactive { 4 } else { 1 };
+        let (workers, steps, fault_phase) = match length {
             Length::Short => (8, 12, SECOND),
             Length::Normal => (rng.within(4, 12) as usize, rng.within(15, 40) as u32, rng.within(5, 15) * SECOND),
             Length::Long(seconds) => (10, u32::MAX, seconds * SECOND),
         };
         let think = match length {
             Length::Short => (0, 4 * MILLI),
-            Length::Normal => (0, 2 * storm / u64::from(steps) / 3),
+            Length::Normal => (0, 2 * fault_phase / u64::from(steps) / 3),
             Length::Long(_) => (0, 600 * MILLI),
         };
         Options {
@@ -221,16 +221,16 @@ impl Options {
             think,
             runs: if length == Length::Short { 1 } else { rng.within(1, 3) as usize },
             roots: rng.within(1, 6),
-            // In a short run its few rounds would cost more than they show.
+            // A short run has too few gossip rounds to be worth their cost.
             gossip: length != Length::Short,
             mute: length != Length::Short && Rng::stream(seed, Subject::Mute).chance(300_000),
             eviction: draw_eviction(seed, length),
             scan: false,
             lease_ms: (200, 200 + rng.within(1, 10) * 200),
-            storm,
-            fault_gap: rng.within(100, 1_500) * MILLI / force,
+            fault_phase,
+            fault_gap: rng.within(100, 1_500) * MILLI / intensity,
             faults,
-            net: draw_net(&mut rng, faults, u32::try_from(force).unwrap_or(1)),
+            net: draw_net(&mut rng, faults, u32::try_from(intensity).unwrap_or(1)),
             disk: draw_disk(&mut rng),
             group: draw_group(&mut rng),
             builds: draw_builds(seed, level, length),
@@ -249,7 +249,7 @@ impl Options {
         self
     }
 
-    /// The rate of a clock at the beginning: exact, off within the margin, or beyond it.
+    /// A clock's initial rate: exact, within the drift margin, or beyond it.
     pub fn draw_rate(&self, rng: &mut Rng, kind: Fault) -> u64 {
         if self.faults.has(Fault::WildRate) && rng.chance(300_000) {
             return wild_rate(rng);
@@ -263,7 +263,7 @@ pub fn sane_rate(rng: &mut Rng) -> u64 {
     rng.within(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
 }
 
-/// A rate beyond the drift margin. Judges see it in the history and stop checking beliefs.
+/// A rate beyond the drift margin. History checkers see it, and then allow workers' views of their leases to overlap.
 pub fn wild_rate(rng: &mut Rng) -> u64 {
     const BEYOND: u64 = DRIFT_MARGIN + 1;
     if rng.chance(500_000) {
@@ -277,7 +277,7 @@ pub fn wild_rate(rng: &mut Rng) -> u64 {
 pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
     match rate.abs_diff(TRUE_RATE) {
         0 => None,
-        off if off <= MAX_SANE_SKEW => Some(kind),
+        drift if drift <= MAX_SANE_SKEW => Some(kind),
         _ => Some(Fault::WildRate),
     }
 }
@@ -307,13 +307,13 @@ const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 
 fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     let all = level.faults();
-    // Clocks beyond the margin switch the check of beliefs off: most seeds do without.
-    let wild = level != Level::Swarm && rng.chance(750_000);
-    let all = if wild { all.without(Fault::WildRate) } else { all };
+    // Clocks beyond the margin disable the check for overlapping leases, so most seeds omit them.
+    let omits_wild_rate = level != Level::Swarm && rng.chance(750_000);
+    let all = if omits_wild_rate { all.without(Fault::WildRate) } else { all };
     if level != Level::Swarm {
         return all;
     }
-    // Each seed has its own share, so that some have one fault only and some have nearly all.
+    // The probability varies by seed, so that some seeds have a single kind of fault and some have nearly all.
     let share = rng.within(1, 9) as u32 * 100_000;
     // Some are drawn separately, so that they do not change the seed's other faults.
     let mut separate = Rng::stream(seed, Subject::SwarmDelays);
@@ -325,10 +325,10 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     all.iter().filter(exists).fold(FaultSet::NONE, FaultSet::with)
 }
 
-fn draw_net(rng: &mut Rng, faults: FaultSet, force: u32) -> NetOptions {
+fn draw_net(rng: &mut Rng, faults: FaultSet, intensity: u32) -> NetOptions {
     let base = rng.within(1, 10) * 100 * MICRO;
-    let mut ppm = |fault, most: u64| {
-        let drawn = rng.within(most / 20, most) as u32 * force;
+    let mut ppm = |fault, max: u64| {
+        let drawn = rng.within(max / 20, max) as u32 * intensity;
         if faults.has(fault) { drawn } else { 0 }
     };
     NetOptions {
@@ -340,10 +340,10 @@ fn draw_net(rng: &mut Rng, faults: FaultSet, force: u32) -> NetOptions {
     }
 }
 
-/// Fast disks, and in a share of seeds slow ones, behind which writes queue up.
+/// Most seeds have fast disks. The others have slow ones, on which writes queue up.
 fn draw_disk(rng: &mut Rng) -> DiskOptions {
-    let most = if rng.chance(250_000) { 200 } else { 20 };
-    DiskOptions { sync: (50 * MICRO, 50 * MICRO + rng.within(1, most) * 100 * MICRO) }
+    let max = if rng.chance(250_000) { 200 } else { 20 };
+    DiskOptions { sync: (50 * MICRO, 50 * MICRO + rng.within(1, max) * 100 * MICRO) }
 }
 
 fn draw_group(rng: &mut Rng) -> GroupOptions {

@@ -1,4 +1,4 @@
-//! The schedule of faults: a concrete list, drawn from the seed before the run begins.
+//! The fault schedule, which is generated from the seed before the run starts.
 
 use std::fmt;
 
@@ -8,12 +8,12 @@ use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
 use crate::time::{MILLI, Nanos, SECOND};
 
-/// One fault of the schedule.
+/// A scheduled fault.
 #[derive(Clone, Debug)]
 pub struct Planned {
-    /// When it strikes.
+    /// When it starts.
     pub at: Nanos,
-    /// How long it lasts, for those that last.
+    /// Its duration. Instantaneous faults ignore it.
     pub lasts: Nanos,
     /// Its kind.
     pub fault: Fault,
@@ -21,12 +21,12 @@ pub struct Planned {
     pub action: Action,
 }
 
-/// What a fault does, to whom. Nodes are named by their place, from 0.
+/// The effect and target of a fault. Nodes are identified by their index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// These directed links carry nothing.
+    /// These directed links drop all messages.
     Cut(Vec<(usize, usize)>),
-    /// These directed links take so many times as long.
+    /// The latency of these directed links is multiplied by the factor.
     Slow(Vec<(usize, usize)>, u64),
     /// These directed links hold their messages.
     Hold(Vec<(usize, usize)>),
@@ -34,47 +34,48 @@ pub enum Action {
     Triggered(Triggered),
     /// This worker cannot reach any node.
     CutWorker(usize),
-    /// Syncs take so many times as long.
+    /// The sync latency is multiplied by the factor.
     SlowSync(Target, u64),
     /// The next sync fails.
     FailSync(Target),
-    /// Writes are refused.
+    /// Writes fail because the disk is full.
     FillDisk(Target),
-    /// The process dies and a synced record loses a bit.
+    /// The process is killed, and a bit of its synced data is flipped.
     FlipBit(Target),
-    /// The wall clock jumps by so many nanoseconds.
+    /// The wall clock jumps by this many nanoseconds.
     JumpWall(Target, i64),
-    /// The monotonic clock takes another rate.
+    /// The node's monotonic clock changes its rate.
     Rate(Target, u64),
-    /// The worker's monotonic clock takes another rate.
+    /// The worker's monotonic clock changes its rate.
     WorkerRate(usize, u64),
-    /// The process dies; `after`: only when its core has given so many more outputs.
+    /// The process is killed.
     Kill {
-        /// Who.
+        /// The node to kill.
         target: Target,
-        /// Outputs still let through.
+        /// If set, the process first emits this many more consensus outputs.
         after: Option<u32>,
     },
-    /// Every process dies.
+    /// Every process is killed.
     KillAll,
-    /// The process stops.
+    /// The process is paused.
     Pause(Target),
-    /// The worker stops.
+    /// The worker is paused.
     PauseWorker(usize),
     /// The node is removed, wiped, and added again.
     Replace(usize),
-    /// Every process dies, and this node's disk is set back.
+    /// Every process is killed, and this node's disk is rolled back to an older copy.
     SetBack(usize),
-    /// Leadership is handed to this node.
+    /// Leadership is transferred to this node.
     Transfer(usize),
-    /// Nothing: it was left out.
+    /// The fault was omitted.
     Nothing,
 }
 
 impl Planned {
-    /// Leaves it out. Its number stays taken.
+    /// Disables the fault. It stays in the schedule, so the others keep their numbers.
     pub fn omit(&mut self) {
-        (self.action, self.lasts) = (Action::Nothing, 0);
+        self.action = Action::Nothing;
+        self.lasts = 0;
     }
 
     /// Whether it belongs to one of these kinds.
@@ -93,12 +94,12 @@ impl Planned {
     }
 }
 
-/// Which node a fault strikes.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The one in this place.
+    /// The node with this index.
     Node(usize),
-    /// Whoever leads at that moment.
+    /// The node that is the leader when the fault starts.
     Leader,
 }
 
@@ -108,7 +109,7 @@ impl fmt::Display for Planned {
     }
 }
 
-/// Draws the schedule of these options.
+/// Generates the schedule for these options.
 pub fn draw(options: &Options) -> Vec<Planned> {
     let mut schedule = draw_mixed(options);
     schedule.extend(draw_set_backs(options));
@@ -116,14 +117,15 @@ pub fn draw(options: &Options) -> Vec<Planned> {
     schedule
 }
 
-/// Uses its own random stream. The previous release does not announce its starts, so it cannot detect a set-back disk.
+/// Uses its own random stream. The previous release does not announce its restarts, so it cannot detect a rolled-back
+/// disk.
 fn draw_set_backs(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::SetBack);
     if !options.faults.has(Fault::SetBackDisk) || options.builds != Builds::New || !rng.chance(300_000) {
         return Vec::new();
     }
     vec![Planned {
-        at: rng.within(options.storm / 4, options.storm),
+        at: rng.within(options.fault_phase / 4, options.fault_phase),
         lasts: rng.within(50, 500) * MILLI,
         fault: Fault::SetBackDisk,
         action: Action::SetBack(rng.index(options.nodes)),
@@ -138,26 +140,26 @@ fn draw_mixed(options: &Options) -> Vec<Planned> {
     if kinds.is_empty() {
         return schedule;
     }
-    // The cluster gets a moment to elect, in most seeds.
+    // In most seeds, the cluster has time to elect a leader before the first fault.
     let mut at = if rng.chance(800_000) { SECOND / 2 } else { 0 };
     loop {
         at += rng.within(0, 2 * options.fault_gap);
-        if at >= options.storm {
+        if at >= options.fault_phase {
             return schedule;
         }
         let fault = kinds[rng.weighted(&weights)];
         let lasts = rng.within(50, 2_500) * MILLI;
-        let lasts = lasts.min(options.storm - at);
+        let lasts = lasts.min(options.fault_phase - at);
         schedule.push(Planned { at, lasts, fault, action: draw_action(&mut rng, options, fault) });
     }
 }
 
-/// How often a kind is planned among the others; 0: it is not planned, but strikes by chance.
+/// A kind's relative frequency in the schedule. Kinds with weight 0 are injected elsewhere.
 fn weight(fault: Fault) -> u32 {
     match fault {
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => 0,
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail => 0,
-        // Planned apart.
+        // These have their own generators.
         Fault::SetBackDisk | Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog => 0,
         Fault::FlippedBit | Fault::KillAll => 2,
         Fault::WildRate | Fault::WorkerRate | Fault::WallJump | Fault::SlowSync | Fault::SlowLink => 4,
@@ -213,12 +215,12 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
     }
 }
 
-/// Everyone, and whether they are on the small side.
+/// For each node, whether it is on the minority side.
 fn draw_sides(rng: &mut Rng, n: usize, small: usize) -> Vec<bool> {
-    let mut places: Vec<usize> = (0..n).collect();
-    rng.shuffle(&mut places);
+    let mut nodes: Vec<usize> = (0..n).collect();
+    rng.shuffle(&mut nodes);
     let mut sides = vec![false; n];
-    places.iter().take(small).for_each(|&place| sides[place] = true);
+    nodes.iter().take(small).for_each(|&node| sides[node] = true);
     sides
 }
 
@@ -235,9 +237,10 @@ fn one_way(small: &[bool], outward: bool) -> Vec<(usize, usize)> {
 }
 
 fn bridge(rng: &mut Rng, n: usize) -> Vec<(usize, usize)> {
-    let mut places: Vec<usize> = (0..n).collect();
-    rng.shuffle(&mut places);
-    let (middle, half) = (places[0], n / 2);
-    let left: Vec<usize> = places[1..=half].to_vec();
+    let mut nodes: Vec<usize> = (0..n).collect();
+    rng.shuffle(&mut nodes);
+    let middle = nodes[0];
+    let half = n / 2;
+    let left: Vec<usize> = nodes[1..=half].to_vec();
     links(n, |from, to| from != middle && to != middle && left.contains(&from) != left.contains(&to))
 }

@@ -29,7 +29,7 @@ pub enum Trigger {
     MembershipChange,
     /// The leader sends a snapshot.
     Snapshot,
-    /// The leader hands over.
+    /// The leader transfers leadership.
     LeaderTransfer,
 }
 
@@ -100,7 +100,7 @@ const EFFECTS: [(Effect, Fault, u32); 4] = [
 pub struct Triggered {
     /// What it waits for.
     pub trigger: Trigger,
-    /// From the trigger to its start.
+    /// The time from the trigger to the start of the fault.
     pub delay: Nanos,
     /// The node that it affects.
     pub end: End,
@@ -123,7 +123,8 @@ impl Triggered {
     }
 }
 
-/// Draws groups of faults that share a trigger. It uses its own random stream, so the rest of the schedule does not depend on it.
+/// Generates groups of faults that share a trigger. It uses its own random stream, so the rest of the schedule does not
+/// depend on it.
 pub(super) fn draw(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::Triggered);
     let mut schedule = Vec::new();
@@ -134,7 +135,7 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
     let weights = Trigger::WEIGHTS.map(|(_, weight)| weight);
     let triggers: Vec<Trigger> = (0..=rng.index(3)).map(|_| Trigger::WEIGHTS[rng.weighted(&weights)].0).collect();
     let mut at = rng.within(0, 1_000 * MILLI);
-    while at < options.storm {
+    while at < options.fault_phase {
         let trigger = triggers[rng.index(triggers.len())];
         for end in [End::Sender, End::Receiver] {
             for (effect, fault, ppm) in EFFECTS {

@@ -4,28 +4,28 @@ use gossip_core::time::Time;
 
 use crate::time::{Nanos, TRUE_RATE};
 
-/// The clocks of one machine. They go on while its process is paused or down.
+/// The clocks of one machine. They keep running while its process is paused or down.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// Real time and reading at the last change of rate.
+    /// The true time and the clock's reading at the last change of rate.
     since: (Nanos, u64),
     rate: u64,
     wall_offset: i64,
 }
 
 impl Clock {
-    /// A clock that reads `reading` at the beginning of the world.
+    /// A clock that shows `reading` at the start of the simulation.
     pub fn new(reading: u64, rate: u64) -> Self {
         Clock { since: (0, reading), rate, wall_offset: 0 }
     }
 
-    /// The monotonic clock's reading at this real time.
+    /// The monotonic clock's reading at the true time `now`.
     pub fn read(&self, now: Nanos) -> Time {
         Time::from_nanos(self.since.1 + scale(now - self.since.0, self.rate, TRUE_RATE))
     }
 
-    /// The first real time, not before `now`, at which the reading is at least `reading`. `None`: further away than time
-    /// reaches.
+    /// The first true time, not before `now`, at which the clock shows at least `reading`. Returns `None` if that time
+    /// cannot be represented.
     pub fn when(&self, reading: Time, now: Nanos) -> Option<Nanos> {
         if reading == Time::MAX {
             return None;
@@ -36,28 +36,28 @@ impl Clock {
         Some(self.since.0.checked_add(passed)?.max(now))
     }
 
-    /// From now on the clock runs at this rate.
+    /// Changes the rate, starting at `now`.
     pub fn set_rate(&mut self, now: Nanos, rate: u64) {
         self.since = (now, self.read(now).as_nanos());
         self.rate = rate;
     }
 
-    /// Its rate, in nanoseconds per real millisecond.
+    /// The rate, in clock nanoseconds per true millisecond.
     pub fn rate(&self) -> u64 {
         self.rate
     }
 
-    /// The wall clock jumps.
+    /// Moves the wall clock by this many nanoseconds.
     pub fn jump_wall(&mut self, by: i64) {
         self.wall_offset = self.wall_offset.saturating_add(by);
     }
 
-    /// By how much the wall clock is off.
+    /// The wall clock's error, in nanoseconds.
     pub fn wall_offset(&self) -> i64 {
         self.wall_offset
     }
 
-    /// The wall clock's reading: off by whatever it jumped.
+    /// The wall clock's reading, including all jumps.
     pub fn wall(&self, now: Nanos) -> u64 {
         const EPOCH: u64 = 1_800_000_000_000_000_000;
         (EPOCH + now).saturating_add_signed(self.wall_offset)
@@ -81,7 +81,7 @@ mod tests {
         clock.set_rate(1_000, 1_045_000);
         for ahead in [1u64, 7, 999, 20_000_000] {
             let deadline = Time::from_nanos(1_500 + ahead);
-            let when = clock.when(deadline, 1_000).expect("it is near");
+            let when = clock.when(deadline, 1_000).expect("the deadline is representable");
             assert!(clock.read(when) >= deadline);
             assert!(when == 1_001 || clock.read(when - 1) < deadline);
         }
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_wall_clock_leaves_the_monotonic_one_alone() {
+    fn a_wall_clock_jump_does_not_affect_the_monotonic_clock() {
         let mut clock = Clock::new(0, TRUE_RATE);
         let before = clock.wall(10);
         clock.jump_wall(-5_000);

@@ -30,7 +30,7 @@ struct HeldLink {
     messages: VecDeque<Box<Message>>,
 }
 
-/// The state of these faults.
+/// The state of held links, triggers and pauses.
 #[derive(Debug)]
 pub(super) struct Delays {
     held: BTreeMap<Link, HeldLink>,
@@ -55,8 +55,8 @@ impl Delays {
         self.armed.push((trigger, number));
     }
 
-    pub(super) fn expect_resume(&mut self, place: usize, at: Nanos) {
-        self.resumes.insert(place, at);
+    pub(super) fn expect_resume(&mut self, node: usize, at: Nanos) {
+        self.resumes.insert(node, at);
     }
 }
 
@@ -79,7 +79,7 @@ impl Source {
 }
 
 impl World {
-    /// A message reaches the end of its link.
+    /// Handles a message that has reached the end of its link.
     pub(super) fn arrive(&mut self, from: usize, to: usize, message: Box<Message>) {
         if let Some(link) = self.delays.held.get_mut(&(from, to)) {
             self.reach.fault(Fault::HoldLink);
@@ -95,7 +95,7 @@ impl World {
     fn fire(&mut self, trigger: Trigger, from: usize, to: usize) {
         let now = self.queue.now();
         let Some(&(_, oldest)) = self.delays.armed.iter().find(|(awaited, _)| *awaited == trigger) else { return };
-        if now >= self.options.storm {
+        if now >= self.options.fault_phase {
             return self.delays.armed.clear();
         }
         let armed_at = self.schedule[oldest].at;
@@ -105,7 +105,7 @@ impl World {
             let Action::Triggered(triggered) = planned.action else { unreachable!("only triggered faults are armed") };
             planned.action = triggered.action(from, to, self.machines.len());
             self.calm_at = self.calm_at.max(now + triggered.delay + planned.lasts);
-            self.queue.after(triggered.delay, Event::Strike(number));
+            self.queue.after(triggered.delay, Event::FaultStart(number));
         }
         self.reach.fault(Fault::Triggered);
         self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
@@ -126,7 +126,7 @@ impl World {
             burst.into_iter().for_each(|message| self.deliver(from, to, message));
         }
         if !last {
-            self.queue.after(self.delays.rng.within(1, 50) * MILLI, Event::Mend(number));
+            self.queue.after(self.delays.rng.within(1, 50) * MILLI, Event::FaultEnd(number));
         }
         last
     }
@@ -140,10 +140,10 @@ impl World {
     }
 
     /// Remembers a message that a running node is about to handle.
-    pub(super) fn keep_copy(&mut self, place: usize, message: &Message) {
+    pub(super) fn keep_copy(&mut self, node: usize, message: &Message) {
         let duplicates = self.options.faults.has(Fault::Duplicate) && self.options.faults.has(Fault::ResumeBacklog);
         if let Some(process) =
-            self.machines[place].process.as_mut().filter(|process| duplicates && process.stopped.is_none())
+            self.machines[node].process.as_mut().filter(|process| duplicates && process.stopped.is_none())
         {
             if process.received.len() == LATE_DUPLICATES {
                 process.received.pop_front();
@@ -154,7 +154,7 @@ impl World {
 
     /// Splits the backlog of a paused process into the batches in which it is handled. A real process reads its connections in any order.
     /// One more batch may hold late duplicates of the messages from before the pause.
-    pub(super) fn backlog_batches(&mut self, place: usize, backlog: Vec<Input<Watched>>) -> Vec<Vec<Input<Watched>>> {
+    pub(super) fn backlog_batches(&mut self, node: usize, backlog: Vec<Input<Watched>>) -> Vec<Vec<Input<Watched>>> {
         if !self.options.faults.has(Fault::ResumeBacklog) || self.delays.rng.chance(250_000) {
             return vec![backlog];
         }
@@ -162,7 +162,7 @@ impl World {
         backlog.into_iter().for_each(|input| by_source.entry(Source::of(&input)).or_default().push(input));
         let requests = by_source.remove(&Source::Clients);
         let mut batches: Vec<_> = by_source.into_values().collect();
-        if let Some(process) = &mut self.machines[place].process
+        if let Some(process) = &mut self.machines[node].process
             && self.delays.rng.chance(700_000)
         {
             batches.push(process.received.drain(..).map(|message| Input::Message(Box::new(message))).collect());
@@ -181,6 +181,6 @@ impl World {
     pub(super) fn about_to_resume(&self) -> Option<usize> {
         let now = self.queue.now();
         let soon = self.delays.resumes.iter().find(|(_, at)| (now..now + BEFORE_RESUME).contains(at));
-        soon.map(|(place, _)| *place).filter(|_| self.options.faults.has(Fault::ResumeBacklog))
+        soon.map(|(node, _)| *node).filter(|_| self.options.faults.has(Fault::ResumeBacklog))
     }
 }

@@ -1,4 +1,4 @@
-//! The gossip of each process: membership and facts, beside the group and on the same network, disks apart.
+//! Runs the gossip protocol in each process, over the same simulated network as consensus.
 //!
 //! As in the service, gossip gets its members from consensus, and each process periodically publishes its own facts.
 //! The incarnation is the wall clock at the start, which may have jumped.
@@ -19,30 +19,30 @@ use crate::rng::{Rng, Subject};
 
 /// How often a process checks for new facts to publish.
 const PUBLISH: Duration = Duration::from_millis(500);
-/// Packets that wait at a stopped process before more are lost.
+/// The number of packets that a paused process buffers. Further ones are lost.
 const BACKLOG: usize = 256;
-/// What each node counts up to show that news travels.
-const BEAT: &str = "beat";
-/// The counter rises once in this many checks.
-const BEAT_EVERY: u64 = 4;
+/// The key of a counter that each node increments, to check that updates propagate.
+const COUNTER: &str = "beat";
+/// The counter is incremented once per this many publish intervals.
+const COUNTER_INTERVAL: u64 = 4;
 /// The first process number that nodes use in the history.
-const VOICES: i64 = 1 << 32;
+const FIRST_PROCESS: i64 = 1 << 32;
 
-/// The gossip of one process.
+/// The gossip state of one process.
 #[derive(Debug)]
 pub(super) struct Talk {
     node: Node,
-    /// On its own clock.
+    /// Measured on the process's own clock.
     next_publish: Time,
     published: u64,
     /// The members last passed to the gossip node.
     known_members: Vec<NodeId>,
-    /// What came while the process was stopped.
+    /// The packets that arrived while the process was paused.
     inbox: Vec<(NodeId, Box<Message>)>,
     wake: Nanos,
 }
 
-/// A packet on its way.
+/// A gossip packet in transit.
 #[derive(Debug)]
 pub(super) struct Packet {
     pub(super) from: NodeId,
@@ -50,7 +50,7 @@ pub(super) struct Packet {
     pub(super) message: Box<Message>,
 }
 
-/// Faster than the service, whose suspicions alone may outlast a run.
+/// Shorter intervals than in production, where the suspicion timeout alone may be longer than a run.
 fn settings() -> membership::Config {
     membership::Config {
         probe_interval: Duration::from_millis(300),
@@ -61,7 +61,7 @@ fn settings() -> membership::Config {
 }
 
 impl World {
-    /// Begins to gossip, in a process that has just started.
+    /// Starts gossip in a process that has just started.
     pub(super) fn start_gossip(&mut self, place: usize) {
         if !self.options.gossip {
             return;
@@ -76,7 +76,7 @@ impl World {
         let seed = machine.seed ^ u64::from(machine.life).rotate_left(32);
         let mut config = Config::new(machine.id, address(&machine.name), incarnation, seed);
         config.membership = settings();
-        let node = Node::with_bug(config, time, self.planted).expect("the address of a node is a good one");
+        let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");
         let talk = Talk {
             node,
             next_publish: time,
@@ -89,10 +89,10 @@ impl World {
             process.talk = Some(talk);
         }
         self.publish(place);
-        self.beat(place);
+        self.increment_counter(place);
     }
 
-    /// Publishes what has changed about this process, and learns of members that consensus has added.
+    /// Publishes this process's role and leader, and passes membership changes from consensus to gossip.
     fn publish(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
@@ -123,20 +123,20 @@ impl World {
     }
 
     /// Increments the counter and publishes it.
-    fn beat(&mut self, place: usize) {
+    fn increment_counter(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
         machine.beat += 1;
         let version = Value::Int(machine.beat);
-        let value = Value::map([("node", machine.name.as_str()), ("key", BEAT)]).with("version", version);
-        let input = Input::Publish { key: BEAT.into(), value: machine.beat.to_string() };
-        let voice = VOICES + place as i64;
-        self.history.invoke(now, voice, "publish", value.clone());
+        let value = Value::map([("node", machine.name.as_str()), ("key", COUNTER)]).with("version", version);
+        let input = Input::Publish { key: COUNTER.into(), value: machine.beat.to_string() };
+        let history_process = FIRST_PROCESS + place as i64;
+        self.history.invoke(now, history_process, "publish", value.clone());
         self.gossip(place, input);
-        self.history.ok(now, voice, "publish", value);
+        self.history.ok(now, history_process, "publish", value);
     }
 
-    /// Hands one input to the gossip of the process in this place, and takes what comes of it.
+    /// Passes one input to a node's gossip, and handles the outputs.
     fn gossip(&mut self, place: usize, input: Input) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
@@ -160,9 +160,9 @@ impl World {
         let now = self.queue.now();
         self.trace.mark(now, 0x800 | from as u64 | packet.to << 16);
         let Some(to) = self.place_of(packet.to).filter(|&to| !self.is_muted(from, to)) else { return };
-        let journey = self.net.send(now, from, to, &mut self.reach);
-        let Some(first) = journey.first else { return };
-        if let Some(copy) = journey.copy {
+        let delays = self.net.send(now, from, to, &mut self.reach);
+        let Some(first) = delays.first else { return };
+        if let Some(copy) = delays.copy {
             let packet = Packet { message: packet.message.clone(), ..packet };
             self.queue.after(copy, Event::Packet { to, packet });
         }
@@ -171,7 +171,7 @@ impl World {
 
     pub(super) fn packet(&mut self, to: usize, packet: Packet) {
         let Packet { from, to: id, message } = packet;
-        // It comes over the same connection as all else.
+        // Gossip shares its connection with consensus, so a rejected peer cannot send it.
         if self.machines[to].process.is_none() || self.place_of(from).is_some_and(|place| !self.takes(to, place, from))
         {
             return;
@@ -187,7 +187,7 @@ impl World {
         }
     }
 
-    /// The process goes on: first of all it notices how late it is.
+    /// Handles the packets that arrived during a pause, and reschedules the timer.
     pub(super) fn resume_gossip(&mut self, place: usize) {
         let talk = self.machines[place].process.as_mut().and_then(|process| process.talk.as_mut());
         let Some(inbox) = talk.map(|talk| std::mem::take(&mut talk.inbox)) else { return };
@@ -197,7 +197,7 @@ impl World {
         self.replan_gossip(place);
     }
 
-    /// Its clock runs at another rate, or nothing of what was planned counts any more.
+    /// Reschedules the gossip timer, after a pause or a change of the clock's rate.
     pub(super) fn replan_gossip(&mut self, place: usize) {
         if let Some(talk) = self.machines[place].process.as_mut().and_then(|process| process.talk.as_mut()) {
             talk.wake = Nanos::MAX;
@@ -218,7 +218,7 @@ impl World {
 
     pub(super) fn wake_gossip(&mut self, place: usize, life: u32) {
         let now = self.queue.now();
-        let storms = self.finish.is_none();
+        let is_fault_phase = self.finish.is_none();
         let machine = &mut self.machines[place];
         if machine.life != life || !machine.is_up() {
             return;
@@ -230,11 +230,11 @@ impl World {
         }
         talk.wake = Nanos::MAX;
         if time >= talk.next_publish {
-            // Convergence is asked for after the last change.
-            let beats = storms && talk.published.is_multiple_of(BEAT_EVERY);
+            // The counters stop after the fault phase, so that the views can converge.
+            let increments = is_fault_phase && talk.published.is_multiple_of(COUNTER_INTERVAL);
             self.publish(place);
-            if beats {
-                self.beat(place);
+            if increments {
+                self.increment_counter(place);
             }
         }
         self.gossip(place, Input::Tick);
@@ -247,33 +247,33 @@ impl World {
         let a = rng.index(n);
         self.muted = Some((a, (a + 1 + rng.index(n - 1)) % n));
         self.trace.line(self.queue.now(), || format!("MUTE {:?}", self.muted));
-        (0..n).for_each(|place| self.beat(place));
+        (0..n).for_each(|place| self.increment_counter(place));
     }
 
     fn is_muted(&self, from: usize, to: usize) -> bool {
         self.muted.is_some_and(|pair| pair == (from, to) || pair == (to, from))
     }
 
-    /// Whether every node sees the same.
+    /// Whether all nodes have the same view.
     pub(super) fn views_agree(&self) -> bool {
         let views: Vec<Value> = (0..self.machines.len()).filter_map(|place| self.view(place)).collect();
         views.windows(2).all(|pair| pair[0] == pair[1])
     }
 
-    /// Every node's view stands at the end of the history.
+    /// Records each node's final view in the history.
     pub(super) fn read_views(&mut self) {
         let now = self.queue.now();
         for place in 0..self.machines.len() {
             let Some(view) = self.view(place) else { continue };
             let sent = Value::map([("node", self.machines[place].name.as_str())]).with("final?", true);
-            let voice = VOICES + place as i64;
-            self.history.invoke(now, voice, "read-view", sent.clone());
-            self.history.ok(now, voice, "read-view", sent.with("view", view));
+            let history_process = FIRST_PROCESS + place as i64;
+            self.history.invoke(now, history_process, "read-view", sent.clone());
+            self.history.ok(now, history_process, "read-view", sent.with("view", view));
         }
     }
 
-    /// This node's view of each current member: its standing and its facts. Removed nodes are left out, because nodes
-    /// that join later never learn of them (see `gossip_core::gossip::membership`).
+    /// This node's view of each current member: its status and its facts. Removed nodes are omitted, because nodes that
+    /// join later never learn of them (see `gossip_core::gossip::membership`).
     fn view(&self, place: usize) -> Option<Value> {
         let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;
         let mut seen = Map::new();
@@ -286,7 +286,7 @@ impl World {
             let name = if machine.id == id { machine.name.clone() } else { format!("{}#{id}", machine.name) };
             let mut entries = Map::new();
             for (key, value) in member.facts {
-                let number = value.parse().ok().filter(|_| key == BEAT).map(Value::Int);
+                let number = value.parse().ok().filter(|_| key == COUNTER).map(Value::Int);
                 entries.insert(Value::Str(key), number.unwrap_or(Value::Str(value)));
             }
             let standing = format!("{:?}", member.standing.status).to_ascii_lowercase();

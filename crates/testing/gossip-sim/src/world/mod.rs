@@ -8,6 +8,7 @@ mod delays;
 pub mod disk;
 mod finish;
 mod gossip;
+mod inject;
 mod nemesis;
 pub mod net;
 mod node;
@@ -17,7 +18,6 @@ mod pump;
 pub mod queue;
 mod request;
 mod set_back;
-mod strikes;
 mod succession;
 mod upgrade;
 mod workers;
@@ -129,8 +129,8 @@ enum Event {
     Backup {
         place: usize,
     },
-    Strike(usize),
-    Mend(usize),
+    FaultStart(usize),
+    FaultEnd(usize),
     Operator,
     Finish,
 }
@@ -197,7 +197,7 @@ pub struct World {
     elections: Elections,
     schedule: Vec<Planned>,
     /// Whom each fault of the schedule struck.
-    struck: Vec<Option<usize>>,
+    fault_targets: Vec<Option<usize>>,
     /// Why each machine's process is stopped, and which leases were live when that began.
     pauses: Vec<Option<(Fault, Vec<Held>)>>,
     /// Two nodes that do not hear each other's gossip.
@@ -265,7 +265,7 @@ impl World {
             busy: options.workers - workers::scanners(&options),
             directory: workers::Directory::new(&options),
             folder: workers::Folder::default(),
-            struck: vec![None; schedule.len()],
+            fault_targets: vec![None; schedule.len()],
             pauses: machines.iter().map(|_| None).collect(),
             muted: None,
             transfers: BTreeSet::new(),
@@ -311,11 +311,11 @@ impl World {
             self.queue.after(rng.within(0, 20 * MILLI), Event::Step { worker });
         }
         for (number, planned) in self.schedule.iter().enumerate() {
-            self.queue.at(planned.at, Event::Strike(number));
+            self.queue.at(planned.at, Event::FaultStart(number));
         }
         self.plan_upgrade();
         let mut rng = Rng::stream(self.options.seed, Subject::Backup);
-        self.queue.at(rng.within(0, self.options.storm), Event::Backup { place: rng.index(self.options.nodes) });
+        self.queue.at(rng.within(0, self.options.fault_phase), Event::Backup { place: rng.index(self.options.nodes) });
         while self.violation.is_none() && !self.done {
             match self.queue.step() {
                 Some(event) => {
@@ -385,8 +385,8 @@ impl World {
             Event::Patience { caller } => self.out_of_patience(caller),
             Event::Install { place, build } => self.install(place, build),
             Event::Backup { place } => self.take_backup(place),
-            Event::Strike(number) => self.strike(number),
-            Event::Mend(number) => self.mend(number),
+            Event::FaultStart(number) => self.start_fault(number),
+            Event::FaultEnd(number) => self.end_fault(number),
             Event::Operator => self.operate(),
             Event::Finish => self.tend_finish(),
         }
@@ -398,7 +398,7 @@ impl World {
         match &self.finish {
             None => {
                 let calm = now >= self.calm_at && self.busy == 0;
-                if calm || now >= 2 * self.options.storm + 4 * SECOND {
+                if calm || now >= 2 * self.options.fault_phase + 4 * SECOND {
                     self.heal();
                 }
             }

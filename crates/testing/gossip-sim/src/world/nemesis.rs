@@ -1,4 +1,4 @@
-//! Records faults in the history when they take effect, under the names that all tiers use.
+//! Records faults in the history when they take effect, under the names that all test tiers use.
 
 use gossip_check::history::Value;
 
@@ -9,18 +9,18 @@ use crate::faults::schedule::{Action, Planned};
 use crate::time::TRUE_RATE;
 
 impl World {
-    /// Something happened to one node.
+    /// Records the operation `f` on one node.
     pub(super) fn nemesis(&mut self, f: &str, place: usize) {
         let value = Value::Vec(vec![self.machines[place].name.as_str().into()]);
         self.history.nemesis(self.queue.now(), f, value);
     }
 
-    /// Records the clocks that start skewed. The judge needs them to decide whether beliefs count.
+    /// Records the clocks that start skewed. The history checker needs them to decide whether leases may overlap.
     pub(super) fn record_clocks(&mut self) {
         let nodes = self.machines.iter().map(|machine| (machine.name.as_str(), &machine.clock));
         let workers = self.workers.iter().map(|worker| (worker.name.as_str(), &worker.clock));
-        let off = nodes.chain(workers).filter(|(_, clock)| clock.rate() != TRUE_RATE);
-        let skews: Vec<(&str, Value)> = off.map(|(name, clock)| (name, skew(clock))).collect();
+        let skewed = nodes.chain(workers).filter(|(_, clock)| clock.rate() != TRUE_RATE);
+        let skews: Vec<(&str, Value)> = skewed.map(|(name, clock)| (name, skew(clock))).collect();
         if !skews.is_empty() {
             let value = named(skews);
             self.history.nemesis(self.queue.now(), "skew", value);
@@ -44,12 +44,14 @@ impl World {
             }
             Action::WorkerRate(worker, _) => {
                 let worker = &self.workers[*worker];
-                let (name, value) = (worker.name.as_str().to_owned(), skew(&worker.clock));
+                let name = worker.name.as_str().to_owned();
+                let value = skew(&worker.clock);
                 self.record_clock(&name, value);
             }
             Action::JumpWall(..) | Action::Rate(..) => {
                 let Some(machine) = place.map(|place| &self.machines[place]) else { return };
-                let (name, value) = (machine.name.clone(), skew(&machine.clock));
+                let name = machine.name.clone();
+                let value = skew(&machine.clock);
                 self.record_clock(&name, value);
             }
             Action::CutWorker(worker) | Action::PauseWorker(worker) => {
@@ -76,14 +78,14 @@ impl World {
         }
     }
 
-    /// Links that carry nothing, as Jepsen has it: from each node to those that it does not hear.
+    /// Cut links in Jepsen's format: a map from each node to the nodes whose messages it drops.
     fn grudge(&self, links: &[(usize, usize)]) -> Value {
         let name = |place: usize| Value::from(self.machines[place].name.as_str());
-        let deaf = (0..self.machines.len()).map(|to| {
-            let unheard: Vec<Value> = links.iter().filter(|link| link.1 == to).map(|link| name(link.0)).collect();
-            (self.machines[to].name.as_str(), Value::Vec(unheard))
+        let by_receiver = (0..self.machines.len()).map(|to| {
+            let senders: Vec<Value> = links.iter().filter(|link| link.1 == to).map(|link| name(link.0)).collect();
+            (self.machines[to].name.as_str(), Value::Vec(senders))
         });
-        named(deaf.filter(|(_, unheard)| unheard.items().is_some_and(|items| !items.is_empty())))
+        named(by_receiver.filter(|(_, senders)| senders.items().is_some_and(|items| !items.is_empty())))
     }
 }
 

@@ -6,23 +6,23 @@ use crate::faults::options::{NetOptions, Options};
 use crate::reach::Reach;
 use crate::rng::{Rng, Subject};
 
-/// How one message travels: the delays of its copies. None: it is lost.
+/// The delays after which a message and its duplicate arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Journey {
-    /// When the message arrives, after now.
+pub struct Delivery {
+    /// `None` if the message is lost.
     pub first: Option<Nanos>,
-    /// When its copy does.
+    /// `None` if the message is not duplicated.
     pub copy: Option<Nanos>,
 }
 
 #[derive(Debug)]
 struct Link {
     rng: Rng,
-    /// The planned faults that cut it at the moment.
+    /// The scheduled faults that currently cut the link.
     cuts: Vec<Fault>,
-    /// How many times as long it takes.
+    /// The factor on its latency.
     slowness: u64,
-    /// When its latest message arrives: later ones do not overtake.
+    /// The arrival time of its latest message. Later messages arrive after it, unless they are reordered.
     latest: Nanos,
 }
 
@@ -37,23 +37,23 @@ pub struct Net {
 }
 
 impl Net {
-    /// A network without a fault so far.
+    /// A network without active faults.
     pub fn new(options: &Options) -> Self {
         let n = options.nodes;
-        let link = |place: usize| Link {
-            rng: Rng::stream(options.seed, Subject::Link((place / n) as u32, (place % n) as u32)),
+        let link = |index: usize| Link {
+            rng: Rng::stream(options.seed, Subject::Link((index / n) as u32, (index % n) as u32)),
             cuts: Vec::new(),
             slowness: 1,
             latest: 0,
         };
-        // One party more than workers: the operator.
-        let parties = options.workers + 1;
+        // The operator is the last client.
+        let clients = options.workers + 1;
         Net {
             options: options.net,
             nodes: n,
             links: (0..n * n).map(link).collect(),
-            worker_rng: (0..parties).map(|w| Rng::stream(options.seed, Subject::Link(u32::MAX, w as u32))).collect(),
-            worker_cuts: vec![0; parties],
+            worker_rng: (0..clients).map(|w| Rng::stream(options.seed, Subject::Link(u32::MAX, w as u32))).collect(),
+            worker_cuts: vec![0; clients],
         }
     }
 
@@ -61,17 +61,17 @@ impl Net {
         &mut self.links[from * self.nodes + to]
     }
 
-    /// Sends one message from node to node.
-    pub fn send(&mut self, now: Nanos, from: usize, to: usize, reach: &mut Reach) -> Journey {
+    /// Decides whether and when a message between two nodes arrives.
+    pub fn send(&mut self, now: Nanos, from: usize, to: usize, reach: &mut Reach) -> Delivery {
         let options = self.options;
         let link = self.link(from, to);
         if !link.cuts.is_empty() {
             link.cuts.iter().for_each(|&fault| reach.fault(fault));
-            return Journey { first: None, copy: None };
+            return Delivery { first: None, copy: None };
         }
         if link.rng.chance(options.loss) {
             reach.fault(Fault::Loss);
-            return Journey { first: None, copy: None };
+            return Delivery { first: None, copy: None };
         }
         let mut delay = link.rng.within(options.delay.0, options.delay.1) * link.slowness;
         if link.slowness > 1 {
@@ -88,18 +88,18 @@ impl Net {
         if copy.is_some() {
             reach.fault(Fault::Duplicate);
         }
-        Journey { first: Some(delay), copy }
+        Delivery { first: Some(delay), copy }
     }
 
-    /// Carries a request of a worker (or the operator) to a node, or an answer back. Never doubled: requests travel over
-    /// connections.
-    pub fn call(&mut self, party: usize, reach: &mut Reach) -> Option<Nanos> {
+    /// The latency of a client's request or of its response, or `None` if it is lost. These are never duplicated,
+    /// because they use connections.
+    pub fn call(&mut self, client: usize, reach: &mut Reach) -> Option<Nanos> {
         let options = self.options;
-        if self.worker_cuts[party] > 0 {
+        if self.worker_cuts[client] > 0 {
             reach.fault(Fault::CutWorker);
             return None;
         }
-        let rng = &mut self.worker_rng[party];
+        let rng = &mut self.worker_rng[client];
         if rng.chance(options.lost_answer) {
             reach.fault(Fault::LostAnswer);
             return None;
@@ -107,7 +107,7 @@ impl Net {
         Some(rng.within(options.delay.0, options.delay.1))
     }
 
-    /// Cuts directed links, or mends one cut of this kind of each.
+    /// Cuts directed links. If `cut` is false, removes one cut of this kind from each link.
     pub fn cut(&mut self, links: &[(usize, usize)], fault: Fault, cut: bool) {
         for &(from, to) in links {
             let cuts = &mut self.link(from, to).cuts;
@@ -119,18 +119,18 @@ impl Net {
         }
     }
 
-    /// Makes links so many times as slow as they should be.
+    /// Sets the factor on the latency of these links.
     pub fn slow(&mut self, links: &[(usize, usize)], slowness: u64) {
         links.iter().for_each(|&(from, to)| self.link(from, to).slowness = slowness);
     }
 
-    /// Cuts a worker off, or mends one such cut.
+    /// Disconnects a worker. If `cut` is false, removes one such fault.
     pub fn cut_worker(&mut self, worker: usize, cut: bool) {
         let cuts = &mut self.worker_cuts[worker];
         *cuts = if cut { *cuts + 1 } else { cuts.saturating_sub(1) };
     }
 
-    /// From now on the network is a good one.
+    /// Ends all network faults, including random loss, duplication and reordering.
     pub fn heal(&mut self) {
         for link in &mut self.links {
             link.cuts.clear();
@@ -138,6 +138,9 @@ impl Net {
         }
         self.worker_cuts.fill(0);
         let NetOptions { loss, duplicate, reorder, lost_answer, .. } = &mut self.options;
-        (*loss, *duplicate, *reorder, *lost_answer) = (0, 0, 0, 0);
+        *loss = 0;
+        *duplicate = 0;
+        *reorder = 0;
+        *lost_answer = 0;
     }
 }

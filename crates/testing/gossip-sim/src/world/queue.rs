@@ -1,4 +1,4 @@
-//! What happens next: events by virtual time, and among equal times in the order in which they were planned.
+//! The event queue. Events are ordered by simulated time, and then by the order in which they were scheduled.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -6,37 +6,37 @@ use std::collections::BinaryHeap;
 pub use crate::time::{MICRO, MILLI, Nanos, SECOND};
 
 #[derive(Debug)]
-struct Planned<E> {
+struct Scheduled<E> {
     at: Nanos,
     sequence: u64,
     event: E,
 }
 
-impl<E> PartialEq for Planned<E> {
+impl<E> PartialEq for Scheduled<E> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl<E> Eq for Planned<E> {}
+impl<E> Eq for Scheduled<E> {}
 
-impl<E> PartialOrd for Planned<E> {
+impl<E> PartialOrd for Scheduled<E> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<E> Ord for Planned<E> {
-    /// The other way round: the heap gives out its greatest.
+impl<E> Ord for Scheduled<E> {
+    /// Reversed, because `BinaryHeap` is a max-heap.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.sequence).cmp(&(self.at, self.sequence))
     }
 }
 
-/// The agenda of the world.
+/// The pending events and the current simulated time.
 #[derive(Debug)]
 pub struct Queue<E> {
-    heap: BinaryHeap<Planned<E>>,
+    heap: BinaryHeap<Scheduled<E>>,
     now: Nanos,
     sequence: u64,
 }
@@ -48,30 +48,30 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// The time of the event that was taken last.
+    /// The time of the most recently removed event.
     pub fn now(&self) -> Nanos {
         self.now
     }
 
-    /// Events taken and planned so far.
+    /// The number of events scheduled so far.
     pub fn planned(&self) -> u64 {
         self.sequence
     }
 
-    /// Plans `event` for `at`; a time that has passed means now, after what is planned for now already.
+    /// Schedules `event` at `at`. A time in the past means now, after the events that are already due.
     pub fn at(&mut self, at: Nanos, event: E) {
         self.sequence += 1;
-        self.heap.push(Planned { at: at.max(self.now), sequence: self.sequence, event });
+        self.heap.push(Scheduled { at: at.max(self.now), sequence: self.sequence, event });
     }
 
-    /// Plans `event` for `delay` from now.
+    /// Schedules `event` after `delay`.
     pub fn after(&mut self, delay: Nanos, event: E) {
         self.at(self.now.saturating_add(delay), event);
     }
 
-    /// Takes the next event and moves the time to it.
+    /// Removes the next event, and advances the time to it.
     pub fn step(&mut self) -> Option<E> {
-        let Planned { at, event, .. } = self.heap.pop()?;
+        let Scheduled { at, event, .. } = self.heap.pop()?;
         assert!(at >= self.now, "time never goes back");
         self.now = at;
         Some(event)
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_by_time_then_in_planned_order() {
+    fn events_are_ordered_by_time_then_by_insertion() {
         let mut queue = Queue::default();
         queue.at(20, 'c');
         queue.at(10, 'a');

@@ -1,4 +1,4 @@
-//! What callers send to nodes and what comes back.
+//! The requests that simulated clients send to nodes, and their responses.
 
 use gossip_core::consensus::{Change, Decided, NodeId, Refusal};
 use gossip_core::coordination::{Answer, Command, Rejection, TenantQuery, View};
@@ -6,21 +6,21 @@ use gossip_core::coordination::{Answer, Command, Rejection, TenantQuery, View};
 use super::queue::Nanos;
 use crate::history::Position;
 
-/// A request as it travels.
+/// A client's request.
 #[derive(Clone, Debug)]
 pub(super) enum Ask {
-    /// A mutation that may wait in line for so long. `unchecked`: sent past the edge's checks, as by a build that differs.
+    /// A mutation that may queue for up to `wait`. `unchecked` bypasses request validation, as a different build might.
     Submit { command: Command, wait: Nanos, unchecked: bool },
     /// A read.
     Query { query: TenantQuery, stale: bool },
-    /// A change of members or leader.
+    /// A membership change or leadership transfer.
     Change(Change),
 }
 
-/// What comes back.
+/// A node's response, or a connection error.
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
-    /// With its place in the log, unless the edge refused it.
+    /// The result, with its log position unless request validation rejected it.
     Applied(Result<Answer, Rejection>, Option<Decided>),
     Read {
         applied: u64,
@@ -28,23 +28,23 @@ pub(super) enum Reply {
     },
     Changed,
     Refused(Refusal),
-    /// No process listens there: nothing was sent.
+    /// The node is down, so the request was not sent.
     Unreachable,
-    /// The connection broke while the request was under way.
+    /// The connection broke while the request was in flight.
     Reset,
 }
 
-/// How a request ended that did not succeed.
+/// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
-    /// As in the error table.
+    /// A reason from the error table.
     pub(super) reason: &'static str,
-    /// Whether it is certain that nothing was and will be changed.
+    /// Whether the request certainly had no effect, and never will.
     pub(super) definite: bool,
-    /// Whether it makes sense to ask another node, and which.
+    /// Whether a retry on another node may succeed.
     pub(super) elsewhere: bool,
     pub(super) leader: Option<NodeId>,
-    /// Where in the log it was refused.
+    /// The log position at which it was rejected.
     pub(super) place: Option<Position>,
 }
 

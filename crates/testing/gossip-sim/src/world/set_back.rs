@@ -1,5 +1,6 @@
-//! A disk that is set back to an older copy of itself, as by a machine's snapshot. Its node has forgotten what it acknowledged since. The
-//! others have met a later start of it, and take nothing from it any more: see [`gossip_core::starts`].
+//! Rolls a disk back to an older copy, as restoring a virtual machine snapshot would. The node forgets the entries that
+//! it has acknowledged since. Its peers have seen a later start of it, so they reject its messages: see
+//! [`gossip_core::starts`].
 
 use gossip_core::consensus::NodeId;
 use gossip_core::starts::Starts;
@@ -11,10 +12,10 @@ use crate::fs::SimFs;
 use crate::invariants::{Rule, Violation};
 use crate::rng::{Rng, Subject};
 
-/// Between two looks for a good moment.
-const LOOK: Nanos = 7 * MILLI;
+/// How often a pending rollback checks its preconditions.
+const RETRY_INTERVAL: Nanos = 7 * MILLI;
 
-/// Copies of a disk as the newest start found it, and the one before.
+/// Copies of a disk from the node's last two starts.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     newest: Option<(SimFs, Starts)>,
@@ -32,20 +33,21 @@ impl World {
         }
     }
 
-    /// Power fails everywhere, and one machine comes back with an older disk. The fault waits until the others can
-    /// detect it, and until another node lacks an entry that this one helped to commit.
+    /// Kills all nodes, and rolls one node's disk back. The fault waits until the others can detect it, and until
+    /// another node lacks an entry that this one helped to commit.
     pub(super) fn set_back(&mut self, number: usize, place: usize) -> bool {
-        let took_hold = self.set_back_now(place);
-        if !took_hold && self.queue.now() < self.options.storm {
-            self.queue.after(LOOK, Event::Strike(number));
+        let took_effect = self.set_back_now(place);
+        if !took_effect && self.queue.now() < self.options.fault_phase {
+            self.queue.after(RETRY_INTERVAL, Event::FaultStart(number));
         }
-        took_hold
+        took_effect
     }
 
     fn set_back_now(&mut self, place: usize) -> bool {
-        let (id, newest) = (self.machines[place].id, self.machines[place].starts.own().clone());
-        let met = |other: usize| other == place || self.machines[other].starts.knows(id, &newest);
-        if !self.may_lose(place) || !(0..self.machines.len()).all(met) {
+        let id = self.machines[place].id;
+        let newest = self.machines[place].starts.own().clone();
+        let has_seen_start = |other: usize| other == place || self.machines[other].starts.knows(id, &newest);
+        if !self.may_lose(place) || !(0..self.machines.len()).all(has_seen_start) {
             return false;
         }
         let status = |place: usize| self.machines[place].process.as_ref().map(|process| process.group.status());
@@ -57,7 +59,8 @@ impl World {
         (0..self.machines.len()).for_each(|place| self.kill(place));
         let machine = &mut self.machines[place];
         machine.disk.set_back(disk);
-        (machine.starts, machine.set_back) = (starts, true);
+        machine.starts = starts;
+        machine.set_back = true;
         self.forgetful.insert(id);
         true
     }
@@ -65,7 +68,7 @@ impl World {
     /// Whether the receiver accepts messages from the sender. It checks each new start of the sender.
     pub(super) fn takes(&mut self, to: usize, from: usize, node: NodeId) -> bool {
         if self.machines[from].id != node {
-            // It has left, and this was on its way.
+            // The sender was replaced while this message was in transit.
             return !self.forgetful.contains(&node);
         }
         let start = self.machines[from].starts.own();
@@ -77,20 +80,20 @@ impl World {
             return true;
         }
         if self.machines[from].process.is_none() {
-            // It was on its way when the disk was set back.
+            // The message was in transit when the disk was rolled back.
             return false;
         }
         if self.machines[from].set_back {
             self.reach.fault(Fault::SetBackDisk);
             self.notice_set_back(from);
         } else {
-            let what = format!("n{} rejects n{}, whose disk is healthy", to + 1, from + 1);
-            self.fail(Violation::new(Rule::Stopped, what));
+            let message = format!("n{} rejects n{}, whose disk is healthy", to + 1, from + 1);
+            self.fail(Violation::new(Rule::Stopped, message));
         }
         false
     }
 
-    /// The node learns that its disk is of no use any more.
+    /// Stops a node that has learned of its rollback, and replaces it.
     pub(super) fn notice_set_back(&mut self, place: usize) {
         self.trace.line(self.queue.now(), || format!("n{} was set back, and stops", place + 1));
         self.kill(place);

@@ -15,40 +15,42 @@ use super::{World, address};
 use crate::invariants::{Checked, Ledger, Rule, Violation, Watched, ensure};
 use crate::reach::Event as Rare;
 
-/// More entries than any run has.
-const RISE: u64 = 1 << 32;
+/// How far a restore advances the log index. It exceeds the length of any simulated log.
+const INDEX_GAP: u64 = 1 << 32;
 
-/// The state of the new cluster, for which each command is the next entry of its log.
+/// The state machine of the restored cluster. Each command becomes its next log entry.
 struct Successor {
     state: State,
     index: u64,
 }
 
 impl World {
-    /// An operator takes a backup from the node in this place.
+    /// Takes a backup from the node with this index.
     pub(super) fn take_backup(&mut self, place: usize) {
         if let Some(process) = self.machines[place].process.as_ref().filter(|_| !self.blind) {
             self.backup = process.group.image().ok().filter(|image| image.index > 0);
         }
     }
 
-    /// Checks the restore, at the end of the run.
+    /// Restores the backup and checks the result. Called at the end of the run.
     pub(super) fn lose_and_restore(&mut self) -> Checked {
         let Some(backup) = self.backup.take() else { return Ok(()) };
-        let broken = |problem: String| Violation::new(Rule::Stopped, format!("a backup cannot be restored: {problem}"));
-        let unseen = Rc::new(RefCell::new(Ledger::new(ALLOWED, true)));
+        let restore_failed =
+            |problem: String| Violation::new(Rule::Stopped, format!("a backup cannot be restored: {problem}"));
+        let scratch_ledger = Rc::new(RefCell::new(Ledger::new(ALLOWED, true)));
         let founder = Member { id: 1, name: "n1".into(), address: address("n1"), voter: true };
         let members = Members { nodes: vec![founder], next_id: 2 };
-        let empty = || empty_state(self.planted, &unseen);
-        let record = Group::successor_record(&members, &backup, empty(), backup.index + RISE).map_err(broken)?;
+        let empty = || empty_state(self.planted, &scratch_ledger);
+        let record =
+            Group::successor_record(&members, &backup, empty(), backup.index + INDEX_GAP).map_err(restore_failed)?;
         let disk = Recovered { snapshot: Some(record), ..Recovered::default() };
-        let group: Group<Watched> = Group::read_through(disk, empty()).map_err(|e| broken(e.to_string()))?;
+        let group: Group<Watched> = Group::read_through(disk, empty()).map_err(|e| restore_failed(e.to_string()))?;
         let mut successor = Successor { state: group.machine().state().clone(), index: group.status().applied };
         if self.planted == Planted::NONE {
-            successor.state.check_invariants().map_err(|e| broken(e.to_string()))?;
+            successor.state.check_invariants().map_err(|e| restore_failed(e.to_string()))?;
         }
         for (tenant, run, lease) in self.ledger.borrow().highest_grants() {
-            successor.outdoes(&tenant, &run, &lease)?;
+            successor.check_supersedes(&tenant, &run, &lease)?;
         }
         self.met(Rare::Restored);
         Ok(())
@@ -58,14 +60,14 @@ impl World {
 impl Successor {
     fn apply(&mut self, tenant: &TenantId, run: &RunId, op: Op) -> Result<Answer, Rejection> {
         self.index += 1;
-        // No caller of the lost cluster drew such an op id.
+        // No client of the lost cluster used such an op id.
         let op_id = OpId(u128::MAX - u128::from(self.index));
         let command = Command { tenant: tenant.clone(), run: run.clone(), op_id, op };
         self.state.apply(self.index, Stamp(self.state.clock().0 + 1), &command)
     }
 
-    /// Grants the shard once more to the same worker: neither fence nor lease may be what the lost cluster gave it.
-    fn outdoes(&mut self, tenant: &TenantId, run: &RunId, old: &LeaseRef) -> Checked {
+    /// Grants the shard to the same worker again. The new fence must be higher, and the old lease must be rejected.
+    fn check_supersedes(&mut self, tenant: &TenantId, run: &RunId, old: &LeaseRef) -> Checked {
         let acquire = || Op::Acquire { shard: old.shard.clone(), worker: old.worker.clone(), lease_ms: 1_000 };
         let mut answer = self.apply(tenant, run, acquire());
         if answer == Err(Rejection::RunNotFound) && !old.shard.as_str().contains('~') {
@@ -82,6 +84,6 @@ impl Successor {
             format!("after a restore {grant:?} has no higher fence than {old:?}")
         })?;
         let late = self.apply(tenant, run, Op::Renew { lease: old.clone(), lease_ms: 1_000 });
-        ensure(late.is_err(), Rule::S2, || format!("after a restore {old:?} of the lost cluster still counts"))
+        ensure(late.is_err(), Rule::S2, || format!("after a restore {old:?} of the lost cluster is still valid"))
     }
 }

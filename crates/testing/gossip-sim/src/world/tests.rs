@@ -1,13 +1,13 @@
-//! A world that cannot go on.
+//! Checks that a stalled simulation is reported.
 
 use super::*;
 use crate::faults::options::{Length, Level};
 use crate::faults::schedule::Action;
 use crate::run::Plan;
 
-/// No process ever starts, no worker has a step to take, and the storm is said to last until after all that.
+/// No process ever starts and no worker has a step to take, so the event queue empties during the fault phase.
 #[test]
-fn a_world_in_which_nothing_is_left_to_happen_has_stalled() {
+fn an_empty_event_queue_is_a_liveness_violation() {
     let options = Options { steps: 0, ..Plan::new(1, Level::Sunny, Length::Short).options() };
     let never = Planned { at: SECOND, lasts: SECOND, fault: Fault::Crash, action: Action::Nothing };
     let mut world = World::new(Beginning {
@@ -19,7 +19,7 @@ fn a_world_in_which_nothing_is_left_to_happen_has_stalled() {
         blind: false,
     });
     world.machines.iter_mut().for_each(|machine| machine.retired = true);
-    let violation = world.run().expect("it cannot end well");
+    let violation = world.run().expect("the run must fail");
     assert_eq!(violation.rule, Rule::S6);
     assert!(violation.what.contains("nothing is left to happen"), "{violation}");
 }

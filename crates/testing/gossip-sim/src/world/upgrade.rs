@@ -40,7 +40,7 @@ impl World {
             steps.insert(1, (places[0], ClusterLevel::default()));
             steps.push((places[0], ClusterLevel::NEWEST));
         }
-        let gap = self.options.storm / (steps.len() as u64 + 1);
+        let gap = self.options.fault_phase / (steps.len() as u64 + 1);
         for (step, (place, build)) in (0..).zip(steps) {
             self.queue.at(step * gap + rng.within(0, gap / 2), Event::Install { place, build });
         }

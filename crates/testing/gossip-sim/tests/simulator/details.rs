@@ -1,5 +1,5 @@
-//! Checks the fields that histories do not record, so that the judge's model does not predict them: the details of a refusal, a run's
-//! summary, and a shard's parent, reason and `moved`.
+//! Checks the fields that histories do not record, and that the checker's model therefore does not predict: the details
+//! of a rejection, a run's summary, and a shard's parent, reason and `moved`.
 //!
 //! Nothing here decides whether a command succeeds. Each expectation follows from records that the model has already confirmed.
 
@@ -74,7 +74,7 @@ pub(crate) fn check_refusal(run: &Records, op: &Op, now: Stamp, refusal: &Reject
     }
 }
 
-/// The refusal for an `op` that exceeds the quota of a tenant with these runs.
+/// The rejection of an `op` that exceeds the quota of a tenant with these runs.
 pub(crate) fn over_quota(quotas: &limits::Quotas, runs: &[Records], op: &Op) -> Rejection {
     let used: usize = runs.iter().map(|run| run.shards.len()).sum();
     let more_shards = |more| ("quota.shards_per_tenant", quotas.shards_per_tenant, used + more);
@@ -100,7 +100,10 @@ impl Change<'_> {
         let mut expected =
             RunSummary { changed_at: index, counts: self.after.counts(), roots, ..self.before.summary.clone() };
         match (self.op, answer) {
-            (Op::CreateRun { metadata }, _) => (expected.metadata, expected.reason) = (metadata.clone(), String::new()),
+            (Op::CreateRun { metadata }, _) => {
+                expected.metadata = metadata.clone();
+                expected.reason = String::new();
+            }
             (Op::FailRun { reason } | Op::CancelRun { reason }, _) => expected.reason = reason.clone(),
             (Op::SetRunLimit { limit }, _) => expected.limit = *limit,
             (Op::Skip { .. }, _) => assert_eq!(*answer, Answer::Skipped),
@@ -122,7 +125,7 @@ impl Change<'_> {
         assert_eq!(self.after.summary, expected);
     }
 
-    /// `stamp` is what `moved` becomes if the command moves a cursor.
+    /// `stamp` is the expected value of `moved` if the command moves a cursor.
     pub(crate) fn check_shards(&self, stamp: Option<Stamp>) {
         let target = self.op.shard();
         let key = |shard: &ShardView| shard.cursor.as_ref().map(|cursor| cursor.key.clone());

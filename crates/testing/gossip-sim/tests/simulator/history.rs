@@ -8,44 +8,49 @@ use gossip_sim::faults::options::Level;
 use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
 
-/// 42 and 90 have clocks beyond the drift margin, so that beliefs overlap: a judge must see from the history that they do not count.
+/// Seeds 42 and 90 have clocks beyond the drift margin, so leases overlap. The checker must see from the history that
+/// this is allowed.
 const SEEDS: [u64; 8] = [42, 90, 4, 8, 12, 16, 20, 24];
 
 #[test]
 fn a_history_that_is_read_back_gets_the_same_verdict() {
-    let (mut skewed, mut wild) = (0, 0);
+    let mut skewed = 0;
+    let mut beyond_margin = 0;
     for seed in SEEDS {
         let outcome = run(&Plan::new(seed, Level::Radioactive, mixed(seed)));
         assert_eq!(outcome.violation, None, "seed {seed}");
         let mut bytes = Vec::new();
-        write(&mut bytes, &outcome.history).expect("memory takes it");
+        write(&mut bytes, &outcome.history).expect("writing to memory succeeds");
         let text = String::from_utf8(bytes).expect("EDN is text");
-        let read = read_str(&text).expect("what was written can be read");
+        let read = read_str(&text).expect("the history can be read back");
         assert_eq!(read, outcome.history, "seed {seed}");
-        let before = judge(&outcome.history, &Options::default()).expect("it is a history");
-        let after = judge(&read, &Options::default()).expect("it is a history");
+        let before = judge(&outcome.history, &Options::default()).expect("the history is well-formed");
+        let after = judge(&read, &Options::default()).expect("the history is well-formed");
         assert_eq!(before, after, "seed {seed}");
         skewed += usize::from(read.iter().any(|op| op.process == Process::Nemesis && op.f == "skew"));
-        wild += usize::from(!after.rates_are_sane);
+        beyond_margin += usize::from(!after.rates_are_sane);
     }
-    assert!(skewed >= 6 && (1..8).contains(&wild), "{skewed} histories have skewed clocks, {wild} have wild ones");
+    assert!(
+        skewed >= 6 && (1..8).contains(&beyond_margin),
+        "{skewed} histories have skewed clocks, {beyond_margin} exceed the drift margin"
+    );
 }
 
 #[test]
-fn faults_are_recorded_under_the_names_of_every_tier() {
+fn faults_are_recorded_under_the_names_that_all_tiers_use() {
     let mut recorded: Vec<String> = Vec::new();
     for seed in (4..200).step_by(4) {
         let outcome = run(&Plan::new(seed, Level::Radioactive, mixed(seed)));
         recorded.extend(outcome.history.iter().filter(|op| op.process == Process::Nemesis).map(|op| op.f.to_string()));
     }
-    let words =
+    let names =
         ["kill", "start", "pause", "resume", "start-partition", "stop-partition", "skew", "grow", "shrink", "heal"];
-    for word in words {
-        assert!(recorded.iter().any(|f| f == word), "no :{word} in fifty histories");
+    for name in names {
+        assert!(recorded.iter().any(|f| f == name), "no :{name} in fifty histories");
     }
 }
 
-/// A call's word and run, where it is an answer and names one.
+/// The operation and run of a successful response that names a run.
 fn answered(op: &Op) -> Option<(&str, &str)> {
     let run = op.value.get("run").and_then(Value::as_str).filter(|_| op.typ == OpType::Ok)?;
     Some((op.f.as_str(), run))
@@ -56,8 +61,9 @@ fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
     let mut recorded: BTreeMap<String, u32> = BTreeMap::new();
     for seed in (4..400).step_by(4) {
         let outcome = run(&Plan::new(seed, Level::Stormy, mixed(seed)));
-        let heal = outcome.history.iter().position(|op| op.f == "heal").expect("it healed");
-        let (mut foundings, mut registered) = (BTreeSet::new(), BTreeMap::new());
+        let heal = outcome.history.iter().position(|op| op.f == "heal").expect("the fault phase ended");
+        let mut creation_ids = BTreeSet::new();
+        let mut registered = BTreeMap::new();
         let mut note = |what: &str| *recorded.entry(what.to_owned()).or_default() += 1;
         for op in &outcome.history[..heal] {
             if op.typ == OpType::Ok && op.value.get("stale").is_some() {
@@ -70,8 +76,8 @@ fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
                 "read-run" => note("read-run"),
                 "create-run" | "register" | "start-run" => {
                     note(f);
-                    if !foundings.insert(id.expect("an op id")) && run.starts_with('d') {
-                        note("founding of a throwaway run, again");
+                    if !creation_ids.insert(id.expect("an op id")) && run.starts_with('d') {
+                        note("retried creation of a temporary run");
                     } else if f == "register" && registered.insert(run, id).is_some_and(|first| first != id) {
                         note("register, second step");
                     }
@@ -80,14 +86,14 @@ fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
             }
         }
     }
-    let words = [
+    let names = [
         "read-run",
         "stale read-run",
         "stale read-shard",
         "create-run",
         "start-run",
         "register, second step",
-        "founding of a throwaway run, again",
+        "retried creation of a temporary run",
     ];
-    assert!(words.iter().all(|word| recorded.get(*word).is_some_and(|&count| count >= 3)), "{recorded:?}");
+    assert!(names.iter().all(|name| recorded.get(*name).is_some_and(|&count| count >= 3)), "{recorded:?}");
 }

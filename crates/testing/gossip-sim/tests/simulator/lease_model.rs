@@ -1,52 +1,54 @@
-//! Lease, fence and lease clock without anything else, every interleaving of them: an exhaustive search with `stateright`.
+//! An abstract model of leases, fences and the lease clock. `stateright` explores every interleaving.
 //!
-//! Two workers share one shard. Requests, answers and writes stay under way as long as they like, leadership moves at any moment, and
-//! a worker's clock may fall behind. What is held:
+//! Two workers share one shard. Messages can be delayed without limit, the leader can change at any time, and a
+//! worker's clock may fall behind. The properties are:
 //!
-//! - *beliefs never overlap*: no two workers believe in a lease at the same moment (S1, as believed);
+//! - *leases never overlap*: no two workers consider their lease valid at the same time (S1);
 //! - *no write is lost*: each accepted write builds on the one accepted before it (what fencing is for);
-//! - *stamps never fall*.
+//! - *stamps never decrease*.
 //!
-//! The sound design passes. Each of its parts is then left out, and the search must come back with a run that shows what the part
-//! was for. Without fencing the lease alone protects nothing, as M. Kleppmann shows in "How to do distributed locking" (2016).
+//! The correct design passes. Each of its mechanisms is then removed in turn, and the search must find a
+//! counterexample. Without fencing, a lease alone protects nothing, as M. Kleppmann shows in "How to do distributed
+//! locking" (2016).
 
 use stateright::{Checker, Model, Property};
 
-/// Ticks of a lease on the lease clock.
+/// The lease length, in ticks of the lease clock.
 const LEASE: u8 = 3;
-/// Ticks by which a holder gives up early.
+/// How many ticks early a holder stops using its lease.
 const MARGIN: u8 = 1;
-/// The search ends at this tick of real time.
+/// The search ends at this tick of true time.
 const HORIZON: u8 = 8;
 
-/// The design, or a design without one of its parts.
+/// The design, with a switch for each mechanism.
 #[derive(Clone, Copy, Debug)]
 struct Design {
     /// A write needs the current fence.
     fenced: bool,
-    /// A holder counts from before it asked, not from the answer.
-    counts_from_asking: bool,
-    /// Ticks by which a worker's clock may fall behind in all.
+    /// A holder times its lease from when it sent the request, not from the response.
+    counts_from_request: bool,
+    /// The total number of ticks by which a worker's clock may fall behind.
     drift: u8,
-    /// By how much a new leader's clock is ahead of the last stamp: 0 unless it takes its wall clock.
+    /// How far a new leader's clock is ahead of the last stamp. It is 0 unless the leader uses its wall clock.
     jump: i8,
-    /// A new leader goes on from the last stamp, instead of beginning again.
-    goes_on: bool,
+    /// A new leader continues from the last stamp, instead of from zero.
+    continues_clock: bool,
 }
 
-const SOUND: Design = Design { fenced: true, counts_from_asking: true, drift: MARGIN, jump: 0, goes_on: true };
+const CORRECT: Design =
+    Design { fenced: true, counts_from_request: true, drift: MARGIN, jump: 0, continues_clock: true };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
-    /// Real time.
+    /// True time.
     now: u8,
     shard: Shard,
-    /// What the leader's clock shows more than real time: it goes on from the stamp at the start of its term.
+    /// The offset of the leader's clock from true time. The clock continues from the stamp at the start of the term.
     ahead: i8,
     workers: [Worker; 2],
-    /// Writes accepted so far.
+    /// The number of accepted writes.
     accepted: u8,
-    stamps_fell: bool,
+    stamps_decreased: bool,
 }
 
 /// The replicated record.
@@ -61,33 +63,33 @@ struct Shard {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Worker {
-    /// Its clock is so many ticks behind.
+    /// The number of ticks by which its clock is behind.
     behind: u8,
-    /// A request under way, with the time on its own clock when it was sent.
-    asked: Option<u8>,
-    /// An answer under way, to the request of that time: fence and cursor.
-    answer: Option<(u8, u8, u8)>,
-    /// A lease: fence, cursor and the time on its own clock until which it believes in it.
+    /// For a request in flight: the worker's clock when it was sent.
+    requested_at: Option<u8>,
+    /// For a response in flight: the request's send time, the fence and the cursor.
+    response: Option<(u8, u8, u8)>,
+    /// The lease's fence and cursor, and its expiry on the worker's clock.
     lease: Option<(u8, u8, u8)>,
-    /// A write under way: fence and cursor.
+    /// For a write in flight: its fence and cursor.
     write: Option<(u8, u8)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Action {
-    /// A tick passes; one worker's clock may miss it.
+    /// A tick passes. One worker's clock may miss it.
     Tick {
         missed_by: Option<usize>,
     },
     /// Another leader takes over.
     FailOver,
-    Ask(usize),
-    /// The request arrives and is decided.
-    Decide(usize),
-    Hear(usize),
+    SendRequest(usize),
+    /// The request arrives and is applied.
+    ApplyRequest(usize),
+    ReceiveResponse(usize),
     Write(usize),
-    /// The write arrives and is decided.
-    Land(usize),
+    /// The write arrives and is accepted or rejected.
+    ApplyWrite(usize),
 }
 
 impl State {
@@ -95,52 +97,52 @@ impl State {
         self.now - self.workers[worker].behind
     }
 
-    fn believes(&self, worker: usize) -> bool {
+    fn holds_lease(&self, worker: usize) -> bool {
         self.workers[worker].lease.is_some_and(|(_, _, until)| self.own_clock(worker) < until)
     }
 
-    /// Whatever the leader proposes is stamped by its clock.
+    /// Stamps a log entry with the leader's clock.
     fn apply(&mut self, design: Design) -> u8 {
         let clock = (self.now as i8 + self.ahead) as u8;
-        let stamp = if design.goes_on { clock.max(self.shard.stamp) } else { clock };
-        self.stamps_fell |= stamp < self.shard.stamp;
+        let stamp = if design.continues_clock { clock.max(self.shard.stamp) } else { clock };
+        self.stamps_decreased |= stamp < self.shard.stamp;
         self.shard.stamp = stamp;
         stamp
     }
 
-    /// A leader that starts its term now.
+    /// Starts a new leader's term.
     fn fail_over(&mut self, design: Design) {
-        let start = if design.goes_on { self.shard.stamp as i8 + design.jump } else { 0 };
+        let start = if design.continues_clock { self.shard.stamp as i8 + design.jump } else { 0 };
         self.ahead = start - self.now as i8;
     }
 
-    /// A lease that ran out is of no more use to its holder: states that differ by it are one.
-    fn forget(&mut self) {
+    /// Drops expired leases, so that states that differ only in them are merged.
+    fn drop_expired_leases(&mut self) {
         for worker in 0..2 {
-            if !self.believes(worker) {
+            if !self.holds_lease(worker) {
                 self.workers[worker].lease = None;
             }
         }
     }
 
-    fn decide(&mut self, worker: usize, design: Design) {
-        let Some(asked) = self.workers[worker].asked.take() else { return };
+    fn apply_request(&mut self, worker: usize, design: Design) {
+        let Some(requested_at) = self.workers[worker].requested_at.take() else { return };
         let stamp = self.apply(design);
         if stamp >= self.shard.deadline {
             self.shard.fence += 1;
             self.shard.deadline = stamp + LEASE;
-            self.workers[worker].answer = Some((asked, self.shard.fence, self.shard.cursor));
+            self.workers[worker].response = Some((requested_at, self.shard.fence, self.shard.cursor));
         }
     }
 
-    fn hear(&mut self, worker: usize, design: Design) {
+    fn receive_response(&mut self, worker: usize, design: Design) {
         let own = self.own_clock(worker);
-        let Some((asked, fence, cursor)) = self.workers[worker].answer.take() else { return };
-        let from = if design.counts_from_asking { asked } else { own };
+        let Some((requested_at, fence, cursor)) = self.workers[worker].response.take() else { return };
+        let from = if design.counts_from_request { requested_at } else { own };
         self.workers[worker].lease = Some((fence, cursor, from + LEASE - MARGIN));
     }
 
-    fn land(&mut self, worker: usize, design: Design) {
+    fn apply_write(&mut self, worker: usize, design: Design) {
         let Some((fence, cursor)) = self.workers[worker].write.take() else { return };
         self.apply(design);
         if fence == self.shard.fence || !design.fenced {
@@ -156,7 +158,7 @@ impl Model for Design {
 
     fn init_states(&self) -> Vec<State> {
         let workers = [Worker::default(), Worker::default()];
-        vec![State { now: 0, shard: Shard::default(), ahead: 0, workers, accepted: 0, stamps_fell: false }]
+        vec![State { now: 0, shard: Shard::default(), ahead: 0, workers, accepted: 0, stamps_decreased: false }]
     }
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
@@ -167,21 +169,21 @@ impl Model for Design {
         }
         actions.push(Action::FailOver);
         for (number, worker) in state.workers.iter().enumerate() {
-            let free = worker.asked.is_none() && worker.answer.is_none();
-            if free && worker.write.is_none() && !state.believes(number) {
-                actions.push(Action::Ask(number));
+            let free = worker.requested_at.is_none() && worker.response.is_none();
+            if free && worker.write.is_none() && !state.holds_lease(number) {
+                actions.push(Action::SendRequest(number));
             }
-            if worker.asked.is_some() {
-                actions.push(Action::Decide(number));
+            if worker.requested_at.is_some() {
+                actions.push(Action::ApplyRequest(number));
             }
-            if worker.answer.is_some() {
-                actions.push(Action::Hear(number));
+            if worker.response.is_some() {
+                actions.push(Action::ReceiveResponse(number));
             }
-            if worker.write.is_none() && state.believes(number) {
+            if worker.write.is_none() && state.holds_lease(number) {
                 actions.push(Action::Write(number));
             }
             if worker.write.is_some() {
-                actions.push(Action::Land(number));
+                actions.push(Action::ApplyWrite(number));
             }
         }
     }
@@ -196,31 +198,31 @@ impl Model for Design {
                 }
             }
             Action::FailOver => state.fail_over(*self),
-            Action::Ask(worker) => state.workers[worker].asked = Some(last.own_clock(worker)),
-            Action::Decide(worker) => state.decide(worker, *self),
-            Action::Hear(worker) => state.hear(worker, *self),
+            Action::SendRequest(worker) => state.workers[worker].requested_at = Some(last.own_clock(worker)),
+            Action::ApplyRequest(worker) => state.apply_request(worker, *self),
+            Action::ReceiveResponse(worker) => state.receive_response(worker, *self),
             Action::Write(worker) => {
                 let (fence, cursor, until) = state.workers[worker].lease?;
                 state.workers[worker].lease = Some((fence, cursor + 1, until));
                 state.workers[worker].write = Some((fence, cursor + 1));
             }
-            Action::Land(worker) => state.land(worker, *self),
+            Action::ApplyWrite(worker) => state.apply_write(worker, *self),
         }
-        state.forget();
+        state.drop_expired_leases();
         Some(state)
     }
 
     fn within_boundary(&self, state: &State) -> bool {
-        // Beyond these nothing new can happen, only more of the same.
+        // Larger values only repeat the same situations.
         let few = state.shard.fence <= 3 && state.accepted <= 2 && state.ahead <= 3;
         few && state.workers.iter().all(|worker| worker.lease.is_none_or(|(_, cursor, _)| cursor <= 2))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
-            Property::always(BELIEFS, |_, state: &State| !(state.believes(0) && state.believes(1))),
+            Property::always(LEASES, |_, state: &State| !(state.holds_lease(0) && state.holds_lease(1))),
             Property::always(WRITES, |_, state: &State| state.shard.cursor == state.accepted),
-            Property::always(STAMPS, |_, state: &State| !state.stamps_fell),
+            Property::always(STAMPS, |_, state: &State| !state.stamps_decreased),
             Property::sometimes("a lease is taken over", |_, state: &State| {
                 state.shard.fence >= 2 && state.workers.iter().any(|worker| worker.lease.is_some())
             }),
@@ -231,56 +233,56 @@ impl Model for Design {
     }
 }
 
-const BELIEFS: &str = "beliefs never overlap";
+const LEASES: &str = "leases never overlap";
 const WRITES: &str = "no write is lost";
-const STAMPS: &str = "stamps never fall";
+const STAMPS: &str = "stamps never decrease";
 
-/// Searches every run of this design and says which of the three does not hold.
-fn broken(design: Design) -> Vec<&'static str> {
+/// Explores every run of this design, and returns the violated properties.
+fn violated(design: Design) -> Vec<&'static str> {
     let checker = design.checker().spawn_bfs().join();
     for reached in ["a lease is taken over", "a write is late"] {
-        assert!(checker.discovery(reached).is_some(), "{design:?} never came to where {reached}");
+        assert!(checker.discovery(reached).is_some(), "{design:?} never reached a state in which {reached}");
     }
-    [BELIEFS, WRITES, STAMPS].into_iter().filter(|property| checker.discovery(property).is_some()).collect()
+    [LEASES, WRITES, STAMPS].into_iter().filter(|property| checker.discovery(property).is_some()).collect()
 }
 
 #[test]
-fn lease_and_fence_and_lease_clock_hold_together() {
-    let checker = SOUND.checker().spawn_bfs().join();
+fn the_correct_design_satisfies_all_properties() {
+    let checker = CORRECT.checker().spawn_bfs().join();
     assert!(checker.is_done());
     assert!(checker.unique_state_count() > 100_000, "{} states are too few", checker.unique_state_count());
     checker.assert_properties();
 }
 
 #[test]
-fn without_fencing_a_late_write_undoes_what_its_successor_did() {
-    let design = Design { fenced: false, ..SOUND };
-    assert_eq!(broken(design), [WRITES]);
+fn without_fencing_a_late_write_overwrites_a_newer_one() {
+    let design = Design { fenced: false, ..CORRECT };
+    assert_eq!(violated(design), [WRITES]);
     let path = design.checker().spawn_bfs().join().discovery(WRITES).expect("a run that loses a write");
-    // The holder's write is under way while its lease runs out and another worker writes.
+    // The holder's write is in flight while its lease expires and another worker writes.
     let steps = path.into_vec();
-    let lost = steps.iter().position(|(state, _)| state.shard.cursor != state.accepted).expect("it loses one");
+    let lost = steps.iter().position(|(state, _)| state.shard.cursor != state.accepted).expect("a write is lost");
     let ticks = steps[..lost].iter().filter(|(_, action)| matches!(action, Some(Action::Tick { .. }))).count();
     assert!(ticks >= usize::from(LEASE), "{steps:?}");
-    assert!(matches!(steps[lost - 1].1, Some(Action::Land(_))), "{steps:?}");
+    assert!(matches!(steps[lost - 1].1, Some(Action::ApplyWrite(_))), "{steps:?}");
 }
 
 #[test]
-fn beyond_the_margin_beliefs_overlap_and_the_fence_still_holds() {
-    assert_eq!(broken(Design { drift: MARGIN + 1, ..SOUND }), [BELIEFS]);
+fn drift_beyond_the_margin_overlaps_leases_but_loses_no_write() {
+    assert_eq!(violated(Design { drift: MARGIN + 1, ..CORRECT }), [LEASES]);
 }
 
 #[test]
-fn a_leader_that_stamps_by_its_wall_clock_ends_leases_early_and_the_fence_still_holds() {
-    assert_eq!(broken(Design { jump: 3, ..SOUND }), [BELIEFS]);
+fn wall_clock_stamps_overlap_leases_but_lose_no_write() {
+    assert_eq!(violated(Design { jump: 3, ..CORRECT }), [LEASES]);
 }
 
 #[test]
-fn a_holder_that_counts_from_the_answer_believes_too_long_and_the_fence_still_holds() {
-    assert_eq!(broken(Design { counts_from_asking: false, ..SOUND }), [BELIEFS]);
+fn timing_from_the_response_overlaps_leases_but_loses_no_write() {
+    assert_eq!(violated(Design { counts_from_request: false, ..CORRECT }), [LEASES]);
 }
 
 #[test]
-fn a_leader_that_begins_again_lets_stamps_fall() {
-    assert_eq!(broken(Design { goes_on: false, ..SOUND }), [STAMPS]);
+fn restarting_the_lease_clock_makes_stamps_decrease() {
+    assert_eq!(violated(Design { continues_clock: false, ..CORRECT }), [STAMPS]);
 }

@@ -1,4 +1,4 @@
-//! The model accepts each answer of the real state machine, and rejects every wrong refusal in its place.
+//! The model accepts each response of the real state machine, and fails on every wrong rejection in its place.
 
 use gossip_check::service::Quotas as Allowed;
 use gossip_core::consensus::StateMachine;
@@ -11,11 +11,11 @@ const ALLOWED: Allowed = Allowed { runs: 2, shards: 9 };
 const LEASE: u64 = 1_000;
 
 pub(crate) fn shard(name: &str) -> ShardId {
-    ShardId::parse("shard", name).expect("a good name")
+    ShardId::parse("shard", name).expect("a valid name")
 }
 
 pub(crate) fn worker(name: &str) -> WorkerId {
-    WorkerId::parse("worker", name).expect("a good name")
+    WorkerId::parse("worker", name).expect("a valid name")
 }
 
 pub(crate) fn spec(name: &str, start: &str, end: &str) -> ShardSpec {
@@ -59,7 +59,7 @@ fn reason() -> String {
 }
 
 /// The calls in order: run, op id, operation and expected reason, which is empty for a success.
-fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
+fn scenario() -> Vec<(&'static str, u128, Op, &'static str)> {
     let create = || Op::CreateRun { metadata: vec![3] };
     let claim = || Op::Claim { worker: worker("w2"), lease_ms: LEASE };
     let wide = (0..6).map(|n| spec(&format!("n{n}"), &format!("{n}"), &format!("{n}a"))).collect::<Vec<_>>();
@@ -135,12 +135,13 @@ fn story() -> Vec<(&'static str, u128, Op, &'static str)> {
     ]
 }
 
-/// One of every refusal.
+/// One example of each kind of rejection.
 pub(crate) fn refusals() -> Vec<Rejection> {
     let named = |name: &str| name.to_owned();
-    let (run, of_shard) = (RunStatus::Active, ShardStatus::Done);
+    let run = RunStatus::Active;
+    let of_shard = ShardStatus::Done;
     vec![
-        Rejection::InvalidArgument(Invalid::new("lease_ms", "is odd")),
+        Rejection::InvalidArgument(Invalid::new("lease_ms", "is invalid")),
         Rejection::LimitExceeded { field: named("quota.shards_per_tenant"), max: 9, actual: 10 },
         Rejection::OpIdConflict,
         Rejection::RunNotFound,
@@ -163,17 +164,17 @@ pub(crate) fn refusals() -> Vec<Rejection> {
         Rejection::NotOwner,
         Rejection::CursorRegression,
         Rejection::CursorOutOfRange,
-        Rejection::SplitPointInvalid { field: named("at"), problem: named("is odd") },
+        Rejection::SplitPointInvalid { field: named("at"), problem: named("is invalid") },
     ]
 }
 
 #[test]
-fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
+fn the_model_accepts_real_responses_and_detects_wrong_rejections() {
     let quotas = Quotas { runs_per_tenant: ALLOWED.runs as u64, shards_per_tenant: ALLOWED.shards };
     let mut state = State::new(quotas, Planted::NONE);
     let mut model = Model::new(ALLOWED);
     let mut reached = std::collections::BTreeSet::new();
-    for (index, (run, op_id, op, expected)) in (1..).zip(story()) {
+    for (index, (run, op_id, op, expected)) in (1..).zip(scenario()) {
         let tenant = TenantId::parse("tenant", "t").unwrap();
         let command = Command { tenant, run: RunId::parse("run", run).unwrap(), op_id: OpId(op_id), op };
         let stamp = Stamp(10_000 + index);
@@ -186,21 +187,21 @@ fn every_true_answer_passes_and_every_untrue_refusal_is_noticed() {
         reached.insert(reason);
         // The quota is full when the bad cuts are sent, so both reasons are right.
         let due = if reason == "SPLIT_POINT_INVALID" { "LIMIT_EXCEEDED" } else { reason };
-        for untrue in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
-            let noticed = model.clone().applied(index, stamp, &command, &Err(untrue.clone()), 0);
-            assert!(noticed.is_err(), "{command:?} is {answer:?}, and {untrue:?} passed");
+        for wrong in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
+            let verdict = model.clone().applied(index, stamp, &command, &Err(wrong.clone()), 0);
+            assert!(verdict.is_err(), "{command:?} is {answer:?}, and {wrong:?} passed");
         }
         if let Err(why) = &answer {
-            // What must be refused may not be carried out either.
-            let noticed = model.clone().applied(index, stamp, &command, &Ok(Answer::Released), index);
-            assert!(noticed.is_err(), "{command:?} must be refused with {why:?}");
+            // The model must also fail if the command succeeds.
+            let verdict = model.clone().applied(index, stamp, &command, &Ok(Answer::Released), index);
+            assert!(verdict.is_err(), "{command:?} must be rejected with {why:?}");
         }
         let checked = model.applied(index, stamp, &command, &answer, state.effect(index));
         checked.unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
     }
     let missing: Vec<&str> =
         refusals().iter().map(Rejection::reason).filter(|reason| !reached.contains(reason)).collect();
-    assert_eq!(missing, Vec::<&str>::new(), "reasons that no answer of the story gave");
+    assert_eq!(missing, Vec::<&str>::new(), "reasons that the scenario never produced");
 }
 
 #[test]
@@ -208,7 +209,8 @@ fn a_claim_must_take_the_first_free_shard() {
     let mut state = State::new(Quotas::default(), Planted::NONE);
     let mut model = Model::new(ALLOWED);
     let command = |op_id, op| {
-        let (tenant, run) = (TenantId::parse("tenant", "t").unwrap(), RunId::parse("run", "r").unwrap());
+        let tenant = TenantId::parse("tenant", "t").unwrap();
+        let run = RunId::parse("run", "r").unwrap();
         Command { tenant, run, op_id: OpId(op_id), op }
     };
     let shards = vec![spec("b", "m", ""), spec("a", "a", "m")];
@@ -217,8 +219,10 @@ fn a_claim_must_take_the_first_free_shard() {
         let answer = state.apply(n, Stamp(n), &command);
         model.applied(n, Stamp(n), &command, &answer, n).unwrap();
     }
-    let (acquire, claim) = (acquire("b", "w1"), Op::Claim { worker: worker("w1"), lease_ms: LEASE });
-    let (acquire, claim) = (command(3, acquire), command(3, claim));
+    let acquire = acquire("b", "w1");
+    let claim = Op::Claim { worker: worker("w1"), lease_ms: LEASE };
+    let acquire = command(3, acquire);
+    let claim = command(3, claim);
     let now = Stamp(3);
     let second = state.clone().apply(3, now, &acquire);
     assert_eq!(model.clone().applied(3, now, &acquire, &second, 3), Ok(()));
@@ -229,9 +233,10 @@ fn a_claim_must_take_the_first_free_shard() {
 }
 
 #[test]
-fn the_edge_is_examined_in_both_directions() {
+fn the_model_checks_request_validation_on_both_sides_of_each_limit() {
     let command = |op| {
-        let (tenant, run) = (TenantId::parse("tenant", "t").unwrap(), RunId::parse("run", "r").unwrap());
+        let tenant = TenantId::parse("tenant", "t").unwrap();
+        let run = RunId::parse("run", "r").unwrap();
         Command { tenant, run, op_id: OpId(1), op }
     };
     let token = |bytes| Op::Checkpoint {
@@ -263,11 +268,12 @@ fn the_edge_is_examined_in_both_directions() {
         (roots(10_000), roots(10_001)),
     ];
     for (good, bad) in pairs {
-        let (good, bad) = (command(good), command(bad));
+        let good = command(good);
+        let bad = command(bad);
         let refused = bad.check().expect_err("it is malformed");
         assert_eq!(at_the_edge(&good, good.check().err().as_ref()), Ok(()));
         assert_eq!(at_the_edge(&bad, Some(&refused)), Ok(()));
-        assert!(at_the_edge(&bad, None).is_err(), "{refused:?} is let in");
-        assert!(at_the_edge(&good, Some(&refused)).is_err(), "{refused:?} of a good request passes");
+        assert!(at_the_edge(&bad, None).is_err(), "an invalid request passed; expected {refused:?}");
+        assert!(at_the_edge(&good, Some(&refused)).is_err(), "{refused:?} was accepted for a valid request");
     }
 }

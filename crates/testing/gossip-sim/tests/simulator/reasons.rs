@@ -4,7 +4,7 @@ use gossip_sim::faults::options::Level;
 use gossip_sim::reach::{Coverage, Reach};
 
 #[test]
-fn a_sweep_must_reach_every_refusal_of_the_state_machine() {
+fn coverage_requires_every_rejection_of_the_state_machine() {
     let mut coverage = Coverage::default();
     coverage.add(&Reach::default());
     let missing = coverage.missing(Level::Sunny);

@@ -1,4 +1,4 @@
-//! Recordings with log indexes are judged by replaying the log through the model.
+//! Histories with log indexes are checked by replaying the log through the model.
 
 use gossip_check::history::Map;
 use gossip_check::judge::{Options, Validity, judge};
@@ -8,37 +8,37 @@ use gossip_sim::run::{Plan, run};
 use gossip_sim::sweep::mixed;
 
 #[test]
-fn honest_runs_are_replayed_as_a_whole_and_found_right() {
-    let mut wrong = Vec::new();
+fn correct_runs_pass_the_log_replay() {
+    let mut failures = Vec::new();
     for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let outcome = run(&plan);
-            // The judge learns from the history whether clock rates left the drift margin.
-            let found = replay(&outcome.history, false).expect("it is a history");
-            let found = found.unwrap_or_else(|| panic!("{plan}: an answer has no log index"));
-            wrong.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {} {}", why.id, why.message)));
-            wrong.extend(found.unsure.iter().take(1).map(|what| format!("{plan}: not followed: {what}")));
+            // The checker learns from the history whether clock rates exceeded the drift margin.
+            let found = replay(&outcome.history, false).expect("the history is well-formed");
+            let found = found.unwrap_or_else(|| panic!("{plan}: a response has no log index"));
+            failures.extend(found.broken.iter().take(1).map(|why| format!("{plan}: {} {}", why.id, why.message)));
+            failures.extend(found.unsure.iter().take(1).map(|what| format!("{plan}: undecided: {what}")));
         }
     }
-    assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
+    assert!(failures.is_empty(), "{} failures\n{}", failures.len(), failures.join("\n"));
 }
 
-/// As in a run during which nodes of the last release answer.
+/// Nodes of the previous release send no log indexes.
 #[test]
-fn honest_runs_without_log_indexes_pass_the_search() {
-    let mut wrong = Vec::new();
+fn correct_runs_without_log_indexes_pass_the_linearizability_search() {
+    let mut failures = Vec::new();
     for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let mut history = run(&plan).history;
             history.iter_mut().for_each(|op| op.ext = Map::new());
-            let verdict = judge(&history, &Options::default()).expect("it is a history");
-            let found = verdict.linearizability.as_ref().expect("it was searched");
+            let verdict = judge(&history, &Options::default()).expect("the history is well-formed");
+            let found = verdict.linearizability.as_ref().expect("the search ran");
             assert_eq!(found.checker, "wgl");
-            wrong.extend(verdict.violations().next().map(|(id, why)| format!("{plan}: {id} {}", why.message)));
-            assert!(verdict.validity == Validity::True || !wrong.is_empty(), "{plan}: {verdict:?}");
+            failures.extend(verdict.violations().next().map(|(id, why)| format!("{plan}: {id} {}", why.message)));
+            assert!(verdict.validity == Validity::True || !failures.is_empty(), "{plan}: {verdict:?}");
         }
     }
-    assert!(wrong.is_empty(), "{} wrong\n{}", wrong.len(), wrong.join("\n"));
+    assert!(failures.is_empty(), "{} failures\n{}", failures.len(), failures.join("\n"));
 }

@@ -1,4 +1,5 @@
-//! Random histories: the state machine and the judge's model give the same answers and end in the same state, across snapshots.
+//! On random histories, the state machine and the checker's model give the same responses and end in the same state,
+//! across snapshots.
 
 use std::collections::BTreeMap;
 
@@ -24,21 +25,21 @@ struct Step {
     tenant: &'static str,
     run: &'static str,
     op: usize,
-    /// Picks among the shards there are.
+    /// Selects one of the existing shards.
     shard: prop::sample::Index,
     worker: &'static str,
     /// Uses the lease under the name of `worker` instead of its holder's.
-    pretend: bool,
-    /// What is added to the current fence.
+    wrong_worker: bool,
+    /// An offset from the current fence.
     fence: i64,
     keys: Vec<String>,
     lease_ms: u64,
-    pass: u64,
-    /// An op id that was used before, with its own command again or with this one.
-    again: Option<(prop::sample::Index, bool)>,
+    elapsed_ms: u64,
+    /// Reuses an earlier op id, either with its original command or with this one.
+    reuse: Option<(prop::sample::Index, bool)>,
     flag: bool,
     /// Prefers a command that makes progress, such as creating a missing run or starting an open one.
-    help: bool,
+    guided: bool,
     restore: bool,
 }
 
@@ -46,28 +47,36 @@ fn step() -> impl Strategy<Value = Step> {
     let tenant = prop_oneof![9 => Just("t"), 1 => Just("u")];
     let run = prop_oneof![24 => Just("r"), 2 => Just("q"), 1 => Just("p")];
     let fence = prop_oneof![20 => Just(0), 1 => Just(-1), 1 => Just(1)];
-    let pass = prop_oneof![20 => 0..10u64, 4 => 10..150u64, 1 => 150..1_000u64];
-    let again = prop::option::weighted(0.12, (any::<prop::sample::Index>(), prop::bool::weighted(0.8)));
+    let elapsed_ms = prop_oneof![20 => 0..10u64, 4 => 10..150u64, 1 => 150..1_000u64];
+    let reuse = prop::option::weighted(0.12, (any::<prop::sample::Index>(), prop::bool::weighted(0.8)));
     let who =
         (any::<prop::sample::Index>(), prop::sample::select(vec!["w1", "w2", "w3"]), prop::bool::weighted(0.08), fence);
     let what = (0..WEIGHTED.len(), prop::collection::vec("[a-f]{1,2}", 1..4), 100..400u64, any::<bool>());
     let course = (prop::bool::weighted(0.7), prop::bool::weighted(0.05));
-    (tenant, run, who, what, pass, again, course).prop_map(
-        |(tenant, run, (shard, worker, pretend, fence), (op, keys, lease_ms, flag), pass, again, (help, restore))| {
+    (tenant, run, who, what, elapsed_ms, reuse, course).prop_map(
+        |(
+            tenant,
+            run,
+            (shard, worker, wrong_worker, fence),
+            (op, keys, lease_ms, flag),
+            elapsed_ms,
+            reuse,
+            (guided, restore),
+        )| {
             Step {
                 tenant,
                 run,
                 op: WEIGHTED[op],
                 shard,
                 worker,
-                pretend,
+                wrong_worker,
                 fence,
                 keys,
                 lease_ms,
-                pass,
-                again,
+                elapsed_ms,
+                reuse,
                 flag,
-                help,
+                guided,
                 restore,
             }
         },
@@ -112,9 +121,9 @@ const WEIGHTED: [usize; 118] = [
 
 fn kind_of(step: &Step, run: Option<&Records>) -> usize {
     match run.map(|run| run.summary.status) {
-        _ if !step.help => step.op,
+        _ if !step.guided => step.op,
         None => CREATE,
-        Some(RunStatus::Open) if run.is_some_and(|run| run.shards.is_empty()) || step.pretend => REGISTER,
+        Some(RunStatus::Open) if run.is_some_and(|run| run.shards.is_empty()) || step.wrong_worker => REGISTER,
         Some(RunStatus::Open) => START,
         Some(RunStatus::Active) if run.is_some_and(|run| run.shards.iter().all(|s| s.status.is_terminal())) => {
             COMPLETE_RUN
@@ -136,21 +145,21 @@ fn has_lease(run: &Records) -> bool {
 /// Keys that mostly lie inside the shard and beyond its cursor.
 fn keys_in(step: &Step, chosen: Option<&ShardView>) -> Vec<Key> {
     let base = match chosen {
-        Some(shard) if step.help => shard.cursor.as_ref().map_or(&shard.range.start, |cursor| &cursor.key),
+        Some(shard) if step.guided => shard.cursor.as_ref().map_or(&shard.range.start, |cursor| &cursor.key),
         _ => &Key::default(),
     };
     step.keys.iter().map(|suffix| [base, suffix.as_bytes()].concat().into()).collect()
 }
 
-/// Mostly a shard that can do what is asked for.
+/// Selects a shard, usually one on which the operation can succeed.
 fn choose<'a>(step: &Step, kind: usize, shards: &'a [ShardView]) -> Option<&'a ShardView> {
-    let apt = |shard: &&ShardView| match kind {
+    let is_suitable = |shard: &&ShardView| match kind {
         UNPARK | SKIP => shard.status == ShardStatus::Parked,
         ACQUIRE => shard.status == ShardStatus::Active,
         _ => shard.lease.is_some(),
     };
-    let some: Vec<&ShardView> = shards.iter().filter(apt).collect();
-    if step.help && !some.is_empty() {
+    let some: Vec<&ShardView> = shards.iter().filter(is_suitable).collect();
+    if step.guided && !some.is_empty() {
         return Some(some[step.shard.index(some.len())]);
     }
     (!shards.is_empty()).then(|| step.shard.get(shards))
@@ -165,7 +174,7 @@ fn op_of(step: &Step, run: Option<&Records>) -> Op {
     let worker = worker_id(step.worker);
     let lease = LeaseRef {
         shard: shard.clone(),
-        worker: holder.filter(|_| !step.pretend).unwrap_or_else(|| worker.clone()),
+        worker: holder.filter(|_| !step.wrong_worker).unwrap_or_else(|| worker.clone()),
         fence: Fence(chosen.map_or(0, |s| s.fence.0).saturating_add_signed(step.fence)),
     };
     let mut keys = keys_in(step, chosen);
@@ -202,7 +211,7 @@ fn op_of(step: &Step, run: Option<&Records>) -> Op {
     }
 }
 
-/// Ranges between the keys, sometimes open at the ends, sometimes overlapping what is there.
+/// Ranges between the keys. They are sometimes unbounded, and may overlap existing shards.
 fn specs_of(step: &Step) -> Vec<ShardSpec> {
     let mut bounds = step.keys.clone();
     bounds.sort();
@@ -213,11 +222,11 @@ fn specs_of(step: &Step) -> Vec<ShardSpec> {
     let ends = bounds.iter().skip(1).cloned().chain([String::new()]);
     let all =
         bounds.iter().zip(ends).map(|(start, end)| spec(&format!("s{}", &start[..start.len().min(1)]), start, &end));
-    all.take(if step.pretend { 1 } else { 9 }).collect()
+    all.take(if step.wrong_worker { 1 } else { 9 }).collect()
 }
 
 fn ids(tenant: &str, run: &str) -> (TenantId, RunId) {
-    (TenantId::parse("tenant", tenant).expect("a good name"), RunId::parse("run", run).expect("a good name"))
+    (TenantId::parse("tenant", tenant).expect("a valid name"), RunId::parse("run", run).expect("a valid name"))
 }
 
 fn runs_of(state: &State, tenant: &str) -> Vec<Records> {
@@ -237,12 +246,14 @@ struct Pair {
 }
 
 impl Pair {
-    /// Applies one entry and checks the result. Returns the reason of the refusal, or `OK`.
+    /// Applies one entry and checks the result. Returns the reason of the rejection, or `OK`.
     fn apply(&mut self, index: u64, now: Stamp, command: &Command) -> &'static str {
-        let (Pair { state, model, answers }, Command { tenant, run, op, .. }) = (self, command);
+        let Pair { state, model, answers } = self;
+        let Command { tenant, run, op, .. } = command;
         let mut before = Records::read(state, tenant, run);
         let outcome = state.apply(index, now, command);
-        let (after, effect) = (Records::read(state, tenant, run), state.effect(index));
+        let after = Records::read(state, tenant, run);
+        let effect = state.effect(index);
         assert_eq!(model.applied(index, now, command, &outcome, effect), Ok(()));
         assert_eq!(model.compare_all(state), Ok(()), "{command:?}");
         state.check_invariants().unwrap_or_else(|violation| panic!("{command:?}: {violation}"));
@@ -250,7 +261,7 @@ impl Pair {
             // Leases expire as the clock advances, so their count may change.
             let leased = after.as_ref().and_then(|run| run.summary.leased);
             before.iter_mut().for_each(|run| run.summary.leased = leased);
-            assert_eq!(before, after, "{command:?} was refused or replayed, and changed the run");
+            assert_eq!(before, after, "{command:?} was rejected or replayed, and changed the run");
         }
         match &outcome {
             Err(refusal @ Rejection::LimitExceeded { .. }) => {
@@ -284,11 +295,11 @@ impl Pair {
     }
 }
 
-/// How often each operation had each answer.
-type Met = BTreeMap<(&'static str, &'static str), u64>;
+/// How often each operation had each outcome.
+type OutcomeCounts = BTreeMap<(&'static str, &'static str), u64>;
 
-fn run_history(steps: &[Step]) -> Met {
-    let mut met = Met::new();
+fn run_history(steps: &[Step]) -> OutcomeCounts {
+    let mut outcomes = OutcomeCounts::new();
     let model = Model::new(service::Quotas { runs: QUOTAS.runs_per_tenant as usize, shards: QUOTAS.shards_per_tenant });
     let mut pair = Pair { state: State::new(QUOTAS, Planted::NONE), model, answers: BTreeMap::new() };
     let mut used: Vec<Command> = Vec::new();
@@ -300,7 +311,7 @@ fn run_history(steps: &[Step]) -> Met {
             pair.state.set_level(Level::NEWEST);
             pair.model.set_level(Level::NEWEST.0);
         }
-        now += step.pass;
+        now += step.elapsed_ms;
         let (tenant, run) = ids(step.tenant, step.run);
         let op = op_of(step, Records::read(&pair.state, &tenant, &run).as_ref());
         let mut command = Command { tenant, run, op_id: OpId(index.into()), op };
@@ -308,22 +319,23 @@ fn run_history(steps: &[Step]) -> Met {
             // The leader rejects it before it enters the log.
             continue;
         }
-        if let Some((which, same)) = &step.again
+        if let Some((which, same)) = &step.reuse
             && !used.is_empty()
         {
             let before = which.get(&used).clone();
             command = if *same { before } else { Command { op_id: before.op_id, ..command } };
         }
-        *met.entry((command.op.name(), pair.apply(index, Stamp(now), &command))).or_default() += 1;
+        *outcomes.entry((command.op.name(), pair.apply(index, Stamp(now), &command))).or_default() += 1;
         used.push(command);
         if step.restore {
             pair.restore_from_snapshot();
         }
     }
     let runs: Vec<Records> = ["t", "u"].iter().flat_map(|tenant| runs_of(&pair.state, tenant)).collect();
-    let (totals, shards) = (pair.state.totals(), runs.iter().map(|run| run.shards.len() as u64).sum());
+    let totals = pair.state.totals();
+    let shards = runs.iter().map(|run| run.shards.len() as u64).sum();
     assert_eq!((totals.runs, totals.shards), (runs.len() as u64, shards));
-    met
+    outcomes
 }
 
 proptest! {
@@ -338,36 +350,36 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 20, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..ProptestConfig::default() })]
 
-    /// Long enough for the op log to forget.
+    /// Long enough for the op log to evict entries.
     #[test]
     fn long_histories_agree_with_the_model(steps in prop::collection::vec(step(), 2_000..2_500)) {
         run_history(&steps);
     }
 }
 
-/// Agreement says nothing about what never came up: the same generator, from one fixed seed, meets every answer there is.
+/// Agreement proves nothing about outcomes that never occur, so the generator must produce all of them.
 #[test]
-fn the_histories_succeed_with_every_operation_and_meet_every_refusal() {
+fn the_generator_covers_every_operation_and_every_rejection() {
     let mut runner = TestRunner::deterministic();
     let histories = prop::collection::vec(step(), 200..250);
-    let mut met = Met::new();
+    let mut outcomes = OutcomeCounts::new();
     for _ in 0..200 {
         let history = histories.new_tree(&mut runner).unwrap().current();
-        run_history(&history).into_iter().for_each(|(what, times)| *met.entry(what).or_default() += times);
+        run_history(&history).into_iter().for_each(|(what, times)| *outcomes.entry(what).or_default() += times);
     }
-    let times = |op: &str, reason: &str| met.get(&(op, reason)).copied().unwrap_or_default();
+    let times = |op: &str, reason: &str| outcomes.get(&(op, reason)).copied().unwrap_or_default();
     let leased = ["renew", "checkpoint", "release", "complete", "park", "split-replace", "split-residual"];
     for op in leased {
         for reason in ["SHARD_TERMINAL", "FENCE_MISMATCH", "LEASE_EXPIRED", "NOT_OWNER"] {
-            assert!(times(op, reason) > 0, "{op} was never refused with {reason}: {met:#?}");
+            assert!(times(op, reason) > 0, "{op} was never rejected with {reason}: {outcomes:#?}");
         }
     }
     let others = ["create-run", "register", "start-run", "complete-run", "fail-run", "cancel-run", "delete-run"];
     for op in leased.into_iter().chain(others).chain(["acquire", "claim", "unpark", "skip", "set-run-limit"]) {
-        assert!(times(op, "OK") >= 20, "{op} hardly ever succeeded: {met:#?}");
+        assert!(times(op, "OK") >= 20, "{op} hardly ever succeeded: {outcomes:#?}");
     }
     // The generator makes no malformed commands.
     for reason in refusals().iter().map(Rejection::reason).filter(|reason| *reason != "INVALID_ARGUMENT") {
-        assert!(met.keys().any(|(_, r)| *r == reason), "{reason} never came up: {met:#?}");
+        assert!(outcomes.keys().any(|(_, r)| *r == reason), "{reason} never occurred: {outcomes:#?}");
     }
 }

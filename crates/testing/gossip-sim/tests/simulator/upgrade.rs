@@ -1,4 +1,4 @@
-//! Clusters that begin with the release before and get this build node by node, under load and faults.
+//! Rolling upgrades from the previous release to this build, under load and faults.
 
 use gossip_sim::faults::options::{Builds, Length, Level};
 use gossip_sim::reach::{Coverage, Event, Kind};
@@ -27,29 +27,32 @@ mod mutants {
 
     use super::*;
 
-    /// The first safety rule that the bug breaks. It may also keep a run from finishing, for example when the levels of nodes diverge.
+    /// The first safety rule that the bug violates. It may also keep a run from finishing, for example when the levels
+    /// of nodes diverge.
     fn caught(mutant: Mutant, level: Level, builds: Builds) -> Option<Rule> {
         (1..=200).find_map(|seed| {
             let mut plan = Plan::new(seed, level, Length::Normal);
-            (plan.builds, plan.planted, plan.judged) = (Some(builds), Planted::from(mutant), false);
+            plan.builds = Some(builds);
+            plan.planted = Planted::from(mutant);
+            plan.judged = false;
             run(&plan).violation.map(|violation| violation.rule).filter(|rule| *rule != Rule::S6)
         })
     }
 
     #[test]
-    fn a_level_that_is_raised_before_all_know_it_ends_the_old_nodes() {
+    fn raising_the_level_before_all_nodes_support_it_is_caught() {
         assert_eq!(caught(Mutant::LevelRaisedUnasked, Level::Stormy, Builds::Upgraded), Some(Rule::Stopped));
     }
 
     #[test]
-    fn a_format_that_is_used_before_its_level_ends_the_old_nodes() {
+    fn using_a_format_before_its_level_is_caught() {
         let rule = caught(Mutant::FormatBeforeLevel, Level::Stormy, Builds::Upgraded);
         assert!(matches!(rule, Some(Rule::Stopped | Rule::AppliedPrefix)), "{rule:?}");
     }
 
     #[test]
-    fn a_claim_out_of_turn_is_seen() {
-        // It is given another shard than the one whose turn it is.
+    fn a_claim_in_the_wrong_order_is_caught() {
+        // The claim gets a shard other than the one that has waited longest.
         assert_eq!(caught(Mutant::ClaimsIgnoreTurns, Level::Sunny, Builds::New), Some(Rule::S4));
     }
 }

@@ -51,7 +51,7 @@ impl World {
         if worker.rng.chance(40_000) {
             // It sleeps past its deadline, and then writes anyway.
             let late = worker.clock.when(lease.believed_until, now).unwrap_or(now) - now + 30 * MILLI;
-            if late < self.options.storm {
+            if late < self.options.fault_phase {
                 worker.rest = Some(late);
                 worker.drop_lease(&lease.token);
                 worker.late_write = true;

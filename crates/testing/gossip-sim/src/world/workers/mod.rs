@@ -246,7 +246,7 @@ impl World {
     pub(super) fn step(&mut self, place: usize) {
         let now = self.queue.now();
         let scans = self.is_scanner(place);
-        let over = now >= self.options.storm.saturating_mul(2) || self.finish.is_some() || self.is_long_over(now);
+        let over = now >= self.options.fault_phase.saturating_mul(2) || self.finish.is_some() || self.is_long_over(now);
         let worker = &mut self.workers[place];
         if let Some(late) = &mut worker.stopped {
             return late.push(Late::Step);
@@ -272,7 +272,7 @@ impl World {
     }
 
     fn is_long_over(&self, now: Nanos) -> bool {
-        self.options.steps == u32::MAX && now >= self.options.storm
+        self.options.steps == u32::MAX && now >= self.options.fault_phase
     }
 
     fn retire_worker(&mut self, place: usize) {

@@ -144,7 +144,7 @@ impl World {
 
     fn scan_on(&mut self, place: usize, scanner: &mut Scanner) -> Option<Command> {
         let calm = self.finish.is_some();
-        let longest = if calm { 2 * MILLI } else { self.options.storm / 30 };
+        let longest = if calm { 2 * MILLI } else { self.options.fault_phase / 30 };
         let worker = &mut self.workers[place];
         worker.rest = Some(worker.rng.within(0, longest));
         if !calm && self.options.faults.has(Fault::LostTail) {

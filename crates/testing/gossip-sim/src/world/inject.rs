@@ -1,4 +1,4 @@
-//! The schedule of faults, carried out.
+//! Starts and ends the scheduled faults.
 
 use gossip_core::consensus::Change;
 
@@ -9,16 +9,16 @@ use crate::faults::Fault;
 use crate::faults::schedule::{Action, Target};
 
 impl World {
-    pub(super) fn strike(&mut self, number: usize) {
+    pub(super) fn start_fault(&mut self, number: usize) {
         if self.finish.is_some() {
             return;
         }
         let planned = self.schedule[number].clone();
         let now = self.queue.now();
         self.trace.mark(now, 0x700 | number as u64);
-        let place = self.victim(&planned.action);
-        self.struck[number] = place;
-        let took_hold = match &planned.action {
+        let place = self.target_node(&planned.action);
+        self.fault_targets[number] = place;
+        let took_effect = match &planned.action {
             Action::Cut(links) => {
                 self.net.cut(links, planned.fault, true);
                 true
@@ -45,18 +45,18 @@ impl World {
                 true
             }
             Action::KillAll => {
-                let ran = self.machines.iter().any(|machine| machine.process.is_some());
+                let any_running = self.machines.iter().any(|machine| machine.process.is_some());
                 (0..self.machines.len()).for_each(|place| self.kill(place));
-                ran
+                any_running
             }
             Action::SetBack(place) => self.set_back(number, *place),
             Action::Replace(place) => self.replace_if_safe(*place),
             Action::Transfer(place) => self.transfer(*place),
             Action::Nothing => false,
-            action => place.is_some_and(|place| self.strike_machine(place, action)),
+            action => place.is_some_and(|place| self.start_machine_fault(place, action)),
         };
-        if !took_hold {
-            // A machine keeps its new rate for its next process, so the judge must know it.
+        if !took_effect {
+            // A machine keeps its new rate for its next process, so the history checker must know it.
             if matches!(planned.action, Action::Rate(..)) {
                 self.record_fault(&planned, place);
             }
@@ -66,22 +66,22 @@ impl World {
             self.delays.expect_resume(place, now + planned.lasts);
         }
         self.mark_fault(planned.fault);
-        self.trace.line(now, || format!("FAULT #{number} {planned}{}", whom(place)));
+        self.trace.line(now, || format!("FAULT #{number} {planned}{}", describe_target(place)));
         self.record_fault(&planned, place);
-        self.queue.after(planned.lasts, Event::Mend(number));
+        self.queue.after(planned.lasts, Event::FaultEnd(number));
     }
 
-    /// Coverage counts effects, not plans: most faults are marked where they show, at the message that was dropped or the sync
-    /// that took long. Marked here are those whose strike is their effect.
+    /// Coverage counts effects. Most faults are therefore counted later, when a message is dropped or a sync is
+    /// delayed. This counts those that take effect immediately.
     fn mark_fault(&mut self, fault: Fault) {
-        let at_once =
+        let is_immediate =
             matches!(fault, Fault::Crash | Fault::KillAll | Fault::NodeRate | Fault::WorkerRate | Fault::WildRate);
-        if at_once {
+        if is_immediate {
             self.reach.fault(fault);
         }
     }
 
-    fn victim(&self, action: &Action) -> Option<usize> {
+    fn target_node(&self, action: &Action) -> Option<usize> {
         let target = match action {
             Action::SlowSync(target, _)
             | Action::FailSync(target)
@@ -99,9 +99,9 @@ impl World {
         }
     }
 
-    fn strike_machine(&mut self, place: usize, action: &Action) -> bool {
+    fn start_machine_fault(&mut self, place: usize, action: &Action) -> bool {
         let now = self.queue.now();
-        let runs = self.machines[place].process.is_some();
+        let is_running = self.machines[place].process.is_some();
         match action {
             Action::SlowSync(_, slowness) => self.machines[place].disk.set_slowness(*slowness),
             Action::FailSync(_) => self.machines[place].disk.fail_next_sync(),
@@ -127,17 +127,20 @@ impl World {
             }
             _ => return false,
         }
-        runs
+        is_running
     }
 
     /// Whether a majority keeps its data if this node loses its own.
     pub(super) fn may_lose(&self, place: usize) -> bool {
-        let hurt = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
-        // A node may not have applied the newest voter yet, or may forget it in a crash. For that node, the damaged one
-        // may be half of all votes.
-        let firm = self.machines.iter().filter_map(|machine| machine.process.as_ref());
-        let firm = firm.filter(|process| process.group.status().applied >= self.settled_at).count();
-        !hurt && self.replacement.is_none() && firm == self.machines.len() && self.machines[place].process.is_some()
+        let any_damaged = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
+        // A node may not have applied the newest voter yet, or may lose that entry in a crash. For that node, the
+        // damaged one may be half of all votes.
+        let up_to_date = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        let up_to_date = up_to_date.filter(|process| process.group.status().applied >= self.settled_at).count();
+        !any_damaged
+            && self.replacement.is_none()
+            && up_to_date == self.machines.len()
+            && self.machines[place].process.is_some()
     }
 
     fn flip_bit(&mut self, place: usize) -> bool {
@@ -152,13 +155,13 @@ impl World {
         true
     }
 
-    pub(super) fn mend(&mut self, number: usize) {
+    pub(super) fn end_fault(&mut self, number: usize) {
         let planned = self.schedule[number].clone();
         let now = self.queue.now();
         if self.finish.is_some() {
             return;
         }
-        let place = self.struck[number];
+        let place = self.fault_targets[number];
         match (&planned.action, place) {
             (Action::Cut(links), _) => self.net.cut(links, planned.fault, false),
             (Action::Slow(links, _), _) => self.net.slow(links, 1),
@@ -184,11 +187,11 @@ impl World {
             (Action::Pause(_), Some(place)) => self.resume(place),
             _ => return,
         }
-        self.trace.line(now, || format!("END   #{number} {}{}", planned.fault.name(), whom(place)));
+        self.trace.line(now, || format!("END   #{number} {}{}", planned.fault.name(), describe_target(place)));
         self.record_fault_end(&planned);
     }
 
-    /// Asks the leader to hand over to the node in this place.
+    /// Asks the leader to transfer leadership to the node with this index.
     fn transfer(&mut self, place: usize) -> bool {
         let Some(leader) = self.leader() else { return false };
         let to = Some(self.machines[place].name.clone()).filter(|_| place != leader);
@@ -199,6 +202,6 @@ impl World {
     }
 }
 
-fn whom(place: Option<usize>) -> String {
+fn describe_target(place: Option<usize>) -> String {
     place.map(|place| format!(" on n{}", place + 1)).unwrap_or_default()
 }
