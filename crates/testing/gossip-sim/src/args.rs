@@ -110,6 +110,9 @@ pub(crate) struct SweepArgs {
     /// Enable this planted bug (needs a build with the feature `mutants`)
     #[arg(long)]
     pub(crate) mutant: Option<String>,
+    /// Run a distributed scan in every seed, instead of in one of four
+    #[arg(long)]
+    pub(crate) scan: bool,
     /// Skip the history checker
     #[arg(long)]
     pub(crate) unjudged: bool,

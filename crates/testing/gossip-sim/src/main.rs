@@ -144,7 +144,7 @@ fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
             plan.planted = planted;
             plan.judged = !args.unjudged;
             // This selects both short and normal runs: see `mixed`.
-            plan.scan = matches!(seed % 8, 3 | 4);
+            plan.scan = args.scan || matches!(seed % 8, 3 | 4);
             plan
         });
         stdout::line(summary(&result, args.seed));
