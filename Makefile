@@ -14,7 +14,7 @@ build: ## Build the release binaries
 	$(CARGO) build --release --locked --workspace --bins
 
 # The scanner takes a quarter of the build time, and only one workload needs it. With --tls, gossipctl creates the certificates.
-BESIDE = $(if $(findstring scan,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS)),--bin gossipctl)
+BESIDE = $(if $(findstring scan,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS))$(findstring job,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossipctl)
 
 # The default run is light, and optimizing takes most of a first build. So it uses the release build only if there is one.
 VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,quick)

@@ -5,6 +5,7 @@ pub mod clock;
 pub mod cluster;
 pub mod gate;
 pub mod history_file;
+pub mod job;
 pub mod logs;
 pub mod machine;
 pub mod mutants;

@@ -13,6 +13,7 @@
 
 use crate::schedule::Nemesis;
 use crate::workload::Kind;
+use crate::{job, scan};
 
 /// One row: a bug, where it is looked for, and what must say so.
 #[derive(Clone, Copy, Debug)]
@@ -95,6 +96,7 @@ pub const ALL: &[Planted] = &[
     of_scanner("scan-resumes-one-key-late"),
     of_scanner("scan-walks-by-names"),
     of_scanner("scan-keeps-refused-page"),
+    row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S6"]),
 ];
 
 /// Nemeses that no bug above needs, and why they are there all the same.
@@ -114,6 +116,11 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
         "each of its faults has a bug of its own under that fault alone: this one looks for what nobody has planted",
     ),
 ];
+
+/// Whether a bug is planted in the nodes, and not in the scanner or `gossipctl`.
+pub fn is_node_bug(name: &str) -> bool {
+    !scan::is_of_scanner(name) && !job::is_job_bug(name)
+}
 
 #[cfg(test)]
 mod tests {

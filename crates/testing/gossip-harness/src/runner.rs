@@ -1,6 +1,7 @@
 //! One run: start, load under faults, heal, liveness, final reads, stop, judge, report.
 
 mod finish;
+mod jobs;
 mod results;
 mod stage;
 
@@ -27,7 +28,7 @@ use crate::starvation::{self, Monitor};
 use crate::store::Folder;
 use crate::verdict::{Conditions, RULES};
 use crate::workload::{Caller, Duplicates, Kind, Mix, Place, Rotation, Start, Watcher, Worker};
-use crate::{logs, scan};
+use crate::{logs, mutants};
 
 /// One attempt of a worker.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -107,7 +108,7 @@ impl Run {
         progress.print(&format!("{} nodes start; results in {}", spec.nodes, folder.path().display()));
         let binary = spec.binary().map_err(anyhow::Error::msg)?;
         let logs = folder.path().to_owned();
-        let mutant = spec.mutant.clone().filter(|mutant| !scan::is_of_scanner(mutant));
+        let mutant = spec.mutant.clone().filter(|mutant| mutants::is_node_bug(mutant));
         let older = spec.old_bin.clone();
         let plan = Plan {
             nodes: spec.nodes,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::schedule::{Nemesis, Planner, Schedule, Shape};
 use crate::workload::Kind;
-use crate::{power_loss, scan};
+use crate::{job, power_loss, scan};
 
 /// A stored schedule that a run repeats.
 #[derive(Clone, Debug, PartialEq)]
@@ -90,6 +90,10 @@ impl Spec {
         if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
             return Err(format!("--worker {}: the gossip-scan beside it does not run", binary.display()));
         }
+        let gossipctl = job::binary(&binary);
+        if self.workload == Kind::JobWithFailures && !ask("--worker", &gossipctl, &["--version"])?.status.success() {
+            return Err(format!("--worker {}: the gossipctl in the same folder does not run", binary.display()));
+        }
         self.probe_mutant()
     }
 
@@ -105,8 +109,11 @@ impl Spec {
     pub fn probe_mutant(&self) -> Result<(), String> {
         let Some(mutant) = self.compiled_mutant() else { return Ok(()) };
         let binary = self.binary()?;
-        let (binary, command) =
-            if scan::is_of_scanner(mutant) { (scan::binary(&binary), &["work"][..]) } else { (binary, &[][..]) };
+        let (binary, command) = match mutant {
+            _ if scan::is_of_scanner(mutant) => (scan::binary(&binary), &["work"][..]),
+            _ if job::is_job_bug(mutant) => (job::binary(&binary), &["work"][..]),
+            _ => (binary, &[][..]),
+        };
         let answer = ask("--worker", &binary, &[command, &["--mutant", mutant, "--help"]].concat())?;
         if answer.status.success() {
             return Ok(());
@@ -145,6 +152,11 @@ impl Spec {
             && self.workload != Kind::ScanExactlyOnce
         {
             return Err(format!("--mutant {mutant}: shows under --workload scan-exactly-once alone"));
+        }
+        if let Some(mutant) = self.mutant.as_ref().filter(|mutant| job::is_job_bug(mutant))
+            && self.workload != Kind::JobWithFailures
+        {
+            return Err(format!("--mutant {mutant}: needs --workload job-with-failures"));
         }
         let least = self.workload.min_concurrency();
         if self.concurrency < least {

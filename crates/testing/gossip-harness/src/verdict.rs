@@ -193,6 +193,9 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
         // Without a stranded page, a report that wrongly counts such pages would pass.
         wanted.push(any(&["strand-page"]));
     }
+    if workload == Kind::JobWithFailures {
+        wanted.extend([any(&["split-job"]), any(&["break-worker"])]);
+    }
     if workload.lets_leases_run_out() {
         let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
         wanted.push(if stalls {

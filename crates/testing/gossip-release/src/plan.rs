@@ -1,7 +1,6 @@
 //! The runs that nightly makes and a sign-off requires, and their seeds.
 
 use gossip_harness::mutants::{self, Planted};
-use gossip_harness::scan;
 use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
 use sha2::{Digest, Sha256};
@@ -33,6 +32,11 @@ impl Run {
     /// A run on three nodes, without TLS.
     pub(crate) fn new(workload: &str, nemesis: &str, seconds: u64) -> Run {
         Run { workload: workload.into(), nemesis: nemesis.into(), nodes: 3, seconds, tls: false }
+    }
+
+    /// Whether the Jepsen tier has its workload. Jobs run only in the local tier.
+    pub(crate) fn is_in_jepsen(&self) -> bool {
+        self.workload != Kind::JobWithFailures.name()
     }
 
     /// Whether the nodes start on the last release.
@@ -91,9 +95,9 @@ pub(crate) fn feature_runs(seconds: u64) -> [Run; 2] {
     ]
 }
 
-/// The bugs that the Jepsen tier can plant: those of the node, but not those of the scanner.
+/// The bugs that the Jepsen tier can plant: those of the node, but not those of the scanner or `gossipctl`.
 pub(crate) fn jepsen_mutants() -> impl Iterator<Item = &'static Planted> {
-    mutants::ALL.iter().filter(|bug| !scan::is_of_scanner(bug.name))
+    mutants::ALL.iter().filter(|bug| mutants::is_node_bug(bug.name))
 }
 
 /// Derives a seed from the master seed and a run's key alone, so a part of the matrix has the same seeds as the whole.

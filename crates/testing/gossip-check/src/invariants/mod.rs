@@ -4,6 +4,7 @@
 pub(crate) mod coverage;
 mod g1;
 pub(crate) mod g2;
+mod jobs;
 mod s1;
 mod s6;
 mod s9;

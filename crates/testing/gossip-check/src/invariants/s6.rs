@@ -8,6 +8,7 @@
 //! - Every shard in a final read must be terminal.
 //! - Every shard that a response mentioned before the last final read must be in a final read.
 //! - Every scan must finish.
+//! - Every job must have the right outcome ([`super::jobs`]).
 //!
 //! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
 //! S8).
@@ -26,6 +27,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         return tally;
     }
     nodes(facts, &mut tally);
+    super::jobs::check(facts, &mut tally);
     let mut seen = HashSet::new();
     for call in facts.final_reads("read-shard").chain(facts.final_reads("read-run")) {
         for (shard, record) in records(call) {

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+use super::jobs::JobTask;
 use super::{CLOSERS, Knobs, Run, finish};
 use crate::cli::progress::Progress;
 use crate::cluster::{Cluster, Node, NodeEnded};
@@ -70,6 +71,7 @@ impl<'a> Stage<'a> {
         let scanning = self.scanning(&knobs)?;
         let mut load = Load::start(self.run, &knobs, scanning)?;
         let begun = Instant::now();
+        let jobs = JobTask::start(spec, &self.cluster, &self.recorder, &self.folder)?;
         let mut nemesis = Nemesis::new(self.recorder.clone(), knobs.gate.clone(), knobs.duplicates.clone());
         let limit = Duration::from_secs(spec.time_limit);
         let faults = async {
@@ -116,6 +118,11 @@ impl<'a> Stage<'a> {
         let closing = finish::Closing { nodes: &knobs.nodes, rotation: &knobs.rotation, patience };
         closing.drive(&mut closers).await;
         closing.final_reads(&mut closers[0]).await;
+        if let Some(jobs) = jobs {
+            progress.print("finishing the last job and reading all outcomes");
+            let finished = jobs.finish(LIVENESS, &mut self.troubles).await;
+            self.troubles.harness.extend(finished.err().map(|error| format!("the jobs: {error:#}")));
+        }
         if let Some(scanning) = load.scanning(&mut self.troubles).await {
             progress.print("the last scan is driven to its end, all reports are read");
             let (panics, problem) = scanning.settle(LIVENESS).await;
@@ -190,7 +197,8 @@ impl Load {
     fn start(run: &Run, knobs: &Knobs, scanning: Option<Scanning>) -> Result<Load> {
         let mut workers = JoinSet::new();
         // Scanners need the machine as well.
-        let rate = if scanning.is_some() { run.spec.rate / 10.0 } else { run.spec.rate };
+        let has_processes = scanning.is_some() || run.spec.workload == Kind::JobWithFailures;
+        let rate = if has_processes { run.spec.rate / 10.0 } else { run.spec.rate };
         let pace = std::sync::Arc::new(RateLimiter::new(rate));
         for worker in run.workers(knobs)? {
             let pace = std::sync::Arc::clone(&pace);

@@ -10,6 +10,7 @@ mod duplicates;
 mod full_lifecycle;
 mod full_partition;
 mod gossip_convergence;
+mod job_with_failures;
 mod keys;
 mod lease_exclusivity;
 mod process_pause;
@@ -99,6 +100,7 @@ workloads! {
     GossipConvergence: gossip_convergence,
     FullLifecycle: full_lifecycle,
     ScanExactlyOnce: scan_exactly_once,
+    JobWithFailures: job_with_failures,
 }
 
 impl Kind {

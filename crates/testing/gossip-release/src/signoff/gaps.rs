@@ -45,9 +45,11 @@ fn missing(tier: Tier, rows: &[&Row]) -> Vec<(&'static str, Vec<String>)> {
         Tier::JepsenMutants => vec![("planted bugs", named(plan::jepsen_mutants().map(bug_name).collect()))],
         Tier::Local | Tier::Jepsen => {
             let long_runs = if tier == Tier::Jepsen { &plan::long_runs()[..] } else { &[] };
+            let mut pairs = plan::matrix(&[], &[], 1);
+            pairs.retain(|run| tier == Tier::Local || run.is_in_jepsen());
             let long_name = |run: &Run| format!("{} on {} nodes for {} s", pair_name(run), run.nodes, run.seconds);
             vec![
-                ("pairs of workload and nemesis", runs(&plan::matrix(&[], &[], 1), pair_name)),
+                ("pairs of workload and nemesis", runs(&pairs, pair_name)),
                 ("pairs under long load", runs(long_runs, long_name)),
                 ("tests of TLS and upgrade", runs(&plan::feature_runs(1), pair_name)),
             ]

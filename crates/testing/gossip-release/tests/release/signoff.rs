@@ -1,6 +1,6 @@
 //! What makes a sign-off valid, and what does not.
 
-use gossip_harness::{mutants, scan};
+use gossip_harness::mutants;
 
 use crate::checkout::{Checkout, assert_line};
 use crate::jepsen_stub::{self, prepare, violation};
@@ -18,6 +18,9 @@ fn passed() -> Checkout {
     let mut rows = checkout.read("all/rows.tsv");
     rows +=
         &rows.lines().filter_map(|row| Some(format!("local\t{}\n", row.strip_prefix("jepsen\t")?))).collect::<String>();
+    let job_row =
+        |row: &str| Some(format!("local\tjob-with-failures{}\n", row.strip_prefix("local\tscan-exactly-once")?));
+    rows += &rows.lines().filter_map(job_row).collect::<String>();
     let mut add = |tier, what, verdict| rows += &format!("{tier}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
     for (tier, names) in [
         ("test", &["make test"][..]),
@@ -37,7 +40,7 @@ fn a_sign_off_with_every_run_is_valid() {
     let checkout = passed();
     checkout.expect(0, "make signoff VERSION=1.0.0 ARGS='--from all'");
     let document = checkout.read("signoff-1.0.0.md");
-    let bugs = mutants::ALL.iter().filter(|bug| !scan::is_of_scanner(bug.name)).count();
+    let bugs = mutants::ALL.iter().filter(|bug| mutants::is_node_bug(bug.name)).count();
     for line in [
         "| verdict | **valid** |",
         &format!("| planted bugs caught, Jepsen tier | {bugs} of {bugs} |"),

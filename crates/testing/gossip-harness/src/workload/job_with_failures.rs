@@ -1,0 +1,15 @@
+//! `job-with-failures`: real `gossipctl work` processes share lists that contain a poison item and an item that hangs.
+//!
+//! Three healthy workers and one on which every command fails process one list after another (`crate::job`). A part of
+//! each list is slow, so idle workers must split it. Other workers take leases as in the other workloads, so that the
+//! service is checked too.
+//!
+//! Operations: read-job, which has a job's items and its outcome; acquire, claim, checkpoint, release, replays, reads.
+//!
+//! A violation (S6): a good item is not processed, `run failed` does not name exactly the bad items, or `wait` has the
+//! wrong exit code. The result is unknown unless slow items were split and the broken worker ran a command.
+
+use super::{Workload, scan_exactly_once};
+
+pub(super) const WORKLOAD: Workload =
+    Workload { name: "job-with-failures", mix: scan_exactly_once::WORKLOAD.mix, ..Workload::USUAL };
