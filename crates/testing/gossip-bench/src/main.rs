@@ -8,6 +8,7 @@ mod failover;
 mod floor;
 mod gossip;
 mod gossip_table;
+mod job;
 mod judge;
 mod load;
 #[cfg(feature = "peers")]
@@ -62,7 +63,7 @@ struct Options {
     #[arg(long, default_value_t = 5)]
     failovers: usize,
     /// Run only these benchmarks
-    #[arg(long, value_enum, value_delimiter = ',', default_value = "judge,scan,simulation,gossip,service,size")]
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "judge,scan,simulation,gossip,service,size,job")]
     only: Vec<Benchmark>,
     /// The largest cluster in the gossip benchmark
     #[arg(long, default_value_t = 1000)]
@@ -113,6 +114,8 @@ enum Benchmark {
     Restart,
     /// Memory under steady churn; fails if it keeps growing
     Soak,
+    /// List jobs, against GNU parallel and xargs
+    Job,
 }
 
 fn main() -> ExitCode {
@@ -172,6 +175,9 @@ fn measure_all(options: &Options) -> Result<()> {
     }
     if wanted(Benchmark::Soak) {
         runtime.block_on(soak::run(&options.soak))?;
+    }
+    if wanted(Benchmark::Job) {
+        runtime.block_on(job::print())?;
     }
     Ok(())
 }
