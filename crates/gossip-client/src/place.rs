@@ -85,7 +85,8 @@ macro_rules! answers {
         impl Answer for v1::$name {
             fn place(&self) -> Option<LogPlace> {
                 let read = self.read.as_ref()?;
-                let (index, lease_clock_ms) = (read.applied_index, read.lease_clock_ms);
+                let index = read.applied_index;
+                let lease_clock_ms = read.lease_clock_ms;
                 Some(LogPlace { index, effect_index: 0, lease_clock_ms })
             }
         }

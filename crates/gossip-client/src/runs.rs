@@ -21,7 +21,8 @@ impl Client {
     /// # Errors
     /// `RUN_EXISTS`, `INVALID_ARGUMENT`, `LIMIT_EXCEEDED`.
     pub async fn create_run(&self, op: OpId, run: &str, metadata: Vec<u8>) -> Result<RunInfo, Error> {
-        let (tenant, op_id) = (self.tenant(), op.to_string());
+        let tenant = self.tenant();
+        let op_id = op.to_string();
         let request = v1::CreateRunRequest { tenant, run: run.into(), op_id, metadata };
         let response = self.unary(Kind::Mutation, request).await?;
         convert::run(response.run)
@@ -39,7 +40,8 @@ impl Client {
         start: bool,
     ) -> Result<RunInfo, Error> {
         let shards = shards.into_iter().map(v1::ShardSpec::from).collect();
-        let (tenant, op_id) = (self.tenant(), op.to_string());
+        let tenant = self.tenant();
+        let op_id = op.to_string();
         let request = v1::RegisterShardsRequest { tenant, run: run.into(), op_id, shards, start };
         let response = self.unary(Kind::Mutation, request).await?;
         convert::run(response.run)
@@ -70,7 +72,8 @@ impl Client {
     /// # Errors
     /// `RUN_ENDED`.
     pub async fn fail_run(&self, op: OpId, run: &str, reason: &str) -> Result<RunInfo, Error> {
-        let (tenant, op_id) = (self.tenant(), op.to_string());
+        let tenant = self.tenant();
+        let op_id = op.to_string();
         let request = v1::FailRunRequest { tenant, run: run.into(), op_id, reason: reason.into() };
         let response = self.unary(Kind::Mutation, request).await?;
         convert::run(response.run)
@@ -81,7 +84,8 @@ impl Client {
     /// # Errors
     /// `RUN_ENDED`.
     pub async fn cancel_run(&self, op: OpId, run: &str, reason: &str) -> Result<RunInfo, Error> {
-        let (tenant, op_id) = (self.tenant(), op.to_string());
+        let tenant = self.tenant();
+        let op_id = op.to_string();
         let request = v1::CancelRunRequest { tenant, run: run.into(), op_id, reason: reason.into() };
         let response = self.unary(Kind::Mutation, request).await?;
         convert::run(response.run)

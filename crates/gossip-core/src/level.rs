@@ -31,7 +31,7 @@ impl Level {
     pub(crate) const LIMITS_AND_SKIPS: Level = Level(2);
 
     /// Whether shards record grant and checkpoint times, and claims use them.
-    pub(crate) fn keeps_pace(self) -> bool {
+    pub(crate) fn records_timing(self) -> bool {
         self >= Level(1)
     }
 

@@ -23,7 +23,8 @@ fn shortened(message: String) -> String {
         return message;
     }
     let boundary = |from: usize| (from..).find(|at| message.is_char_boundary(*at)).unwrap_or(message.len());
-    let (head, tail) = (boundary(MAX_MESSAGE * 3 / 4), boundary(message.len() - MAX_MESSAGE / 5));
+    let head = boundary(MAX_MESSAGE * 3 / 4);
+    let tail = boundary(message.len() - MAX_MESSAGE / 5);
     format!("{} … {}", &message[..head], &message[tail..])
 }
 

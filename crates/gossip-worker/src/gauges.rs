@@ -17,7 +17,7 @@ pub async fn report(core: Handle, arriving: MemoryBudget, store_bytes: impl Fn()
         interval.tick().await;
         let Some(page) = core.status().await else { return };
         set(&page);
-        let oldest_cursor = Duration::from_millis(core.longest_standing().await.unwrap_or(0));
+        let oldest_cursor = Duration::from_millis(core.longest_stall().await.unwrap_or(0));
         gauge!("gossip_oldest_cursor_seconds").set(oldest_cursor.as_secs_f64());
         let (mutations, reads) = core.held();
         for (kind, bytes) in [("arriving", arriving.used()), ("mutations", mutations), ("reads", reads)] {

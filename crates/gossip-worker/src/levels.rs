@@ -26,7 +26,7 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
 }
 
 /// Warns if `--hold-level` is below the cluster's current level.
-pub fn look_at_hold(hold: Level, level: Level) {
+pub fn warn_if_hold_is_too_low(hold: Level, level: Level) {
     if hold < level {
         tracing::warn!(
             "--hold-level {hold} has no effect: the cluster is already at level {level}, and cannot go back"
@@ -38,7 +38,8 @@ pub fn look_at_hold(hold: Level, level: Level) {
 pub async fn mark(core: Handle, identity: Arc<IdentityFile>) {
     let mut level = core.level();
     loop {
-        let (now, identity) = (*level.borrow_and_update(), Arc::clone(&identity));
+        let now = *level.borrow_and_update();
+        let identity = Arc::clone(&identity);
         let written = tokio::task::spawn_blocking(move || identity.set_level(now)).await;
         if let Ok(Err(error)) = written {
             tracing::warn!(%error, "cannot record the cluster's level in the data folder");

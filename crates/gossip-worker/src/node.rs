@@ -109,7 +109,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     };
     let identity_file = Arc::clone(&loaded.identity_file);
     let local = join::local(&settings, &identity_file.identity(), identity_file.start());
-    levels::look_at_hold(settings.group.raise_to, identity_file.level());
+    levels::warn_if_hold_is_too_low(settings.group.raise_to, identity_file.level());
     let members = known.members;
     let moved = known.founding.is_some_and(|founding| !founding.same_peers(&local.founding));
     let addresses = moves::addresses(&settings, &members, moved);

@@ -26,7 +26,7 @@ impl Claims {
             return;
         }
         match &shard.lease {
-            None => self.free.insert((shard.pace.turn, shard.range.clone(), slot)),
+            None => self.free.insert((shard.timing.turn, shard.range.clone(), slot)),
             Some(lease) => self.leased.insert((lease.deadline, slot)),
         };
     }
@@ -38,7 +38,7 @@ impl Claims {
         }
         let leased = shard.lease.as_ref().is_some_and(|lease| self.leased.remove(&(lease.deadline, slot)));
         if !leased {
-            self.free.remove(&(shard.pace.turn, shard.range.clone(), slot));
+            self.free.remove(&(shard.timing.turn, shard.range.clone(), slot));
         }
     }
 
@@ -50,8 +50,8 @@ impl Claims {
                 break;
             }
             self.leased.pop_first();
-            let Shard { pace, range, .. } = &shards[slot as usize];
-            self.free.insert((pace.turn, range.clone(), slot));
+            let Shard { timing, range, .. } = &shards[slot as usize];
+            self.free.insert((timing.turn, range.clone(), slot));
         }
         self.free.first().map(|&(.., slot)| slot)
     }

@@ -109,8 +109,8 @@ impl FrozenRun {
                 lease: lease.map(|lease| (&lease.worker, shard.fence, lease.deadline)),
                 cursor: shard.cursor.as_deref(),
                 reason: &shard.reason,
-                granted: (shard.pace.turn > 0).then_some(shard.pace.since),
-                moved: shard.pace.moved,
+                granted: (shard.timing.turn > 0).then_some(shard.timing.since),
+                moved: shard.timing.moved,
             }
         })
     }

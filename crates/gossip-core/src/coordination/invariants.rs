@@ -187,13 +187,15 @@ fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
 }
 
 fn check_counts(run: &Run) -> Checked {
-    let (mut counts, mut highest) = (ShardCounts::default(), Fence::default());
+    let mut counts = ShardCounts::default();
+    let mut highest = Fence::default();
     for shard in run.shards.iter() {
         *counts.of(shard.status) += 1;
         counts.skipped += u64::from(shard.skipped);
         highest = highest.max(shard.fence);
     }
-    let (found, indexed) = ((counts, highest), (run.shards.counts(), run.shards.highest_fence()));
+    let found = (counts, highest);
+    let indexed = (run.shards.counts(), run.shards.highest_fence());
     ensure(found == indexed, Rule::Bookkeeping, None, || format!("the shards have {found:?}, their index {indexed:?}"))
 }
 

@@ -72,7 +72,8 @@ impl Run {
     }
 
     pub(super) fn view_without_metadata(&self, slot: Slot) -> ShardView {
-        let Shard { name, parent, range, status, fence, lease, cursor, reason, pace, skipped, .. } = &*self.shard(slot);
+        let Shard { name, parent, range, status, fence, lease, cursor, reason, timing, skipped, .. } =
+            &*self.shard(slot);
         ShardView {
             shard: name.clone(),
             parent: parent.map(|parent| self.shard(parent).name.clone()),
@@ -87,7 +88,7 @@ impl Run {
             cursor: cursor.as_deref().cloned(),
             metadata: Vec::new(),
             reason: reason.to_string(),
-            moved: pace.moved,
+            moved: timing.moved,
             skipped: *skipped,
         }
     }
@@ -95,7 +96,8 @@ impl Run {
 
 /// The rows of one page, and whether more come after them.
 fn page<T: Serialize>(rows: impl Iterator<Item = T>, limit: usize) -> (Vec<T>, bool) {
-    let (mut page, mut bytes) = (Vec::new(), 0);
+    let mut page = Vec::new();
+    let mut bytes = 0;
     for row in rows {
         bytes += size(&row);
         if !page.is_empty() && (page.len() == limit || bytes > MAX_PAGE_BYTES) {

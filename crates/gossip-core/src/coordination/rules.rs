@@ -11,7 +11,7 @@ use super::ids::{Fence, Stamp};
 use super::oplog::CommandHash;
 use super::range::{Key, Range};
 use super::run::Context;
-use super::shard::{Lease, Pace, Shard, is_live};
+use super::shard::{Lease, Shard, Timing, is_live};
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 
@@ -60,22 +60,22 @@ pub(super) fn keep_cursor(shard: &mut Shard, planted: Planted) {
 }
 
 /// A grant records its time, and moves the shard to the end of the claim order. Level 0 does not record this.
-pub(super) fn record_grant(cx: &Context, pace: &mut Pace) {
-    if cx.level.keeps_pace() {
+pub(super) fn record_grant(cx: &Context, timing: &mut Timing) {
+    if cx.level.records_timing() {
         let turn = if cx.planted.is(Mutant::ClaimsIgnoreTurns) { 0 } else { cx.index };
-        (pace.turn, pace.since) = (turn, cx.now);
+        (timing.turn, timing.since) = (turn, cx.now);
     }
 }
 
 /// The time of the cursor's last move: now, unless only its token changes. Level 0 does not record this.
 pub(super) fn moved(cx: &Context, shard: &Shard, cursor: &Cursor) -> Option<Stamp> {
     let stays = shard.cursor.as_ref().is_some_and(|old| old.key == cursor.key);
-    if stays || !cx.level.keeps_pace() { shard.pace.moved } else { Some(cx.now) }
+    if stays || !cx.level.records_timing() { shard.timing.moved } else { Some(cx.now) }
 }
 
 /// The log index to record for a deletion. Level 0 records none.
 pub(super) fn deleted_at(level: Level, index: u64) -> u64 {
-    if level.keeps_pace() { index } else { 0 }
+    if level.records_timing() { index } else { 0 }
 }
 
 /// A cursor lies inside the range.

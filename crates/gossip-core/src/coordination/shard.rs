@@ -47,7 +47,7 @@ pub(super) struct Shard {
     pub(super) recent_bytes: usize,
     /// Encoded separately: see [`super::snapshot`].
     #[serde(skip)]
-    pub(super) pace: Pace,
+    pub(super) timing: Timing,
     /// Whether it is Done because an operator skipped it. Encoded separately: see [`super::snapshot`].
     #[serde(skip)]
     pub(super) skipped: bool,
@@ -55,7 +55,7 @@ pub(super) struct Shard {
 
 /// A shard's grant and checkpoint times, recorded from level 1 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Pace {
+pub(super) struct Timing {
     /// The log index of its last grant, or 0 if it was never granted. Claims take the lowest first.
     pub(super) turn: u64,
     /// The time of that grant.
@@ -86,7 +86,7 @@ impl Shard {
             reason: "".into(),
             recent: VecDeque::new(),
             recent_bytes: 0,
-            pace: Pace::default(),
+            timing: Timing::default(),
             skipped: false,
         }
     }

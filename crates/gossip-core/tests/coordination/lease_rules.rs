@@ -231,7 +231,7 @@ fn a_claim_takes_new_shards_in_key_order_and_then_the_least_recently_granted() {
 fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     let mut world = World::with_roots(vec![spec("a", "", "g"), spec("b", "g", "")]);
     world.state.set_level(Level::NEWEST);
-    assert_eq!((world.shard("a").moved, world.state.longest_standing()), (None, None));
+    assert_eq!((world.shard("a").moved, world.state.longest_stall()), (None, None));
     world.grant("a", "w");
     world.now += 100;
     world.grant("b", "w");
@@ -244,9 +244,9 @@ fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     world.now += 50;
     world.ok("r", checkpoint("a", "w", 1, "d"));
     assert_eq!((world.shard("a").moved, world.shard("b").moved), (Some(Stamp(world.now)), None));
-    assert_eq!(world.state.longest_standing(), Some(250), "b, since its grant");
+    assert_eq!(world.state.longest_stall(), Some(250), "b, since its grant");
     world.ok("r", release("b", "w", 1));
-    assert_eq!(world.state.longest_standing(), Some(0));
+    assert_eq!(world.state.longest_stall(), Some(0));
 }
 
 #[test]

@@ -66,7 +66,9 @@ fn a_page_ends_at_its_size_limit_without_losing_rows() {
     let key = |i: u32| format!("k{i:03}");
     let heavy = |i| ShardSpec { metadata: vec![7; MAX_METADATA], ..spec(&name(i), &key(i), &key(i + 1)) };
     let world = World::with_roots((0..200).map(heavy).collect());
-    let (mut seen, mut pages, mut after) = (Vec::new(), 0, None);
+    let mut seen = Vec::new();
+    let mut pages = 0;
+    let mut after = None;
     loop {
         let (page, more) = names(&world, after.as_deref(), None, MAX_PAGE);
         assert!(page.len() * MAX_METADATA <= MAX_PAGE_BYTES, "{} rows", page.len());

@@ -96,7 +96,8 @@ fn the_fields_of_level_1_are_written_only_from_that_level_on() {
     world.now += LEASE;
     world.ok("r", acquire("a", "w"));
     world.ok("r", checkpoint("a", "w", 2, "cc"));
-    let (bytes, moved) = (world.state.snapshot(), world.shard("a").moved);
+    let bytes = world.state.snapshot();
+    let moved = world.shard("a").moved;
     assert_eq!((bytes[0], moved), (3, Some(Stamp(world.now))));
     world.state.restore(&bytes).unwrap();
     assert_eq!((world.state.snapshot(), world.shard("a").moved), (bytes, moved));
@@ -137,7 +138,8 @@ fn failed_claims_do_not_change_the_snapshot() {
         assert_eq!(granted(world.apply("r", 49, claim("w8")).unwrap()).shard, shard_id("a"));
         world
     };
-    let (mut first, mut second) = (with_two_expired(), with_two_expired());
+    let mut first = with_two_expired();
+    let mut second = with_two_expired();
     let bytes = second.state.snapshot();
     second.state.restore(&bytes).unwrap();
     for (op_id, op) in [(50, acquire("b~2", "w9")), (51, claim("w9")), (52, claim("w9")), (53, claim("w9"))] {

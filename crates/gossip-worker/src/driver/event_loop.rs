@@ -262,7 +262,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 let removed_nodes = self.group.removed_nodes();
                 let _ = reply.send(StatusPage { status, members, removed, totals, levels, removed_nodes });
             }
-            Event::LongestStall(reply) => drop(reply.send(self.group.machine().longest_standing())),
+            Event::LongestStall(reply) => drop(reply.send(self.group.machine().longest_stall())),
             Event::Inspect(Inspector(inspect)) => inspect(self.group.machine()),
             Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
             Event::Snapshots(reply) => drop(reply.send(self.snapshots.clone())),

@@ -201,7 +201,7 @@ impl Handle {
     }
 
     /// The longest time since a leased shard's cursor moved, in milliseconds. It visits every lease.
-    pub async fn longest_standing(&self) -> Option<u64> {
+    pub async fn longest_stall(&self) -> Option<u64> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::LongestStall(reply));
         answer.await.ok().flatten()

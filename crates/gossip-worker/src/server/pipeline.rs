@@ -36,7 +36,10 @@ impl PipelineService for Shards {
         let (out, answers) = unbounded_channel();
         // A separate task, so that responses count against the memory budget even if the client does not read them.
         tokio::spawn(async move {
-            let (shards, auth, out, permits) = (&shards, &auth, &out, Arc::new(Semaphore::new(MAX_IN_FLIGHT)));
+            let shards = &shards;
+            let auth = &auth;
+            let out = &out;
+            let permits = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
             let calls = calls.then(|call| async { (call, Arc::clone(&permits).acquire_owned().await) });
             let end = pin!(tokio::time::sleep(LIFETIME));
             let served = calls.take_until(end).for_each_concurrent(None, |(call, permit)| async move {

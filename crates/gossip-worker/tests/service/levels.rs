@@ -34,7 +34,8 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
         assert_eq!((level(&cluster, 0).await, format(&cluster, "n1").as_str()), (Some(0), "\"format\": 2,"));
         cluster.nodes[index].signal(Signal::SIGTERM);
         assert!(cluster.nodes[index].ended().success());
-        let (name, address) = (cluster.nodes[index].name.clone(), cluster.nodes[index].address.clone());
+        let name = cluster.nodes[index].name.clone();
+        let address = cluster.nodes[index].address.clone();
         cluster.nodes[index] = Node::new(cluster.folder.path(), &name, &address, &["--peers", &peers.join(",")]);
         cluster.ready().await;
     }
@@ -48,7 +49,8 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
     // The level never decreases, even with `--hold-level`.
     cluster.nodes.iter_mut().for_each(Node::kill);
     for index in 0..3 {
-        let (name, address) = (cluster.nodes[index].name.clone(), cluster.nodes[index].address.clone());
+        let name = cluster.nodes[index].name.clone();
+        let address = cluster.nodes[index].address.clone();
         let peers = peers.join(",");
         let how = [&["--peers", &peers][..], &HELD].concat();
         cluster.nodes[index] = Node::new(cluster.folder.path(), &name, &address, &how);
@@ -61,8 +63,8 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
 async fn a_build_that_does_not_support_the_level_is_rejected() {
     let cluster = Cluster::start(1, &[]).await;
     until("the new level", async || level(&cluster, 0).await == Some(2)).await;
-    let (node, cluster_id) =
-        (format!("http://{}", cluster.nodes[0].address), cluster.at(0).status().await.unwrap().cluster_id);
+    let node = format!("http://{}", cluster.nodes[0].address);
+    let cluster_id = cluster.at(0).status().await.unwrap().cluster_id;
     let hello = |level| v1::PeerHello {
         cluster_id: cluster_id.clone(),
         from: 2,

@@ -167,7 +167,8 @@ async fn differences(flags: &[&str]) -> Vec<String> {
     std::fs::copy(certs.file("n1.crt"), certs.file("node-n1.crt")).unwrap();
     std::fs::copy(certs.file("n1.key"), certs.file("node-n1.key")).unwrap();
     let cluster = Cluster::start_as(1, flags, certs.tls("operator"), |name| certs.flags(name)).await;
-    let (table, mut found) = (table(), Vec::new());
+    let table = table();
+    let mut found = Vec::new();
     for role in ROLES.into_iter().chain(["operator/*"]) {
         let channel = channel(&cluster, &certs, role).await;
         for (method, path) in calls() {

@@ -58,7 +58,8 @@ pub fn request(command: &Command) -> Request {
         }
         Op::SplitResidual { at, .. } => write(command, Write::SplitResidual { at: at[..].into() }),
     };
-    let (run, op_id) = (command.run.as_str().into(), command.op_id.to_string().into());
+    let run = command.run.as_str().into();
+    let op_id = command.op_id.to_string().into();
     Request { tenant: command.tenant.as_str().into(), run, op_id, ask }
 }
 

@@ -95,7 +95,8 @@ impl Recorder {
 
     /// The positions of the invocations with an unknown outcome.
     fn open(&self) -> BTreeSet<usize> {
-        let (mut pending, mut open) = (BTreeMap::new(), BTreeSet::new());
+        let mut pending = BTreeMap::new();
+        let mut open = BTreeSet::new();
         for (at, line) in self.lines.iter().enumerate().filter(|(_, line)| line.process != Process::Nemesis) {
             if line.typ == OpType::Invoke {
                 pending.insert(line.process, at);

@@ -37,7 +37,8 @@ impl<'a> Lease<'a> {
     /// call whose response began it. A renewal extends an interval, but does not fill a gap before it.
     pub(crate) fn beliefs(&self) -> impl Iterator<Item = (i64, i64, &Call<'a>)> {
         self.answers.iter().chain(&self.renewals).filter_map(|call| {
-            let (from, until) = (call.end_time()?, call.output_int("believed-until")?);
+            let from = call.end_time()?;
+            let until = call.output_int("believed-until")?;
             let to = self.ended_at.map_or(until, |ended| until.min(ended));
             (from < to).then_some((from, to, call))
         })

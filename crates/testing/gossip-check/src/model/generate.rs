@@ -82,7 +82,8 @@ pub fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
 }
 
 fn register_input(dice: &mut Dice) -> RegisterInput {
-    let (a, b) = (dice.below(5) as i64, dice.below(5) as i64);
+    let a = dice.below(5) as i64;
+    let b = dice.below(5) as i64;
     match dice.below(3) {
         0 => RegisterInput::Read,
         1 => RegisterInput::Write(a),
@@ -121,7 +122,8 @@ impl ModelService {
         op.typ = OpType::Ok;
         let Ok(Some(request)) = Request::read(&op.f, &op.value) else { return (self.read(op), None) };
         self.index += 1;
-        let (index, now) = (self.index, op.time.unsigned_abs() / 1_000_000);
+        let index = self.index;
+        let now = op.time.unsigned_abs() / 1_000_000;
         let at = Moment { now, latest: now, assume_live: false };
         let logged = Logged { index, at, request: &request, claimed: None, by_turns: None };
         let (answer, effect) = match self.service.due(&logged) {
@@ -156,7 +158,8 @@ const LEASE_MS: u64 = 100;
 
 /// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not sent again.
 pub fn shards(shape: &Shape) -> Vec<Op> {
-    let (mut dice, mut service) = (Dice(shape.seed), ModelService::default());
+    let mut dice = Dice(shape.seed);
+    let mut service = ModelService::default();
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);
     let root =
         |i| Root { shard: shard_name(i), range: Range { start: key(i, 0), end: key(i + 1, 0) }, metadata: [].into() };
@@ -168,7 +171,8 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
     let all = shape.shards * shape.clients;
     let client = |i| Client { process: i as i64, shard: i / shape.clients, phase: Phase::Idle, held: None };
     let mut clients: Vec<Client> = (0..all).map(client).collect();
-    let (mut time, mut left) = (0, shape.operations);
+    let mut time = 0;
+    let mut left = shape.operations;
     while ops.len() < 2 * shape.operations + 4 {
         time += 1_000_000 / shape.shards as i64;
         let client = &mut clients[dice.below(all as u64) as usize];

@@ -86,12 +86,16 @@ pub(super) fn events<'a>(calls: &[Call<'a>]) -> Vec<Event<'a>> {
             first_sent.entry(key).or_insert(call.time());
         }
         repeated.extend(unheard(call).unwrap_or_default().iter().filter_map(|entry| {
-            let (index, clock) = (natural(entry.get("index"))?, natural(entry.get("clock")));
-            let (from, to) = (call.time(), i64::MAX);
+            let index = natural(entry.get("index"))?;
+            let clock = natural(entry.get("clock"));
+            let from = call.time();
+            let to = i64::MAX;
             Some(Event { index, kind: Kind::Effect, call: at, from, to, clock, unheard: Some(entry) })
         }));
         let Some((op, index)) = call.completion.and_then(|op| Some((op, place(op, "index")?))) else { continue };
-        let (from, to, clock) = (call.time(), op.time, place(op, "clock"));
+        let from = call.time();
+        let to = op.time;
+        let clock = place(op, "clock");
         let event = |index, kind| Event { index, kind, call: at, from, to, clock, unheard: None };
         match (call.f(), call.ok()) {
             ("read-run", true) => {

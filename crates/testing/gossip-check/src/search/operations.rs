@@ -141,7 +141,8 @@ impl<'a> OpLog<'_, 'a> {
     /// Whether enough other op ids may have been answered before the retry to evict the operation from the op log.
     fn may_forget(&self, known: &Operation<'a>, call: &Call<'a>) -> bool {
         let Rings { spans, room } = self.rings.get_or_init(|| Rings::new(self.op_ids));
-        let (from, to) = (known.from.min(call.at), call.end());
+        let from = known.from.min(call.at);
+        let to = call.end();
         let between = |shard: &Option<Name<'a>>| {
             let Some([starts, ends]) = spans.get(shard) else { return 0 };
             starts.partition_point(|&start| start < to) - ends.partition_point(|&end| end < from)

@@ -44,7 +44,8 @@ impl<'a, M: Explains> Partition<'a, M> {
             Outcome::Unknown(Exhausted::Memory) => return found.unsure.push(format!("{} out of memory", self.title)),
             Outcome::Illegal(failure) => failure,
         };
-        let (entry, culprit) = (&self.entries[failure.stuck], self.calls[failure.stuck]);
+        let entry = &self.entries[failure.stuck];
+        let culprit = self.calls[failure.stuck];
         let why =
             failure.states.iter().find_map(|state| self.model.why_not(state, &entry.input, entry.output.as_ref()));
         let Wrong { id, what } = why.unwrap_or(Wrong { id: "L", what: "concurrent answers rule it out".to_owned() });

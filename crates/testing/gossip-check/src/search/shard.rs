@@ -124,7 +124,8 @@ impl State {
         let earliest = observed.clock.max(*clock);
         let now = observed.granted.unwrap_or(earliest);
         // Assume the shortest lease. Only the response's deadline reveals its real length.
-        let (at, lease_ms) = (Moment { now, latest: u64::MAX, assume_live: true }, 1);
+        let at = Moment { now, latest: u64::MAX, assume_live: true };
+        let lease_ms = 1;
         let mut parts = Vec::new();
         match step {
             Step::Make(_) => unless(Some("shard-exists"))?,
@@ -224,7 +225,8 @@ impl Explains for OneShard {
 impl State {
     /// Describes the known fields.
     fn describe(&self) -> String {
-        let (record, lease) = (record("", &self.shard), self.shard.lease.as_ref());
+        let record = record("", &self.shard);
+        let lease = self.shard.lease.as_ref();
         let keys = [
             ("fence", self.unknown.fence),
             ("worker", lease.is_some_and(|lease| lease.worker.is_empty())),

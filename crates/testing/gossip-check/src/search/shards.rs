@@ -114,7 +114,8 @@ fn new_shard(range: Range, unknown: Unknown) -> Box<State> {
 fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. }: &Operation<'a>, facts: &Facts<'a>) {
     for (place, (shard, fields)) in made(call).enumerate() {
         // After a deletion, new shards start at a higher fence. The first child inherits its parent's cursor.
-        let (fence, cursor) = (facts.may_be_deleted("", call.end()), place == 0 && call.f() == "split-replace");
+        let fence = facts.may_be_deleted("", call.end());
+        let cursor = place == 0 && call.f() == "split-replace";
         let state = new_shard(read_range(fields), Unknown { fence, cursor, ..Unknown::default() });
         part_of(parts, shard).add(*from, Some(call), Step::Make(state), is_answered.then(Observed::default));
     }

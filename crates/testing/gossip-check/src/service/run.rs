@@ -263,7 +263,8 @@ impl Run {
         }
         let replaced = shard.status == Status::Split;
         // The first child inherits its parent's cursor.
-        let (mut cursor, metadata) = (shard.cursor.clone().filter(|_| replaced), shard.metadata.clone());
+        let mut cursor = shard.cursor.clone().filter(|_| replaced);
+        let metadata = shard.metadata.clone();
         let mut parts =
             ranges.into_iter().map(|range| self.add_child(entry, &held.shard, range, cursor.take(), &metadata));
         if replaced { Answer::Replaced(parts.collect()) } else { parts.next().map_or(Answer::Done, Answer::Split) }

@@ -127,7 +127,8 @@ impl Shard {
 
     pub(crate) fn grant(&mut self, at: Moment, worker: &Id, lease_ms: u64) {
         self.fence += 1;
-        let (deadline, latest) = (at.now.saturating_add(lease_ms), at.latest.saturating_add(lease_ms));
+        let deadline = at.now.saturating_add(lease_ms);
+        let latest = at.latest.saturating_add(lease_ms);
         self.lease = Some(Lease { worker: worker.clone(), granted: at.now, deadline, latest });
     }
 

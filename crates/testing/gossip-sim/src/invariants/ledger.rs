@@ -301,7 +301,8 @@ impl StateMachine for Watched {
     }
 
     fn freeze(&self) -> Encoder {
-        let (bytes, later) = (self.snapshot(), self.state.freeze());
+        let bytes = self.snapshot();
+        let later = self.state.freeze();
         Box::new(move |sink| {
             let mut state = Vec::new();
             later(&mut |piece| state.extend_from_slice(piece));

@@ -121,7 +121,8 @@ impl Model {
         })?;
         self.note(index, command, answer, effect);
         let request = convert::request(command);
-        let (at, by_turns) = (self.moment(), Some(self.level >= 1));
+        let at = self.moment();
+        let by_turns = Some(self.level >= 1);
         let logged = Logged { index, at, request: &request, claimed: None, by_turns };
         let checked = match answer {
             Ok(success) => {
@@ -177,7 +178,8 @@ impl Model {
             Answer::Granted(grant) => Some(&grant.shard),
             _ => command.op.shard(),
         };
-        let (tenant, run) = (command.tenant.as_str(), command.run.as_str());
+        let tenant = command.tenant.as_str();
+        let run = command.run.as_str();
         let Some(name) = touched else {
             state.check_invariants().map_err(|violation| Violation::new(Rule::State, violation.to_string()))?;
             return self.service.run(tenant, run).map_or(Ok(()), |of| compare(tenant, run, of, state));
@@ -207,7 +209,8 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
         tenant: tenant.clone(),
         query: Query::Shards { run: run_id.clone(), after, status: None, omit_metadata: false, limit: MAX_PAGE },
     };
-    let (mut after, mut seen) = (None, 0);
+    let mut after = None;
+    let mut seen = 0;
     loop {
         let Ok(View::Shards { shards, more }) = state.read(&query(after)) else {
             return Err(named("its shards cannot be listed"));

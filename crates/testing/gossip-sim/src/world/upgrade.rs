@@ -80,7 +80,8 @@ impl World {
 
     /// A new connection first announces its build. A paused process gets that when it resumes.
     pub(super) fn introduce(&mut self, from: usize, to: usize) {
-        let (node, build) = (self.machines[from].id, self.machines[from].build);
+        let node = self.machines[from].id;
+        let build = self.machines[from].build;
         let Some(process) = self.machines[to].process.as_mut().filter(|process| process.stopped.is_none()) else {
             return;
         };

@@ -70,7 +70,8 @@ impl Eviction {
         match self.kind {
             EvictionBy::Recorded => {
                 let harmless = |at: &usize| matches!(self.wrote[*at].0.op, Op::Checkpoint { .. });
-                let (old, new) = (0..edge, count.saturating_sub(OP_LOG_PER_SHARD - SLACK)..count);
+                let old = 0..edge;
+                let new = count.saturating_sub(OP_LOG_PER_SHARD - SLACK)..count;
                 let some = |places: std::ops::Range<usize>, rng: &mut Rng| {
                     let fit: Vec<usize> = places.filter(harmless).collect();
                     (0..3).filter_map(|_| rng.pick(&fit).copied()).collect::<Vec<_>>()

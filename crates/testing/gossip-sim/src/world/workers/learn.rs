@@ -214,7 +214,8 @@ impl World {
         let known = worker.held.iter().chain(&worker.past).any(|lease| lease.token == token);
         worker.finish_shard(&run, &token);
         if !known {
-            let (range, cursor) = (grant.range.clone(), grant.cursor.clone());
+            let range = grant.range.clone();
+            let cursor = grant.cursor.clone();
             worker.held.push(Lease { run, token, range, cursor, believed_until });
         }
         self.workers[place].clock.when(believed_until, now).unwrap_or(0)

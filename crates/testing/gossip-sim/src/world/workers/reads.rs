@@ -53,7 +53,8 @@ impl World {
     }
 
     fn record_read(&mut self, place: usize, call: Call, applied: u64, view: &View) {
-        let (now, process) = (self.queue.now(), self.workers[place].process);
+        let now = self.queue.now();
+        let process = self.workers[place].process;
         let Some(sent) = call.value else { return };
         match (view, call.status) {
             (View::Shard(shard), _) => {

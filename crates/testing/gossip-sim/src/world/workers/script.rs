@@ -65,7 +65,8 @@ pub(super) fn single_shard_run(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Co
 pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDeque<Command> {
     let run = RunId::parse("run", &format!("x{worker}-{number}")).expect("a good name");
     let half = key(1 << 23);
-    let (left, right) = (Range::new([], half.clone()), Range::new(half.clone(), []));
+    let left = Range::new([], half.clone());
+    let right = Range::new(half.clone(), []);
     let name = |part: &str| format!("{run}-{part}");
     let acquire = |part: &str| Op::Acquire {
         shard: ShardId::parse("shard", &name(part)).expect("a good name"),
