@@ -1,6 +1,7 @@
-//! A deterministic world around `gossip-core`: nodes, network, disks, clocks and workers in virtual time, all from one seed.
+//! A deterministic simulator for `gossip-core`. Nodes, network, disks, clocks and workers run in virtual time, from one
+//! seed.
 //!
-//! [`run::run`] plays one seed and says what was violated, what was reached and what it cost. The binary `gossip-sim` sweeps
+//! [`run::run`] simulates one seed, and returns its violation, coverage and statistics. The `gossip-sim` binary sweeps
 //! over seeds, replays one with a readable trace, and shrinks a failing one.
 
 pub mod convert;

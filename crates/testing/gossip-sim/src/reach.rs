@@ -1,4 +1,4 @@
-//! What a run has reached: which faults took hold, which refusals were given, which rare events came to pass.
+//! Coverage: the faults that took effect in a run, the errors that were returned, and the rare events that occurred.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -8,15 +8,15 @@ use crate::faults::options::Level;
 
 macro_rules! events {
     ($($(#[$doc:meta])* $variant:ident = $name:literal,)*) => {
-        /// Something that must happen in a share of runs, or the runs are too tame.
+        /// A rare event that some runs of a sweep must cover.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Event { $($(#[$doc])* $variant,)* }
 
         impl Event {
-            /// All of them.
+            /// All events.
             pub const ALL: &'static [Event] = &[$(Event::$variant,)*];
 
-            /// Its name.
+            /// The name in the coverage table.
             pub const fn name(self) -> &'static str {
                 match self { $(Event::$variant => $name,)* }
             }
@@ -25,15 +25,15 @@ macro_rules! events {
 }
 
 events! {
-    /// Another node than the first one led.
+    /// The leader changed.
     LeaderChange = "leader-change",
     /// A lease was taken over after its deadline.
     Takeover = "takeover",
-    /// An op id that was carried out was sent again and got its first answer.
+    /// A retried op id got its original response.
     Replay = "replay",
-    /// A request waited in line and was granted.
+    /// A queued request was granted.
     WaitGranted = "wait-granted",
-    /// A worker wrote under a lease that it no longer believed in.
+    /// A worker wrote under a lease that had expired by its own clock.
     ZombieWrite = "zombie-write",
     /// A node made a snapshot.
     SnapshotMade = "snapshot-made",
@@ -41,9 +41,9 @@ events! {
     SnapshotInstalled = "snapshot-installed",
     /// A node started again from its disk.
     Restart = "restart",
-    /// A node that does not lead answered a linearizable read.
+    /// A follower served a linearizable read.
     FollowerRead = "follower-read",
-    /// A run was read, status and shards, while workers worked on it.
+    /// A run's status and shards were read while workers were processing it.
     RunRead = "run-read",
     /// A linearizable read at a node found more than an earlier stale one.
     StaleBehind = "stale-behind",
@@ -57,11 +57,11 @@ events! {
     RunDeleted = "run-deleted",
     /// The deletion of a recorded run was refused because it had not ended.
     DeletionRefused = "deletion-refused",
-    /// A node was taken for dead by another one's gossip.
+    /// A node's failure detector declared another node dead.
     MemberDead = "member-dead",
-    /// An op id came again after so many newer ones that its answer was forgotten.
+    /// An op id was retried after the op log's entry limit had evicted it.
     ForgottenByNumber = "forgotten-by-number",
-    /// An op id came again after its answer was forgotten for the bytes of newer ones.
+    /// An op id was retried after the op log's size limit had evicted it.
     ForgottenByBytes = "forgotten-by-bytes",
     /// All nodes were upgraded while the load ran, and the cluster's level has risen.
     Upgraded = "upgraded",
@@ -79,14 +79,14 @@ static REASONS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     table.filter(|name| !NOT_SIMULATED.contains(name)).chain(CLIENT_REASONS).collect()
 });
 
-/// A client reports these when it gets no answer, so the table has no rows for them.
+/// A client reports these when it gets no response, so the table has no rows for them.
 const CLIENT_REASONS: [&str; 3] = ["UNREACHABLE", "DEADLINE", "TRANSPORT"];
 
 /// The service returns these when it checks a connection or a certificate. The simulator has neither.
 const NOT_SIMULATED: &[&str] =
     &["CLUSTER_MISMATCH", "NODE_REMOVED", "NODE_REPLACED", "LEVEL_UNKNOWN", "UNAUTHENTICATED", "FORBIDDEN"];
 
-/// Reasons that only faults bring about.
+/// Error reasons that only occur with faults.
 const STORM_REASONS: &[&str] = &[
     "LEADERSHIP_LOST",
     "READ_UNCONFIRMED",
@@ -98,7 +98,7 @@ const STORM_REASONS: &[&str] = &[
     "TRANSPORT",
 ];
 
-/// Events that only faults bring about.
+/// Events that only occur with faults.
 const STORM_EVENTS: &[Event] = &[
     Event::LeaderChange,
     Event::SnapshotInstalled,
@@ -109,10 +109,10 @@ const STORM_EVENTS: &[Event] = &[
     Event::Upgraded,
 ];
 
-/// What the judge of `gossip-check` judges in a history of this world. Each must have had something to compare.
+/// The invariants that `gossip-check` checks in a simulated history. Each needs at least one comparison.
 pub const JUDGED: [&str; 10] = ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "L", "G1"];
 
-/// The marks of one run.
+/// The coverage of one run, as bit sets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reach {
     faults: u64,
@@ -121,7 +121,7 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// This fault took hold.
+    /// Marks that this fault took effect.
     pub fn fault(&mut self, fault: Fault) {
         self.faults |= 1 << fault as u32;
     }
@@ -141,21 +141,21 @@ impl Reach {
     }
 }
 
-/// How many of how many runs reached what.
+/// The number of runs that covered each fault, error reason and event.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     runs: u64,
     counts: BTreeMap<(Kind, &'static str), u64>,
 }
 
-/// The three parts of a table of coverage.
+/// The sections of the coverage table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// A fault took hold.
+    /// A fault that took effect.
     Fault,
-    /// A reason of a refusal.
+    /// An error reason.
     Reason,
-    /// Something rare.
+    /// A rare event.
     Event,
 }
 
@@ -171,7 +171,7 @@ impl Coverage {
         Event::ALL.iter().for_each(|&e| count(Kind::Event, e.name(), reach.events, e as usize));
     }
 
-    /// Adds what another thread counted.
+    /// Adds another thread's counts.
     pub fn merge(&mut self, other: &Coverage) {
         self.runs += other.runs;
         for (what, count) in &other.counts {
@@ -179,12 +179,12 @@ impl Coverage {
         }
     }
 
-    /// Runs counted.
+    /// The number of runs counted.
     pub fn runs(&self) -> u64 {
         self.runs
     }
 
-    /// Every line of the table: kind, name, runs that reached it.
+    /// The rows of the table: kind, name, and the number of runs that covered it.
     pub fn lines(&self) -> impl Iterator<Item = (Kind, &'static str, u64)> {
         self.counts.iter().map(|(&(kind, name), &count)| (kind, name, count))
     }
@@ -196,7 +196,7 @@ impl Coverage {
         reached.map(|(_, name, _)| name).collect()
     }
 
-    /// What runs at this level should reach and none did.
+    /// The items that runs at this level should cover, but none did.
     pub fn missing(&self, level: Level) -> Vec<&'static str> {
         let due = |kind, name: &str| match kind {
             Kind::Fault => level.faults().iter().any(|fault| fault.name() == name),

@@ -1,16 +1,16 @@
-//! Randomness: one SplitMix64 stream for each subject, so that what one subject draws never moves what another one sees.
+//! Random numbers. Each subject has its own SplitMix64 stream, so that its draws do not affect those of the others.
 
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 
-/// What a stream of random numbers is for.
+/// The consumer of a random stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// The settings of the run.
     Options,
-    /// The schedule of faults.
+    /// The fault schedule.
     Schedule,
-    /// The faults' choices at the moment they strike.
+    /// The choices that a fault makes when it is injected.
     Strike(u32),
     /// The link from one party to another.
     Link(u32, u32),
@@ -18,21 +18,21 @@ pub enum Subject {
     Disk(u32),
     /// A node's clock and election jitter.
     Node(u32),
-    /// A worker's habits.
+    /// A worker's settings.
     Worker(u32),
     /// One step of a worker.
     Step(u32, u32),
     /// The operator who changes members.
     Operator,
-    /// Whether a worker makes the op log forget.
+    /// Whether a worker forces evictions from the op log.
     EvictionBy,
-    /// Which two nodes do not hear each other at the end.
+    /// The two nodes whose gossip link is cut at the end.
     Mute,
-    /// Which builds the nodes run, and when they get another one.
+    /// The nodes' builds and upgrade times.
     Upgrade,
-    /// When which node gives a backup.
+    /// The node and time of the backup.
     Backup,
-    /// Which disk is set back when.
+    /// The disk to roll back, and the time.
     SetBack,
     /// The faults that wait for a trigger.
     Triggered,
@@ -106,7 +106,7 @@ impl Rng {
         ((u128::from(self.bits()) * u128::from(n)) >> 64) as u64
     }
 
-    /// An index of a list of this length; 0 for an empty one.
+    /// A random index for a list of this length, or 0 if it is empty.
     pub fn index(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }
@@ -116,17 +116,17 @@ impl Rng {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }
 
-    /// Yes in `ppm` of a million cases.
+    /// Returns `true` with a probability of `ppm` parts per million.
     pub fn chance(&mut self, ppm: u32) -> bool {
         ppm > 0 && self.below(1_000_000) < u64::from(ppm)
     }
 
-    /// One of these, or `None` of an empty list.
+    /// A random element, or `None` if the list is empty.
     pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
         of.get(self.index(of.len()))
     }
 
-    /// The place of one of these weights, drawn by weight; 0 if all are 0.
+    /// A random index, with probability proportional to its weight. 0 if all weights are 0.
     pub fn weighted(&mut self, weights: &[u32]) -> usize {
         let total: u64 = weights.iter().map(|&w| u64::from(w)).sum();
         let mut left = self.below(total);

@@ -1,4 +1,4 @@
-//! One seed, from its first event to its verdict.
+//! Simulates one seed, and checks the result.
 
 use std::cell::Cell;
 use std::fmt;
@@ -12,52 +12,51 @@ use crate::faults::options::{Builds, Length, Level, Options};
 use crate::faults::{FaultSet, schedule};
 use crate::invariants::{Rule, Violation};
 use crate::reach::{JUDGED, Reach};
-use crate::world::{Beginning, Stats, Step, World};
+use crate::world::{Stats, Step, World, WorldConfig};
 
 /// All inputs of a run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The seed.
     pub seed: u64,
-    /// The level.
+    /// The fault level.
     pub level: Level,
-    /// How long.
+    /// The length of the run.
     pub length: Length,
-    /// Nodes, if that is not to be drawn.
+    /// The number of nodes. `None` chooses it from the seed.
     pub nodes: Option<usize>,
-    /// What is left out of what the seed draws.
+    /// The faults and operations to omit.
     pub cut: Cut,
-    /// Which builds the nodes run, if that is not to be drawn.
+    /// The nodes' builds. `None` chooses them from the seed.
     pub builds: Option<Builds>,
     /// Whether the first workers scan files together.
     pub scan: bool,
     /// The planted bug.
     pub planted: Planted,
-    /// Whether the trace is to be read.
+    /// Whether to record a readable trace.
     pub readable: bool,
-    /// Whether the history goes to the judge.
+    /// Whether to run the history checker.
     pub judged: bool,
     /// Whether to check only the history, and not the nodes' internal state.
     pub blind: bool,
 }
 
-/// What is left out of a run so that less remains to be read. What stays is drawn as before.
+/// The parts of a run that shrinking removed. The random choices of the remaining parts do not change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cut {
-    /// Kinds of faults that do not exist.
+    /// The fault kinds to disable.
     pub kinds: FaultSet,
-    /// Faults of the schedule, by number, that do not strike.
+    /// The indices of the scheduled faults to omit.
     pub strikes: Vec<usize>,
-    /// Steps of each worker at most.
+    /// The maximum number of steps per worker.
     pub steps: Option<u32>,
-    /// Workers at most.
+    /// The maximum number of workers.
     pub workers: Option<usize>,
-    /// Steps whose operation is drawn and not carried out.
+    /// The steps whose operation is generated but not executed.
     pub operations: Vec<Step>,
 }
 
 impl Plan {
-    /// This seed at this level, as drawn.
+    /// The default plan for a seed and level.
     pub fn new(seed: u64, level: Level, length: Length) -> Self {
         Plan {
             seed,
@@ -74,7 +73,7 @@ impl Plan {
         }
     }
 
-    /// The settings that follow.
+    /// The settings that this plan results in.
     pub fn options(&self) -> Options {
         let mut options = self.drawn();
         options.workers = self.cut.workers.unwrap_or(usize::MAX).clamp(1, options.workers);
@@ -89,15 +88,16 @@ impl Plan {
 
     /// Describes an omitted fault or operation that this run does not have.
     pub fn stray_cut(&self) -> Option<String> {
-        let (faults, workers) = (schedule::draw(&self.drawn()).len(), self.drawn().workers);
+        let faults = schedule::draw(&self.drawn()).len();
+        let workers = self.drawn().workers;
         let strike = self.cut.strikes.iter().find(|&&number| number >= faults);
-        let strike = strike.map(|number| format!("fault {number}: the schedule has {faults}, from 0 on"));
+        let strike = strike.map(|number| format!("fault {number}: the schedule has {faults}, numbered from 0"));
         let step = self.cut.operations.iter().find(|(worker, _)| *worker >= workers);
-        strike
-            .or(step.map(|(worker, step)| format!("operation {worker}.{step}: there are {workers} workers, from 0 on")))
+        strike.or(step
+            .map(|(worker, step)| format!("operation {worker}.{step}: there are {workers} workers, numbered from 0")))
     }
 
-    /// The world at its beginning.
+    /// Builds the initial state of the simulation.
     pub fn world(&self) -> World {
         let mut planned = schedule::draw(&self.drawn());
         let kept = self.options();
@@ -107,7 +107,7 @@ impl Plan {
             }
         }
         planned.iter_mut().filter(|strike| !strike.fits(&kept)).for_each(schedule::Planned::omit);
-        World::new(Beginning {
+        World::new(WorldConfig {
             options: kept.without(self.cut.kinds),
             schedule: planned,
             skipped: self.cut.operations.iter().copied().collect(),
@@ -118,7 +118,7 @@ impl Plan {
     }
 }
 
-/// The command that shows it again.
+/// Formats the command that reproduces the run.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "gossip-sim replay --seed {} --level {}", self.seed, self.level)?;
@@ -175,19 +175,17 @@ pub fn commit() -> &'static str {
 pub struct Outcome {
     /// The first violation, if there was one.
     pub violation: Option<Violation>,
-    /// The fingerprint of every event: equal for equal plans.
+    /// A hash of all events. Equal plans give equal digests.
     pub digest: u64,
-    /// What was reached.
+    /// The run's coverage.
     pub reach: Reach,
-    /// Figures.
     pub stats: Stats,
-    /// Why the judge could not decide, if it could not.
+    /// If the history checker could not decide, the reason.
     pub undecided: Option<String>,
-    /// The readable trace, if it was asked for.
+    /// The readable trace, if it was requested.
     pub trace: String,
-    /// The history.
     pub history: Vec<Op>,
-    /// How many comparisons the judge made, in the order of [`JUDGED`].
+    /// The history checker's comparison counts, in the order of [`JUDGED`].
     pub judged: [u64; JUDGED.len()],
     /// Steps in which an operation began.
     pub begun: Vec<Step>,
@@ -201,7 +199,7 @@ impl Outcome {
     }
 }
 
-/// Plays a plan to its end.
+/// Runs a plan to completion.
 pub fn run(plan: &Plan) -> Outcome {
     let mut world = plan.world();
     let played = catch_unwind(AssertUnwindSafe(|| world.run()));
@@ -220,7 +218,7 @@ pub fn run(plan: &Plan) -> Outcome {
     Outcome { violation, digest, reach, stats, undecided, trace: trace.into_text(), history, judged: counts, begun }
 }
 
-/// The verdict of the judge, who knows nothing but the history: the same as when it is read back from a file.
+/// Runs the history checker. It sees only the history, so the verdict equals that for a history file.
 fn judged(history: &[Op]) -> (Option<Violation>, Option<String>, [u64; JUDGED.len()]) {
     let verdict = match judge(history, &judge::Options::default()) {
         Ok(verdict) => verdict,
@@ -250,7 +248,7 @@ fn why_unknown(verdict: &judge::Verdict) -> String {
 }
 
 thread_local! {
-    /// Where this thread panicked last.
+    /// The location of this thread's last panic.
     static PANICKED_AT: Cell<Option<String>> = const { Cell::new(None) };
 }
 
@@ -265,12 +263,12 @@ fn describe_panic(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
     let text = text.unwrap_or("a panic without a message");
     match PANICKED_AT.take() {
-        Some(place) => format!("{text} ({})", short_place(&place)),
+        Some(place) => format!("{text} ({})", short_location(&place)),
         None => text.to_owned(),
     }
 }
 
-/// A place in a dependency without the folders of this machine: `raft-0.7.0/src/raft.rs:10:5`.
-fn short_place(place: &str) -> &str {
+/// Strips the local registry path from a dependency's location, leaving `raft-0.7.0/src/raft.rs:10:5`.
+fn short_location(place: &str) -> &str {
     place.split_once("/registry/src/").and_then(|(_, rest)| rest.split_once('/')).map_or(place, |(_, rest)| rest)
 }

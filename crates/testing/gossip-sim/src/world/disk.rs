@@ -49,7 +49,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// An empty disk of the machine in this place.
+    /// An empty disk for the machine with this index.
     pub fn new(options: &Options, place: usize, planted: Planted) -> Self {
         let mut rng = Rng::stream(options.seed, Subject::Sizes(place as u32));
         let sizes = Sizes {
@@ -201,7 +201,8 @@ impl Disk {
 
     /// Corrupts a file of a stopped node. Returns whether that changes what the node would recover.
     pub fn spoil(&mut self) -> bool {
-        // A corrupt last write looks like a torn one until a start has updated the witness, which a power loss may have set back.
+        // A corrupt last write looks like a torn one until a start has updated the witness, which a power loss may have
+        // reverted.
         let Ok(before) = self.open(&self.fs) else { return false };
         self.fs.corrupt(&mut self.rng);
         let spoiled = !self.open(&self.fs.copy()).is_ok_and(|after| after.recovered == before.recovered);

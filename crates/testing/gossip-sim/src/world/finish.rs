@@ -1,4 +1,4 @@
-//! The end of a run: heal, drive every shard to its end, and read it all once more at every node.
+//! The final phase of a run: heal all faults, finish every shard, and read all runs at every node.
 
 use std::collections::VecDeque;
 
@@ -15,21 +15,20 @@ use crate::faults::options::Builds;
 use crate::history;
 use crate::reach::Event as Rare;
 
-/// How often the operator looks whether the nodes have settled.
-const LOOK: Nanos = 40 * MILLI;
-/// After the heal the views of all nodes must be the same within this.
+/// The operator's polling interval.
+const POLL_INTERVAL: Nanos = 40 * MILLI;
+/// The time within which all gossip views must converge.
 const GOSSIP: Nanos = 30 * SECOND;
 
-/// What came of the operator's last operation.
-type Heard = Option<Result<Reply, Failure>>;
+/// The result of the operator's last operation.
+type LastResult = Option<Result<Reply, Failure>>;
 
-/// How far the end has come.
+/// The state of the final phase.
 #[derive(Debug)]
 pub(super) struct Finish {
     pub(super) began: Nanos,
     stage: Stage,
-    /// What the last operation brought, if it was one of the operator's.
-    heard: Heard,
+    heard: LastResult,
     /// Runs that are not known to have ended.
     open: VecDeque<RunSummary>,
     /// All recorded runs.
@@ -38,21 +37,21 @@ pub(super) struct Finish {
 
 #[derive(Clone, Debug)]
 enum Stage {
-    /// Asks which runs there are.
+    /// Lists the runs.
     ListRuns,
-    /// Asks how the shards of the first open run stand.
+    /// Lists the shards of the first open run.
     ListShards,
-    /// Does something about one of them, or about the run.
+    /// Advances one of those shards, or ends the run.
     Drive,
-    /// Waits until every node has what every other has.
+    /// Waits until all nodes have applied the same entries.
     Settle,
-    /// Reads one run at one node. The status comes first, because the judge expects the shards of an ended run to have
-    /// ended.
+    /// Reads one run at one node. The status comes first, because the checker expects the shards of an ended run to
+    /// have ended.
     ReadRun { run: usize, place: usize },
     ReadShards {
         run: usize,
         place: usize,
-        /// With the entry at which it was read.
+        /// The run's status, and the log index at which it was read.
         status: (RunStatus, u64),
     },
     /// Waits until all gossip views are equal.
@@ -60,7 +59,7 @@ enum Stage {
 }
 
 impl World {
-    /// From now on nothing goes wrong any more.
+    /// Ends all faults, and starts the final phase.
     pub(super) fn heal(&mut self) {
         let now = self.queue.now();
         self.finish_upgrade();
@@ -73,7 +72,7 @@ impl World {
         for place in 0..self.machines.len() {
             self.machines[place].disk.heal();
             if let Some(process) = &mut self.machines[place].process {
-                process.fuse = None;
+                process.outputs_until_crash = None;
             }
             self.resume(place);
             self.start(place);
@@ -82,7 +81,7 @@ impl World {
         self.queue.after(MILLI, Event::Finish);
     }
 
-    /// Takes note of what the operator's operation brought.
+    /// Passes an operation's result to the scanner or operator that sent it.
     pub(super) fn heard(&mut self, party: usize, reply: Result<&Reply, Failure>) {
         self.scanner_heard(party, reply);
         if let Some(finish) = self.finish.as_mut().filter(|_| party == self.options.workers) {
@@ -104,8 +103,8 @@ impl World {
         format!("the run does not finish: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
     }
 
-    /// The operator's next operation.
-    pub(super) fn tend_finish(&mut self) {
+    /// Starts the operator's next operation.
+    pub(super) fn advance_finish(&mut self) {
         let Some(finish) = &mut self.finish else { return };
         if !self.workers[self.options.workers].is_idle() {
             return;
@@ -134,7 +133,7 @@ impl World {
         first.map_or_else(|| self.directory.first_run(), |summary| summary.run.clone())
     }
 
-    /// Begins a read whose answer the stage `then` takes.
+    /// Starts a read, whose response the stage `then` handles.
     fn ask(&mut self, query: Query, at: Option<usize>, then: Stage) {
         if let Some(finish) = &mut self.finish {
             finish.stage = then;
@@ -152,7 +151,7 @@ impl World {
         self.begin(self.options.workers, Draft::submit(command, wait));
     }
 
-    fn list_runs(&mut self, heard: Heard) {
+    fn list_runs(&mut self, heard: LastResult) {
         let Some(Ok(Reply::Read { view: Ok(View::Runs { runs, .. }), .. })) = heard else {
             return self.ask(Query::Runs { after: None, limit: 1000 }, None, Stage::ListRuns);
         };
@@ -164,13 +163,13 @@ impl World {
         finish.recorded_runs.dedup();
         finish.open = runs.into_iter().filter(|run| !run.status.is_terminal()).collect();
         if finish.recorded_runs.is_empty() {
-            return self.found_a_run();
+            return self.create_run();
         }
         self.next_run();
     }
 
     /// The faults prevented every run's creation. Creates one now, to show that the nodes serve.
-    fn found_a_run(&mut self) {
+    fn create_run(&mut self) {
         let run = self.directory.first_run();
         let command = self.workers[self.options.workers].command(&run, Op::CreateRun { metadata: Vec::new() });
         self.begin(self.options.workers, Draft::submit(command, 0));
@@ -181,22 +180,22 @@ impl World {
         let Some(finish) = &mut self.finish else { return };
         let (stage, pause) = match finish.open.is_empty() {
             false => (Stage::Drive, 0),
-            // A scanner may be about to found its run.
-            true if scanning => (Stage::ListRuns, LOOK),
+            // A scanner may be about to create its run.
+            true if scanning => (Stage::ListRuns, POLL_INTERVAL),
             true => (Stage::Settle, 0),
         };
         finish.stage = stage;
         self.queue.after(pause, Event::Finish);
     }
 
-    /// Does something about the first shard that has not ended, or about the run.
-    fn list_shards(&mut self, heard: Heard) {
+    /// Advances the first unfinished shard. If there is none, ends the run.
+    fn list_shards(&mut self, heard: LastResult) {
         let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), .. })) = heard else {
             // A late deletion may have arrived, so list the runs again.
             if let Some(finish) = &mut self.finish {
                 finish.stage = Stage::ListRuns;
             }
-            return self.queue.after(LOOK, Event::Finish);
+            return self.queue.after(POLL_INTERVAL, Event::Finish);
         };
         let Some(finish) = &mut self.finish else { return };
         let Some(run) = finish.open.front().cloned() else { return self.next_run() };
@@ -227,7 +226,7 @@ impl World {
                 finish.open.push_front(RunSummary { status: RunStatus::Done, ..run });
                 self.order(Op::CancelRun { reason: "never started".into() }, 0);
             }
-            // Its end was asked for: look at all runs again.
+            // The request to end the run was sent, so list the runs again.
             _ => {
                 finish.stage = Stage::ListRuns;
                 self.queue.after(0, Event::Finish);
@@ -235,7 +234,7 @@ impl World {
         }
     }
 
-    /// Waits until every node serves and has applied all, at the level that all of them know.
+    /// Waits until every node is ready, has applied the same entries, and is at the highest common level.
     fn settle(&mut self) {
         let applied: Vec<Option<(u64, bool)>> = self
             .machines
@@ -248,7 +247,7 @@ impl World {
         let risen = self.machines.iter().all(|m| m.process.as_ref().is_some_and(|p| p.group.level() == level));
         let stopped = self.replacement.is_some() || self.machines.iter().any(|m| !m.is_up());
         if !even || !serves || !risen || stopped {
-            return self.queue.after(LOOK, Event::Finish);
+            return self.queue.after(POLL_INTERVAL, Event::Finish);
         }
         if self.options.builds == Builds::Upgraded {
             self.met(Rare::Upgraded);
@@ -275,7 +274,7 @@ impl World {
         recorded_runs.cloned().unwrap_or_else(|| self.directory.first_run())
     }
 
-    fn read_run(&mut self, run: usize, place: usize, heard: Heard) {
+    fn read_run(&mut self, run: usize, place: usize, heard: LastResult) {
         let name = self.recorded_run(run);
         let Some(Ok(Reply::Read { view: Ok(View::Run(summary)), applied })) = heard else {
             return self.not_read(run, place, name, heard);
@@ -284,7 +283,7 @@ impl World {
         self.ask(query, Some(place), Stage::ReadShards { run, place, status: (summary.status, applied) });
     }
 
-    fn read_shards(&mut self, run: usize, place: usize, status: (RunStatus, u64), heard: Heard) {
+    fn read_shards(&mut self, run: usize, place: usize, status: (RunStatus, u64), heard: LastResult) {
         let name = self.recorded_run(run);
         let Some(Ok(Reply::Read { view: Ok(View::Shards { shards, .. }), applied })) = heard else {
             return self.not_read(run, place, name, heard);
@@ -297,8 +296,8 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// Retries a read until it is answered. "Not found" is an answer, which the judge checks.
-    fn not_read(&mut self, run: usize, place: usize, name: RunId, heard: Heard) {
+    /// Retries a read until it gets a response. "Not found" counts as one, and goes into the history.
+    fn not_read(&mut self, run: usize, place: usize, name: RunId, heard: LastResult) {
         let Some(Err(Failure { reason: reason @ "RUN_NOT_FOUND", place: at, .. })) = heard else {
             return self.ask_run(run, place, name);
         };
@@ -309,7 +308,8 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// Waits until all gossip views are equal, long enough for suspicions to time out. After that the judge decides.
+    /// Waits until all gossip views are equal, long enough for suspicions to time out. Then records them for the
+    /// checker.
     fn converge(&mut self) {
         let now = self.queue.now();
         let Some(finish) = &mut self.finish else { return };
@@ -318,25 +318,25 @@ impl World {
         }
         let late = now >= finish.began + GOSSIP;
         if !late && !self.views_agree() {
-            return self.queue.after(8 * LOOK, Event::Finish);
+            return self.queue.after(8 * POLL_INTERVAL, Event::Finish);
         }
         if !late && self.options.mute && self.muted.is_none() {
             self.finish.iter_mut().for_each(|finish| finish.began = now);
             self.mute();
-            return self.queue.after(8 * LOOK, Event::Finish);
+            return self.queue.after(8 * POLL_INTERVAL, Event::Finish);
         }
         self.read_views();
         self.conclude();
     }
 
-    /// All has been read: every node's state is compared as a whole.
+    /// Runs the final checks: every node's full state, the scan, and a restore from the backup.
     fn conclude(&mut self) {
         for machine in &self.machines {
             if let Some(process) = &machine.process {
                 process.group.machine().check();
             }
         }
-        self.consult_ledger();
+        self.check_ledger();
         self.stranded = self.check_scan();
         if self.violation.is_none()
             && let Err(violation) = self.lose_and_restore()

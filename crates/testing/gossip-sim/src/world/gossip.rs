@@ -73,7 +73,7 @@ impl World {
         }
         let incarnation = machine.clock.wall(now) / MILLI;
         let time = machine.clock.read(now);
-        let seed = machine.seed ^ u64::from(machine.life).rotate_left(32);
+        let seed = machine.seed ^ u64::from(machine.generation).rotate_left(32);
         let mut config = Config::new(machine.id, address(&machine.name), incarnation, seed);
         config.membership = settings();
         let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");
@@ -212,15 +212,15 @@ impl World {
         let Some(when) = machine.clock.when(talk.node.deadline().min(talk.next_publish), now) else { return };
         if when < talk.wake {
             talk.wake = when;
-            self.queue.at(when, Event::GossipWake { place, life: machine.life });
+            self.queue.at(when, Event::GossipWake { place, generation: machine.generation });
         }
     }
 
-    pub(super) fn wake_gossip(&mut self, place: usize, life: u32) {
+    pub(super) fn wake_gossip(&mut self, place: usize, generation: u32) {
         let now = self.queue.now();
         let is_fault_phase = self.finish.is_none();
         let machine = &mut self.machines[place];
-        if machine.life != life || !machine.is_up() {
+        if machine.generation != generation || !machine.is_up() {
             return;
         }
         let time = machine.clock.read(now);

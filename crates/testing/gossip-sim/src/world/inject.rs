@@ -119,7 +119,7 @@ impl World {
             Action::Kill { after: None, .. } => self.kill(place),
             Action::Kill { after, .. } => {
                 let Some(process) = &mut self.machines[place].process else { return false };
-                process.fuse = *after;
+                process.outputs_until_crash = *after;
             }
             Action::Pause(target) => {
                 let fault = if *target == Target::Leader { Fault::PauseLeader } else { Fault::PauseNode };
@@ -180,7 +180,7 @@ impl World {
             }
             (Action::Kill { .. } | Action::FlipBit(_), Some(place)) => {
                 if let Some(process) = &mut self.machines[place].process {
-                    process.fuse = None;
+                    process.outputs_until_crash = None;
                 }
                 self.start(place);
             }

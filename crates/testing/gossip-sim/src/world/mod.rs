@@ -1,7 +1,7 @@
-//! The world around the nodes: time, network, disks, clocks, and the workers who use them.
+//! The simulated environment: time, network, disks, clocks and workers.
 //!
-//! Everything happens in one thread, one event after the other, in virtual time. [`World::run`] goes through three phases: a storm in
-//! which workers work and the schedule of faults strikes, a heal after which every shard must come to its end, and final reads.
+//! The simulation processes one event at a time, on one thread, in virtual time. [`World::run`] has three phases: the
+//! load with its scheduled faults, recovery, in which every shard must reach a terminal state, and the final reads.
 
 pub mod clock;
 mod delays;
@@ -53,10 +53,10 @@ use queue::{MILLI, Nanos, Queue, SECOND};
 use request::{Ask, Reply};
 use workers::Worker;
 
-/// After the heal every shard must come to its end within this.
+/// After the heal, every shard must reach a terminal state within this time.
 const LIVENESS: Nanos = 40 * SECOND;
 
-/// What happens next.
+/// A scheduled simulation event.
 #[derive(Debug)]
 enum Event {
     Deliver {
@@ -67,32 +67,32 @@ enum Event {
     /// A message could not be delivered.
     Undelivered {
         place: usize,
-        life: u32,
+        generation: u32,
         to: NodeId,
         snapshot: Option<bool>,
     },
     /// The thread that encodes a snapshot is done.
     Encoded {
         place: usize,
-        life: u32,
+        generation: u32,
         frozen: Frozen,
     },
     Synced {
         place: usize,
-        life: u32,
+        generation: u32,
     },
     Wake {
         place: usize,
-        life: u32,
+        generation: u32,
     },
-    /// Of the gossip.
+    /// A gossip packet arrives.
     Packet {
         to: usize,
         packet: gossip::Packet,
     },
     GossipWake {
         place: usize,
-        life: u32,
+        generation: u32,
     },
     /// Starts the process, if it is down.
     Start {
@@ -102,12 +102,12 @@ enum Event {
         place: usize,
         caller: Caller,
         ask: Box<Ask>,
-        patience: Nanos,
+        timeout: Nanos,
     },
-    /// The caller of this request has given up.
+    /// The caller of this request has timed out.
     Cancel {
         place: usize,
-        life: u32,
+        generation: u32,
         token: Token,
     },
     Answer {
@@ -117,7 +117,7 @@ enum Event {
     Step {
         worker: usize,
     },
-    Patience {
+    Timeout {
         caller: Caller,
     },
     /// Installs another build.
@@ -135,48 +135,47 @@ enum Event {
     Finish,
 }
 
-/// A worker's place and the number of one of its steps.
+/// A worker's index and the number of one of its steps.
 pub type Step = (usize, u32);
 
-/// Everything that a world begins with.
+/// The inputs of [`World::new`].
 #[derive(Debug)]
-pub struct Beginning {
-    /// The settings.
+pub struct WorldConfig {
     pub options: Options,
-    /// The faults that will strike.
+    /// The scheduled faults.
     pub schedule: Vec<Planned>,
-    /// Steps that workers leave out.
+    /// The steps that workers skip.
     pub skipped: BTreeSet<Step>,
     /// The planted bug.
     pub planted: Planted,
-    /// Whether the trace is to be read.
+    /// Whether to record a readable trace.
     pub readable: bool,
     /// Whether to check only the history, and not the nodes' internal state.
     pub blind: bool,
 }
 
-/// Figures of one run.
+/// Statistics of one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Virtual time that passed.
     pub simulated: Nanos,
-    /// Events.
+    /// The number of scheduled events.
     pub events: u64,
-    /// Operations of workers.
+    /// The number of worker operations.
     pub operations: u64,
     /// Commands applied, over all nodes.
     pub applies: u64,
-    /// Whole states compared.
+    /// The number of full state comparisons.
     pub compared: u64,
     /// Terms that had a leader.
     pub terms: u64,
-    /// Packets of gossip that were heard.
+    /// The number of gossip packets received.
     pub packets: u64,
-    /// Pages of a scan that were stored and do not count.
+    /// The number of scan pages that were stored but never committed.
     pub stranded: u64,
 }
 
-/// One world.
+/// The state of one simulation.
 #[derive(Debug)]
 pub struct World {
     options: Options,
@@ -185,41 +184,41 @@ pub struct World {
     net: Net,
     delays: Delays,
     machines: Vec<Machine>,
-    /// The place of each node by Raft's number.
+    /// The machine index of each node, by Raft id.
     places: Vec<usize>,
     /// The last one is the operator.
     workers: Vec<Worker>,
     directory: workers::Directory,
-    /// What scanners share.
+    /// The folder that the scanners share.
     folder: workers::Folder,
     ledger: Rc<RefCell<Ledger>>,
     logs: Logs,
     elections: Elections,
     schedule: Vec<Planned>,
-    /// Whom each fault of the schedule struck.
+    /// The machine that each scheduled fault was applied to.
     fault_targets: Vec<Option<usize>>,
-    /// Why each machine's process is stopped, and which leases were live when that began.
+    /// For each paused machine, the fault that paused it and the leases that were live at that time.
     pauses: Vec<Option<(Fault, Vec<Held>)>>,
-    /// Two nodes that do not hear each other's gossip.
+    /// Two nodes whose gossip link is cut.
     muted: Option<(usize, usize)>,
-    /// Attempts to hand leadership over.
+    /// The attempt ids of leadership transfers.
     transfers: BTreeSet<u64>,
-    /// Steps that workers leave out.
+    /// The steps that workers skip.
     skipped: BTreeSet<Step>,
     /// Steps in which an operation began.
     pub begun: Vec<Step>,
     /// The nodes' own state is not checked.
     blind: bool,
     replacement: Option<Replacement>,
-    /// Nodes whose disks were set back.
-    forgetful: BTreeSet<NodeId>,
+    /// The nodes whose disks were rolled back.
+    rolled_back: BTreeSet<NodeId>,
     backup: Option<SnapshotRecord>,
     /// A node that has applied this index cannot forget the last replacement.
     settled_at: u64,
     finish: Option<Finish>,
     /// Workers that have steps left.
     busy: usize,
-    /// The last planned fault has ended.
+    /// When the last scheduled fault ends.
     calm_at: Nanos,
     tokens: u64,
     attempts: u64,
@@ -230,18 +229,18 @@ pub struct World {
     stranded: u64,
     violation: Option<Violation>,
     done: bool,
-    /// What was reached.
+    /// The run's coverage.
     pub reach: Reach,
-    /// What happened.
+    /// The event trace.
     pub trace: Trace,
-    /// What the workers saw.
+    /// The history of client operations and faults.
     pub history: Recorder,
 }
 
 impl World {
-    /// A world at its beginning: every node is formatted and about to start.
-    pub fn new(beginning: Beginning) -> Self {
-        let Beginning { options, schedule, skipped, planted, readable, blind } = beginning;
+    /// Creates the initial state. Every node's disk is formatted, and no process has started.
+    pub fn new(config: WorldConfig) -> Self {
+        let WorldConfig { options, schedule, skipped, planted, readable, blind } = config;
         let ledger = Rc::new(RefCell::new(Ledger::new(ALLOWED, blind)));
         let mut machines: Vec<Machine> =
             (0..options.nodes).map(|place| Machine::new(&options, place, planted)).collect();
@@ -283,7 +282,7 @@ impl World {
             elections: Elections::default(),
             schedule,
             replacement: None,
-            forgetful: BTreeSet::new(),
+            rolled_back: BTreeSet::new(),
             backup: None,
             settled_at: 0,
             finish: None,
@@ -319,10 +318,10 @@ impl World {
         while self.violation.is_none() && !self.done {
             match self.queue.step() {
                 Some(event) => {
-                    self.happen(event);
+                    self.dispatch(event);
                     self.watch_phase();
                 }
-                None => self.run_dry(),
+                None => self.fail_empty_queue(),
             }
         }
         self.mark_log();
@@ -330,12 +329,12 @@ impl World {
     }
 
     /// The event queue is empty, but the run has not finished.
-    fn run_dry(&mut self) {
-        let what = format!("nothing is left to happen; {}", self.describe_stall());
+    fn fail_empty_queue(&mut self) {
+        let what = format!("the event queue is empty; {}", self.describe_stall());
         self.fail(Violation::new(Rule::S6, what));
     }
 
-    /// Adds what only the complete log reveals.
+    /// Records the coverage and outcomes that are only known once the log is complete.
     fn mark_log(&mut self) {
         let ledger = self.ledger.borrow();
         let (many, large) = ledger.model().asked_again();
@@ -348,7 +347,7 @@ impl World {
         self.history.record_unanswered(ledger.effects());
     }
 
-    /// The figures so far.
+    /// The statistics so far.
     pub fn stats(&self) -> Stats {
         let (applies, compared) = self.ledger.borrow().counts();
         Stats {
@@ -363,36 +362,36 @@ impl World {
         }
     }
 
-    /// The settings.
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Deliver { from, to, message } => self.arrive(from, to, message),
-            Event::Undelivered { place, life, to, snapshot } => self.undelivered(place, life, to, snapshot),
-            Event::Encoded { place, life, frozen } => self.encoded(place, life, frozen),
-            Event::Synced { place, life } => self.synced(place, life),
-            Event::Wake { place, life } => self.wake(place, life),
+            Event::Undelivered { place, generation, to, snapshot } => self.undelivered(place, generation, to, snapshot),
+            Event::Encoded { place, generation, frozen } => self.encoded(place, generation, frozen),
+            Event::Synced { place, generation } => self.synced(place, generation),
+            Event::Wake { place, generation } => self.wake(place, generation),
             Event::Packet { to, packet } => self.packet(to, packet),
-            Event::GossipWake { place, life } => self.wake_gossip(place, life),
+            Event::GossipWake { place, generation } => self.wake_gossip(place, generation),
             Event::Start { place } => self.start(place),
-            Event::Request { place, caller, ask, patience } => self.request(place, caller, *ask, patience),
-            Event::Cancel { place, life, token } => self.cancel(place, life, token),
+            Event::Request { place, caller, ask, timeout } => self.request(place, caller, *ask, timeout),
+            Event::Cancel { place, generation, token } => self.cancel(place, generation, token),
             Event::Answer { caller, reply } => self.answered(caller, *reply),
             Event::Step { worker } => self.step(worker),
-            Event::Patience { caller } => self.out_of_patience(caller),
+            Event::Timeout { caller } => self.timed_out(caller),
             Event::Install { place, build } => self.install(place, build),
             Event::Backup { place } => self.take_backup(place),
             Event::FaultStart(number) => self.start_fault(number),
             Event::FaultEnd(number) => self.end_fault(number),
             Event::Operator => self.operate(),
-            Event::Finish => self.tend_finish(),
+            Event::Finish => self.advance_finish(),
         }
     }
 
-    /// The storm ends when the workers have taken their steps and the last fault has passed.
+    /// Ends the fault phase once the workers have finished and the last fault has ended. Then enforces the liveness
+    /// bound.
     fn watch_phase(&mut self) {
         let now = self.queue.now();
         match &self.finish {
@@ -415,8 +414,8 @@ impl World {
         self.violation.get_or_insert(violation);
     }
 
-    /// Takes over what the ledger found.
-    fn consult_ledger(&mut self) {
+    /// Fails the run if the ledger has found a violation.
+    fn check_ledger(&mut self) {
         let found = self.ledger.borrow_mut().take_violation();
         if let Some(violation) = found {
             self.fail(violation);
@@ -429,10 +428,10 @@ impl World {
         (0..self.machines.len()).filter_map(leading).max().map(|(_, place)| place)
     }
 
-    /// Sends a request, or loses it on the way.
-    fn send(&mut self, place: usize, caller: Caller, ask: Ask, patience: Nanos, delay: Nanos) {
+    /// Sends a request, unless the network drops it.
+    fn send(&mut self, place: usize, caller: Caller, ask: Ask, timeout: Nanos, delay: Nanos) {
         if let Some(way) = self.net.call(caller.party, &mut self.reach) {
-            self.queue.after(delay + way, Event::Request { place, caller, ask: Box::new(ask), patience });
+            self.queue.after(delay + way, Event::Request { place, caller, ask: Box::new(ask), timeout });
         }
     }
 
@@ -455,7 +454,7 @@ impl World {
     }
 }
 
-/// Where a node would be reached.
+/// A node's simulated address.
 fn address(name: &str) -> String {
     format!("{name}:7000")
 }

@@ -1,4 +1,4 @@
-//! One machine: its disk and clock, and the process that runs on it, which comes and goes.
+//! A simulated machine: its disk, its clock and its current process.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -35,7 +35,7 @@ pub(super) fn empty_state(planted: Planted, ledger: &Rc<RefCell<Ledger>>) -> Wat
     Watched::new(State::new(quotas, planted), Rc::clone(ledger))
 }
 
-/// Who waits for an answer, and for which of its attempts.
+/// The client that waits for a response, and the id of its attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Caller {
     pub(super) party: usize,
@@ -48,42 +48,41 @@ pub(super) struct Process {
     pub(super) group: Group<Watched>,
     pub(super) outbox: Outbox<Box<Message>>,
     pub(super) calls: BTreeMap<Token, Caller>,
-    /// What arrived while the process was stopped. `None`: it runs.
+    /// The inputs that arrived during a pause. `None` if the process is running.
     pub(super) stopped: Option<Vec<Input<Watched>>>,
     /// The last messages that it has handled. The network may deliver them again.
     pub(super) received: VecDeque<Message>,
-    /// Outputs that it still gives before it is killed.
-    pub(super) fuse: Option<u32>,
-    /// The earliest wake-up that is planned.
+    /// The number of outputs left before the process is killed.
+    pub(super) outputs_until_crash: Option<u32>,
+    /// The time of the earliest scheduled wake-up.
     pub(super) wake: Nanos,
-    /// The deadline for which it is planned.
+    /// The core's deadline for which that wake-up was scheduled.
     pub(super) planned: Time,
     pub(super) talk: Option<Talk>,
     /// The build that each peer last announced.
     pub(super) peer_builds: BTreeMap<NodeId, Known>,
 }
 
-/// One machine.
 #[derive(Debug)]
 pub(super) struct Machine {
     pub(super) name: String,
-    /// Raft's number of the node that runs here.
+    /// The Raft id of the node on this machine.
     pub(super) id: NodeId,
     pub(super) disk: Disk,
     pub(super) clock: Clock,
     pub(super) process: Option<Process>,
-    /// Counts the processes that ran here.
-    pub(super) life: u32,
-    /// The build that is installed: what it knows.
+    /// The number of processes started on this machine.
+    pub(super) generation: u32,
+    /// The installed build, identified by the highest level that it supports.
     pub(super) build: Known,
     /// It must rejoin before it is started again.
     pub(super) retired: bool,
     /// The process starts recorded on its disk.
     pub(super) starts: Starts,
     pub(super) copies: Copies,
-    /// Its disk is an older copy of itself, and its node has not heard of it yet.
+    /// The disk was rolled back to an older copy, and the node has not detected it yet.
     pub(super) set_back: bool,
-    /// How often a process here has counted up in the gossip.
+    /// The counter that this machine's processes publish by gossip.
     pub(super) beat: i64,
     pub(super) seed: u64,
     tick: Duration,
@@ -104,7 +103,7 @@ impl Machine {
             disk: Disk::new(options, place, planted),
             clock: Clock::new(reading, rate),
             process: None,
-            life: 0,
+            generation: 0,
             build: options.builds.first(),
             retired: false,
             starts: Starts::default(),
@@ -130,7 +129,7 @@ impl Machine {
             max_waiters: self.max_waiters,
             snapshot_timeout: 50 * self.tick,
             read_timeout: 30 * self.tick,
-            seed: self.seed ^ u64::from(self.life),
+            seed: self.seed ^ u64::from(self.generation),
             knows: self.build,
             raise_to: self.build,
             ..Config::default()
@@ -142,7 +141,7 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| process.stopped.is_none())
     }
 
-    /// The term in which its process leads and may stamp.
+    /// The term, if this machine's process is a leader that is ready to accept commands.
     pub(super) fn leads(&self) -> Option<u64> {
         let status = self.process.as_ref()?.group.status();
         (status.role == Role::Leader && status.ready).then_some(status.term)

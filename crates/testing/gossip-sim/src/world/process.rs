@@ -1,4 +1,4 @@
-//! The life of a process: start, kill, stop and go on.
+//! The process lifecycle: start, kill, pause and resume.
 
 use gossip_check::history::Value;
 use gossip_core::consensus::{Group, Input};
@@ -14,11 +14,11 @@ use crate::faults::Fault;
 use crate::invariants::{Rule, Violation};
 use crate::reach::Event as Rare;
 
-/// After this a supervisor starts a process that ended by itself.
+/// The delay before a supervisor restarts a process that exited.
 const SUPERVISOR: Nanos = 150 * MILLI;
 
 impl World {
-    /// Starts the process of this machine from what its disk holds.
+    /// Starts a machine's process from the contents of its disk.
     pub(super) fn start(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
@@ -38,36 +38,38 @@ impl World {
             }
         };
         let damaged = machine.disk.is_damaged();
-        machine.life += 1;
+        machine.generation += 1;
         self.note_start(place);
         let machine = &mut self.machines[place];
-        let (id, config, time) = (machine.id, machine.config(), machine.clock.read(now));
+        let id = machine.id;
+        let config = machine.config();
+        let time = machine.clock.read(now);
         let state = empty_state(self.planted, &self.ledger);
         let group = match Group::new(id, config, recovered, state, self.planted, time) {
             Ok(group) => group,
             Err(problem) => return self.fail(Violation::new(Rule::Stopped, format!("n{}: {problem}", place + 1))),
         };
-        let life = machine.life;
+        let generation = machine.generation;
         machine.process = Some(Process {
             group,
             outbox: Default::default(),
             calls: Default::default(),
             stopped: None,
             received: Default::default(),
-            fuse: None,
+            outputs_until_crash: None,
             wake: Nanos::MAX,
             planned: Time::ZERO,
             talk: None,
             peer_builds: Default::default(),
         });
         self.trace.mark(now, 0x100 | place as u64);
-        self.trace.line(now, || format!("n{} starts, life {life}, raft id {id}", place + 1));
-        if life > 1 {
+        self.trace.line(now, || format!("n{} starts, generation {generation}, raft id {id}", place + 1));
+        if generation > 1 {
             self.met(Rare::Restart);
             self.nemesis("start", place);
         }
         if damaged && !self.blind {
-            let what = format!("n{} serves from a disk that is damaged", place + 1);
+            let what = format!("n{} serves from a corrupt disk", place + 1);
             return self.fail(Violation::new(Rule::Disk, what));
         }
         self.drain(place);
@@ -87,10 +89,10 @@ impl World {
         }
     }
 
-    /// The process ends because its disk fails it, and is started again while there is hope.
+    /// Exits the process after a storage error, and schedules its restart.
     pub(super) fn give_up(&mut self, place: usize, why: &StoreError) {
         if matches!(why, StoreError::Damaged(_)) && !self.machines[place].disk.is_damaged() {
-            let problem = format!("n{} finds damage on a healthy disk: {why}", place + 1);
+            let problem = format!("n{} reports corruption on a healthy disk: {why}", place + 1);
             return self.fail(Violation::new(Rule::Stopped, problem));
         }
         self.trace.line(self.queue.now(), || format!("n{} stops: {why}", place + 1));
@@ -101,7 +103,7 @@ impl World {
     /// The core reports a fatal error. That is a violation, unless the disk returned wrong data.
     pub(super) fn fatal(&mut self, place: usize, line: &str) {
         if self.machines[place].set_back {
-            // A leader that lived on knew what it had acknowledged.
+            // A leader that stayed up remembers which entries this node had acknowledged.
             return self.notice_set_back(place);
         }
         let excused = self.machines[place].disk.is_damaged() && self.planted.is(Mutant::ChecksumUnchecked);
@@ -119,7 +121,7 @@ impl World {
         true
     }
 
-    /// Lets it go on with all that arrived meanwhile.
+    /// Resumes the process, and delivers the inputs that arrived during the pause.
     pub(super) fn resume(&mut self, place: usize) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];

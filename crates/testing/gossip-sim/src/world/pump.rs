@@ -1,4 +1,4 @@
-//! The pump of a node: inputs in, outputs out, nothing visible before what it depends on is durable.
+//! The simulator's driver. It passes inputs to a node and handles its outputs, holding each until its write is durable.
 
 use gossip_core::consensus::{Frozen, Input, NodeId, Output, Persist, Role, Ticket, Token};
 use gossip_core::coordination::{Command, Rejection};
@@ -15,11 +15,11 @@ use crate::reach::Event as Rare;
 use gossip_core::consensus::Consistency;
 use std::time::Duration;
 
-/// Inputs that wait at a stopped process before more are lost.
+/// The number of inputs that are queued for a paused process. Further ones are dropped.
 const BACKLOG: usize = 4096;
 
 impl World {
-    /// Hands one input to the process in this place, if one runs there.
+    /// Passes one input to a machine's process, if it has one.
     pub(super) fn input(&mut self, place: usize, input: Input<Watched>) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
@@ -36,14 +36,14 @@ impl World {
         self.drain(place);
     }
 
-    /// Takes every output. A process may die between any two.
+    /// Handles all pending outputs. The process may be killed between any two.
     pub(super) fn drain(&mut self, place: usize) {
         // The last write that need not wait for the disk.
         let mut done = None;
         loop {
             let Some(process) = &mut self.machines[place].process else { return };
             let Some(output) = process.group.poll() else { break };
-            match &mut process.fuse {
+            match &mut process.outputs_until_crash {
                 Some(0) => {
                     self.reach.fault(Fault::CrashBetween);
                     return self.kill(place);
@@ -55,8 +55,9 @@ impl World {
                 Output::Persist(write) => done = self.write(place, *write).or(done),
                 Output::Encode(frozen) => {
                     // 1 to 512 ms: long enough for a leader's snapshot to overtake it.
-                    let (takes, life) = (MILLI << (self.queue.planned() % 10), self.machines[place].life);
-                    self.queue.after(takes, Event::Encoded { place, life, frozen });
+                    let takes = MILLI << (self.queue.planned() % 10);
+                    let generation = self.machines[place].generation;
+                    self.queue.after(takes, Event::Encoded { place, generation, frozen });
                 }
                 Output::Send { message, after } => {
                     if let Some(message) = process.outbox.admit(message, after) {
@@ -81,7 +82,7 @@ impl World {
     }
 
     fn after_input(&mut self, place: usize) {
-        self.consult_ledger();
+        self.check_ledger();
         let Some(process) = &self.machines[place].process else { return };
         let status = process.group.status();
         if status.role == Role::Leader {
@@ -118,17 +119,17 @@ impl World {
         machine.disk.write(write)
     }
 
-    /// Writes what waits for it, unless a sync is under way.
+    /// Starts writing the pending batch, unless a sync is in progress.
     fn sync(&mut self, place: usize) {
         let machine = &mut self.machines[place];
         if let Some(takes) = machine.disk.begin_sync(&mut self.reach) {
-            self.queue.after(takes, Event::Synced { place, life: machine.life });
+            self.queue.after(takes, Event::Synced { place, generation: machine.generation });
         }
     }
 
-    pub(super) fn synced(&mut self, place: usize, life: u32) {
+    pub(super) fn synced(&mut self, place: usize, generation: u32) {
         let machine = &mut self.machines[place];
-        let Some(process) = machine.process.as_ref().filter(|_| machine.life == life) else { return };
+        let Some(process) = machine.process.as_ref().filter(|_| machine.generation == generation) else { return };
         match machine.disk.end_sync(process.group.level(), &mut self.reach) {
             Ok(Ticket(durable)) => self.persisted(place, durable),
             Err(why) => return self.give_up(place, &why),
@@ -136,8 +137,8 @@ impl World {
         self.sync(place);
     }
 
-    pub(super) fn encoded(&mut self, place: usize, life: u32, frozen: Frozen) {
-        if self.machines[place].life == life {
+    pub(super) fn encoded(&mut self, place: usize, generation: u32, frozen: Frozen) {
+        if self.machines[place].generation == generation {
             self.input(place, Input::Encoded(Box::new(frozen.encode())));
         }
     }
@@ -150,7 +151,7 @@ impl World {
         self.input(place, Input::Persisted(Ticket(ticket)));
     }
 
-    /// Sends what waited for a write that is durable now.
+    /// Sends the held messages whose writes are now durable.
     pub(super) fn release_held(&mut self, place: usize) {
         let Some(process) = &mut self.machines[place].process else { return };
         if process.stopped.is_some() {
@@ -171,8 +172,9 @@ impl World {
         let journey = self.net.send(now, from, to, &mut self.reach);
         let Some(first) = journey.first else {
             if message.get_msg_type() == MessageType::MsgSnapshot {
-                let (life, node) = (self.machines[from].life, message.to);
-                let undelivered = Event::Undelivered { place: from, life, to: node, snapshot: Some(false) };
+                let generation = self.machines[from].generation;
+                let node = message.to;
+                let undelivered = Event::Undelivered { place: from, generation, to: node, snapshot: Some(false) };
                 self.queue.after(100 * MILLI, undelivered);
             }
             return;
@@ -187,11 +189,11 @@ impl World {
         let now = self.queue.now();
         self.trace.mark(now, 0x500 | to as u64 | message.from << 8 ^ message.index << 24 ^ message.term << 48);
         let snapshot = message.get_msg_type() == MessageType::MsgSnapshot;
-        let life = self.machines[from].life;
+        let generation = self.machines[from].generation;
         let down = self.machines[to].process.is_none();
         if down || snapshot {
             let arrived = snapshot.then_some(!down);
-            self.queue.after(MILLI, Event::Undelivered { place: from, life, to: message.to, snapshot: arrived });
+            self.queue.after(MILLI, Event::Undelivered { place: from, generation, to: message.to, snapshot: arrived });
         }
         if down || !self.takes(to, from, message.from) {
             return;
@@ -201,9 +203,9 @@ impl World {
         self.input(to, Input::Message(message));
     }
 
-    /// Tells the sender what became of its message.
-    pub(super) fn undelivered(&mut self, place: usize, life: u32, to: NodeId, snapshot: Option<bool>) {
-        if self.machines[place].life != life {
+    /// Reports a message's delivery status to its sender.
+    pub(super) fn undelivered(&mut self, place: usize, generation: u32, to: NodeId, snapshot: Option<bool>) {
+        if self.machines[place].generation != generation {
             return;
         }
         let input = match snapshot {
@@ -218,7 +220,7 @@ impl World {
         let machine = &mut self.machines[place];
         let Some(process) = &mut machine.process else { return };
         let deadline = process.group.deadline();
-        // Most inputs move no deadline, and what was worked out for it still holds.
+        // Most inputs do not move the deadline, so the scheduled wake-up is still valid.
         if process.wake != Nanos::MAX && deadline >= process.planned {
             return;
         }
@@ -226,14 +228,14 @@ impl World {
         let Some(when) = machine.clock.when(deadline, now) else { return };
         if when < process.wake {
             process.wake = when;
-            self.queue.at(when, Event::Wake { place, life: machine.life });
+            self.queue.at(when, Event::Wake { place, generation: machine.generation });
         }
     }
 
-    pub(super) fn wake(&mut self, place: usize, life: u32) {
+    pub(super) fn wake(&mut self, place: usize, generation: u32) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
-        if machine.life != life || !machine.is_up() {
+        if machine.generation != generation || !machine.is_up() {
             return;
         }
         let Some(process) = &mut machine.process else { return };
@@ -249,7 +251,7 @@ impl World {
     }
 
     /// A request reaches a machine.
-    pub(super) fn request(&mut self, place: usize, caller: Caller, ask: Ask, patience: Nanos) {
+    pub(super) fn request(&mut self, place: usize, caller: Caller, ask: Ask, timeout: Nanos) {
         self.tokens += 1;
         let token = Token(self.tokens);
         if self.machines[place].process.is_none() {
@@ -272,7 +274,7 @@ impl World {
         if let Some(process) = &mut machine.process {
             process.calls.insert(token, caller);
         }
-        self.queue.after(patience, Event::Cancel { place, life: machine.life, token });
+        self.queue.after(timeout, Event::Cancel { place, generation: machine.generation, token });
         self.input(place, input);
     }
 
@@ -287,10 +289,10 @@ impl World {
         refused
     }
 
-    pub(super) fn cancel(&mut self, place: usize, life: u32, token: Token) {
+    pub(super) fn cancel(&mut self, place: usize, generation: u32, token: Token) {
         let machine = &mut self.machines[place];
         let waits = machine.process.as_ref().is_some_and(|process| process.calls.contains_key(&token));
-        if waits && machine.life == life {
+        if waits && machine.generation == generation {
             self.input(place, Input::Cancel(token));
         }
     }

@@ -26,7 +26,7 @@ impl World {
     /// Records a process start on disk, before the process sends anything.
     pub(super) fn note_start(&mut self, place: usize) {
         let machine = &mut self.machines[place];
-        let mark = Rng::stream(machine.seed, Subject::Step(place as u32, machine.life)).bits();
+        let mark = Rng::stream(machine.seed, Subject::Step(place as u32, machine.generation)).bits();
         machine.starts.begin(mark);
         if self.options.faults.has(Fault::SetBackDisk) {
             machine.copies.older = machine.copies.newest.replace((machine.disk.copy(), machine.starts.clone()));
@@ -61,7 +61,7 @@ impl World {
         machine.disk.set_back(disk);
         machine.starts = starts;
         machine.set_back = true;
-        self.forgetful.insert(id);
+        self.rolled_back.insert(id);
         true
     }
 
@@ -69,7 +69,7 @@ impl World {
     pub(super) fn takes(&mut self, to: usize, from: usize, node: NodeId) -> bool {
         if self.machines[from].id != node {
             // The sender was replaced while this message was in transit.
-            return !self.forgetful.contains(&node);
+            return !self.rolled_back.contains(&node);
         }
         let start = self.machines[from].starts.own();
         if self.machines[to].starts.knows(node, start) {

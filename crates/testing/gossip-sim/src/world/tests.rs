@@ -10,7 +10,7 @@ use crate::run::Plan;
 fn an_empty_event_queue_is_a_liveness_violation() {
     let options = Options { steps: 0, ..Plan::new(1, Level::Sunny, Length::Short).options() };
     let never = Planned { at: SECOND, lasts: SECOND, fault: Fault::Crash, action: Action::Nothing };
-    let mut world = World::new(Beginning {
+    let mut world = World::new(WorldConfig {
         options,
         schedule: vec![never],
         skipped: BTreeSet::new(),
@@ -21,5 +21,5 @@ fn an_empty_event_queue_is_a_liveness_violation() {
     world.machines.iter_mut().for_each(|machine| machine.retired = true);
     let violation = world.run().expect("the run must fail");
     assert_eq!(violation.rule, Rule::S6);
-    assert!(violation.what.contains("nothing is left to happen"), "{violation}");
+    assert!(violation.what.contains("the event queue is empty"), "{violation}");
 }

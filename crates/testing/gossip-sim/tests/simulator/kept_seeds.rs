@@ -4,8 +4,8 @@
 //! To find new seeds, run this for a few minutes:
 //! `gossip-sim sweep --unjudged --length normal --levels LEVEL --mutant NAME`.
 //!
-//! Only the judge sees `lives-share-incarnations`, so omit `--unjudged` for it. At commit 91e474c one seed in 500,000
-//! hit it. If that seed stops working, delete its row: the core has its own test.
+//! Only the history checker detects `lives-share-incarnations`, so omit `--unjudged` for it. At commit 91e474c one seed
+//! in 500,000 hit it. If that seed stops working, delete its row: the core has its own test.
 
 use gossip_core::mutants::{Mutant as M, Planted};
 use gossip_sim::faults::options::Level::{self, Radioactive, Stormy};
@@ -13,7 +13,7 @@ use gossip_sim::faults::options::{Builds, Length};
 use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::run::{Outcome, Plan, run};
 
-/// A bug, where it shows, its seeds, and what the violation says.
+/// A bug, its fault level, its seeds, and the start of its violation message.
 type Row = (M, Level, &'static [u64], &'static str);
 
 const KEPT: [Row; 4] = [
@@ -25,7 +25,7 @@ const KEPT: [Row; 4] = [
 
 fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
     let mut plan = Plan::new(seed, level, Length::Normal);
-    // They were found before the cluster had levels: with the rules of a later one they lead elsewhere.
+    // These seeds were found before cluster levels existed, and do not reach the bug under a later level's rules.
     plan.builds = Some(Builds::Old);
     plan.cut.kinds = FaultSet::of(&Fault::DELAYS);
     plan.planted = planted;
@@ -33,7 +33,7 @@ fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
 }
 
 #[test]
-fn what_was_found_stays_mended() {
+fn regression_seeds_pass() {
     for (bug, level, seeds, _) in KEPT {
         for &seed in seeds {
             let outcome = play(seed, level, Planted::NONE);
@@ -43,9 +43,9 @@ fn what_was_found_stays_mended() {
     }
 }
 
-/// Its leader's clock runs 60 % fast, so beliefs may overlap.
+/// In this seed the leader's clock runs 60 % fast, so the holders' lease intervals may overlap.
 #[test]
-fn the_judge_hears_of_a_clock_that_was_bent_while_its_node_was_down() {
+fn clock_skew_of_a_stopped_node_is_recorded_in_the_history() {
     assert_eq!(run(&Plan::new(261_243_945, Radioactive, Length::Short)).violation, None);
 }
 
@@ -77,16 +77,16 @@ mod mutants {
     #[test]
     fn with_the_bug_put_back_every_seed_fails() {
         std::panic::set_hook(Box::new(|_| {}));
-        let mut strayed = Vec::new();
+        let mut missed = Vec::new();
         for (bug, level, seeds, words) in KEPT {
             for &seed in seeds {
                 let message = play(seed, level, Planted::from(bug)).violation.map(|violation| violation.to_string());
                 if !message.as_ref().is_some_and(|message| message.starts_with(words)) {
-                    strayed.push(format!("{}, level {level} seed {seed}: {message:?}", bug.name()));
+                    missed.push(format!("{}, level {level} seed {seed}: {message:?}", bug.name()));
                 }
             }
         }
         let _ = std::panic::take_hook();
-        assert!(strayed.is_empty(), "these seeds lead elsewhere, find others:\n{}", strayed.join("\n"));
+        assert!(missed.is_empty(), "these seeds no longer reach their bug; find new ones:\n{}", missed.join("\n"));
     }
 }

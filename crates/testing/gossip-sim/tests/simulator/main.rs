@@ -1,4 +1,4 @@
-//! The simulated world: what it finds, that it repeats itself, and that each planted bug is caught.
+//! Tests of the simulator: it is deterministic, finds no violation in the product, and catches each planted bug.
 
 mod crash_points;
 mod details;

@@ -1,5 +1,5 @@
-//! Every planted bug of the state machine, the group, the store, the clocks and the gossip is caught by the rule that is there for it:
-//! once with all checks, and once by the judge alone, who sees no more than what the workers and the operator saw.
+//! Every planted bug in the state machine, Raft, storage, clocks and gossip is caught by the expected rule: once with
+//! all checks, and once by the history checker alone, which sees only client operations.
 
 use gossip_core::mutants::{Mutant, Planted};
 use gossip_sim::faults::options::{Length, Level};
@@ -8,7 +8,7 @@ use gossip_sim::run::{Plan, run};
 use gossip_sim::shrink::shrink;
 use gossip_sim::sweep::mixed;
 
-/// A planted bug, where it shows, and the rules that may catch it: whichever comes first.
+/// A planted bug, its fault level, and the rules that may be the first to catch it.
 type Row = (Mutant, Level, &'static [&'static str]);
 
 use Level::{Radioactive, Stormy, Sunny};
@@ -62,23 +62,26 @@ const ALL: &[Row] = &[
     (M::ChecksumUnchecked, Radioactive, &["disk", "stopped"]),
     (M::EmptyLearnerVotes, Radioactive, &["voters"]),
     (M::RestoreKeepsFences, Sunny, &["S2"]),
-    // Lost entries can also keep a run from coming to its end.
+    // Lost entries can also keep a run from finishing.
     (
         M::SetBackUnnoticed,
         Radioactive,
         &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"],
     ),
     (M::GossipOwnFactsOnly, Stormy, &["G1"]),
-    // A node that took an older fact may pass it on, and the others refuse the message: the world's own assertion.
+    // A node that accepted an older fact may forward it. Its peers reject that message, which fails a simulator
+    // assertion.
     (M::OlderFactOverwrites, Stormy, &["G1", "panic"]),
 ];
 
-/// By the judge alone. Not here: `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked`, which end in a
-/// core that stops or in replicas that differ long before a worker sees anything of it; `empty-learner-votes`, which a worker sees if a
-/// second node is lost at that very moment; `set-back-unnoticed`, likewise; `restore-keeps-fences`, since the workers of this world never
-/// see the restored cluster; `lease-length-unchecked`, since histories do not record malformed requests; `command-before-level`, since they
-/// do not record the level.
-/// The model that replays the log names the first answer that differs, which may be an effect of the bug.
+/// With the history checker alone. It reports the first response that differs from the model, which may be a side
+/// effect of the bug. These bugs are excluded:
+///
+/// * `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked` stop the core or make
+///   replicas diverge long before a worker notices.
+/// * `empty-learner-votes` and `set-back-unnoticed` are only visible if a second node is lost at the same moment.
+/// * `restore-keeps-fences`: the simulated workers never use the restored cluster.
+/// * `lease-length-unchecked` and `command-before-level`: histories record neither malformed requests nor the level.
 const BLIND: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, Sunny, &["S2"]),
     (M::FenceUnchecked, Sunny, &["L", "S1", "S2"]),
@@ -112,7 +115,7 @@ const BLIND: &[Row] = &[
     (M::SnapshotWithoutOpLog, Stormy, &["S1", "S2", "S3", "S5"]),
     (M::LeaseClockRestarts, Stormy, &["S1"]),
     (M::WallClockLease, Stormy, &["S1"]),
-    // A run that was registered and is gone is in no final read.
+    // A registered run that was lost appears in no final read.
     (M::AckBeforeCommit, Sunny, &["S2", "S3", "S6", "S8"]),
     (M::WaiterGrantedUnasked, Sunny, &["S1", "S3", "S7"]),
     (M::RestartDropsTail, Stormy, &["S1", "S2", "S3", "S7"]),
@@ -121,12 +124,12 @@ const BLIND: &[Row] = &[
     (M::OlderFactOverwrites, Stormy, &["G1"]),
 ];
 
-/// Independent series of seeds; the median is over them.
+/// The number of independent seed series. The table shows their median.
 const SERIES: u64 = 3;
-/// Seeds of a series before the bug counts as missed.
+/// The number of seeds per series after which a bug counts as missed.
 const BOUND: u64 = 20_000;
 
-/// Seeds until the bug is caught, and by which rule. Where only the judge counts, a run that ends otherwise shows nothing.
+/// The number of seeds until the bug is caught, and the rule. If `blind`, only the history checker's violations count.
 fn catch(mutant: Mutant, level: Level, series: u64, blind: bool) -> Option<(u64, &'static str)> {
     (1..=BOUND).find_map(|count| {
         let seed = series * 1_000_000 + count;
@@ -148,7 +151,9 @@ fn check(table: &[Row], blind: bool) {
         let mut by: Vec<&str> = caught.iter().flatten().map(|(_, rule)| *rule).collect();
         by.sort_unstable();
         by.dedup();
-        let (name, level, median) = (mutant.name(), level.to_string(), counts[counts.len() / 2]);
+        let name = mutant.name();
+        let level = level.to_string();
+        let median = counts[counts.len() / 2];
         text += &format!("{name:<32}{level:<8}{:<24}{median:>14}\n", by.join(", "));
         if caught.iter().any(Option::is_none) || by.iter().any(|rule| !rules.contains(rule)) {
             missed.push(format!("{}: {caught:?}", mutant.name()));
@@ -165,11 +170,11 @@ fn every_planted_bug_is_caught_by_its_rule() {
 }
 
 #[test]
-fn the_judge_alone_catches_what_a_history_can_show() {
+fn history_checker_alone_catches_client_visible_bugs() {
     check(BLIND, true);
 }
 
-/// What a bug is caught by at the latest after so many seeds, without the judge.
+/// The first violation within `seeds` seeds, without the history checker.
 fn caught_unjudged(mutant: Mutant, level: Level, seeds: u64) -> Option<Violation> {
     (1..=seeds).find_map(|seed| {
         let mut plan = Plan::new(seed, level, mixed(seed));
@@ -179,8 +184,9 @@ fn caught_unjudged(mutant: Mutant, level: Level, seeds: u64) -> Option<Violation
 }
 
 #[test]
-fn what_the_model_works_out_for_itself_is_seen_without_the_judge() {
-    // Bugs in what it could have taken from the core: the arithmetic of ranges, the check of shapes, the reason of a refusal.
+fn model_is_independent_of_the_core() {
+    // These bugs are in logic that the model could have shared with the core: range arithmetic, validation, error
+    // reasons.
     for (mutant, rules) in [
         (M::EndCountsAsInside, &[Rule::S4, Rule::S7][..]),
         (M::LeaseLengthUnchecked, &[Rule::State]),
@@ -196,26 +202,29 @@ fn what_the_model_works_out_for_itself_is_seen_without_the_judge() {
 }
 
 #[test]
-fn a_node_that_refuses_a_disk_that_is_well_is_no_victim() {
+fn refusing_a_healthy_disk_is_a_violation() {
     let violation = caught_unjudged(M::RecoverySeesAHole, Stormy, 300).expect("it is caught");
     assert_eq!(violation.rule, Rule::Stopped);
     assert!(violation.what.contains("does not start from a healthy disk"), "{violation}");
 }
 
 #[test]
-fn what_is_shrunk_still_fails_and_says_how() {
+fn shrunk_plan_is_minimal_and_still_fails() {
     let failing = (1..200).filter_map(|seed| {
         let mut plan = Plan::new(seed, Sunny, Length::Short);
         plan.planted = Planted::from(M::FenceUnchecked);
         run(&plan).violation.map(|violation| (plan, violation.rule))
     });
-    let (mut all, mut left, mut cut, mut seeds) = (0, 0, 0, 0);
+    let mut all = 0;
+    let mut left = 0;
+    let mut cut = 0;
+    let mut seeds = 0;
     for (plan, rule) in failing.take(4) {
         let (smaller, violation) = shrink(&plan).expect("it fails");
         assert_eq!(violation.rule, rule);
         let outcome = run(&smaller);
         assert_eq!(outcome.violation.as_ref(), Some(&violation));
-        // Without any one of those that are left it does not fail.
+        // Removing any remaining operation makes the violation disappear.
         for &step in &outcome.begun {
             let mut less = smaller.clone();
             less.cut.operations.push(step);
@@ -226,7 +235,7 @@ fn what_is_shrunk_still_fails_and_says_how() {
         cut += usize::from(command.contains("--omit-operations "));
         (all, left, seeds) = (all + run(&plan).begun.len(), left + outcome.begun.len(), seeds + 1);
     }
-    // One run has more that is needed than another: what counts is how much goes on the whole.
+    // Runs differ in how far they shrink, so check the total.
     assert!(cut > 0, "no operation was left out of any run");
     assert!(seeds == 4 && left * 4 < all, "{left} of {all} operations of {seeds} runs are left");
 }

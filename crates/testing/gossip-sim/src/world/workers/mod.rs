@@ -98,7 +98,7 @@ pub(super) struct Worker {
 pub(super) enum Late {
     Step,
     Answer(Caller, Box<Reply>),
-    Patience(Caller),
+    Timeout(Caller),
 }
 
 #[derive(Clone, Debug)]
@@ -337,13 +337,13 @@ impl World {
             self.send(asked, no_caller, ask.clone(), timeout, delay + late);
         }
         self.send(asked, caller, ask, timeout, delay);
-        self.queue.after(delay + timeout, Event::Patience { caller });
+        self.queue.after(delay + timeout, Event::Timeout { caller });
     }
 
-    pub(super) fn out_of_patience(&mut self, caller: Caller) {
+    pub(super) fn timed_out(&mut self, caller: Caller) {
         let worker = &mut self.workers[caller.party];
         if let Some(late) = &mut worker.stopped {
-            return late.push(Late::Patience(caller));
+            return late.push(Late::Timeout(caller));
         }
         if worker.call.as_ref().is_some_and(|call| call.attempt == caller.attempt) {
             self.try_again(caller.party, Failure::DEADLINE);
@@ -465,7 +465,7 @@ impl World {
             match event {
                 Late::Step => self.step(place),
                 Late::Answer(caller, reply) => self.answered(caller, *reply),
-                Late::Patience(caller) => self.out_of_patience(caller),
+                Late::Timeout(caller) => self.timed_out(caller),
             }
         }
     }
