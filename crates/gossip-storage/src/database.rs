@@ -16,7 +16,7 @@ pub(crate) const FOLDER: &str = "db";
 
 /// The layout: [`VERSION`] or [`JOURNALED`].
 pub(crate) const FORMAT: &[u8] = b"meta/format";
-/// The folder id ([`crate::Identity::life`]) that this database belongs to.
+/// The [`crate::Identity::folder_id`] that this database belongs to.
 pub(crate) const OWNER: &[u8] = b"meta/owner";
 /// The number of the last write, at level 0.
 pub(crate) const WRITES: &[u8] = b"meta/writes";

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use gossip_core::consensus::{Persist, Recovered, SnapshotRecord};
 use gossip_core::mutants::{Mutant, Planted};
-use gossip_core::record::{Book, Change, Changes, KEPT};
+use gossip_core::record::{Change, Changes, LOG_PREFIXES, RecordIndex};
 
 use crate::backend::File;
 use crate::database::{self, Db, FORMAT, JOURNALED, OWNER, Records, VERSION, WRITES, set_meta};
@@ -22,7 +22,7 @@ pub struct Opened {
     /// Writes the log.
     pub disk: Disk,
     /// The node's identity.
-    pub card: Arc<IdentityFile>,
+    pub identity_file: Arc<IdentityFile>,
     /// Log and snapshot.
     pub recovered: Recovered,
 }
@@ -36,7 +36,7 @@ pub struct Disk {
     /// `None` at level 0, where the database also holds the log.
     pub(crate) journal: Option<Journal>,
     snapshots: Snapshots,
-    book: Book,
+    records: RecordIndex,
     /// The number of the last write.
     writes: u64,
     witness: Witness,
@@ -65,13 +65,13 @@ impl Disk {
         // A killed process may have left unsynced writes in the cache, and this one will rely on them.
         db.sync()?;
         check_owner(&db, &identity)?;
-        let journal = read_journal(&db, identity.identity().life)?;
+        let journal = read_journal(&db, identity.identity().folder_id)?;
         let writes = last_write(&db, journal.as_ref())?;
         if !planted.is(Mutant::ChecksumUnchecked) {
             journal.iter().try_for_each(Journal::check_tail)?;
             witness.check(writes)?;
         }
-        let (recovered, book) = Book::recover(&Records(&db, journal.as_ref()), dir.sizes.part, planted)?;
+        let (recovered, records) = RecordIndex::recover(&Records(&db, journal.as_ref()), dir.sizes.part, planted)?;
         let journal = journal.map(Journal::resume).transpose()?;
         witness.record(writes)?;
         let disk = Disk {
@@ -79,13 +79,13 @@ impl Disk {
             snapshots: Snapshots::new(&db, recovered.snapshot.as_ref().map_or(0, |record| record.index))?,
             db,
             journal,
-            book,
+            records,
             dir,
             writes,
             witness,
             _lock: lock,
         };
-        Ok(Opened { disk, card: identity, recovered })
+        Ok(Opened { disk, identity_file: identity, recovered })
     }
 
     /// Lets another thread write a snapshot's data in advance, so that [`Disk::write`] need not.
@@ -99,7 +99,7 @@ impl Disk {
     /// The node must not start.
     pub fn found(&mut self, snapshot: &SnapshotRecord) -> Result<(), StoreError> {
         self.snapshots.stage(snapshot)?;
-        let changes = self.book.found(snapshot);
+        let changes = self.records.found(snapshot);
         self.apply(changes)
     }
 
@@ -115,7 +115,7 @@ impl Disk {
         }
         let snapshot = writes.iter().rev().find_map(|write| write.snapshot.as_ref());
         snapshot.into_iter().try_for_each(|record| self.snapshots.stage(record))?;
-        let changes = self.book.put(&Records(&self.db, self.journal.as_ref()), writes)?;
+        let changes = self.records.put(&Records(&self.db, self.journal.as_ref()), writes)?;
         self.apply(changes)?;
         if let Some(record) = snapshot {
             self.snapshots.set_current(record.index);
@@ -139,13 +139,13 @@ impl Disk {
     fn move_to_journal(&mut self) -> Result<(), StoreError> {
         let mut copies = Changes::new();
         let mut removals = Changes::new();
-        for item in KEPT.iter().flat_map(|prefix| self.db.scan_prefix(prefix)) {
+        for item in LOG_PREFIXES.iter().flat_map(|prefix| self.db.scan_prefix(prefix)) {
             let (key, value) = item?;
             copies.push(Change { key: key.clone(), value: Some(value) });
             removals.push(Change { key, value: None });
         }
         self.dir.check_room(copies.iter().flat_map(|copy| &copy.value).map(|value| value.len() as u64).sum())?;
-        let mut journal = Journal::create(&self.dir, self.identity.identity().life)?;
+        let mut journal = Journal::create(&self.dir, self.identity.identity().folder_id)?;
         self.writes += 1;
         journal.append(self.writes, &copies)?;
         removals.push(set_meta(FORMAT, &JOURNALED));
@@ -190,7 +190,7 @@ fn check_owner(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> 
     let identity = identity_file.identity();
     let dir = &db.dir;
     match (db.meta::<u32>(FORMAT)?, db.meta::<u64>(OWNER)?) {
-        (Some(VERSION | JOURNALED), Some(life)) if life == identity.life => {}
+        (Some(VERSION | JOURNALED), Some(folder_id)) if folder_id == identity.folder_id => {}
         (Some(VERSION | JOURNALED), _) => {
             return Err(StoreError::Foreign(format!("the database in {dir} belongs to another node's data folder")));
         }
@@ -205,7 +205,7 @@ fn check_owner(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> 
         (None, _) if db.scan_prefix(&[]).next().is_some() => {
             return Err(StoreError::Foreign(format!("{dir} contains a database that gossip-rs did not create")));
         }
-        (None, _) => db.commit(vec![set_meta(FORMAT, &VERSION), set_meta(OWNER, &identity.life)])?,
+        (None, _) => db.commit(vec![set_meta(FORMAT, &VERSION), set_meta(OWNER, &identity.folder_id)])?,
     }
     if identity.stored { Ok(()) } else { identity_file.set_stored() }
 }

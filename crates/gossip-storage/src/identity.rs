@@ -39,7 +39,8 @@ pub struct Identity {
     /// The Raft id.
     pub id: u64,
     /// The folder id, a random number. Peers remember it, and so detect a node that returns without its data.
-    pub life: u64,
+    #[serde(rename = "life")]
+    pub folder_id: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
     /// Whether all other founders have stored the folder id. Until then the node sends no Raft messages, because the
@@ -48,7 +49,8 @@ pub struct Identity {
     /// Whether the database was created. From then on a missing database means lost data.
     pub stored: bool,
     /// The folder id of each peer, by Raft id.
-    pub lives: BTreeMap<u64, u64>,
+    #[serde(rename = "lives")]
+    pub peer_folders: BTreeMap<u64, u64>,
     /// Whether the initial state came from a backup. An empty cluster is then never created in this folder.
     #[serde(default)]
     pub restored: bool,
@@ -58,18 +60,18 @@ impl Identity {
     /// The identity of a new folder.
     pub fn new(cluster: String, node: String, id: u64, founding: String) -> Self {
         // Never zero, which means "none" on the wire.
-        let life = Os.random() | 1;
+        let folder_id = Os.random() | 1;
         let met = founding.is_empty();
         Identity {
             format: VERSION,
             cluster,
             node,
             id,
-            life,
+            folder_id,
             founding,
             met,
             stored: false,
-            lives: BTreeMap::new(),
+            peer_folders: BTreeMap::new(),
             restored: false,
         }
     }
@@ -139,13 +141,13 @@ pub struct IdentityFile {
 
 /// Why a peer is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stranger {
+pub enum PeerRejection {
     /// It has lost its data, or is another node.
-    OtherLife,
+    OtherFolder,
     /// Too many peers are remembered.
     TooMany,
     /// Its data folder was rolled back to an older copy.
-    SetBack,
+    RolledBack,
 }
 
 impl IdentityFile {
@@ -155,7 +157,7 @@ impl IdentityFile {
     /// Another process has taken the folder, or it cannot be written.
     pub(crate) fn open(dir: &DataDir, identity: Identity) -> Result<Self, StoreError> {
         match look(dir.clone())? {
-            Some(found) if found.life == identity.life && found.node == identity.node => {
+            Some(found) if found.folder_id == identity.folder_id && found.node == identity.node => {
                 if found == identity {
                     // A killed process may have renamed the file without a sync. No other file may become durable
                     // before it.
@@ -249,20 +251,20 @@ impl IdentityFile {
     ///
     /// # Errors
     /// The peer was rolled back, or the folder cannot be written.
-    pub fn meet(&self, node: u64, start: &Start) -> Result<Result<(), Stranger>, StoreError> {
-        let known = self.lock().lives.clone();
-        Ok(if self.starts.meet(node, start, &known)? { Ok(()) } else { Err(Stranger::SetBack) })
+    pub fn meet(&self, node: u64, start: &Start) -> Result<Result<(), PeerRejection>, StoreError> {
+        let known = self.lock().peer_folders.clone();
+        Ok(if self.starts.meet(node, start, &known)? { Ok(()) } else { Err(PeerRejection::RolledBack) })
     }
 
     /// Checks the folder id of `node` against the recorded one. Returns `None` if none is recorded.
     ///
     /// # Errors
     /// A different folder id is recorded.
-    pub fn knows(&self, node: u64, life: u64) -> Result<Option<()>, Stranger> {
-        match self.lock().lives.get(&node) {
+    pub fn knows(&self, node: u64, folder_id: u64) -> Result<Option<()>, PeerRejection> {
+        match self.lock().peer_folders.get(&node) {
             None => Ok(None),
-            Some(known) if *known == life => Ok(Some(())),
-            Some(_) => Err(Stranger::OtherLife),
+            Some(known) if *known == folder_id => Ok(Some(())),
+            Some(_) => Err(PeerRejection::OtherFolder),
         }
     }
 
@@ -273,23 +275,23 @@ impl IdentityFile {
     pub fn remember(
         &self,
         node: u64,
-        life: u64,
+        folder_id: u64,
         gone: impl Fn(u64) -> bool,
-    ) -> Result<Result<(), Stranger>, StoreError> {
+    ) -> Result<Result<(), PeerRejection>, StoreError> {
         let mut identity = self.lock();
-        match identity.lives.get(&node) {
-            Some(known) if *known == life => return Ok(Ok(())),
-            Some(_) => return Ok(Err(Stranger::OtherLife)),
+        match identity.peer_folders.get(&node) {
+            Some(known) if *known == folder_id => return Ok(Ok(())),
+            Some(_) => return Ok(Err(PeerRejection::OtherFolder)),
             None => {}
         }
-        identity.lives.retain(|node, _| !gone(*node));
-        if identity.lives.len() >= MAX_PEERS {
-            return Ok(Err(Stranger::TooMany));
+        identity.peer_folders.retain(|node, _| !gone(*node));
+        if identity.peer_folders.len() >= MAX_PEERS {
+            return Ok(Err(PeerRejection::TooMany));
         }
-        identity.lives.insert(node, life);
+        identity.peer_folders.insert(node, folder_id);
         let written = write(&self.dir, &identity);
         if written.is_err() {
-            identity.lives.remove(&node);
+            identity.peer_folders.remove(&node);
         }
         written.map(Ok)
     }
@@ -314,13 +316,13 @@ mod tests {
         assert_eq!(file.remember(3, 9, |_| false).unwrap(), Ok(()));
         file.set_met().unwrap();
         let found = look(folder.path()).unwrap().unwrap();
-        assert_eq!((found.met, found.lives.clone()), (true, [(2, 7), (3, 9)].into()));
+        assert_eq!((found.met, found.peer_folders.clone()), (true, [(2, 7), (3, 9)].into()));
         let file = IdentityFile::open(&folder.path().into(), found).unwrap();
         assert_eq!(file.knows(2, 7), Ok(Some(())));
-        assert_eq!(file.knows(2, 8), Err(Stranger::OtherLife));
-        assert_eq!(file.remember(2, 8, |_| false).unwrap(), Err(Stranger::OtherLife));
+        assert_eq!(file.knows(2, 8), Err(PeerRejection::OtherFolder));
+        assert_eq!(file.remember(2, 8, |_| false).unwrap(), Err(PeerRejection::OtherFolder));
         assert_eq!(file.remember(4, 1, |node| node == 3).unwrap(), Ok(()));
-        assert_eq!(look(folder.path()).unwrap().unwrap().lives, [(2, 7), (4, 1)].into());
+        assert_eq!(look(folder.path()).unwrap().unwrap().peer_folders, [(2, 7), (4, 1)].into());
     }
 
     #[test]

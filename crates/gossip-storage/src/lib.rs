@@ -40,7 +40,7 @@ pub use backend::Backend;
 pub use dir::{DataDir, Sizes, check_room};
 pub use disk::{Disk, Opened, clear};
 pub use error::StoreError;
-pub use identity::{Identity, IdentityFile, Stranger, look};
+pub use identity::{Identity, IdentityFile, PeerRejection, look};
 pub use os::is_opening;
 pub use outbox::Outbox;
 pub use queue::WriteQueue;

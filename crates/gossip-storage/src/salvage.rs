@@ -1,7 +1,7 @@
 //! Reads whatever is still usable in the folder of a stopped node.
 
 use gossip_core::consensus::Recovered;
-use gossip_core::record::{KEPT, Loss, PARTS, Salvage};
+use gossip_core::record::{LOG_PREFIXES, Loss, PARTS, Salvage};
 
 use crate::database::{self, Db, FORMAT, JOURNALED, OWNER, VERSION, WRITES};
 use crate::dir::DataDir;
@@ -51,7 +51,7 @@ pub fn salvage(dir: impl Into<DataDir>) -> Result<Salvaged, StoreError> {
     }
     let db = Db::open(&dir)?;
     let mut reader = Reader { dir: &dir, salvage: Salvage::default(), damage, last_write: None };
-    let folder_id = reader.ok(db.meta(OWNER)).flatten().or(identity.as_ref().map(|identity| identity.life));
+    let folder_id = reader.ok(db.meta(OWNER)).flatten().or(identity.as_ref().map(|identity| identity.folder_id));
     let format = reader.ok(db.meta::<u32>(FORMAT)).flatten();
     if let Some(unknown) = format.filter(|format| !(VERSION..=JOURNALED).contains(format)) {
         return Err(StoreError::Foreign(format!("data folder {dir} has format {unknown}: use a newer build")));
@@ -94,7 +94,7 @@ impl Reader<'_> {
 
     /// Reads the log of level 0.
     fn read_database(&mut self, db: &Db) {
-        for prefix in KEPT {
+        for prefix in LOG_PREFIXES {
             for item in db.scan_prefix(prefix) {
                 match item {
                     Ok((key, value)) => self.salvage.change(&key, Some(&value)),

@@ -30,7 +30,7 @@ fn append(disk: &mut Disk, entries: Vec<Entry>) {
 /// A store with entries 2 to 12, and snapshots at 1 and 6.
 fn store(folder: &Path) -> Disk {
     let opened = Disk::open(folder, Identity::new("c".into(), "n1".into(), 1, String::new()), Planted::NONE).unwrap();
-    opened.card.set_level(Level::NEWEST).unwrap();
+    opened.identity_file.set_level(Level::NEWEST).unwrap();
     let mut disk = opened.disk;
     disk.found(&snapshot(1)).unwrap();
     (2..=8).for_each(|index| append(&mut disk, vec![entry(index, 1)]));

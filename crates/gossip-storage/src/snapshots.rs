@@ -97,8 +97,8 @@ impl Snapshots {
         self.db.dir.sizes.piece
     }
 
-    /// The size and the data of the snapshot that this process encoded at `index`, in pieces of about `piece` bytes. If a newer snapshot
-    /// replaces it, the result is `None` or the pieces end early.
+    /// The size and the data of the snapshot that this process encoded at `index`, in pieces of about `piece` bytes. If
+    /// a newer snapshot replaces it, the result is `None` or the pieces end early.
     pub fn read(&self, index: u64, piece: usize) -> Option<(u64, impl Iterator<Item = Result<Vec<u8>, StoreError>>)> {
         let Stored { bytes, parts } = *self.indexes().encoded.get(&index)?;
         let step = piece.div_ceil(self.db.dir.sizes.part);

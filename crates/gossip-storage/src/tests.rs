@@ -15,7 +15,7 @@ use super::{Disk, Identity, Opened, StoreError, look};
 
 fn new_disk(folder: &Path, level: Level) -> Disk {
     let opened = Disk::open(folder, Identity::new("c".into(), "n1".into(), 1, String::new()), Planted::NONE).unwrap();
-    opened.card.set_level(level).unwrap();
+    opened.identity_file.set_level(level).unwrap();
     opened.disk
 }
 
@@ -193,11 +193,11 @@ fn log_migrates_to_the_journal_even_after_an_interrupted_migration() {
     disk.write(&[append(9)]).unwrap();
     drop(disk);
     assert!(!folder.path().join("journal").exists(), "the previous release must be able to read this folder");
-    let life = look(folder.path()).unwrap().unwrap().life;
-    Journal::create(&folder.path().into(), life).unwrap().append(99, &[]).unwrap();
-    let Opened { mut disk, card, recovered: mut expected } = opened_again(folder.path());
+    let folder_id = look(folder.path()).unwrap().unwrap().folder_id;
+    Journal::create(&folder.path().into(), folder_id).unwrap().append(99, &[]).unwrap();
+    let Opened { mut disk, identity_file, recovered: mut expected } = opened_again(folder.path());
     assert_eq!(expected.entries, [entry(9, 40)]);
-    card.set_level(Level::NEWEST).unwrap();
+    identity_file.set_level(Level::NEWEST).unwrap();
     disk.write(&[Persist { hard_state: None, ..append(10) }]).unwrap();
     drop(disk);
     expected.entries.push(entry(10, 40));

@@ -243,14 +243,14 @@ fn facts(name: &str, page: &StatusPage) -> [(&'static str, String); 7] {
 
 #[cfg(test)]
 mod tests {
-    use gossip_core::gossip::membership::{Standing, Status};
+    use gossip_core::gossip::membership::{MemberState, Status};
 
     use super::*;
 
     fn view(hints: &[(u64, &str)]) -> View {
         let member = |hint: &str| MemberView {
             address: "a:1".into(),
-            standing: Standing { incarnation: 1, status: Status::Alive },
+            state: MemberState { incarnation: 1, status: Status::Alive },
             facts: [(LEADER.to_owned(), hint.to_owned())].into(),
         };
         View { members: hints.iter().map(|(id, hint)| (*id, member(hint))).collect() }

@@ -1,7 +1,7 @@
 //! Determines a node's identity: from its data folder, from `--peers`, or from the cluster that added it.
 //!
 //! A founder that lost its data could vote twice or forget what it acknowledged. So each data folder has a random id,
-//! its `life`. A founder does not participate until every other founder has stored that id, and peers reject a node
+//! its folder id. A founder does not participate until every other founder has stored that id, and peers reject a node
 //! whose id has changed. While one founder's folder survives, no other can be emptied unnoticed.
 
 use std::time::{Duration, Instant};
@@ -151,7 +151,7 @@ pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
         cluster: identity.cluster.clone(),
         id: identity.id,
         name: identity.node.clone(),
-        life: identity.life,
+        life: identity.folder_id,
         founding: identity.founding.clone(),
         raise_to: settings.group.raise_to,
         start,
@@ -196,7 +196,7 @@ fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
     is_fatal.then(|| detail.message.clone())
 }
 
-/// Returns once every other founder has stored this node's `life`, and this node has recorded that.
+/// Returns once every other founder has stored this node's folder id, and this node has recorded that.
 ///
 /// # Errors
 /// A founder knows this node with another data folder.

@@ -27,7 +27,7 @@ pub(crate) async fn load(settings: &Settings, bootstrap: &Bootstrap, listen: Soc
     let settings = settings.clone();
     let bootstrap = bootstrap.clone();
     let loading = tokio::task::spawn_blocking(move || {
-        let Opened { disk, card: identity_file, recovered } = open(&settings, &bootstrap)?;
+        let Opened { disk, identity_file, recovered } = open(&settings, &bootstrap)?;
         let identity = identity_file.identity();
         tracing::info!(
             node = %identity.node, id = identity.id, cluster = %identity.cluster, %listen,

@@ -80,7 +80,8 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
         Exit::Config(format!("data folder {} belongs to node {node}: a restore needs an empty one", data.display()))
     };
     let earlier = look(&data)?;
-    if let Some(found) = earlier.as_ref().filter(|found| !found.restored || found.node != id || !found.lives.is_empty())
+    if let Some(found) =
+        earlier.as_ref().filter(|found| !found.restored || found.node != id || !found.peer_folders.is_empty())
     {
         return Err(not_empty(&found.node));
     }

@@ -104,7 +104,7 @@ impl Node {
         let members = ids.filter_map(|id| {
             let claim = self.membership.claim(id)?;
             let facts = self.facts.of(id).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-            Some((id, MemberView { address: claim.address, standing: claim.standing, facts }))
+            Some((id, MemberView { address: claim.address, state: claim.state, facts }))
         });
         View { members: members.collect() }
     }

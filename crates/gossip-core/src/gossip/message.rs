@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::gossip::facts::{Delta, Invalid, Version};
-use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, NodeId, ProbeMessage, Standing};
+use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, MemberState, NodeId, ProbeMessage};
 
 /// The longest message, in bytes.
 pub const MAX_MESSAGE: usize = 4 * 1024 * 1024;
@@ -44,7 +44,7 @@ pub enum Body {
 pub struct Entry {
     pub node: NodeId,
     /// `None` if the node is unknown.
-    pub standing: Option<Standing>,
+    pub state: Option<MemberState>,
     /// The version of the node's facts.
     pub facts: Version,
 }
@@ -93,8 +93,8 @@ impl Message {
         if self.claims.iter().any(|claim| claim.address.len() > MAX_ADDRESS) {
             return Err(Invalid::new("address", "must have at most 255 bytes"));
         }
-        let standings = self.claims.iter().map(|claim| claim.standing);
-        check_range(standings.map(|standing| standing.incarnation))?;
+        let states = self.claims.iter().map(|claim| claim.state);
+        check_range(states.map(|state| state.incarnation))?;
         let (deltas, entries): (&[Delta], &[Entry]) = match &self.body {
             Body::Probe(_) => (&[], &[]),
             Body::Digest(entries) => (&[], entries),
@@ -105,8 +105,8 @@ impl Message {
             return Err(Invalid::new("entries", "exceeds the member limit"));
         }
         check_range(entries.iter().flat_map(|entry| {
-            let standing = entry.standing.map_or(0, |standing| standing.incarnation);
-            [standing, entry.facts.incarnation, entry.facts.counter]
+            let state = entry.state.map_or(0, |state| state.incarnation);
+            [state, entry.facts.incarnation, entry.facts.counter]
         }))?;
         check_range(deltas.iter().flat_map(|delta| {
             let last = delta.facts.last().map_or(delta.after, |fact| fact.counter);

@@ -49,7 +49,7 @@ impl Node {
 
     fn unreachable(&self) -> Vec<NodeId> {
         let members = self.membership.members();
-        let dead = members.iter().filter(|(_, member)| member.standing.status == Status::Dead).map(|(id, _)| *id);
+        let dead = members.iter().filter(|(_, member)| member.state.status == Status::Dead).map(|(id, _)| *id);
         dead.chain(self.seeds.keys().filter(|id| !members.contains_key(id)).copied()).collect()
     }
 
@@ -66,7 +66,7 @@ impl Node {
     }
 
     fn entry(&self, node: NodeId) -> Entry {
-        Entry { node, standing: self.membership.standing(node), facts: self.facts.version(node) }
+        Entry { node, state: self.membership.state(node), facts: self.facts.version(node) }
     }
 
     pub(super) fn answer(&mut self, from: NodeId, digest: &[Entry]) {
@@ -78,7 +78,7 @@ impl Node {
             self.compare(theirs, &mut difference);
         }
         let members = self.membership.members().iter();
-        let unlisted = members.filter(|(id, member)| !listed.contains(id) && member.standing.status.is_live());
+        let unlisted = members.filter(|(id, member)| !listed.contains(id) && member.state.status.is_live());
         let mut unlisted: Vec<NodeId> = unlisted.map(|(id, _)| *id).collect();
         unlisted.extend((!listed.contains(&self.config.id)).then_some(self.config.id));
         for node in unlisted {
@@ -93,16 +93,16 @@ impl Node {
 
     fn compare(&self, theirs: &Entry, difference: &mut Difference) {
         let ours = self.entry(theirs.node);
-        if ours.standing.is_none() && !theirs.standing.is_some_and(|standing| standing.status.is_live()) {
+        if ours.state.is_none() && !theirs.state.is_some_and(|state| state.status.is_live()) {
             return;
         }
-        if ours.standing > theirs.standing {
+        if ours.state > theirs.state {
             difference.claims.extend(self.membership.claim(theirs.node));
         }
         if self.facts.has_more(theirs.node, theirs.facts) {
             difference.facts.push((theirs.node, theirs.facts));
         }
-        if ours.standing < theirs.standing || ours.facts < theirs.facts {
+        if ours.state < theirs.state || ours.facts < theirs.facts {
             difference.wants.push(ours);
         }
     }
@@ -152,7 +152,7 @@ impl Node {
     pub(super) fn apply(&mut self, deltas: &[Delta]) {
         for delta in deltas {
             // Facts of an unknown or forgotten node would never be removed.
-            if self.membership.standing(delta.owner).is_none() {
+            if self.membership.state(delta.owner).is_none() {
                 continue;
             }
             for key in self.facts.apply(delta) {

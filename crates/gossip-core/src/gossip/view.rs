@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::keys::{LEADER, LeaderHint};
-use crate::gossip::membership::{NodeId, Standing, Status};
+use crate::gossip::membership::{MemberState, NodeId, Status};
 
 /// A snapshot of one node's view of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub struct View {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberView {
     pub address: String,
-    pub standing: Standing,
+    pub state: MemberState,
     /// The member's facts, by key.
     pub facts: BTreeMap<String, String>,
 }
@@ -25,12 +25,12 @@ impl View {
     /// The leader with the highest term, at least `least_term`, that any live node reports. Suspected leaders are
     /// skipped, because a crashed node is suspected long before it is declared dead. The result is only a hint.
     pub fn leader(&self, least_term: u64) -> Option<LeaderHint> {
-        let live = self.members.values().filter(|member| member.standing.status.is_live());
+        let live = self.members.values().filter(|member| member.state.status.is_live());
         let hints = live.filter_map(|member| member.facts.get(LEADER)?.parse::<LeaderHint>().ok());
         hints.filter(|hint| hint.term >= least_term && self.is_alive(hint.leader)).max()
     }
 
     fn is_alive(&self, node: NodeId) -> bool {
-        self.members.get(&node).is_some_and(|member| member.standing.status == Status::Alive)
+        self.members.get(&node).is_some_and(|member| member.state.status == Status::Alive)
     }
 }

@@ -1,14 +1,14 @@
 //! A node's on-disk records as keys and values: their encoding, checksums and recovery.
 //!
-//! A store writes the [`Changes`] of a [`Book`] as one atomic batch, and at startup lets [`Book::recover`] read
-//! everything.
+//! A store writes the [`Changes`] of a [`RecordIndex`] as one atomic batch, and at startup lets
+//! [`RecordIndex::recover`] read everything.
 //!
 //! A value is a little-endian CRC-32 of key and payload, followed by the payload in `postcard`. A checksum mismatch
 //! stops the process; corrupt data is never served.
 
-mod book;
 mod chunks;
 mod forms;
+mod index;
 mod salvage;
 
 use serde::Serialize;
@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 
 use crate::mutants::{Mutant, Planted};
 
-pub use book::{Book, KEPT, PARTS, is_part, part, part_keys, read_part};
+pub use index::{LOG_PREFIXES, PARTS, RecordIndex, is_part, part, part_keys, read_part};
 pub use salvage::{Loss, Salvage};
 
 /// The maximum size of a value, in bytes. sled stores a page larger than a quarter of a segment in a separate file, and

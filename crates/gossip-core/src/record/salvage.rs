@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use raft::eraftpb::{Entry, HardState};
 
-use super::book::{HARD_STATE, SNAPSHOT, part_position};
 use super::chunks::{ChunkReader, chunk_position};
 use super::forms::{HardStateRecord, SnapshotHeader};
+use super::index::{HARD_STATE, SNAPSHOT, part_position};
 use super::{Damaged, open, open_bytes};
 use crate::consensus::{Recovered, SnapshotRecord};
 use crate::mutants::Planted;

@@ -1,7 +1,7 @@
 //! Decoding and handling of arbitrary messages.
 
 use gossip_core::gossip::facts::{Delta, Fact, Version};
-use gossip_core::gossip::membership::{Claim, ProbeMessage, Standing, Status};
+use gossip_core::gossip::membership::{Claim, MemberState, ProbeMessage, Status};
 use gossip_core::gossip::{Body, Config, Entry, Input, MAX_INCARNATION, Message, Node, Output, Peer};
 use gossip_core::time::Time;
 use proptest::prelude::*;
@@ -20,7 +20,7 @@ fn claim() -> impl Strategy<Value = Claim> {
     let status = prop_oneof![Just(Status::Alive), Just(Status::Suspect), Just(Status::Dead), Just(Status::Left)];
     (0..6u64, number(), status, 0..6u64, any::<bool>()).prop_map(|(node, incarnation, status, by, addressed)| Claim {
         node,
-        standing: Standing { incarnation, status },
+        state: MemberState { incarnation, status },
         by,
         address: if addressed { net::address(node) } else { String::new() },
     })
@@ -42,7 +42,7 @@ fn delta() -> impl Strategy<Value = Delta> {
 fn entry() -> impl Strategy<Value = Entry> {
     (claim(), any::<bool>(), number(), number()).prop_map(|(claim, known, incarnation, counter)| Entry {
         node: claim.node,
-        standing: known.then_some(claim.standing),
+        state: known.then_some(claim.state),
         facts: Version { incarnation, counter },
     })
 }
@@ -93,27 +93,27 @@ proptest! {
         let mut now = 0;
         for (from, message, pause) in messages {
             now += pause;
-            let before = standings(&node);
+            let before = states(&node);
             let view = node.view();
             let versions: Vec<Version> = (0..6).map(|id| node.facts().version(id)).collect();
             let refused = message.check().is_err() || from == 1;
             prop_assert_eq!(node.handle(Time::from_millis(now), Input::Packet { from, message }).is_err(), refused);
             let events = std::iter::from_fn(|| node.poll()).filter(|output| matches!(output, Output::Event(_))).count();
             prop_assert!(events > 0 || node.view() == view, "every change of the view emits an event");
-            for (id, standing) in before {
-                prop_assert!(node.membership().standing(id) >= Some(standing));
+            for (id, state) in before {
+                prop_assert!(node.membership().state(id) >= Some(state));
             }
             for (id, version) in (0..6).zip(versions) {
                 prop_assert!(node.facts().version(id) >= version);
             }
-            prop_assert_eq!(node.membership().standing(1).map(|standing| standing.status), Some(Status::Alive));
+            prop_assert_eq!(node.membership().state(1).map(|state| state.status), Some(Status::Alive));
             prop_assert!(node.deadline() > Time::from_millis(now), "all due timers have fired");
         }
     }
 }
 
-fn standings(node: &Node) -> Vec<(u64, Standing)> {
-    (0..6).filter_map(|id| Some((id, node.membership().standing(id)?))).collect()
+fn states(node: &Node) -> Vec<(u64, MemberState)> {
+    (0..6).filter_map(|id| Some((id, node.membership().state(id)?))).collect()
 }
 
 #[test]
@@ -122,11 +122,11 @@ fn accepted_claim_can_be_refuted_with_a_valid_message() {
         let mut node = node();
         let joined = Input::Join { peers: vec![Peer { id: 2, address: net::address(2) }] };
         node.handle(Time::ZERO, joined).expect("a peer");
-        let standing = Standing { incarnation, status: Status::Suspect };
-        let claims = vec![Claim { node: 1, standing, by: 2, address: String::new() }];
+        let state = MemberState { incarnation, status: Status::Suspect };
+        let claims = vec![Claim { node: 1, state, by: 2, address: String::new() }];
         let message = Message { claims, body: Body::Probe(ProbeMessage::Ping { seq: 1 }) };
         node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect("the claim is accepted");
-        assert!(node.membership().standing(1) > Some(standing));
+        assert!(node.membership().state(1) > Some(state));
         let mut sent = 0;
         while let Some(output) = node.poll() {
             if let Output::Send { message, .. } = output {
@@ -149,21 +149,21 @@ fn bad_input_names_the_field_and_changes_nothing() {
     }
     let claims = vec![Claim {
         node: 2,
-        standing: Standing { incarnation: 1, status: Status::Alive },
+        state: MemberState { incarnation: 1, status: Status::Alive },
         by: 2,
         address: long[..256].into(),
     }];
     let message = Message { claims, body: Body::Probe(ProbeMessage::Gossip) };
     assert_eq!(node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect_err("too long").field, "address");
-    let beyond = Standing { incarnation: MAX_INCARNATION + 1, status: Status::Dead };
+    let beyond = MemberState { incarnation: MAX_INCARNATION + 1, status: Status::Dead };
     let version = Version { incarnation: 1, counter: MAX_INCARNATION + 1 };
-    let claim = Claim { node: 1, standing: beyond, by: 2, address: String::new() };
+    let claim = Claim { node: 1, state: beyond, by: 2, address: String::new() };
     let fact = Fact { key: "role".into(), value: String::new(), counter: MAX_INCARNATION + 1 };
     let delta = Delta { owner: 2, incarnation: 1, after: 0, facts: vec![fact] };
     for (claims, body) in [
         (vec![claim], Body::Probe(ProbeMessage::Gossip)),
-        (vec![], Body::Digest(vec![Entry { node: 1, standing: Some(beyond), facts: Version::default() }])),
-        (vec![], Body::Digest(vec![Entry { node: 1, standing: None, facts: version }])),
+        (vec![], Body::Digest(vec![Entry { node: 1, state: Some(beyond), facts: Version::default() }])),
+        (vec![], Body::Digest(vec![Entry { node: 1, state: None, facts: version }])),
         (vec![], Body::Push(vec![delta])),
     ] {
         let input = Input::Packet { from: 2, message: Message { claims, body } };

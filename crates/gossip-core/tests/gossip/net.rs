@@ -253,14 +253,14 @@ impl Net {
     pub(crate) fn agreed(&self, ids: &[NodeId]) -> bool {
         ids.iter().all(|id| {
             let membership = self.node(*id).membership();
-            let is_live = |other| membership.standing(other).is_some_and(|standing| standing.status.is_live());
+            let is_live = |other| membership.state(other).is_some_and(|state| state.status.is_live());
             membership.live() == ids.len() && ids.iter().all(|other| is_live(*other))
         })
     }
 
     /// The status of `other` as seen by `id`.
     pub(crate) fn status(&self, id: NodeId, other: NodeId) -> Option<Status> {
-        self.node(id).membership().standing(other).map(|standing| standing.status)
+        self.node(id).membership().state(other).map(|state| state.status)
     }
 
     /// How many of these nodes have this value.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_core::gossip::membership::{Claim, NodeId, ProbeMessage, Standing, Status};
+use gossip_core::gossip::membership::{Claim, MemberState, NodeId, ProbeMessage, Status};
 use gossip_core::gossip::{Body, Config, Event, Input, Message, Node, Output};
 use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
@@ -26,8 +26,8 @@ impl ScriptedNode {
         let node = Node::with_bug(Config::new(1, net::address(1), 1, 7), now, planted).expect("valid config");
         let mut scripted = ScriptedNode { node, now, sent: Vec::new(), events: Vec::new() };
         for id in 2..=5 {
-            let standing = Standing { incarnation: 1, status: Status::Alive };
-            let claim = Claim { node: id, standing, by: id, address: net::address(id) };
+            let state = MemberState { incarnation: 1, status: Status::Alive };
+            let claim = Claim { node: id, state, by: id, address: net::address(id) };
             scripted.receive(id, vec![claim], ProbeMessage::Gossip);
         }
         scripted
@@ -129,10 +129,10 @@ pub(crate) fn confirmations(accusers: &[NodeId], planted: Planted) -> Vec<Option
     let tune = |config: &mut Config| config.membership.probe_interval = 1000 * SECOND;
     let mut net = Net::joined(25, Plan { planted, tune, ..Plan::default() });
     net.crash(25);
-    let standing = net.node(1).membership().standing(25).expect("a member");
+    let state = net.node(1).membership().state(25).expect("a member");
     for by in accusers {
-        let standing = Standing { status: Status::Suspect, ..standing };
-        let claim = Claim { node: 25, standing, by: *by, address: String::new() };
+        let state = MemberState { status: Status::Suspect, ..state };
+        let claim = Claim { node: 25, state, by: *by, address: String::new() };
         let message = Message { claims: vec![claim], body: Body::Probe(ProbeMessage::Gossip) };
         net.input(by % 24 + 1, Input::Packet { from: *by, message });
     }

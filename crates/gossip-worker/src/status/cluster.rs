@@ -61,7 +61,7 @@ impl ClusterView {
         let gossip = node.gossip.members();
         let row = |member: Member| {
             let view = gossip.get(&member.id);
-            let health = view.map(|view| view.standing.status);
+            let health = view.map(|view| view.state.status);
             let fact = |key| view.and_then(|view| view.facts.get(key)).cloned();
             MemberRow {
                 member,

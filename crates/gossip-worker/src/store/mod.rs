@@ -4,6 +4,6 @@ mod size;
 pub mod thread;
 
 pub use gossip_storage::{
-    Disk, Identity, IdentityFile, Opened, Snapshots, StoreError, Stranger, clear, is_opening, look,
+    Disk, Identity, IdentityFile, Opened, PeerRejection, Snapshots, StoreError, clear, is_opening, look,
 };
 pub use size::watch_size;

@@ -23,7 +23,7 @@ use crate::auth::AuthContext;
 use crate::driver::Handle;
 use crate::founding::is_restored;
 use crate::levels;
-use crate::store::{IdentityFile, Stranger};
+use crate::store::{IdentityFile, PeerRejection};
 
 /// The queue of incoming gossip packets, each with its sender's id.
 pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
@@ -65,21 +65,21 @@ impl Roster {
             Err(stranger) => Err(stranger),
         };
         known.map_err(|stranger| match stranger {
-            Stranger::OtherLife => {
+            PeerRejection::OtherFolder => {
                 let problem = format!(
                     "{own} has known {name} (node {id}) with another data folder: the writes it acknowledged are lost. {}",
                     recovery_hint(name)
                 );
                 self.refusal("NODE_REPLACED", problem).into_status()
             }
-            Stranger::SetBack => {
+            PeerRejection::RolledBack => {
                 let problem = format!(
                     "{own} has seen a newer state of {name} (node {id}): its data folder was set back to an older copy, or another process runs from a copy. The writes it acknowledged since are lost. {}",
                     recovery_hint(name)
                 );
                 self.refusal("NODE_REPLACED", problem).with(SET_BACK, true).into_status()
             }
-            Stranger::TooMany => {
+            PeerRejection::TooMany => {
                 let problem = format!("{own} cannot accept {name}: it tracks too many nodes");
                 self.refusal("CLUSTER_MISMATCH", problem).into_status()
             }
@@ -117,7 +117,7 @@ impl Roster {
         Err(ErrorDetail::new("CLUSTER_MISMATCH", problem).with("founded", is_founded).into_status())
     }
 
-    async fn remember(&self, hello: &v1::PeerHello, life_known: bool) -> Result<Result<(), Stranger>, Status> {
+    async fn remember(&self, hello: &v1::PeerHello, life_known: bool) -> Result<Result<(), PeerRejection>, Status> {
         let id = hello.from;
         let life = hello.life;
         let start = Start { count: hello.start, marks: hello.marks.iter().copied().collect() };

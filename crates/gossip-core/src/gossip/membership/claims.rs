@@ -1,7 +1,7 @@
 //! Handles claims about nodes, and refutes claims about this node.
 
 use super::machine::{Effect, Membership};
-use super::member::{Claim, MAX_MEMBERS, Member, NodeId, Standing, Status};
+use super::member::{Claim, MAX_MEMBERS, Member, MemberState, NodeId, Status};
 use super::suspicion::Suspicion;
 use crate::gossip::rules;
 use crate::time::Time;
@@ -16,14 +16,14 @@ impl Membership {
         if claim.node != from && (self.is_ignored(from) || (self.is_ignored(claim.by) && claim.by != claim.node)) {
             return;
         }
-        let Some(current) = self.members.get(&claim.node).map(|member| member.standing) else {
+        let Some(current) = self.members.get(&claim.node).map(|member| member.state) else {
             return self.handle_unknown_node(now, claim);
         };
-        if claim.standing < current {
+        if claim.state < current {
             return;
         }
-        match claim.standing.status {
-            Status::Alive | Status::Left if claim.standing > current => self.take(now, claim),
+        match claim.state.status {
+            Status::Alive | Status::Left if claim.state > current => self.take(now, claim),
             Status::Alive | Status::Left => {}
             Status::Suspect => self.handle_suspicion(now, claim, current),
             Status::Dead => self.handle_death(now, claim, current),
@@ -32,7 +32,7 @@ impl Membership {
 
     /// Accepts a claim from the node itself, or one that it would not refute.
     fn take(&mut self, now: Time, claim: &Claim) {
-        self.set(now, claim.node, claim.standing);
+        self.set(now, claim.node, claim.state);
         if let Some(member) = self.members.get_mut(&claim.node).filter(|_| !claim.address.is_empty()) {
             member.address.clone_from(&claim.address);
         }
@@ -42,22 +42,22 @@ impl Membership {
     fn handle_unknown_node(&mut self, now: Time, claim: &Claim) {
         // Ignore the death of an unknown node. Otherwise dead nodes would stay in memory forever: a node that has
         // forgotten one would relearn it from a peer that has not.
-        if !claim.standing.status.is_live() || claim.address.is_empty() || self.members.len() >= MAX_MEMBERS {
+        if !claim.state.status.is_live() || claim.address.is_empty() || self.members.len() >= MAX_MEMBERS {
             return;
         }
-        let alive = Standing { incarnation: claim.standing.incarnation, status: Status::Alive };
-        self.members.insert(claim.node, Member { address: claim.address.clone(), standing: alive, since: now });
+        let alive = MemberState { incarnation: claim.state.incarnation, status: Status::Alive };
+        self.members.insert(claim.node, Member { address: claim.address.clone(), state: alive, since: now });
         self.ring.insert(claim.node, &mut self.random);
         self.effects.push_back(Effect::Changed { node: claim.node, status: Status::Alive });
-        self.broadcasts.push(Claim { standing: alive, ..claim.clone() });
-        if claim.standing.status == Status::Suspect {
+        self.broadcasts.push(Claim { state: alive, ..claim.clone() });
+        if claim.state.status == Status::Suspect {
             self.handle_suspicion(now, claim, alive);
         }
     }
 
-    fn handle_suspicion(&mut self, now: Time, claim: &Claim, current: Standing) {
-        if claim.standing > current {
-            self.suspect(now, claim.node, claim.standing.incarnation, claim.by);
+    fn handle_suspicion(&mut self, now: Time, claim: &Claim, current: MemberState) {
+        if claim.state > current {
+            self.suspect(now, claim.node, claim.state.incarnation, claim.by);
             return;
         }
         if current.status == Status::Suspect {
@@ -69,18 +69,18 @@ impl Membership {
     pub(super) fn confirm(&mut self, node: NodeId, incarnation: u64, by: NodeId) {
         let Some(suspicion) = self.suspicions.get_mut(&node) else { return };
         if rules::counts_confirmations(self.planted) && suspicion.confirm(&self.config, by) {
-            let standing = Standing { incarnation, status: Status::Suspect };
-            self.broadcasts.push(Claim { node, standing, by, address: String::new() });
+            let state = MemberState { incarnation, status: Status::Suspect };
+            self.broadcasts.push(Claim { node, state, by, address: String::new() });
         }
     }
 
     /// A reported death counts as a fully confirmed suspicion, so the minimum timeout still applies. A node that was
     /// paused or partitioned therefore cannot declare healthy peers dead.
-    fn handle_death(&mut self, now: Time, claim: &Claim, current: Standing) {
-        if !rules::delays_reported_death(self.planted) && claim.standing > current {
+    fn handle_death(&mut self, now: Time, claim: &Claim, current: MemberState) {
+        if !rules::delays_reported_death(self.planted) && claim.state > current {
             return self.take(now, claim);
         }
-        let suspected = Standing { incarnation: claim.standing.incarnation, status: Status::Suspect };
+        let suspected = MemberState { incarnation: claim.state.incarnation, status: Status::Suspect };
         if suspected > current {
             self.suspect(now, claim.node, suspected.incarnation, claim.by);
         }
@@ -94,42 +94,42 @@ impl Membership {
 
     /// Starts suspecting a node, and disseminates the suspicion.
     pub(super) fn suspect(&mut self, now: Time, node: NodeId, incarnation: u64, by: NodeId) {
-        self.set(now, node, Standing { incarnation, status: Status::Suspect });
+        self.set(now, node, MemberState { incarnation, status: Status::Suspect });
         let suspicion = Suspicion::new(&self.config, self.live(), by, now);
         self.suspicions.insert(node, suspicion);
         self.broadcasts.push(Claim {
             node,
-            standing: Standing { incarnation, status: Status::Suspect },
+            state: MemberState { incarnation, status: Status::Suspect },
             by,
             address: String::new(),
         });
     }
 
     pub(super) fn declare_dead(&mut self, now: Time, node: NodeId) {
-        let Some(current) = self.standing(node) else { return };
-        let standing = Standing { incarnation: current.incarnation, status: Status::Dead };
-        self.set(now, node, standing);
-        self.broadcasts.push(Claim { node, standing, by: self.id, address: String::new() });
+        let Some(current) = self.state(node) else { return };
+        let state = MemberState { incarnation: current.incarnation, status: Status::Dead };
+        self.set(now, node, state);
+        self.broadcasts.push(Claim { node, state, by: self.id, address: String::new() });
     }
 
     /// Every change of a member's state goes through this function.
-    fn set(&mut self, now: Time, node: NodeId, standing: Standing) {
+    fn set(&mut self, now: Time, node: NodeId, state: MemberState) {
         let Some(member) = self.members.get_mut(&node) else { return };
-        assert!(standing > member.standing, "a member's state must only increase");
-        let before = std::mem::replace(&mut member.standing, standing).status;
+        assert!(state > member.state, "a member's state must only increase");
+        let before = std::mem::replace(&mut member.state, state).status;
         self.suspicions.remove(&node);
-        self.effects.push_back(Effect::Changed { node, status: standing.status });
-        if before == standing.status {
+        self.effects.push_back(Effect::Changed { node, status: state.status });
+        if before == state.status {
             return;
         }
         let since = std::mem::replace(&mut member.since, now);
         if !before.is_live() {
             self.tombstones.remove(&(since + self.config.memory, node));
         }
-        if !standing.status.is_live() {
+        if !state.status.is_live() {
             self.tombstones.insert((now + self.config.memory, node));
         }
-        match (before.is_live(), standing.status.is_live()) {
+        match (before.is_live(), state.status.is_live()) {
             (true, false) => self.ring.remove(node),
             (false, true) => self.ring.insert(node, &mut self.random),
             _ => {}
@@ -138,30 +138,32 @@ impl Membership {
 
     fn is_ignored(&self, node: NodeId) -> bool {
         rules::ignores_dead_members(self.planted)
-            && self.members.get(&node).is_some_and(|member| !member.standing.status.is_live())
+            && self.members.get(&node).is_some_and(|member| !member.state.status.is_live())
     }
 
     /// Refutes a claim about this node, or raises its incarnation above that of an earlier process.
     fn handle_claim_about_self(&mut self, from: NodeId, claim: &Claim) {
-        let current =
-            Standing { incarnation: self.incarnation, status: if self.leaving { Status::Left } else { Status::Alive } };
-        if claim.standing <= current {
+        let current = MemberState {
+            incarnation: self.incarnation,
+            status: if self.leaving { Status::Left } else { Status::Alive },
+        };
+        if claim.state <= current {
             return;
         }
         if self.leaving {
-            self.incarnation = claim.standing.incarnation;
+            self.incarnation = claim.state.incarnation;
             self.effects.push_back(Effect::Changed { node: self.id, status: Status::Left });
             return self.announce();
         }
         // A false suspicion suggests that this node is slow (Lifeguard, section IV.A), unless it comes from a dead
         // node.
-        if matches!(claim.standing.status, Status::Suspect | Status::Dead)
+        if matches!(claim.state.status, Status::Suspect | Status::Dead)
             && !self.is_ignored(from)
             && !self.is_ignored(claim.by)
         {
             self.health.increase(1);
         }
-        self.rise_above(claim.standing.incarnation);
+        self.rise_above(claim.state.incarnation);
     }
 
     /// Raises this node's incarnation above `incarnation`, keeping its random low bits. Announces and returns the

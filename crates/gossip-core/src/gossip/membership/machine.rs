@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::config::Config;
 use super::dissemination::{DisseminationQueue, retransmit_limit};
 use super::health::Health;
-use super::member::{Claim, Member, NodeId, Standing, Status};
+use super::member::{Claim, Member, MemberState, NodeId, Status};
 use super::probes::Probe;
 use super::relays::Relays;
 use super::ring::Ring;
@@ -248,21 +248,21 @@ impl Membership {
     }
 
     /// The state of any node, including this one. `None` if it is unknown.
-    pub fn standing(&self, node: NodeId) -> Option<Standing> {
+    pub fn state(&self, node: NodeId) -> Option<MemberState> {
         if node == self.id {
             let status = if self.leaving { Status::Left } else { Status::Alive };
-            return Some(Standing { incarnation: self.incarnation, status });
+            return Some(MemberState { incarnation: self.incarnation, status });
         }
-        self.members.get(&node).map(|member| member.standing)
+        self.members.get(&node).map(|member| member.state)
     }
 
     /// The claim that this node would send about a known node.
     pub fn claim(&self, node: NodeId) -> Option<Claim> {
-        let standing = self.standing(node)?;
+        let state = self.state(node)?;
         let address = if node == self.id { self.address.clone() } else { self.members.get(&node)?.address.clone() };
         let suspicion = self.suspicions.get(&node).filter(|_| rules::names_accuser(self.planted));
         let by = suspicion.map_or(self.id, |suspicion| suspicion.accuser(self.id));
-        Some(Claim { node, standing, by, address })
+        Some(Claim { node, state, by, address })
     }
 
     /// The number of confirmations of this node's suspicion of `node`, or `None` if it is not suspected.
@@ -289,7 +289,7 @@ impl Membership {
     pub fn piggyback_claims(&mut self, to: NodeId) -> Vec<Claim> {
         let mut claims = Vec::new();
         // The "buddy system" of Lifeguard (section IV.C): a suspect learns of it from the very next message.
-        if self.members.get(&to).is_some_and(|member| member.standing.status != Status::Alive) {
+        if self.members.get(&to).is_some_and(|member| member.state.status != Status::Alive) {
             claims.extend(self.claim(to));
         }
         let limit = retransmit_limit(self.config.retransmit, self.live());

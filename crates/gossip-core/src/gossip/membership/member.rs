@@ -33,7 +33,7 @@ impl Status {
 /// A node's status and incarnation. These values are totally ordered, and every node keeps the highest that it has
 /// received, so all nodes converge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Standing {
+pub struct MemberState {
     /// Only the node itself raises this, to refute a claim.
     pub incarnation: u64,
     /// The status at that incarnation.
@@ -46,7 +46,7 @@ pub struct Claim {
     /// The subject of the claim.
     pub node: NodeId,
     /// The claimed state.
-    pub standing: Standing,
+    pub state: MemberState,
     /// The node that made the claim. Only distinct accusers confirm a suspicion.
     pub by: NodeId,
     /// The subject's address, or empty if the claim does not include it.
@@ -57,7 +57,7 @@ pub struct Claim {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub address: String,
-    pub standing: Standing,
+    pub state: MemberState,
     /// The local time of the last status change.
     pub since: Time,
 }

@@ -46,5 +46,5 @@ mod suspicion;
 pub use config::Config;
 pub use dissemination::retransmit_limit;
 pub use machine::{Effect, Membership, ProbeMessage};
-pub use member::{Claim, MAX_ADDRESS, MAX_MEMBERS, Member, NodeId, Standing, Status};
+pub use member::{Claim, MAX_ADDRESS, MAX_MEMBERS, Member, MemberState, NodeId, Status};
 pub use suspicion::suspicion_timeout;

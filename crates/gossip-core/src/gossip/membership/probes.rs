@@ -67,7 +67,7 @@ impl Membership {
         };
         let members = &self.members;
         let helpers = self.ring.sample(self.config.indirect_probes, &mut self.random, |node| {
-            node != target && members.get(&node).is_some_and(|member| member.standing.status == Status::Alive)
+            node != target && members.get(&node).is_some_and(|member| member.state.status == Status::Alive)
         });
         if let Some(probe) = &mut self.probe {
             probe.asked.clone_from(&helpers);
@@ -105,8 +105,8 @@ impl Membership {
         let missed = if probe.asked.is_empty() { 1 } else { probe.silent.len() };
         self.health.increase(missed as u32);
         let Some(member) = self.members.get(&probe.target) else { return };
-        let incarnation = member.standing.incarnation;
-        match member.standing.status {
+        let incarnation = member.state.incarnation;
+        match member.state.status {
             Status::Alive => self.suspect(now, probe.target, incarnation, self.id),
             Status::Suspect => self.confirm(probe.target, incarnation, self.id),
             Status::Dead | Status::Left => {}

@@ -1,7 +1,7 @@
 //! A node's disk: the service's own storage code on a simulated file system.
 //!
-//! It is driven like the service's storage thread. Writes that arrive during a sync form the next batch. A batch is written when its sync
-//! ends, or partly when the process dies before that.
+//! It is driven like the service's storage thread. Writes that arrive during a sync form the next batch. A batch is
+//! written when its sync ends, or partly when the process dies before that.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -76,7 +76,7 @@ impl Disk {
 
     fn open(&self, fs: &SimFs) -> Result<Opened, StoreError> {
         let dir = DataDir { backend: Arc::new(fs.clone()), path: "/data".into(), sizes: self.sizes };
-        let new = || Identity { life: 1, ..Identity::new("simulated".into(), "node".into(), 1, String::new()) };
+        let new = || Identity { folder_id: 1, ..Identity::new("simulated".into(), "node".into(), 1, String::new()) };
         let identity = gossip_storage::look(dir.clone())?.unwrap_or_else(new);
         gossip_storage::Disk::open(dir, identity, self.planted)
     }
@@ -86,7 +86,7 @@ impl Disk {
     /// # Errors
     /// The node refuses to start.
     pub fn recover(&mut self) -> Result<Recovered, StoreError> {
-        let Opened { disk, card: identity, recovered } = self.open(&self.fs)?;
+        let Opened { disk, identity_file: identity, recovered } = self.open(&self.fs)?;
         self.store =
             Some(Store { disk, identity, queue: WriteQueue::default(), waiting: Vec::new(), syncing: Vec::new() });
         self.terms = recovered.entries.iter().map(|entry| (entry.index, entry.term)).collect();

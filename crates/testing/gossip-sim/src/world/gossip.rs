@@ -278,7 +278,7 @@ impl World {
         let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;
         let mut seen = Map::new();
         for (id, member) in talk.node.view().members {
-            if !member.standing.status.is_live() {
+            if !member.state.status.is_live() {
                 continue;
             }
             let machine = &self.machines[*self.places.get(id as usize)?];
@@ -289,7 +289,7 @@ impl World {
                 let number = value.parse().ok().filter(|_| key == COUNTER).map(Value::Int);
                 entries.insert(Value::Str(key), number.unwrap_or(Value::Str(value)));
             }
-            let standing = format!("{:?}", member.standing.status).to_ascii_lowercase();
+            let standing = format!("{:?}", member.state.status).to_ascii_lowercase();
             entries.insert("standing".into(), Value::keyword(standing));
             seen.insert(name.into(), entries.into());
         }

@@ -1,4 +1,4 @@
-//! The real storage code, interrupted at every file operation of a short life that reaches all its paths.
+//! The real storage code, interrupted at every file operation of a short scenario that reaches all its paths.
 
 use std::sync::Arc;
 
@@ -42,7 +42,7 @@ fn compact(index: u64, term: u64) -> Step {
 }
 
 /// Appends, truncations and snapshots before and after the move to the journal, whose segments are created and removed.
-fn life() -> Vec<Step> {
+fn scenario() -> Vec<Step> {
     let install = Persist { snapshot: Some(snapshot(30, 4)), ..Persist::default() };
     let mut steps = vec![Step::Found, append(2..=4, 1), append(4..=5, 2), compact(3, 1), Step::RaiseLevel];
     steps.extend([append(6..=6, 2), append(7..=9, 2), append(8..=10, 3), append(11..=11, 3), compact(10, 3)]);
@@ -84,7 +84,7 @@ fn dir(fs: &SimFs) -> DataDir {
 }
 
 fn open(fs: &SimFs) -> Result<Opened, StoreError> {
-    let new = || Identity { life: 1, ..Identity::new("c".into(), "n1".into(), 1, String::new()) };
+    let new = || Identity { folder_id: 1, ..Identity::new("c".into(), "n1".into(), 1, String::new()) };
     Disk::open(dir(fs), look(dir(fs))?.unwrap_or_else(new), Planted::NONE)
 }
 
@@ -93,7 +93,7 @@ fn run(fs: &SimFs, steps: &[Step]) -> usize {
     let Ok(mut opened) = open(fs) else { return 0 };
     let results = steps.iter().map(|step| match step {
         Step::Found => opened.disk.found(&snapshot(1, 1)),
-        Step::RaiseLevel => opened.card.set_level(Level::NEWEST),
+        Step::RaiseLevel => opened.identity_file.set_level(Level::NEWEST),
         Step::Write(write) => opened.disk.write(std::slice::from_ref(write)),
     });
     results.take_while(Result::is_ok).count()
@@ -137,7 +137,7 @@ fn at_every_operation(steps: &[Step], failure: Failure, check: impl Fn(&SimFs, u
 
 #[test]
 fn the_life_creates_and_removes_segments() {
-    let steps = life();
+    let steps = scenario();
     let mut seen = std::collections::BTreeSet::new();
     let mut left = Vec::new();
     for count in 0..=steps.len() {
@@ -151,7 +151,7 @@ fn the_life_creates_and_removes_segments() {
 
 #[test]
 fn a_power_loss_at_any_operation_loses_nothing_acknowledged() {
-    let steps = life();
+    let steps = scenario();
     at_every_operation(&steps, Failure::Crash, |fs, done, operation| {
         for outcome in 0..OUTCOMES {
             let fs = fs.copy();
@@ -165,7 +165,7 @@ fn a_power_loss_at_any_operation_loses_nothing_acknowledged() {
 /// The second process finds the unsynced writes of the first in the cache.
 #[test]
 fn a_kill_at_any_operation_and_a_power_loss_during_recovery_lose_nothing_acknowledged() {
-    let steps = life();
+    let steps = scenario();
     at_every_operation(&steps, Failure::Crash, |fs, done, operation| {
         for seed in 0..OUTCOMES / 4 {
             check_recovery(&fs.copy(), &steps, done, seed, &format!("operation {operation}"));
@@ -186,7 +186,7 @@ fn a_kill_at_any_operation_and_a_power_loss_during_recovery_lose_nothing_acknowl
 
 #[test]
 fn after_an_error_at_any_operation_a_node_recovers_or_refuses_to_start() {
-    let steps = life();
+    let steps = scenario();
     for failure in [Failure::Io, Failure::NoSpace] {
         at_every_operation(&steps, failure, |fs, done, operation| {
             if !matches!(look(dir(fs)), Err(StoreError::Unsynced(..))) {
@@ -218,7 +218,7 @@ fn an_interrupted_clear_leaves_a_folder_that_can_be_cleared_again() {
 
 #[test]
 fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_reports_what_is_lost() {
-    let steps = life();
+    let steps = scenario();
     let whole = expected(&steps);
     let intact = SimFs::default();
     run(&intact, &steps);

@@ -26,7 +26,7 @@ pub(super) fn part_position(key: &[u8]) -> Option<(u64, u32)> {
 }
 
 /// The key prefixes of all records except snapshot parts.
-pub const KEPT: [&[u8]; 3] = [ENTRIES, HARD_STATE, SNAPSHOT];
+pub const LOG_PREFIXES: [&[u8]; 3] = [ENTRIES, HARD_STATE, SNAPSHOT];
 
 /// Whether this is the key of a part of a snapshot.
 pub fn is_part(key: &[u8]) -> bool {
@@ -66,7 +66,7 @@ pub fn read_part<V: Values>(
 /// An index of the records on one node's disk. The caller writes each [`part`] of a snapshot itself. The parts must be
 /// durable before the snapshot's header is written, and must be kept until the next snapshot's is.
 #[derive(Debug)]
-pub struct Book {
+pub struct RecordIndex {
     chunks: Chunks,
     /// Entries up to this index may be removed.
     compact_to: u64,
@@ -74,12 +74,16 @@ pub struct Book {
     part_size: usize,
 }
 
-impl Book {
+impl RecordIndex {
     /// Reads the state that a node needs at startup.
     ///
     /// # Errors
     /// A record is damaged or missing, or the database failed. The node must not start.
-    pub fn recover<V: Values>(values: &V, part_size: usize, planted: Planted) -> Result<(Recovered, Book), V::Error> {
+    pub fn recover<V: Values>(
+        values: &V,
+        part_size: usize,
+        planted: Planted,
+    ) -> Result<(Recovered, RecordIndex), V::Error> {
         let mut recovered = Recovered::default();
         if let Some(value) = values.get(HARD_STATE)? {
             recovered.hard_state = open::<HardStateRecord>(HARD_STATE, value.as_ref(), planted)?.into();
@@ -95,7 +99,7 @@ impl Book {
             return Err(Damaged(format!("entry {start} is missing")).into());
         }
         recovered.entries = entries;
-        Ok((recovered, Book { chunks, compact_to: 0, part_size }))
+        Ok((recovered, RecordIndex { chunks, compact_to: 0, part_size }))
     }
 
     /// Returns the changes that store a new cluster's initial snapshot in an empty database.
@@ -212,12 +216,12 @@ mod tests {
         SnapshotRecord { index, term: 1, conf_state: Default::default(), data: vec![7; PIECE + 3].into(), stored: None }
     }
 
-    fn founded() -> (Memory, Book) {
+    fn founded() -> (Memory, RecordIndex) {
         let mut memory = Memory::default();
-        let (_, mut book) = Book::recover(&memory, PIECE, Planted::NONE).unwrap();
+        let (_, mut records) = RecordIndex::recover(&memory, PIECE, Planted::NONE).unwrap();
         write_parts(&mut memory, &snapshot(1));
-        memory.apply(book.found(&snapshot(1)));
-        (memory, book)
+        memory.apply(records.found(&snapshot(1)));
+        (memory, records)
     }
 
     fn write_parts(memory: &mut Memory, record: &SnapshotRecord) {
@@ -225,34 +229,34 @@ mod tests {
         memory.0.extend((0..).zip(record.data.chunks(PIECE)).map(|(number, bytes)| part(record.index, number, bytes)));
     }
 
-    fn write(memory: &mut Memory, book: &mut Book, writes: &[Persist]) {
+    fn write(memory: &mut Memory, records: &mut RecordIndex, writes: &[Persist]) {
         writes.iter().flat_map(|write| &write.snapshot).for_each(|record| write_parts(memory, record));
-        let changes = book.put(memory, writes).unwrap();
+        let changes = records.put(memory, writes).unwrap();
         memory.apply(changes);
     }
 
     fn read(memory: &Memory) -> Recovered {
-        Book::recover(memory, PIECE, Planted::NONE).unwrap().0
+        RecordIndex::recover(memory, PIECE, Planted::NONE).unwrap().0
     }
 
     #[test]
     fn overwritten_truncated_and_compacted_entries_are_recovered_correctly() {
-        let (mut memory, mut book) = founded();
-        write(&mut memory, &mut book, &[Persist { entries: entries(2..=5, 1), ..Persist::default() }]);
+        let (mut memory, mut records) = founded();
+        write(&mut memory, &mut records, &[Persist { entries: entries(2..=5, 1), ..Persist::default() }]);
         let state = HardState { term: 3, vote: 2, commit: 4, ..HardState::default() };
         let replaced = Persist { entries: entries(4..=8, 3), hard_state: Some(state.clone()), ..Persist::default() };
-        write(&mut memory, &mut book, &[replaced]);
+        write(&mut memory, &mut records, &[replaced]);
         let recovered = read(&memory);
         assert_eq!(recovered.entries, [entries(2..=3, 1), entries(4..=8, 3)].concat());
         assert_eq!((recovered.hard_state, recovered.snapshot), (state, Some(snapshot(1))));
 
         let own = Persist { snapshot: Some(snapshot(6)), keeps_log: true, compact_to: Some(3), ..Persist::default() };
-        write(&mut memory, &mut book, &[own]);
+        write(&mut memory, &mut records, &[own]);
         let recovered = read(&memory);
         assert_eq!((recovered.entries, recovered.snapshot), (entries(4..=8, 3), Some(snapshot(6))));
 
         let leaders = Persist { snapshot: Some(snapshot(20)), entries: entries(21..=21, 4), ..Persist::default() };
-        write(&mut memory, &mut book, &[Persist { entries: entries(9..=9, 3), ..Persist::default() }, leaders]);
+        write(&mut memory, &mut records, &[Persist { entries: entries(9..=9, 3), ..Persist::default() }, leaders]);
         let recovered = read(&memory);
         assert_eq!((recovered.entries, recovered.snapshot), (entries(21..=21, 4), Some(snapshot(20))));
         assert_eq!(memory.0.len(), 5, "only the hard state, the header, two parts and one chunk remain");
@@ -260,15 +264,15 @@ mod tests {
 
     #[test]
     fn missing_record_is_detected() {
-        let (mut memory, mut book) = founded();
+        let (mut memory, mut records) = founded();
         for index in 2..=4 {
-            write(&mut memory, &mut book, &[Persist { entries: entries(index..=index, 1), ..Persist::default() }]);
+            write(&mut memory, &mut records, &[Persist { entries: entries(index..=index, 1), ..Persist::default() }]);
         }
         let keys: Vec<Vec<u8>> = memory.0.keys().cloned().collect();
         let gone = |key: &Vec<u8>| {
             let mut memory = Memory(memory.0.clone());
             memory.0.remove(key);
-            Book::recover(&memory, PIECE, Planted::NONE).is_err()
+            RecordIndex::recover(&memory, PIECE, Planted::NONE).is_err()
         };
         let noticed: Vec<bool> = keys.iter().map(gone).collect();
         // Three entries, two parts and the header. Only the store's witness file can detect the loss of the newest
