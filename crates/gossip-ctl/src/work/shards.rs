@@ -38,6 +38,9 @@ pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
     let busy = Cell::new(0);
     let slot = async || {
         while let Some(guard) = worker.claim().await? {
+            if !worker.verify_run(&guard, None).await? {
+                continue;
+            }
             busy.set(busy.get() + 1);
             let delay = process(worker, &guard, &failures).await;
             busy.set(busy.get() - 1);

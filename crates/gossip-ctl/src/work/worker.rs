@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use gossip_client::{Client, Cursor, Error, LeaseGuard, LeaseOptions};
+use gossip_client::{Client, Consistency, Cursor, Error, LeaseGuard, LeaseOptions, Reason};
+use gossip_common::job::Job;
 use gossip_common::logs;
+use tokio::time::sleep;
 
 use super::shutdown::Shutdown;
 use crate::args::Work;
@@ -13,6 +15,8 @@ use crate::show::Report;
 
 /// A command gets SIGTERM this long before the lease may be lost, or a fifth of the lease if that is less.
 const MAX_NOTICE: Duration = Duration::from_millis(1_500);
+
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(super) struct Worker {
@@ -52,6 +56,24 @@ impl Worker {
         LeaseGuard::acquire(&self.client, self.run(), shard, &self.name, self.lease_options()).await.ok()
     }
 
+    /// Checks that the shard belongs to the job that this worker started with, or to no job. The run may have been deleted and
+    /// created again, and its positions would then stand for other items. Returns `false` if the lease was lost first.
+    pub(super) async fn verify_run(&self, guard: &LeaseGuard, expected: Option<&Job>) -> Result<bool, Failure> {
+        while guard.check().is_ok() {
+            match self.client.get_run(self.run(), Consistency::Linearizable).await {
+                Ok(run) if crate::job::of(&run.value)?.as_ref() == expected => return Ok(true),
+                Ok(_) => {
+                    let _ = guard.give_back().await;
+                    let message = format!("{} was deleted and created again with other items", self.run());
+                    return Err(Failure::Incomplete(message));
+                }
+                Err(error) if error.is_passing() || error.kind() == Reason::Unauthenticated => sleep(RETRY_DELAY).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(false)
+    }
+
     /// Retries while the lease lasts. Returns `false` if the lease was lost first.
     pub(super) async fn checkpoint(&self, guard: &LeaseGuard, cursor: Cursor) -> Result<bool, Error> {
         let op = self.client.op_id();
@@ -59,7 +81,7 @@ impl Worker {
             match guard.checkpoint(op, cursor.clone()).await {
                 Ok(_) => return Ok(true),
                 Err(_) if guard.check().is_err() => return Ok(false),
-                Err(error) if error.is_passing() => tokio::time::sleep(Duration::from_millis(100)).await,
+                Err(error) if error.is_passing() => sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error),
             }
         }

@@ -57,6 +57,9 @@ pub(super) async fn work(worker: &Worker, job: Job) -> Result<(), Failure> {
 async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Failure> {
     let mut ready = None;
     while let Some(guard) = claim::next(cx, ready.take()).await? {
+        if !cx.worker.verify_run(&guard, Some(&cx.job)).await? {
+            continue;
+        }
         let next = shard::process(cx, &guard, runner).await;
         // Even a lease that the guard has given up may still be live. If the release fails, the lease expires.
         if guard.check() != Err(Lost::Finished) {

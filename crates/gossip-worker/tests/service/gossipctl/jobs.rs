@@ -165,3 +165,16 @@ fn an_items_fence_rises_with_each_holder_even_after_a_split() {
     let fences = |text: &str| text.lines().map(|line| line.parse().unwrap()).collect::<Vec<u64>>();
     assert!(fences(&fixture.file("before")).iter().max() < fences(&after).iter().min(), "{after}");
 }
+
+#[test]
+fn a_worker_does_not_continue_in_another_job_of_the_same_name() {
+    let fixture = Fixture::with_job("--ids 0..5");
+    let worker = fixture.worker("", "echo $$ > pids; until [ -e go ]; do sleep 0.05; done").spawn().unwrap();
+    fixture.pids(1);
+    for line in ["run cancel r", "run delete r", "run create r --ids 100..105"] {
+        fixture.node.json(line);
+    }
+    fixture.write("go", "");
+    assert!(expect_exit(5, worker.wait_with_output()).1.contains("created again"));
+    assert_eq!(fixture.node.json("run progress r")["items"]["done"], json!(0));
+}
