@@ -14,7 +14,7 @@ use crate::world::request::{Failure, Reply};
 /// The share of seeds with these requests, in ppm.
 const SEEDS: u32 = 300_000;
 /// The share of steps that they replace in such a seed, in ppm.
-const STEPS: u32 = 120_000;
+const STEPS: u32 = 200_000;
 /// The limits to choose from. Most are small enough to be reached.
 const LIMITS: [Option<u32>; 8] = [None, None, Some(0), Some(1), Some(1), Some(2), Some(3), Some(u32::MAX)];
 
@@ -30,7 +30,7 @@ impl World {
         if !uses_limits || !worker.rng.chance(STEPS) {
             return None;
         }
-        let (run, op) = match worker.rng.weighted(&[5, 2, 1, 2]) {
+        let (run, op) = match worker.rng.weighted(&[5, 1, 1, 5]) {
             0 => {
                 let limit = *worker.rng.pick(&LIMITS)?;
                 (worker.rng.pick(&self.directory.runs)?.clone(), Op::SetRunLimit { limit })
