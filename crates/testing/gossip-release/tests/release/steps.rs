@@ -18,6 +18,9 @@ fn with_real_script() -> Checkout {
     for name in ["shellcheck", "actionlint", "cargo-deny", "clj-kondo", "cargo-semver-checks", "sqlite3", "rustup"] {
         checkout.script(&format!("path/{name}"), "true");
     }
+    for name in ["path/ruff", "path/mypy"] {
+        checkout.script(name, "true");
+    }
     checkout.script("target/test/release/gossip-verify", "true");
     checkout
 }
