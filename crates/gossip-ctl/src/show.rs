@@ -55,7 +55,7 @@ pub(super) fn done(text: String, json: Value) -> Report {
 }
 
 pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error>)]) -> Report {
-    const HEAD: [&str; 12] = [
+    const HEAD: [&str; 13] = [
         "ENDPOINT",
         "NODE",
         "ROLE",
@@ -68,6 +68,7 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
         "UP",
         "LEVEL",
         "CERTIFICATE",
+        "VERSION",
     ];
     let row = |(endpoint, status): &(String, Result<NodeStatus, gossip_client::Error>)| match status {
         Ok(status) => vec![
@@ -83,6 +84,7 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
             time(status.uptime_ms),
             level(status),
             status.certificate_expires_s.map_or_else(|| "-".into(), |left| format!("{} days", left / 86_400)),
+            or_dash(status.build.trim_start_matches("gossip-worker ")),
         ],
         Err(error) => {
             let mut row = vec!["-".to_string(); HEAD.len()];

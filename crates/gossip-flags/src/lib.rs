@@ -1,24 +1,31 @@
-//! Command lines whose flags may also stand in the environment.
+//! Command-line parsing, with environment variables as fallbacks, and the version of the programs.
+
+#[cfg(feature = "manual")]
+mod manual;
+pub mod version;
 
 use std::ffi::OsString;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, Parser};
 
-/// Reads a command line, program name first. A variable that holds nothing counts as not set: Compose files pass such ones on for
-/// what nobody has said, as in `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. An error names the variable whose value is at fault.
+/// Parses a command line that starts with the program name. An empty variable counts as unset, because Compose files often
+/// contain `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. If a variable has an invalid value, the error names it.
 ///
 /// # Errors
 /// As [`Parser::try_parse_from`].
 pub fn parse<P: Parser>(line: impl IntoIterator<Item = OsString>) -> Result<P, clap::Error> {
     let line: Vec<OsString> = line.into_iter().collect();
-    let parsed = forget_empty(P::command())
+    let command = forget_empty(P::command()).version(version::text());
+    #[cfg(feature = "manual")]
+    manual::write_if_requested(&command);
+    let parsed = command
         .try_get_matches_from(&line)
         .and_then(|mut matches| P::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut P::command())));
     parsed.map_err(|error| with_variables(error, &P::command(), &line))
 }
 
-/// Takes the variable from each flag whose variable holds nothing.
+/// Makes each flag ignore its variable if that is empty.
 pub fn forget_empty(command: Command) -> Command {
     command
         .mut_args(|arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg })
@@ -30,7 +37,7 @@ fn is_empty(arg: &Arg) -> bool {
     value.is_some_and(|value| value.to_str().is_some_and(|text| text.trim().is_empty()))
 }
 
-/// The variable that gave `flag` its value: none if the flag stands in the command line, or has its default.
+/// The variable that gave `flag` its value: `None` if the flag is on the command line or has its default.
 pub fn variable(command: &Command, line: &[OsString], flag: &str) -> Option<String> {
     let typed = |word: &OsString| {
         word.to_str()
@@ -47,7 +54,7 @@ pub fn variable(command: &Command, line: &[OsString], flag: &str) -> Option<Stri
     set.map(|name| name.to_string_lossy().into_owned()).or_else(below)
 }
 
-/// Says where a value comes from that the user did not type.
+/// Adds a tip for each offending value that came from a variable.
 fn with_variables(mut error: clap::Error, command: &Command, line: &[OsString]) -> clap::Error {
     let mut tips = Vec::new();
     for kind in [ContextKind::InvalidArg, ContextKind::PriorArg] {
@@ -86,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_variable_that_is_at_fault() {
+    fn an_error_names_the_variable_with_the_invalid_value() {
         assert!(error(&["x"]).contains("--number has its value from PATH"), "{}", error(&["x"]));
         assert!(!error(&["x", "--number", "many"]).contains("PATH"));
         assert!(!error(&["x", "--number=7", "--other=many"]).contains("has its value"));

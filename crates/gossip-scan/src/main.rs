@@ -6,6 +6,7 @@ mod watch;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     let cli = gossip_flags::parse::<cli::Cli>(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
         None => cli::scan::run(&cli.scan),

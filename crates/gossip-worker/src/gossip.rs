@@ -235,7 +235,7 @@ fn facts(name: &str, page: &StatusPage) -> [(&'static str, String); 7] {
         (ROLE, role.to_owned()),
         (LEADER, leader.unwrap_or_default()),
         (APPLIED, status.applied.to_string()),
-        (BUILD, crate::BUILD.to_owned()),
+        (BUILD, crate::build()),
         (ACTIVE_SHARDS, page.totals.by_status.active.to_string()),
         (LIVE_LEASES, page.totals.leases.to_string()),
     ]

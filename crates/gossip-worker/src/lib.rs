@@ -30,5 +30,12 @@ pub mod tuning;
 
 pub use gossip_common::{logs, memory};
 
-/// The version of this binary, and the commit that it was built from if that is known.
-pub const BUILD: &str = env!("GOSSIP_BUILD");
+/// The name, version, commit and supported level of this binary, as `--version` prints them.
+pub fn build() -> String {
+    format!("gossip-worker {}", gossip_flags::version::text())
+}
+
+const _: () = assert!(
+    gossip_flags::version::LEVEL == gossip_core::level::Level::NEWEST.0,
+    "set LEVEL in gossip-flags/src/version.rs to Level::NEWEST"
+);

@@ -50,7 +50,7 @@ impl Draft {
             runs: totals.runs,
             shards: totals.shards,
             bytes: 0,
-            build: crate::BUILD.into(),
+            build: crate::build(),
         };
         Ok(Draft { head, state })
     }

@@ -16,6 +16,7 @@ use gossip_worker::{dev, logs, offline, telemetry};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     let cli = match gossip_flags::parse::<Cli>(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {

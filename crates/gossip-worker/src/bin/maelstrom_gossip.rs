@@ -3,5 +3,6 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     gossip_maelstrom::cli::main()
 }

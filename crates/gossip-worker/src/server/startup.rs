@@ -50,7 +50,7 @@ impl Startup {
             node: identity.node.clone(),
             node_id: identity.id,
             cluster_id: identity.cluster.clone(),
-            build: crate::BUILD.into(),
+            build: crate::build(),
             loading: true,
             ..v1::StatusResponse::default()
         };

@@ -35,3 +35,4 @@ mod start_up;
 mod status;
 mod tls;
 mod tokens;
+mod version;

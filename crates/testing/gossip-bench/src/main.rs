@@ -40,6 +40,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Benchmarks gossip-rs against comparable systems.
 #[derive(Debug, Parser)]
+#[command(version = gossip_flags::version::text())]
 struct Options {
     /// Concurrent workers, one measurement each
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
@@ -119,6 +120,7 @@ enum Benchmark {
 }
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     let options = Options::parse();
     match measure_all(&options) {
         Ok(()) => ExitCode::SUCCESS,

@@ -24,7 +24,7 @@ use crate::settings::{BadInput, Selection};
 
 /// Run the test tiers and aggregate their results.
 #[derive(Debug, Parser)]
-#[command(name = "gossip-release", version)]
+#[command(name = "gossip-release", version = gossip_flags::version::text())]
 enum Cli {
     /// Run the long tests of every tier
     Nightly(Selection),
@@ -46,6 +46,7 @@ fn run(cli: Cli) -> anyhow::Result<Status> {
 }
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     let cli = match Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => {

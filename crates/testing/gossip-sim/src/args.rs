@@ -15,7 +15,7 @@ use gossip_sim::world::Step;
 ///
 /// Exit codes: 0 no violation, 1 a violation, 2 unknown, 254 bad arguments.
 #[derive(Debug, Parser)]
-#[command(name = "gossip-sim", version)]
+#[command(name = "gossip-sim", version = gossip_flags::version::text())]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Action,

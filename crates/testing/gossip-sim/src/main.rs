@@ -30,6 +30,7 @@ const UNKNOWN: u8 = 2;
 const VIOLATION: u8 = 1;
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     let cli = match Cli::read() {
         Ok(cli) => cli,
         Err(error) => {

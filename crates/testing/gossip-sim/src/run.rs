@@ -167,7 +167,7 @@ impl fmt::Display for Plan {
 
 /// The commit of this build, if known.
 pub fn commit() -> &'static str {
-    option_env!("GOSSIP_COMMIT").unwrap_or("unknown")
+    gossip_flags::version::commit().unwrap_or("unknown")
 }
 
 /// The result of a run.

@@ -20,6 +20,7 @@ fn allow_many_files() {
 }
 
 fn main() -> ExitCode {
+    gossip_flags::record_commit!();
     let cli = match gossip_flags::parse::<Cli>(std::env::args_os()) {
         Ok(cli) => cli,
         Err(error) => {

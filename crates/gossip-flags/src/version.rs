@@ -1,0 +1,40 @@
+//! The version that every program reports.
+
+use std::sync::OnceLock;
+
+#[doc(hidden)]
+pub use gossip_commit::checked_out;
+
+/// The highest cluster level that this release supports. `gossip-worker` asserts that it equals `Level::NEWEST`.
+pub const LEVEL: u32 = 2;
+
+static COMMIT: OnceLock<&str> = OnceLock::new();
+
+/// Records the commit of this binary: `GOSSIP_COMMIT` at build time, or else the one that is checked out.
+///
+/// Call it first in `main`, and never in a library, which each commit would then rebuild.
+#[macro_export]
+macro_rules! record_commit {
+    () => {
+        $crate::version::record(option_env!("GOSSIP_COMMIT"), $crate::version::checked_out!())
+    };
+}
+
+#[doc(hidden)]
+pub fn record(given: Option<&'static str>, checked_out: &'static str) {
+    COMMIT.get_or_init(|| given.filter(|commit| !commit.is_empty()).unwrap_or(checked_out));
+}
+
+/// The commit of this binary, if it is known.
+pub fn commit() -> Option<&'static str> {
+    COMMIT.get().copied().filter(|commit| !commit.is_empty())
+}
+
+/// The version, commit and supported level: `0.2.0 (0f1e2d3c4b5a), max level 2`.
+pub fn text() -> &'static str {
+    static TEXT: OnceLock<String> = OnceLock::new();
+    TEXT.get_or_init(|| {
+        let commit = commit().map(|commit| format!(" ({commit})")).unwrap_or_default();
+        format!("{}{commit}, max level {LEVEL}", env!("CARGO_PKG_VERSION"))
+    })
+}
