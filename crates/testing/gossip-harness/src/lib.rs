@@ -3,6 +3,7 @@
 pub mod cli;
 pub mod clock;
 pub mod cluster;
+pub mod events;
 pub mod gate;
 pub mod history_file;
 pub mod job;
@@ -19,6 +20,7 @@ pub mod rng;
 pub mod runner;
 pub mod scan;
 pub mod schedule;
+pub mod side_load;
 pub mod spec;
 pub mod starvation;
 pub mod store;

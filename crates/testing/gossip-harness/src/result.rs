@@ -51,6 +51,9 @@ pub struct RunResult {
     pub violated: Vec<String>,
     /// The number of comparisons that each check made, by id.
     pub checks: BTreeMap<String, u64>,
+    /// How often each rare event occurred. Only the local tier counts them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub events: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.
     pub reasons: Vec<String>,
     /// The harness failed before a verdict, and nothing points at the service. Only such a run may be repeated.
@@ -72,6 +75,7 @@ impl RunResult {
             seed: run.seed,
             reproduction: run.repro.clone(),
             checks: verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count)).collect(),
+            events: BTreeMap::new(),
             reasons: reasons(verdict, &violated),
             violated,
             retryable: false,

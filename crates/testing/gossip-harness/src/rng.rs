@@ -1,10 +1,23 @@
 //! Seeded random streams: one for each purpose, so that drawing more for one never shifts another.
 
+use std::fmt;
+
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 use sha2::{Digest, Sha256};
 
-/// `SplitMix64` (Steele, Lea, Flood 2014): tiny, and the same on every platform for ever, which a schedule digest needs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stream(u64);
+/// A `SplitMix64` generator. Its output is the same on every platform, which the schedule digest requires.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Stream(SplitMix64);
+
+/// Prints `Stream(STATE)`. Schedule digests include this text, and the generator shows its state only through `Debug`.
+impl fmt::Debug for Stream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let generator = format!("{:?}", self.0);
+        let state = generator.split(' ').find(|word| word.parse::<u64>().is_ok());
+        write!(f, "Stream({})", state.unwrap_or(&generator))
+    }
+}
 
 impl Stream {
     /// The stream for `purpose` under `seed`. Streams of two purposes are independent.
@@ -12,16 +25,12 @@ impl Stream {
         let hash = Sha256::new().chain_update(seed.to_be_bytes()).chain_update(purpose.as_bytes()).finalize();
         let mut state = [0; 8];
         state.copy_from_slice(&hash[..8]);
-        Stream(u64::from_be_bytes(state))
+        Stream(SplitMix64::seed_from_u64(u64::from_be_bytes(state)))
     }
 
     /// The next 64 bits.
     pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
+        self.0.next_u64()
     }
 
     /// Uniform in `[0, bound)`; the bias of the multiplication is below 2^-32 for the small bounds used here.
@@ -82,7 +91,8 @@ mod tests {
     #[test]
     fn the_stream_is_the_published_one() {
         // Reference values of splitmix64.c for state 1234567.
-        let mut stream = Stream(1_234_567);
+        let mut stream = Stream(SplitMix64::seed_from_u64(1_234_567));
+        assert_eq!(format!("{stream:?}"), "Stream(1234567)");
         assert_eq!([stream.next_u64(), stream.next_u64()], [6_457_827_717_110_365_317, 3_203_168_211_198_807_973]);
     }
 

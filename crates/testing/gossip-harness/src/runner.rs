@@ -11,13 +11,13 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use gossip_check::history::Recording;
 use gossip_check::judge::{Starvation, Troubles, Validity, Verdict};
-use gossip_client::{Options, Tls};
+use gossip_client::{Client, Options, Tls};
 use tokio::sync::watch;
 
 use self::results::{Recalled, Store, Times};
 use self::stage::Stage;
 use crate::cli::progress::Progress;
-use crate::cluster::{Cluster, NodeEnded, Plan};
+use crate::cluster::{Cluster, NodeEnded, Plan, Tuning};
 use crate::gate::Gate;
 use crate::machine::is_lack;
 use crate::recorder::Recorder;
@@ -117,6 +117,8 @@ impl Run {
             mutant,
             tls: spec.tls,
             records_syncs: self.schedule.records_syncs(),
+            tuning: Tuning::draw(spec.seed),
+            backup: None,
             logs,
         };
         let mut early = stop.clone();
@@ -139,7 +141,8 @@ impl Run {
             stage.troubles.harness.push(format!("interrupted: it was to run for {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
-        let Stage { mut cluster, recorder, mut troubles, steps, mut missed_deadlines, .. } = stage;
+        let Stage { mut cluster, recorder, mut troubles, steps, mut missed_deadlines, events, .. } = stage;
+        troubles.notes.push(format!("tuning: {}", Tuning::draw(spec.seed)));
         let starved = monitor.finish();
         let starvation = starvation::in_history(&starved, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
@@ -149,7 +152,15 @@ impl Run {
                 None => troubles.system.push(missed),
             }
         }
-        store.conditions = Conditions { steps, starved, ..self.conditions() };
+        let ops = recorder.history();
+        events.add_history(&ops);
+        for name in (0..spec.nodes).map(schedule::node_name) {
+            // An unreadable log is reported below.
+            events.add_log(&String::from_utf8_lossy(
+                &std::fs::read(folder.file(&format!("{name}.log"))).unwrap_or_default(),
+            ));
+        }
+        store.conditions = Conditions { steps, starved, events: events.counts(), ..self.conditions() };
         troubles.system.extend(cluster.deaths().iter().cloned());
         look_at_logs(spec.nodes, &folder, &mut troubles);
         if let Some(lack) = cluster.lack() {
@@ -161,7 +172,7 @@ impl Run {
         });
         let times = Times::new(seconds, wall);
         store.end(self, &troubles, times);
-        store.judge(self, &Recording { ops: recorder.history(), broken_off: None }, troubles, times)
+        store.judge(self, &Recording { ops, broken_off: None }, troubles, times)
     }
 
     /// A node that ended by itself before the load is the system's failure, and there is a report of it.
@@ -197,16 +208,28 @@ impl Run {
         Ok(Caller::new(start)?)
     }
 
+    /// Few retries, so that the outcome of a call often stays unknown.
+    fn worker_options(&self, retries: u32) -> Options {
+        let attempt = ATTEMPT.min(Duration::from_millis(self.spec.workload.lease_ms()) / 2);
+        Options { deadline: attempt * 2, attempt, retries, ..Options::default() }
+    }
+
+    /// The client that the side load and every other worker share. It is busy enough to use its pipeline.
+    fn shared_client(&self, nodes: &[Place], tls: Option<Tls>) -> Result<Client> {
+        let endpoints = nodes.iter().map(|node| node.address.clone()).collect();
+        Ok(Client::lazy_tls(endpoints, self.worker_options(3), tls)?)
+    }
+
     fn workers(&self, knobs: &Knobs) -> Result<Vec<Worker>> {
         let lease = Duration::from_millis(self.spec.workload.lease_ms());
         let worker = |number: usize| -> Result<Worker> {
-            // Few tries: an answer that is open should often stay open.
-            let attempt = ATTEMPT.min(lease / 2);
-            let options = Options { deadline: attempt * 2, attempt, retries: 3, ..Options::default() };
+            // With one retry, a call often ends with a rejection that follows a lost response.
+            let retries = if number % 4 == 1 { 1 } else { 3 };
+            let caller = self.caller(knobs, number, lease, self.worker_options(retries))?;
             Ok(Worker {
                 number,
                 nodes: knobs.nodes.clone(),
-                caller: self.caller(knobs, number, lease, options)?,
+                caller: if number.is_multiple_of(2) { caller.with_client(knobs.shared_client.clone()) } else { caller },
                 mix: self.mix,
                 seed: self.spec.seed,
                 rotation: knobs.rotation.clone(),
@@ -267,6 +290,7 @@ struct Knobs {
     recorder: Recorder,
     nodes: Vec<Place>,
     tls: Option<Tls>,
+    shared_client: Client,
     gate: Gate,
     duplicates: Duplicates,
     rotation: Rotation,

@@ -8,6 +8,7 @@ use gossip_check::judge::{MustHappen, Options, Troubles, Verdict, judge};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
+use crate::events;
 use crate::schedule::Nemesis;
 use crate::starvation::{self, Period};
 use crate::workload::Kind;
@@ -46,12 +47,22 @@ pub struct Conditions {
     pub must_overlap: bool,
     /// When the machine was starved of CPU.
     pub starved: Vec<Period>,
+    /// How often each rare event occurred. Empty if they were not counted.
+    #[serde(default)]
+    pub events: events::Counts,
 }
 
 /// Those of a run that stored none.
 impl Default for Conditions {
     fn default() -> Self {
-        Conditions { rules: 1, steps: None, replayed: false, must_overlap: false, starved: Vec::new() }
+        Conditions {
+            rules: 1,
+            steps: None,
+            replayed: false,
+            must_overlap: false,
+            starved: Vec::new(),
+            events: events::Counts::new(),
+        }
     }
 }
 
@@ -79,6 +90,7 @@ impl Criteria<'_> {
         let options = Options { broken_off: recording.broken_off.is_some(), ..self.options(&recording.ops) };
         troubles.harness.extend(recording.trouble());
         self.check_schedule(&recording.ops, troubles);
+        troubles.notes.extend(events::summary(&self.conditions.events));
         troubles.notes.extend(starvation::summary(&self.conditions.starved));
         judge(&recording.ops, &options)
     }

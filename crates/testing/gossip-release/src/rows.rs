@@ -115,9 +115,9 @@ impl Row {
     }
 }
 
-/// The number of comparisons of each check that made any: `S1 12, S2 40`.
+/// The comparisons of each check and the occurrences of each rare event, unless zero: `S1 12, S2 40, guard-lost 2`.
 pub(crate) fn check_counts(result: &RunResult) -> String {
-    let counts = result.checks.iter().filter(|(_, count)| **count > 0);
+    let counts = result.checks.iter().chain(&result.events).filter(|(_, count)| **count > 0);
     counts.map(|(id, count)| format!("{id} {count}")).collect::<Vec<_>>().join(", ")
 }
 

@@ -124,6 +124,7 @@ impl Note {
             replayed: self.flag("replayed?"),
             must_overlap: self.flag("must-overlap?"),
             starved,
+            ..Conditions::default()
         })
     }
 

@@ -47,6 +47,29 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
     Ok(Damaged { what, is_live })
 }
 
+/// Copies a stopped node's data folder into a temporary one.
+///
+/// # Errors
+/// A file cannot be read or written.
+pub fn copy(folder: &Path) -> io::Result<tempfile::TempDir> {
+    fn copy_into(from: &Path, to: &Path) -> io::Result<()> {
+        for entry in fs::read_dir(from)? {
+            let entry = entry?;
+            let target = to.join(entry.file_name());
+            if entry.file_type()?.is_dir() {
+                fs::create_dir(&target)?;
+                copy_into(&entry.path(), &target)?;
+            } else {
+                fs::copy(entry.path(), target)?;
+            }
+        }
+        Ok(())
+    }
+    let copy = tempfile::Builder::new().prefix("gossip-verify-").tempdir()?;
+    copy_into(folder, copy.path())?;
+    Ok(copy)
+}
+
 /// For each top-level entry, its file with the most written bytes, and their number.
 fn candidates(folder: &Path) -> io::Result<BTreeMap<String, (u64, PathBuf)>> {
     let mut candidates = BTreeMap::new();

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use self::members::Membership;
 use super::certs::Certs;
-use super::{Environment, Port, Process, Watchdog, Wiring};
+use super::{Environment, Port, Process, Tuning, Watchdog, Wiring};
 use crate::logs;
 use crate::machine::{Machine, is_lack};
 use crate::power_loss::{self, Disk};
@@ -50,6 +50,10 @@ pub struct Plan {
     pub tls: bool,
     /// Whether the nodes run on disks that can lose power.
     pub records_syncs: bool,
+    /// The nodes' internal sizes and limits.
+    pub tuning: Tuning,
+    /// The backup from which the nodes are restored before they start.
+    pub backup: Option<PathBuf>,
     /// Where logs go.
     pub logs: PathBuf,
 }
@@ -127,9 +131,9 @@ impl Cluster {
             let own = folder.path().join(&name);
             let disk = plan.records_syncs.then(|| Disk::create(&own)).transpose()?;
             let data = disk.as_ref().map_or(own, |disk| disk.root().join("data"));
-            if let Some(disk) = &disk {
-                process.set_environment(disk.environment(plan.mutant.as_deref()));
-            }
+            let mut environment = vec![("GOSSIP_TUNING", plan.tuning.variable.clone().into())];
+            environment.extend(disk.iter().flat_map(|disk| disk.environment(plan.mutant.as_deref())));
+            process.set_environment(environment);
             let clock = folder.path().join(format!("{name}.clock"));
             Ok(Node { name, address, process, port, data, disk, clock, membership: Membership::Member })
         };
@@ -157,12 +161,26 @@ impl Cluster {
         };
         let founders = cluster.founders();
         for number in 0..cluster.nodes.len() {
+            cluster.restore(number, &founders).await?;
             let arguments = cluster.arguments(number, &["--peers", &founders]);
             cluster.nodes[number].process.set_arguments(arguments);
             cluster.nodes[number].process.start()?;
         }
         cluster.serving(START_PATIENCE).await?;
         Ok(cluster)
+    }
+
+    /// The plan of a second cluster like this one, which is restored from `backup` and has no faults.
+    pub fn restored_plan(&self, backup: PathBuf, logs: PathBuf) -> Plan {
+        Plan { older: None, mutant: None, records_syncs: false, backup: Some(backup), logs, ..self.plan.clone() }
+    }
+
+    /// A client with default options that bypasses the fault proxies until it is redirected.
+    ///
+    /// # Errors
+    /// An address is malformed.
+    pub fn client(&self) -> Result<Client> {
+        Ok(Client::lazy_tls(self.client.endpoints().to_vec(), Options::default(), self.tls.clone())?)
     }
 
     fn founders(&self) -> String {
@@ -184,8 +202,10 @@ impl Cluster {
             &node.data.display().to_string(),
             "--log-format",
             "json",
+            "--log",
+            "info,gossip_storage=debug",
             "--snapshot-entries",
-            "500",
+            &self.plan.tuning.snapshot_entries.to_string(),
             "--unsafe-testing",
             "--clock-control",
             &node.clock.display().to_string(),

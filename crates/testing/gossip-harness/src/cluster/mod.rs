@@ -5,11 +5,13 @@ pub mod damage;
 mod local;
 mod ports;
 mod process;
+mod tuning;
 mod watchdog;
 mod wiring;
 
 pub use local::{Cluster, Node, NodeEnded, Plan};
 pub use ports::Port;
 pub use process::{Environment, Process};
+pub use tuning::Tuning;
 pub use watchdog::Watchdog;
 pub use wiring::Wiring;

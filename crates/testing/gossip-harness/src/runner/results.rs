@@ -226,7 +226,7 @@ impl Store {
         self.put("report.txt", Ok(report.clone()));
         self.put("results.edn", Ok(results_edn(&info, &verdict)));
         self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
-        let result = RunResult::new(&info, &verdict);
+        let result = RunResult { events: self.conditions.events.clone(), ..RunResult::new(&info, &verdict) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
         let (validity, folder) = (verdict.validity, self.folder.path().to_owned());
         Ok(Outcome { validity, verdict, result, folder, unwritten: self.unwritten, report })

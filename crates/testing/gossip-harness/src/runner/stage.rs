@@ -14,12 +14,15 @@ use super::jobs::JobTask;
 use super::{CLOSERS, Knobs, Run, finish};
 use crate::cli::progress::Progress;
 use crate::cluster::{Cluster, Node, NodeEnded};
+use crate::events::{Event, Events};
 use crate::gate::Gate;
+use crate::machine::is_lack;
 use crate::nemesis::Nemesis;
 use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
 use crate::scan::{self, Scanning};
 use crate::schedule::Action;
+use crate::side_load::{self, SideLoad, restore};
 use crate::verdict::{GOSSIP_ROUND_NS, Steps};
 use crate::workload::{Duplicates, Kind, Place, Rotation, Watcher, register};
 
@@ -39,6 +42,7 @@ pub(super) struct Stage<'a> {
     /// With their times. They are failures of the service, unless the machine turns out to have been starved.
     pub(super) missed_deadlines: Vec<(i64, String)>,
     pub(super) steps: Option<Steps>,
+    pub(super) events: Events,
     /// Where results go.
     folder: PathBuf,
 }
@@ -46,16 +50,27 @@ pub(super) struct Stage<'a> {
 impl<'a> Stage<'a> {
     pub(super) fn new(run: &'a Run, cluster: Cluster, recorder: Recorder, folder: &Path) -> Self {
         let troubles = Troubles::default();
-        Stage { run, cluster, recorder, troubles, missed_deadlines: Vec::new(), steps: None, folder: folder.to_owned() }
+        Stage {
+            run,
+            cluster,
+            recorder,
+            troubles,
+            missed_deadlines: Vec::new(),
+            steps: None,
+            events: Events::default(),
+            folder: folder.to_owned(),
+        }
     }
 
     /// All phases. Answers how many seconds the load ran.
     pub(super) async fn play(&mut self, mut stop: watch::Receiver<bool>, progress: &Progress) -> Result<f64> {
         let spec = &self.run.spec;
         let place = |node: &Node| Place { name: node.name.clone(), address: node.address.to_string() };
+        let nodes: Vec<Place> = self.cluster.nodes.iter().map(place).collect();
         let knobs = Knobs {
             recorder: self.recorder.clone(),
-            nodes: self.cluster.nodes.iter().map(place).collect(),
+            shared_client: self.run.shared_client(&nodes, self.cluster.tls.clone())?,
+            nodes,
             tls: self.cluster.tls.clone(),
             gate: Gate::default(),
             duplicates: Duplicates::default(),
@@ -70,6 +85,14 @@ impl<'a> Stage<'a> {
 
         let scanning = self.scanning(&knobs)?;
         let mut load = Load::start(self.run, &knobs, scanning)?;
+        let side_load = SideLoad::start(&side_load::Context {
+            client: knobs.shared_client.clone(),
+            nodes: knobs.nodes.clone(),
+            recorder: self.recorder.clone(),
+            events: self.events.clone(),
+            seed: spec.seed,
+            over: knobs.over.subscribe(),
+        });
         let begun = Instant::now();
         let jobs = JobTask::start(spec, &self.cluster, &self.recorder, &self.folder)?;
         let mut nemesis = Nemesis::new(self.recorder.clone(), knobs.gate.clone(), knobs.duplicates.clone());
@@ -129,11 +152,36 @@ impl<'a> Stage<'a> {
             self.troubles.system.extend(panics);
             self.troubles.harness.extend(problem);
         }
+        let serves = self.troubles.system.is_empty() && self.missed_deadlines.is_empty() && unended.is_none();
+        let (violations, errors) = side_load.finish(Some(closers[0].client()).filter(|_| serves)).await;
+        self.troubles.system.extend(violations);
+        self.troubles.harness.extend(errors);
+        if serves && spec.workload.restores() && !*stop.borrow() {
+            progress.print("restoring a second cluster from a backup");
+            self.restore().await;
+        }
         // Last, because views differ while anything writes.
         if let Some(watcher) = watcher {
             self.settle(watcher, patience.min(GOSSIP_PATIENCE)).await;
         }
         Ok(seconds)
+    }
+
+    async fn restore(&mut self) {
+        match restore::check(&self.cluster, &self.folder).await {
+            Ok(violations) => {
+                self.events.add(Event::BackupRestored);
+                self.troubles.system.extend(violations);
+            }
+            Err(error) => {
+                let problem = format!("restoring a backup: {error:#}");
+                if is_lack(&problem) {
+                    self.troubles.harness.push(problem);
+                } else {
+                    self.missed_deadlines.push((self.recorder.now(), problem));
+                }
+            }
+        }
     }
 
     /// Scans beside the load, where that is what the workload is about.

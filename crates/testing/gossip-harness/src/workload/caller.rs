@@ -95,6 +95,12 @@ impl Caller {
         })
     }
 
+    /// Replaces the caller's own client by one that it shares with others.
+    #[must_use]
+    pub fn with_client(self, client: Client) -> Self {
+        Caller { client, ..self }
+    }
+
     /// Op ids are drawn anew for each session: how many the last one needed depended on its answers.
     pub(super) fn begin_session(&mut self, worker: usize, session: u64) {
         self.op_ids = Stream::new(self.seed, &format!("op-ids-{worker}-{session}"));

@@ -63,8 +63,9 @@ impl Caller {
     ///
     /// # Errors
     /// The reason.
-    pub async fn renew(&mut self, lease: &LeaseRef) -> Outcome<Moment> {
-        let (op, length, lease) = (self.op_id(), self.lease, lease.clone());
+    pub async fn renew(&mut self, lease: &LeaseRef, length: Duration) -> Outcome<Moment> {
+        let op = self.op_id();
+        let lease = lease.clone();
         let asked = under(op, &lease, Write::Renew { lease_ms: millis(length) });
         let request = request!(lease; client => client.renew(op, run_of(&lease.shard), &lease, length));
         self.send(&asked, Late::PastTheLease, request).await.map(|renewal| renewal.believed_until)

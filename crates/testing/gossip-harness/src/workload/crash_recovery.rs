@@ -16,6 +16,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     nemesis: Nemesis::KillRandomNode,
     least_workers: 1,
     required: &[Invariant::S3],
+    restores: true,
     mix: Mix {
         roots: 60,
         sessions: 130,

@@ -18,6 +18,7 @@ use super::session::{Extra, Finish, Mix};
 pub(super) const WORKLOAD: Workload = Workload {
     name: "full-lifecycle",
     required: &[Invariant::S3, Invariant::S5],
+    restores: true,
     mix: Mix {
         roots: 60,
         sessions: 120,

@@ -50,7 +50,9 @@ struct Workload {
     required: &'static [Invariant],
     /// Whether a lease must have run out.
     leases_run_out: bool,
-    /// The length of its leases. Faults are drawn to outlast one.
+    /// Whether a second cluster is restored from a backup at the end.
+    restores: bool,
+    /// The length of its longest leases. Faults are drawn to outlast one.
     lease_ms: u64,
     mix: Mix,
 }
@@ -62,6 +64,7 @@ impl Workload {
         least_workers: 2,
         required: &[],
         leases_run_out: false,
+        restores: false,
         lease_ms: 2_000,
         mix: Mix::EMPTY,
     };
@@ -140,7 +143,12 @@ impl Kind {
         self.workload().leases_run_out
     }
 
-    /// The length of its leases. Faults are drawn to outlast one.
+    /// Whether a second cluster is restored from a backup at the end.
+    pub fn restores(self) -> bool {
+        self.workload().restores
+    }
+
+    /// The length of its longest leases. Faults are drawn to outlast one.
     pub fn lease_ms(self) -> u64 {
         self.workload().lease_ms
     }

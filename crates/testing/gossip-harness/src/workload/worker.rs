@@ -35,7 +35,7 @@ pub struct Worker {
     pub gate: Gate,
     /// Turns true when the load is over.
     pub over: watch::Receiver<bool>,
-    /// The length of its leases.
+    /// The length of its longest leases.
     pub lease: Duration,
 }
 
@@ -79,6 +79,7 @@ impl Worker {
                 return;
             }
             self.caller.begin_session(self.number, number);
+            self.caller.lease = self.lease_length(&format!("grant-{number}"));
             let (run, duty) = self.rotation.begin(session.side);
             if let Some(duty) = duty {
                 self.move_on(&duty).await;
@@ -86,6 +87,13 @@ impl Worker {
             // A reason ends the session; what it was stands in the history.
             let _ = self.session(session, number, &run, pace).await;
         }
+    }
+
+    /// Half of all grants and renewals request the full length, and the others at least a quarter of it.
+    fn lease_length(&self, request: &str) -> Duration {
+        let mut rng = Stream::new(self.seed, &format!("lease-{}-{request}", self.number));
+        let percent = if rng.chance(50) { 100 } else { rng.between(25, 100) };
+        Duration::from_millis(super::values::millis(self.lease) * percent / 100)
     }
 
     /// Ends the run that got old, if it is one that must end, and makes the next one.
@@ -197,7 +205,9 @@ impl Worker {
             // Half-way, however fast it went, and whenever it gets late.
             if session.renew && (step == session.checkpoints / 2 || holding.left() < self.lease / 2) {
                 self.turn(pace).await;
-                holding.believed_until = self.caller.renew(&holding.lease).await?;
+                let length = self.lease_length(&format!("renewal-{}-{step}", holding.op));
+                // A renewal never shortens a lease.
+                holding.believed_until = holding.believed_until.max(self.caller.renew(&holding.lease, length).await?);
             }
             if holding.rest.left() < 2 {
                 return Ok(());

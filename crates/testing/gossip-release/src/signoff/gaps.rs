@@ -1,5 +1,6 @@
 //! What a valid sign-off requires and the rows do not show.
 
+use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
 
 use crate::plan::{self, Run};
@@ -25,8 +26,18 @@ pub(super) fn find(rows: &[Row]) -> Vec<String> {
         for (kind, names) in missing(tier, &ran).into_iter().filter(|(_, names)| !names.is_empty()) {
             add(format!("{} {kind} without a run: {}", names.len(), names.join(", ")));
         }
+        let unreached = unreached_events(&ran);
+        if tier == Tier::Local && !unreached.is_empty() {
+            add(format!("rare events that no run reached: {}", unreached.join(", ")));
+        }
     }
     gaps
+}
+
+fn unreached_events(rows: &[&Row]) -> Vec<&'static str> {
+    let counts = || rows.iter().flat_map(|row| row.checks.split(", ")).filter_map(|count| count.split_once(' '));
+    let is_reached = |event: &str| counts().any(|(name, count)| name == event && count != "0");
+    Event::ALL.iter().map(|event| event.name()).filter(|event| !is_reached(event)).collect()
 }
 
 /// The names of the required runs without a row, by kind.

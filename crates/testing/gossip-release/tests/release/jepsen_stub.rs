@@ -46,6 +46,7 @@ pub(crate) fn calls(checkout: &Checkout, text: &str) -> usize {
 
 pub(crate) fn result(verdict: Status) -> RunResult {
     RunResult {
+        events: Default::default(),
         verdict,
         workload: String::new(),
         nemesis: String::new(),

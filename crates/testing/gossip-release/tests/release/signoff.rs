@@ -1,5 +1,6 @@
 //! What makes a sign-off valid, and what does not.
 
+use gossip_harness::events::Event;
 use gossip_harness::mutants;
 
 use crate::checkout::{Checkout, assert_line};
@@ -21,6 +22,9 @@ fn passed() -> Checkout {
     let job_row =
         |row: &str| Some(format!("local\tjob-with-failures{}\n", row.strip_prefix("local\tscan-exactly-once")?));
     rows += &rows.lines().filter_map(job_row).collect::<String>();
+    for event in Event::ALL {
+        rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
+    }
     let mut add = |tier, what, verdict| rows += &format!("{tier}\t{what}\t-\t-\t-\t{verdict}\t1\t-\t-\t-\n");
     for (tier, names) in [
         ("test", &["make test"][..]),
@@ -65,6 +69,7 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
     for (edit, code, line) in [
         (r"/^local\t/d", 2, "- tier local: not run"),
         (r"/^compatibility\tapi/d", 2, "- tier compatibility: 1 checks without a run: api"),
+        (r"/guard-lost/d", 2, "- tier local: rare events that no run reached: guard-lost"),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
         (r"/^jepsen\tcrash-recovery\tnone/d", 2, "- tier jepsen: 1 pairs of * without a run: crash-recovery none"),
         (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- tier local: 1 pairs of *: full-lifecycle combined"),

@@ -1,8 +1,11 @@
-//! What a nemesis does to a node's data folder: another build that opens it, power loss, and damage.
+//! Operations on a node's data folder: a restore, a change of build, power loss, and damage.
 
+use std::path::Path;
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
 
 use super::{Cluster, Membership, STOP_PATIENCE};
 use crate::cluster::damage::{self, Damaged};
@@ -15,6 +18,25 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 const DAMAGED: i32 = 3;
 
 impl Cluster {
+    /// Creates a founder's data folder from the plan's backup, if it has one.
+    pub(super) async fn restore(&self, number: usize, founders: &str) -> Result<()> {
+        let Some(backup) = &self.plan.backup else { return Ok(()) };
+        let node = &self.nodes[number];
+        let mut command = Command::new(&self.plan.binary);
+        command.arg("restore").arg("--data").arg(&node.data).args(["--id", &node.name, "--peers", founders]);
+        let output = command.arg("--").arg(backup).stdin(Stdio::null()).kill_on_drop(true).output().await?;
+        ensure!(output.status.success(), "{}: {}", node.name, String::from_utf8_lossy(&output.stderr).trim());
+        Ok(())
+    }
+
+    /// The state that `gossip-worker export` finds in a data folder, if it finds any.
+    async fn export(&self, data: &Path) -> Result<Option<Vec<u8>>> {
+        let mut command = Command::new(&self.plan.binary);
+        command.arg("export").arg("--data").arg(data).arg("-").stdin(Stdio::null()).kill_on_drop(true);
+        let output = command.output().await.with_context(|| format!("exporting {}", data.display()))?;
+        Ok(output.status.success().then_some(output.stdout))
+    }
+
     /// Restarts a node on its data with the `newer` build or the older one. A node that is down gets that build at its next start.
     ///
     /// # Errors
@@ -64,7 +86,8 @@ impl Cluster {
     }
 
     /// Kills a node, damages one of its files and starts it again. Returns what was damaged, and whether the node refused its disk. A
-    /// node that serves although live data was damaged has failed. The caller must then remove the node in any case.
+    /// node that serves although live data was damaged has failed. For the database, exports before and after the damage decide that.
+    /// The caller must then remove the node in any case.
     ///
     /// # Errors
     /// The disk could not be damaged, or the node not be started.
@@ -75,8 +98,10 @@ impl Cluster {
         self.note_deaths();
         let node = &mut self.nodes[number];
         node.membership = Membership::Leaving;
+        let intact = damage::copy(&node.data).context("copying the data folder")?;
         let Damaged { what, is_live } =
             damage::damage(&node.data, damage).with_context(|| format!("damaging {}", node.data.display()))?;
+        let damaged = damage::copy(&node.data).context("copying the data folder")?;
         node.process.start()?;
         let name = node.name.clone();
         let begun = Instant::now();
@@ -88,7 +113,11 @@ impl Cluster {
                 return Ok((what, true));
             }
             if self.ready(number).await == Some(true) {
-                self.deaths.extend(is_live.then(|| format!("{name} serves although {what}")));
+                if is_live {
+                    self.deaths.push(format!("{name} serves although {what}"));
+                } else if self.export(intact.path()).await? != self.export(damaged.path()).await? {
+                    self.deaths.push(format!("{name} serves although {what}, which changed its stored state"));
+                }
                 break;
             }
         }

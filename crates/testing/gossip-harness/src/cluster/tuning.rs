@@ -1,0 +1,56 @@
+//! The nodes' internal sizes and limits, drawn from the seed. Small values let a short run reach rare code paths.
+
+use std::fmt;
+
+use crate::rng::Stream;
+
+/// The settings of the node's `--tuning`, with the values to choose from.
+const CHOICES: [(&str, &[u64]); 7] = [
+    ("segment", &[8 << 10, 16 << 10, 64 << 10, 4 << 20]),
+    ("preallocation", &[1 << 10, 8 << 10, 256 << 10]),
+    ("part", &[256, 1 << 10, 4 << 10]),
+    ("piece", &[512, 1 << 10, 4 << 10, 16 << 10]),
+    ("batch", &[4, 32, 512]),
+    ("message", &[1 << 10, 16 << 10, 1 << 20]),
+    ("inflight", &[16, 64, 256]),
+];
+
+/// The values for all nodes of one run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tuning {
+    /// The value of `--snapshot-entries`.
+    pub snapshot_entries: u64,
+    /// The value of `GOSSIP_TUNING`. Earlier releases ignore the variable, but would reject the flag.
+    pub variable: String,
+}
+
+impl Tuning {
+    /// The values for this seed.
+    pub fn draw(seed: u64) -> Self {
+        let mut rng = Stream::new(seed, "tuning");
+        let settings = CHOICES.map(|(name, values)| format!("{name}={}", rng.pick(values)));
+        Tuning { snapshot_entries: *rng.pick(&[100, 200, 500]), variable: settings.join(",") }
+    }
+}
+
+impl fmt::Display for Tuning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "--snapshot-entries {} --tuning {}", self.snapshot_entries, self.variable)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_seed_decides_and_every_value_is_drawn() {
+        assert_eq!(Tuning::draw(7), Tuning::draw(7));
+        let drawn: Vec<String> = (0..100).map(|seed| Tuning::draw(seed).variable + ",").collect();
+        for (name, values) in CHOICES {
+            for value in values {
+                assert!(drawn.iter().any(|text| text.contains(&format!("{name}={value},"))), "{name}={value}");
+            }
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Counts the rare events that a run reached. A sign-off requires each of them in at least one run.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use gossip_check::history::{Op, OpType, Value};
+
+/// The number of occurrences of each event, by name.
+pub type Counts = BTreeMap<String, u64>;
+
+macro_rules! events {
+    ($($(#[$doc:meta])* $event:ident: $name:literal,)*) => {
+        /// A code path that short runs may miss.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Event {
+            $($(#[$doc])* $event,)*
+        }
+
+        impl Event {
+            /// All events.
+            pub const ALL: &[Event] = &[$(Event::$event),*];
+
+            /// Its name in reports.
+            pub fn name(self) -> &'static str {
+                match self { $(Event::$event => $name,)* }
+            }
+        }
+    };
+}
+
+events! {
+    /// A leader stepped down.
+    LeaderSteppedDown: "leader-stepped-down",
+    /// A journal segment was filled, and later deleted.
+    SegmentRemoved: "segment-removed",
+    /// A node wrote a snapshot of its own state.
+    SnapshotWritten: "snapshot-written",
+    /// A leader sent a snapshot of more than one piece.
+    SnapshotInPieces: "snapshot-in-pieces",
+    /// A follower installed the leader's snapshot.
+    SnapshotInstalled: "snapshot-installed",
+    /// The outcome of a call was unknown to its caller.
+    CallUnanswered: "call-unanswered",
+    /// A retry got the response of an earlier log entry.
+    ResponseReplayed: "response-replayed",
+    /// A renewal requested less time than its lease had left.
+    ShortRenewal: "short-renewal",
+    /// On the shared client, a response arrived before that of an earlier call.
+    ResponseOvertaken: "response-overtaken",
+    /// A `LeaseGuard` renewed its lease.
+    GuardRenewed: "guard-renewed",
+    /// A `LeaseGuard` reported a lost lease while its client was disconnected.
+    GuardLost: "guard-lost",
+    /// `Client::work` returned at the end of a run.
+    WorkFinished: "work-finished",
+    /// A linearizable backup was checked under load.
+    BackupTaken: "backup-taken",
+    /// A cluster was restored from a backup and checked.
+    BackupRestored: "backup-restored",
+}
+
+/// The counters of one run. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Events(Arc<Mutex<Counts>>);
+
+impl Events {
+    /// Counts one occurrence.
+    pub fn add(&self, event: Event) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(event.name().into()).or_default() += 1;
+    }
+
+    /// Counts the events in a node's JSON log.
+    pub fn add_log(&self, log: &str) {
+        log.lines().filter_map(of_log_line).for_each(|event| self.add(event));
+    }
+
+    /// Counts the events in a history.
+    pub fn add_history(&self, ops: &[Op]) {
+        for op in ops.iter().filter(|op| op.is_client()) {
+            let log = |key| op.ext.get("log")?.get(key).and_then(Value::as_i64);
+            let field = |key| op.value.get(key).and_then(Value::as_i64).unwrap_or_default();
+            if op.typ == OpType::Info {
+                self.add(Event::CallUnanswered);
+            }
+            if log("effect").zip(log("index")).is_some_and(|(effect, index)| (1..index).contains(&effect)) {
+                self.add(Event::ResponseReplayed);
+            }
+            if op.f == "renew" && op.typ == OpType::Ok && field("deadline") - field("granted") > field("lease-ms") {
+                self.add(Event::ShortRenewal);
+            }
+        }
+    }
+
+    /// The count of every event, including those that never occurred.
+    pub fn counts(&self) -> Counts {
+        let mut counts: Counts = Event::ALL.iter().map(|event| (event.name().into(), 0)).collect();
+        counts.extend(self.0.lock().unwrap_or_else(PoisonError::into_inner).clone());
+        counts
+    }
+}
+
+fn of_log_line(line: &str) -> Option<Event> {
+    let line: serde_json::Value = serde_json::from_str(line).ok()?;
+    let fields = line.get("fields").unwrap_or(&line);
+    match fields["message"].as_str()? {
+        "removed a journal segment" => Some(Event::SegmentRemoved),
+        "wrote a snapshot" => Some(Event::SnapshotWritten),
+        "sent a snapshot" if fields["pieces"].as_u64() > Some(1) => Some(Event::SnapshotInPieces),
+        "loaded the leader's snapshot" => Some(Event::SnapshotInstalled),
+        message => message.starts_with("no longer the leader").then_some(Event::LeaderSteppedDown),
+    }
+}
+
+/// The lines for a report. There are none for a run that did not count events.
+pub fn summary(counts: &Counts) -> Vec<String> {
+    let reached = counts.iter().filter(|(_, count)| **count > 0).map(|(name, count)| format!("{name} {count}"));
+    let missed = counts.iter().filter(|(_, count)| **count == 0).map(|(name, _)| name.clone());
+    let lists: [(&str, Vec<String>); 2] = [("reached", reached.collect()), ("not reached", missed.collect())];
+    let lists = lists.into_iter().filter(|(_, names)| !names.is_empty());
+    lists.map(|(title, names)| format!("rare events {title}: {}", names.join(", "))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use gossip_check::history::read_str;
+
+    use super::*;
+
+    #[test]
+    fn events_are_counted_in_logs_and_histories_and_near_misses_are_not() {
+        let events = Events::default();
+        events.add_log(concat!(
+            "{\"fields\":{\"message\":\"sent a snapshot\",\"pieces\":1}}\n",
+            "not JSON\n",
+            "{\"fields\":{\"message\":\"sent a snapshot\",\"pieces\":2}}\n",
+        ));
+        let renewal = |deadline: u32, effect: u32| {
+            let value = format!("{{:lease-ms 500 :granted 100 :deadline {deadline}}}");
+            format!("{{:process 0 :type :ok :f :renew :value {value} :log {{:index 9 :effect {effect}}} :time 1}}\n")
+        };
+        events.add_history(&read_str(&(renewal(600, 9) + &renewal(601, 0) + &renewal(600, 8))).unwrap());
+        let lines = summary(&events.counts());
+        assert_eq!(lines[0], "rare events reached: response-replayed 1, short-renewal 1, snapshot-in-pieces 1");
+        assert!(lines[1].starts_with("rare events not reached: backup-restored, "), "{lines:?}");
+        assert_eq!(summary(&Counts::new()), [""; 0]);
+    }
+}

@@ -1,0 +1,120 @@
+//! Load that runs beside every workload, and uses the client library as applications do.
+//!
+//! Each part has its own tenant, so the calls that the history lacks cannot affect the runs that it has.
+
+mod backups;
+mod guards;
+mod overtaking;
+pub mod restore;
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use gossip_client::{Client, Consistency, Error, Reason, RunStatus, ShardSpec};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use self::guards::Guards;
+use crate::events::Events;
+use crate::recorder::Recorder;
+use crate::workload::Place;
+
+/// What the parts share.
+#[derive(Clone, Debug)]
+pub struct Context {
+    /// The client that half of the workload's workers also use.
+    pub client: Client,
+    /// The nodes.
+    pub nodes: Vec<Place>,
+    /// The history.
+    pub recorder: Recorder,
+    /// The rare events.
+    pub events: Events,
+    /// The run's seed.
+    pub seed: u64,
+    /// Becomes true when the load ends.
+    pub over: watch::Receiver<bool>,
+}
+
+/// Wrong results of the service or the client. Clones share the list.
+#[derive(Clone, Debug, Default)]
+struct Violations(Arc<Mutex<Vec<String>>>);
+
+impl Violations {
+    /// A bug may show in every call, so only the first few are kept.
+    const KEPT: usize = 5;
+
+    fn add(&self, violation: String) {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if all.len() < Self::KEPT {
+            all.push(violation);
+        }
+    }
+
+    fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// The running tasks.
+#[derive(Debug)]
+pub struct SideLoad {
+    tasks: JoinSet<anyhow::Result<()>>,
+    guards: Guards,
+    violations: Violations,
+}
+
+impl SideLoad {
+    /// Starts all parts. They stop when the load ends.
+    pub fn start(context: &Context) -> Self {
+        let violations = Violations::default();
+        let guards = Guards::new(context.clone(), violations.clone());
+        let mut tasks = JoinSet::new();
+        for number in 0..guards::WORKERS {
+            tasks.spawn(until_over(context.over.clone(), guards.clone().work(number)));
+        }
+        tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
+        tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
+        SideLoad { tasks, guards, violations }
+    }
+
+    /// Waits for the tasks, and makes the final checks with `client` if the cluster serves. Returns the violations, and the errors of
+    /// the harness.
+    pub async fn finish(mut self, client: Option<&Client>) -> (Vec<String>, Vec<String>) {
+        let mut errors = Vec::new();
+        while let Some(ended) = self.tasks.join_next().await {
+            errors.extend(ended.unwrap_or_else(|panic| Err(panic.into())).err());
+        }
+        if let Some(client) = client {
+            errors.extend(self.guards.check_runs(client).await.err());
+        }
+        (self.violations.take(), errors.iter().map(|error| format!("the side load: {error:#}")).collect())
+    }
+}
+
+async fn until_over(
+    mut over: watch::Receiver<bool>,
+    task: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    tokio::select! {
+        result = task => result,
+        _ = over.wait_for(|over| *over) => Ok(()),
+    }
+}
+
+/// The pause after a failed call.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Creates and starts a run unless that was done before. Returns its status. Several callers may race, and all but one then fail.
+async fn ensure_run(client: &Client, run: &str, shards: Vec<ShardSpec>) -> Result<RunStatus, Error> {
+    let status = match client.get_run(run, Consistency::Linearizable).await {
+        Err(error) if error.kind() == Reason::RunNotFound => {
+            client.create_run(client.op_id(), run, Vec::new()).await?.status
+        }
+        read => read?.value.status,
+    };
+    if status != RunStatus::Open {
+        return Ok(status);
+    }
+    Ok(client.register_shards(client.op_id(), run, shards, true).await?.status)
+}

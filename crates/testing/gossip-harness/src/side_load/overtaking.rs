@@ -1,0 +1,39 @@
+//! Makes responses overtake each other on the shared client's pipeline. Each must still reach its own caller.
+//!
+//! A node rejects a malformed request at once, but decides a well-formed one in the log.
+
+use std::time::Duration;
+
+use gossip_client::{LeaseRef, Reason};
+use tokio::time::{Instant, sleep};
+
+use super::{Context, Violations};
+use crate::events::Event;
+
+/// Short enough to keep the client's pipeline open.
+const INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Result<()> {
+    let client = context.client.for_tenant("overtaking");
+    let lease = LeaseRef { shard: "absent".into(), worker: "probe".into(), fence: 1 };
+    let release = async |run: &str| {
+        let outcome = client.release(client.op_id(), run, &lease).await;
+        (outcome.map_err(|error| error.kind()), Instant::now())
+    };
+    loop {
+        let ((slow, slow_at), (fast, fast_at)) = tokio::join!(biased; release("absent"), release(""));
+        match (slow, fast) {
+            (slow @ (Ok(()) | Err(Reason::InvalidArgument)), _) => {
+                violations.add(format!("a release in a run that does not exist returned {slow:?}"));
+            }
+            (_, fast @ (Ok(()) | Err(Reason::RunNotFound))) => {
+                violations.add(format!("a release without a run name returned {fast:?}"));
+            }
+            (Err(Reason::RunNotFound), Err(Reason::InvalidArgument)) if fast_at < slow_at => {
+                context.events.add(Event::ResponseOvertaken);
+            }
+            _ => {}
+        }
+        sleep(INTERVAL).await;
+    }
+}
