@@ -1,10 +1,11 @@
 //! One scan on many machines. A gossip-rs cluster assigns the shards, and a shared folder or bucket holds the results.
 
+pub mod commit;
 mod planted;
 mod report;
 mod work;
 
-pub use report::{RunProgress, read};
+pub use report::{RunProgress, committed_pages, read};
 pub use work::{Worker, work};
 
 use crate::bucket::{Access, Address};

@@ -28,8 +28,19 @@ pub fn plant(mutant: Mutant) {
 }
 
 #[cfg(feature = "mutants")]
+thread_local! {
+    static PLANTED_IN_THREAD: std::cell::Cell<Option<Mutant>> = const { std::cell::Cell::new(None) };
+}
+
+/// Plants a bug in this thread only, or removes it. The simulator runs different bugs in one process.
+#[cfg(feature = "mutants")]
+pub fn plant_in_thread(mutant: Option<Mutant>) {
+    PLANTED_IN_THREAD.set(mutant);
+}
+
+#[cfg(feature = "mutants")]
 pub(crate) fn is(mutant: Mutant) -> bool {
-    PLANTED.get() == Some(&mutant)
+    PLANTED.get() == Some(&mutant) || PLANTED_IN_THREAD.get() == Some(mutant)
 }
 
 #[cfg(not(feature = "mutants"))]

@@ -113,7 +113,7 @@ impl Results {
             return Err(ResultsError::Foreign(place.to_string()));
         }
         let lock = match &place {
-            Place::Folder(folder) => Some(File::create(folder.join("lock")).map_err(failed)?),
+            Place::Folder(folder) => Some(File::create(folder.path().join("lock")).map_err(failed)?),
             Place::Bucket(..) => None,
         };
         if let Some(lock) = &lock

@@ -4,7 +4,7 @@ use super::{ClusterError, ScanSpec};
 use crate::item::{Item, Key};
 use crate::mutants::{self, Mutant};
 use crate::page::PageName;
-use crate::store::StoreError;
+use crate::store::{PageStore, StoreError};
 use gossip_client::{Client, Consistency, RunStatus};
 use std::collections::BTreeSet;
 
@@ -26,22 +26,29 @@ pub async fn read(
     let info = client.get_run(run, Consistency::Linearizable).await?.value;
     let progress = RunProgress { ended: info.status == RunStatus::Done, open: info.counts.active + info.counts.parked };
     let store = spec.store(run)?;
-    let mut seen = BTreeSet::<PageName>::new();
-    let mut pages = BTreeSet::<(Key, PageName)>::new();
+    let mut tokens = Vec::new();
     let mut after = None;
     loop {
         let list = client.list_shards(run, None, after.as_deref(), 0, Consistency::Linearizable).await?.value;
-        for cursor in list.items.into_iter().filter_map(|shard| shard.cursor) {
-            let mut next = std::str::from_utf8(&cursor.token).ok().and_then(PageName::parse);
-            while let Some(name) = next.take().filter(|name| seen.insert(name.clone())) {
-                let header = store.header(&name)?;
-                next = header.before;
-                pages.insert((header.first, name));
-            }
-        }
+        tokens.extend(list.items.into_iter().filter_map(|shard| Some(shard.cursor?.token)));
         after = list.next;
         if after.is_none() {
             break;
+        }
+    }
+    Ok((progress, store.items(committed_pages(&store, &tokens)?)))
+}
+
+/// The pages that these cursor tokens reach, in key order.
+pub fn committed_pages(store: &PageStore, tokens: &[Vec<u8>]) -> Result<Vec<PageName>, StoreError> {
+    let mut seen = BTreeSet::<PageName>::new();
+    let mut pages = BTreeSet::<(Key, PageName)>::new();
+    for token in tokens {
+        let mut next = std::str::from_utf8(token).ok().and_then(PageName::parse);
+        while let Some(name) = next.take().filter(|name| seen.insert(name.clone())) {
+            let header = store.header(&name)?;
+            next = header.before;
+            pages.insert((header.first, name));
         }
     }
     if mutants::is(Mutant::ScanReportReadsOrphans) {
@@ -49,5 +56,5 @@ pub async fn read(
             pages.insert((store.header(&name)?.first, name));
         }
     }
-    Ok((progress, store.items(pages.into_iter().map(|(_, name)| name).collect())))
+    Ok(pages.into_iter().map(|(_, name)| name).collect())
 }

@@ -1,14 +1,10 @@
 //! A worker: leases a shard, scans it, commits page by page, and splits it when other workers need work.
 
-use super::{ClusterError, ScanSpec, planted};
-use crate::item::{Item, Key};
-use crate::page::{Cursor, Open, Page, PageName, SealError};
-use crate::rules::Rules;
+use super::commit::{Committer, Granted, Lease, Stop};
+use super::{ClusterError, ScanSpec};
 use crate::scan::{Limit, Progress, Remaining, Scan};
-use crate::source::{KeyRange, Source, SourceError};
-use crate::store::PageStore;
-use gossip_client::{Client, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId};
-use std::ops::Bound;
+use crate::source::Source;
+use gossip_client::{Client, Cursor, Error, LEASE_LOST, LeaseGuard, LeaseOptions, OpId};
 use std::time::{Duration, Instant};
 use tokio::runtime::Handle;
 
@@ -28,34 +24,9 @@ pub struct Worker {
     pub limit: Option<Limit>,
 }
 
-/// Why a worker stops scanning a shard early.
-enum Stop {
-    /// Uncommitted results are discarded.
-    LeaseLost,
-    Failed(ClusterError),
-}
-
-impl From<ClusterError> for Stop {
-    fn from(error: ClusterError) -> Self {
-        Self::Failed(error)
-    }
-}
-
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
         if error.is_lease_lost() || error.reason == LEASE_LOST { Self::LeaseLost } else { Self::Failed(error.into()) }
-    }
-}
-
-impl From<SourceError> for Stop {
-    fn from(error: SourceError) -> Self {
-        Self::Failed(error.into())
-    }
-}
-
-impl From<SealError> for Stop {
-    fn from(error: SealError) -> Self {
-        Self::Failed(error.into())
     }
 }
 
@@ -72,7 +43,7 @@ pub fn work(
     let spec = runtime.block_on(ScanSpec::of(client, run))?;
     let engine = spec.engine(run)?;
     let source = spec.source(run)?;
-    let store = spec.store(run)?;
+    let committer = Committer::new(spec.store(run)?);
     let scan = Scan {
         engine: &engine,
         key: &spec.key(run)?,
@@ -85,22 +56,8 @@ pub fn work(
     };
     let options = LeaseOptions::lease(worker.lease);
     while let Some(guard) = runtime.block_on(LeaseGuard::next(client, run, &worker.name, options))? {
-        let cursor = resume_cursor(&guard);
-        let range = planted::resume_range(unscanned_range(&guard, cursor.as_ref()), source.as_ref(), engine.rules());
-        let shard = ShardScan {
-            runtime,
-            client,
-            guard: &guard,
-            store: &store,
-            source: source.as_ref(),
-            rules: engine.rules(),
-            remaining: &Remaining::new(range),
-            page: planted::first_page(&guard.range().start, cursor.is_some())?,
-            cursor,
-            page_started: Instant::now(),
-            max_page_age: MAX_PAGE_AGE.min(worker.lease / 4),
-        };
-        if let Err(Stop::Failed(error)) = shard.run(&scan) {
+        let shard = Shard { runtime, client, guard: &guard, max_page_age: MAX_PAGE_AGE.min(worker.lease / 4) };
+        if let Err(Stop::Failed(error)) = shard.scan(&scan, source.as_ref(), &committer) {
             // Another worker can then take the shard without waiting for the lease to expire.
             _ = runtime.block_on(guard.release());
             return Err(error);
@@ -109,100 +66,68 @@ pub fn work(
     Ok(())
 }
 
-fn resume_cursor(guard: &LeaseGuard) -> Option<Cursor> {
-    let cursor = guard.grant().cursor.as_ref()?;
-    let page = PageName::parse(std::str::from_utf8(&cursor.token).ok()?)?;
-    Some(Cursor { key: Key(cursor.key.clone()), page })
-}
-
-fn unscanned_range(guard: &LeaseGuard, cursor: Option<&Cursor>) -> KeyRange {
-    let range = guard.range();
-    let start = match cursor {
-        Some(cursor) => Bound::Excluded(cursor.key.clone()),
-        None if range.start.is_empty() => Bound::Unbounded,
-        None => Bound::Included(Key(range.start.clone())),
-    };
-    KeyRange { start, end: (!range.end.is_empty()).then(|| Key(range.end.clone())) }
-}
-
-/// The scan of one leased shard.
-struct ShardScan<'a> {
+/// A shard that this worker has leased.
+struct Shard<'a> {
     runtime: &'a Handle,
     client: &'a Client,
     guard: &'a LeaseGuard,
-    store: &'a PageStore,
-    source: &'a dyn Source,
-    rules: &'a Rules,
-    remaining: &'a Remaining,
-    /// The last committed page.
-    cursor: Option<Cursor>,
-    page: Page<Open>,
-    page_started: Instant,
     max_page_age: Duration,
 }
 
-impl ShardScan<'_> {
-    fn run(mut self, scan: &Scan<'_>) -> Result<(), Stop> {
-        scan.run(self.source, self.remaining, std::iter::empty(), |item| self.push(item))?;
-        self.commit()?;
-        self.retry(|op| self.guard.complete(op, None))
-    }
-
-    fn push(&mut self, item: Item) -> Result<(), Stop> {
-        self.page.push(item).map_err(SealError::from)?;
-        if self.page.is_full() || self.page_started.elapsed() >= self.max_page_age {
-            self.commit()?;
-            self.split_if_needed()?;
-            self.page_started = Instant::now();
-        }
-        Ok(())
-    }
-
-    /// Stores the page, then checkpoints it.
-    fn commit(&mut self) -> Result<(), Stop> {
-        let page = std::mem::take(&mut self.page);
-        let Some(sealed) = page.seal(self.guard.run(), self.cursor.as_ref())? else { return Ok(()) };
-        let store = planted::PageWriter::new(self.store, self.max_page_age);
-        let stored =
-            sealed.store(|name, content| store.put(name, content)).map_err(super::failed(self.store.place()))?;
-        let Cursor { key, page } = stored.cursor();
-        let checkpoint = gossip_client::Cursor { key: key.0.clone(), token: page.as_str().into() };
-        store.observe(page, self.retry(|op| self.guard.checkpoint(op, checkpoint.clone())))?;
-        self.cursor = Some(stored.committed().into_cursor());
-        Ok(())
-    }
-
-    /// Splits off half of the remaining work if no shard is free, so that the next worker finds some.
-    fn split_if_needed(&mut self) -> Result<(), Stop> {
-        if !self.runtime.block_on(self.guard.demand()).split {
-            return Ok(());
-        }
-        // Held until the outcome is known, so that no thread starts an entry that is given away.
-        let mut remaining = self.remaining.lock();
-        let Some(cut) = self.source.split_point(self.rules, &remaining).filter(|cut| remaining.contains(cut)) else {
-            return Ok(());
-        };
-        match self.runtime.block_on(self.guard.split_off(cut.0.clone())) {
-            Ok(true) => remaining.end = Some(cut),
-            Ok(false) => {}
-            Err(error) => return Err(error.into()),
-        }
-        Ok(())
+impl Shard<'_> {
+    fn scan(&self, scan: &Scan<'_>, source: &dyn Source, committer: &Committer) -> Result<(), Stop> {
+        let (mut writer, range) = committer.resume(self)?;
+        let remaining = Remaining::new(range);
+        let mut page_started = Instant::now();
+        scan.run(source, &remaining, std::iter::empty(), |item| -> Result<(), Stop> {
+            let is_due = page_started.elapsed() >= self.max_page_age;
+            if !self.runtime.block_on(writer.push(item, is_due))? {
+                return Ok(());
+            }
+            if self.runtime.block_on(self.guard.demand()).split {
+                // Held until the outcome is known, so that no thread starts an entry that is given away.
+                let mut remaining = remaining.lock();
+                if let Some(cut) = source.split_point(scan.engine.rules(), &remaining) {
+                    self.runtime.block_on(writer.split(&mut remaining, cut))?;
+                }
+            }
+            page_started = Instant::now();
+            Ok(())
+        })?;
+        self.runtime.block_on(writer.finish())
     }
 
     /// Retries a request with one operation id until its outcome is known, so that it takes effect at most once.
-    fn retry<T, F>(&self, request: impl Fn(OpId) -> F) -> Result<T, Stop>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
+    async fn retry<T>(&self, request: impl AsyncFn(OpId) -> Result<T, Error>) -> Result<T, Stop> {
         let op = self.client.op_id();
         loop {
-            match self.runtime.block_on(request(op)) {
+            match request(op).await {
                 Ok(response) => return Ok(response),
                 // The loop ends at the latest when the lease expires.
-                Err(error) if error.is_passing() => std::thread::sleep(RETRY_DELAY),
+                Err(error) if error.is_passing() => tokio::time::sleep(RETRY_DELAY).await,
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+}
+
+impl Lease for Shard<'_> {
+    fn granted(&self) -> Granted<'_> {
+        let grant = self.guard.grant();
+        let cursor = grant.cursor.as_ref().map(|cursor| (&cursor.key[..], &cursor.token[..]));
+        Granted { run: self.guard.run(), start: &grant.range.start, end: &grant.range.end, cursor }
+    }
+
+    async fn checkpoint(&self, key: &[u8], token: &[u8]) -> Result<(), Stop> {
+        let cursor = Cursor { key: key.to_vec(), token: token.to_vec() };
+        self.retry(async |op| self.guard.checkpoint(op, cursor.clone()).await).await.map(drop)
+    }
+
+    async fn split_off(&self, at: &[u8]) -> Result<bool, Stop> {
+        Ok(self.guard.split_off(at.to_vec()).await?)
+    }
+
+    async fn complete(&self) -> Result<(), Stop> {
+        self.retry(async |op| self.guard.complete(op, None).await).await
     }
 }

@@ -100,8 +100,7 @@ impl Events {
 }
 
 fn of_log_line(line: &str) -> Option<Event> {
-    let line: serde_json::Value = serde_json::from_str(line).ok()?;
-    let fields = line.get("fields").unwrap_or(&line);
+    let fields: serde_json::Value = serde_json::from_str(line).ok()?;
     match fields["message"].as_str()? {
         "removed a journal segment" => Some(Event::SegmentRemoved),
         "wrote a snapshot" => Some(Event::SnapshotWritten),
@@ -130,9 +129,9 @@ mod tests {
     fn events_are_counted_in_logs_and_histories_and_near_misses_are_not() {
         let events = Events::default();
         events.add_log(concat!(
-            "{\"fields\":{\"message\":\"sent a snapshot\",\"pieces\":1}}\n",
+            "{\"message\":\"sent a snapshot\",\"pieces\":1}\n",
             "not JSON\n",
-            "{\"fields\":{\"message\":\"sent a snapshot\",\"pieces\":2}}\n",
+            "{\"message\":\"sent a snapshot\",\"pieces\":2}\n",
         ));
         let renewal = |deadline: u32, effect: u32| {
             let value = format!("{{:lease-ms 500 :granted 100 :deadline {deadline}}}");

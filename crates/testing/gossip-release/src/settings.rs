@@ -23,11 +23,11 @@ pub(crate) enum Tier {
     Maelstrom,
     Jepsen,
     JepsenMutants,
+    CargoMutants,
 }
 
 impl Tier {
-    /// A sign-off needs all of them.
-    pub(crate) const ALL: [Tier; 8] = [
+    pub(crate) const ALL: [Tier; 9] = [
         Tier::Test,
         Tier::Compatibility,
         Tier::Simulation,
@@ -36,7 +36,13 @@ impl Tier {
         Tier::Maelstrom,
         Tier::Jepsen,
         Tier::JepsenMutants,
+        Tier::CargoMutants,
     ];
+
+    /// The tiers that a sign-off requires. A random sample of mutations measures the tests, and says nothing about a release.
+    pub(crate) fn of_signoff() -> impl Iterator<Item = Tier> {
+        Tier::ALL.into_iter().filter(|tier| *tier != Tier::CargoMutants)
+    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -48,6 +54,7 @@ impl Tier {
             Tier::Maelstrom => "maelstrom",
             Tier::Jepsen => "jepsen",
             Tier::JepsenMutants => "jepsen-mutants",
+            Tier::CargoMutants => "cargo-mutants",
         }
     }
 

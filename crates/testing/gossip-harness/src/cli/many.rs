@@ -97,17 +97,6 @@ fn reasons(outcome: &Outcome) -> Vec<String> {
     outcome.result.reasons.iter().cloned().chain(unwritten).collect()
 }
 
-/// The ids of the violated guarantees. `node` stands for a node that crashed or logged an error.
-pub(super) fn ids(outcome: &Outcome) -> Vec<&'static str> {
-    let mut ids: Vec<&'static str> = outcome.verdict.violations().map(|(id, _)| id).collect();
-    if !outcome.verdict.troubles.system.is_empty() {
-        ids.push("node");
-    }
-    ids.sort_unstable();
-    ids.dedup();
-    ids
-}
-
 /// Writes the file of `--result-file`, if there is one.
 fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), String> {
     let Some(file) = file else { return Ok(()) };
@@ -330,7 +319,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
 /// The result of looking for a planted bug.
 enum Search {
     /// With the guarantees that it violated.
-    Caught(Vec<&'static str>),
+    Caught(Vec<String>),
     /// Every seed was run, and none showed it.
     Missed,
     /// Some seed could not be run, or no run had a verdict.
@@ -356,9 +345,8 @@ async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) 
         };
         match outcome {
             Ok(outcome) => {
-                let found = ids(&outcome);
-                if row.violates.iter().any(|id| found.contains(id)) {
-                    return (Search::Caught(found), seed);
+                if outcome.result.violated.iter().any(|id| row.violates.contains(&id.as_str())) {
+                    return (Search::Caught(outcome.result.violated), seed);
                 }
                 if outcome.validity == Validity::Unknown {
                     unknown_runs.push(reasons(&outcome).join("; "));

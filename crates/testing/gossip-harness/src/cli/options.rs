@@ -1,6 +1,7 @@
 //! The options of a run, and why some are refused before anything starts.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use clap::Args;
 
@@ -62,6 +63,9 @@ pub struct CommonArgs {
     /// Inject the faults of this schedule.edn instead of planning them
     #[arg(long, value_name = "FILE", conflicts_with_all = ["nemesis_interval", "overlap", "long_faults"])]
     pub schedule: Option<PathBuf>,
+    /// The content of `schedule`. It is read only once, because it may be a pipe.
+    #[arg(skip)]
+    replay: OnceLock<Result<Option<Replay>, String>>,
     /// The names by which --schedule refers to the nodes [default: n1, n2, ...]
     #[arg(long, hide = true, value_delimiter = ',')]
     pub node_names: Option<Vec<String>>,
@@ -133,6 +137,10 @@ impl CommonArgs {
     }
 
     fn replay(&self) -> Result<Option<Replay>, String> {
+        self.replay.get_or_init(|| self.read_replay()).clone()
+    }
+
+    fn read_replay(&self) -> Result<Option<Replay>, String> {
         let Some(path) = &self.schedule else { return Ok(None) };
         // `Spec::check` rejects a larger cluster.
         let names = self.node_names.clone().unwrap_or_else(|| (0..self.nodes.min(5)).map(node_name).collect());
@@ -301,6 +309,16 @@ mod tests {
             let error = replay(steps, &format!("--nemesis {nemesis}")).unwrap_err();
             assert!(error.contains("omit --nemesis"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_schedule_is_read_only_once() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "[]").unwrap();
+        let run = Line::parse_from(["test", "--schedule", file.path().to_str().unwrap()]).run;
+        let first = run.spec().unwrap();
+        drop(file);
+        assert_eq!(run.spec().unwrap().replay, first.replay);
     }
 
     #[test]

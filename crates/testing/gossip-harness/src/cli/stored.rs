@@ -14,7 +14,6 @@ use gossip_check::report::{stderr, stdout};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::watch;
 
-use super::many::ids;
 use super::options::{RunArgs, Spec};
 use super::progress::Progress;
 use super::signals::stop_signal;
@@ -71,18 +70,14 @@ pub(super) async fn shrink(args: &RunArgs) -> Result<u8> {
 const TRIES: u32 = 3;
 
 /// What a failing run of this violates; `wanted`: only a failure that shares something with it counts.
-async fn failure(
-    spec: &Spec,
-    wanted: Option<&[&'static str]>,
-    stop: &watch::Receiver<bool>,
-) -> Option<Vec<&'static str>> {
+async fn failure(spec: &Spec, wanted: Option<&[String]>, stop: &watch::Receiver<bool>) -> Option<Vec<String>> {
     for _ in 0..TRIES {
         if *stop.borrow() {
             return None;
         }
         match one(spec.clone(), stop.clone(), &Progress::quiet()).await {
             Ok(outcome) if outcome.validity == Validity::False => {
-                let found = ids(&outcome);
+                let found = outcome.result.violated;
                 if wanted.is_none_or(|wanted| wanted.iter().any(|id| found.contains(id))) {
                     return Some(found);
                 }
@@ -95,7 +90,7 @@ async fn failure(
     None
 }
 
-async fn smaller_that_fails(spec: &Spec, wanted: &[&'static str], stop: &watch::Receiver<bool>) -> Option<Spec> {
+async fn smaller_that_fails(spec: &Spec, wanted: &[String], stop: &watch::Receiver<bool>) -> Option<Spec> {
     for candidate in smaller(spec) {
         if candidate.check().is_ok() && failure(&candidate, Some(wanted), stop).await.is_some() {
             return Some(candidate);

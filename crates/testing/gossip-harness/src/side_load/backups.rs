@@ -2,39 +2,37 @@
 
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, Error, LeaseRef, with_place};
+use gossip_client::{Client, Consistency, Error, with_place};
 use gossip_common::backup::Check;
 use tokio::time::sleep;
 
-use super::{Context, Violations};
+use super::{Context, Violations, release_nothing};
 use crate::events::Event;
-use crate::workload::Place;
 
 /// Shorter than most faults.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Result<()> {
     let client = context.client.for_tenant("backup");
-    let lease = LeaseRef { shard: "absent".into(), worker: "probe".into(), fence: 1 };
     loop {
         sleep(INTERVAL).await;
         // A rejected write also reports the index of its committed entry.
-        let (_, position) = with_place(client.release(client.op_id(), "absent", &lease)).await;
+        let (_, position) = with_place(release_nothing(&client, "absent")).await;
         let Some(committed) = position.map(|position| position.index) else { continue };
-        let take = async |node: &Place| {
+        let downloads = context.nodes.iter().map(|node| download(client.pinned(&node.address)));
+        let backups = futures::future::join_all(downloads).await;
+        for (node, backup) in context.nodes.iter().zip(backups) {
             // A node that is down or cut off fails, as it should.
-            let Ok(backup) = download(&client.pinned(&node.address)).await else { return };
-            match check(&backup, committed) {
+            match backup.map_or(Ok(false), |backup| check(&backup, committed)) {
                 Ok(true) => context.events.add(Event::BackupTaken),
                 Ok(false) => {}
                 Err(problem) => violations.add(format!("S8: a linearizable backup from {} {problem}", node.name)),
             }
-        };
-        futures::future::join_all(context.nodes.iter().map(take)).await;
+        }
     }
 }
 
-pub(super) async fn download(client: &Client) -> Result<Vec<u8>, Error> {
+pub(super) async fn download(client: Client) -> Result<Vec<u8>, Error> {
     let mut backup = client.backup(Consistency::Linearizable).await?;
     let mut bytes = Vec::new();
     while let Some(piece) = backup.next().await? {

@@ -104,7 +104,9 @@ impl Guards {
             if !matches!(timeout(4 * lease, work).await, Ok(Ok(()))) {
                 sleep(RETRY_DELAY).await;
             }
-            link.inspect(|link| link.set(Rule::default()));
+            if let Some(link) = link {
+                link.set(Rule::default());
+            }
         }
     }
 
@@ -144,7 +146,7 @@ impl Attempt<'_> {
     async fn with_guard(&self, client: &Client, run: &str, name: &str) -> Result<(), Failure> {
         let guard = LeaseGuard::claim(client, run, name, self.options).await?;
         let done = guard.grant().cursor.as_ref().map(|cursor| cursor.key.clone()).unwrap_or_default();
-        let checkpoint = async |key: [u8; 2]| guard.checkpoint(client.op_id(), Cursor::at(key)).await.map(drop);
+        let checkpoint = |key: [u8; 2]| guard.checkpoint(client.op_id(), Cursor::at(key));
         self.process(&guard, |key| key[..] > done[..], checkpoint).await?;
         guard.finish(Finish::Complete).await?;
         Ok(())
@@ -173,14 +175,15 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    async fn process<F: Future<Output = Result<(), Error>>>(
+    async fn process<T, F: Future<Output = Result<T, Error>>>(
         &self,
         guard: &LeaseGuard,
         is_needed: impl Fn([u8; 2]) -> bool,
         checkpoint: impl Fn([u8; 2]) -> F,
     ) -> Result<(), Failure> {
         let mut section = Section::enter(self, guard);
-        for key in keys(&guard.range().start).filter(|key| is_needed(*key)) {
+        let needed: Vec<[u8; 2]> = keys(&guard.range().start).filter(|key| is_needed(*key)).collect();
+        for key in needed {
             section.work_for(TIME_PER_KEY).await?;
             self.guards.processed.lock().unwrap_or_else(PoisonError::into_inner).insert((guard.run().into(), key));
             checkpoint(key).await?;

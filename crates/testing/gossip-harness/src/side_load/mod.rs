@@ -10,7 +10,7 @@ pub mod restore;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, Error, Reason, RunStatus, ShardSpec};
+use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -104,6 +104,12 @@ async fn until_over(
 
 /// The pause after a failed call.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Releases a lease that does not exist: a write that changes nothing.
+async fn release_nothing(client: &Client, run: &str) -> Result<(), Error> {
+    let lease = LeaseRef { shard: "absent".into(), worker: "probe".into(), fence: 1 };
+    client.release(client.op_id(), run, &lease).await
+}
 
 /// Creates and starts a run unless that was done before. Returns its status. Several callers may race, and all but one then fail.
 async fn ensure_run(client: &Client, run: &str, shards: Vec<ShardSpec>) -> Result<RunStatus, Error> {

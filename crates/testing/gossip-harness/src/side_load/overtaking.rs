@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use gossip_client::{LeaseRef, Reason};
+use gossip_client::Reason;
 use tokio::time::{Instant, sleep};
 
-use super::{Context, Violations};
+use super::{Context, Violations, release_nothing};
 use crate::events::Event;
 
 /// Short enough to keep the client's pipeline open.
@@ -15,10 +15,9 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Result<()> {
     let client = context.client.for_tenant("overtaking");
-    let lease = LeaseRef { shard: "absent".into(), worker: "probe".into(), fence: 1 };
-    let release = async |run: &str| {
-        let outcome = client.release(client.op_id(), run, &lease).await;
-        (outcome.map_err(|error| error.kind()), Instant::now())
+    let release = |run: &'static str| {
+        let call = release_nothing(&client, run);
+        async move { (call.await.map_err(|error| error.kind()), Instant::now()) }
     };
     loop {
         let ((slow, slow_at), (fast, fast_at)) = tokio::join!(biased; release("absent"), release(""));

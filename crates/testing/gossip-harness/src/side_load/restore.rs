@@ -32,7 +32,7 @@ type Contents = BTreeMap<String, String>;
 /// A cluster did not serve, or the backup could not be restored.
 pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<String>> {
     let client = original.client()?.for_tenant(TENANT);
-    ensure_run(&client, RUN, vec![ShardSpec::new(SHARD, [], [])]).await?;
+    ensure_run(&client, RUN, vec![ShardSpec::new(SHARD, "", "")]).await?;
     let before = acquire(&client).await?;
     client
         .checkpoint(client.op_id(), RUN, &before.lease, Cursor { key: b"key".into(), token: b"token".into() })
@@ -80,7 +80,7 @@ async fn acquire(client: &Client) -> Result<Grant> {
 async fn consistent_backup(client: &Client) -> Result<(Contents, Vec<u8>)> {
     let mut before = contents(client).await?;
     for _ in 0..5 {
-        let backup = backups::download(client).await?;
+        let backup = backups::download(client.clone()).await?;
         let after = contents(client).await?;
         if after == before {
             return Ok((after, backup));
@@ -90,18 +90,33 @@ async fn consistent_backup(client: &Client) -> Result<(Contents, Vec<u8>)> {
     anyhow::bail!("the runs keep changing after the load has ended")
 }
 
+/// Collects all pages of a listing. It is a macro because the future of an async closure is not known to be `Send`.
+macro_rules! all_pages {
+    (|$after:ident| $list:expr) => {{
+        let mut items = Vec::new();
+        let mut next: Option<String> = None;
+        loop {
+            let $after = next.as_deref();
+            let page = $list.await?.value;
+            items.extend(page.items);
+            next = page.next;
+            if next.is_none() {
+                break items;
+            }
+        }
+    }};
+}
+
 /// Everything that a restore must preserve.
 async fn contents(client: &Client) -> Result<Contents> {
     let mut contents = Contents::new();
-    let tenants = all_pages(async |after| client.list_tenants(after, 0, Linearizable).await).await?;
-    for tenant in tenants.into_iter().map(|tenant| tenant.tenant) {
+    for tenant in all_pages!(|after| client.list_tenants(after, 0, Linearizable)) {
+        let tenant = tenant.tenant;
         let client = client.for_tenant(&tenant);
-        for run in all_pages(async |after| client.list_runs(after, 0, Linearizable).await).await? {
+        for run in all_pages!(|after| client.list_runs(after, 0, Linearizable)) {
             let RunInfo { run, status, metadata, reason, counts, .. } = run;
             contents.insert(format!("{tenant}/{run}"), format!("{status:?} {metadata:?} {reason:?} {counts:?}"));
-            for shard in
-                all_pages(async |after| client.list_shards(&run, None, after, 1000, Linearizable).await).await?
-            {
+            for shard in all_pages!(|after| client.list_shards(&run, None, after, 1000, Linearizable)) {
                 let ShardInfo { shard, parent, range, status, cursor, metadata, .. } = shard;
                 let description = format!("{status:?} {range:?} {cursor:?} {parent:?} {metadata:?}");
                 contents.insert(format!("{tenant}/{run}/{shard}"), description);
@@ -109,21 +124,6 @@ async fn contents(client: &Client) -> Result<Contents> {
         }
     }
     Ok(contents)
-}
-
-type Listed<T> = Result<gossip_client::Read<gossip_client::Page<T>>, gossip_client::Error>;
-
-async fn all_pages<T>(list: impl AsyncFn(Option<&str>) -> Listed<T>) -> Result<Vec<T>> {
-    let mut items = Vec::new();
-    let mut after = None;
-    loop {
-        let page = list(after.as_deref()).await?.value;
-        items.extend(page.items);
-        after = page.next;
-        if after.is_none() {
-            return Ok(items);
-        }
-    }
 }
 
 fn difference(expected: &Contents, found: &Contents) -> Option<String> {

@@ -10,7 +10,7 @@ use crate::settings::Tier;
 /// One line for each gap.
 pub(super) fn find(rows: &[Row]) -> Vec<String> {
     let mut gaps = Vec::new();
-    for tier in Tier::ALL {
+    for tier in Tier::of_signoff() {
         let mut add = |text: String| gaps.push(format!("tier {}: {text}", tier.name()));
         let of_tier = rows.iter().filter(|row| row.tier == tier);
         let (skipped, ran): (Vec<&Row>, Vec<&Row>) = of_tier.partition(|row| row.verdict == Verdict::Skipped);
@@ -49,7 +49,7 @@ fn missing(tier: Tier, rows: &[&Row]) -> Vec<(&'static str, Vec<String>)> {
     };
     let bug_name = |bug: &Planted| bug.name.to_owned();
     match tier {
-        Tier::Test | Tier::Maelstrom => Vec::new(),
+        Tier::Test | Tier::Maelstrom | Tier::CargoMutants => Vec::new(),
         Tier::Compatibility => vec![("checks", named(plan::COMPATIBILITY_CHECKS.map(str::to_owned).into()))],
         Tier::Simulation => vec![("levels", named(plan::LEVELS.map(|level| format!("level {level}")).into()))],
         Tier::Mutants => vec![("planted bugs", named(mutants::ALL.iter().map(bug_name).collect()))],

@@ -74,7 +74,7 @@ fn run_nightly(mut selection: Selection, out: PathBuf) -> Result<PathBuf> {
         BadInput(format!("{shown} holds earlier results: write their document with --from {shown}, or remove it"))
     );
     if selection.tiers.is_empty() {
-        selection.tiers = Tier::ALL.to_vec();
+        selection.tiers = Tier::of_signoff().collect();
     }
     let settings = Settings::read(selection, out, 300)?;
     nightly::run(&settings)?;

@@ -1,5 +1,6 @@
 //! The tiers of nightly. Each runs its program, reads the program's result file, and adds rows to the record.
 
+mod cargo_mutants;
 mod checks;
 mod cluster;
 mod maelstrom;
@@ -21,6 +22,7 @@ pub(crate) fn run(tier: Tier, record: &mut Record<'_>) -> Result<()> {
         Tier::Simulation => simulation::run(record),
         Tier::Local => cluster::local(record),
         Tier::Mutants => mutants::local(record),
+        Tier::CargoMutants => cargo_mutants::run(record),
         Tier::Maelstrom => maelstrom::run(record),
         Tier::Jepsen => in_containers(tier, record, cluster::jepsen),
         Tier::JepsenMutants => in_containers(tier, record, mutants::jepsen),

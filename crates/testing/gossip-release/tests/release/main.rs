@@ -3,6 +3,7 @@
 //! The tests run the real scripts and programs in a temporary checkout. They need the other crates' binaries, so run them with
 //! `tools/selftest`. Only what needs containers, a JVM or a build is replaced by a stub.
 
+mod cargo_mutants;
 mod checkout;
 mod jepsen;
 mod jepsen_stub;

@@ -5,6 +5,7 @@
 
 mod database;
 mod inode;
+mod scanner;
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};

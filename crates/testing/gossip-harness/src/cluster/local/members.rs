@@ -69,13 +69,10 @@ impl Cluster {
         if let Some(disk) = &node.disk {
             // The deletion must survive a power loss.
             Disk::create(disk.root())?;
+        } else if node.data.exists() {
+            std::fs::remove_dir_all(&node.data).with_context(|| format!("deleting {}", node.data.display()))?;
         }
-        match std::fs::remove_dir_all(&node.data) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(error).with_context(|| format!("deleting {}", node.data.display()));
-            }
-            _ => node.membership = Membership::Removed,
-        }
+        node.membership = Membership::Removed;
         Ok(())
     }
 

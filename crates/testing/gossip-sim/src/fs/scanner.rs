@@ -1,0 +1,55 @@
+//! The simulated file system under the scanner's page store.
+
+use std::io;
+use std::path::Path;
+
+use gossip_scan::store::{FileSystem, NewFile};
+use gossip_storage::backend::{Backend, File, OpenMode};
+
+use super::SimFs;
+
+struct Written(Box<dyn File>);
+
+impl NewFile for Written {
+    fn sync(&self) -> io::Result<()> {
+        self.0.sync()
+    }
+}
+
+impl FileSystem for SimFs {
+    fn create_dir(&self, path: &Path, _mode: u32) -> io::Result<()> {
+        Backend::create_dir(self, path)
+    }
+
+    fn create(&self, path: &Path, content: &[u8]) -> io::Result<Box<dyn NewFile>> {
+        let file = self.open(path, OpenMode::New)?;
+        file.write_at(content, 0)?;
+        Ok(Box::new(Written(file)))
+    }
+
+    fn read(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+        let mut content = Backend::read(self, path)?;
+        content.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+        Ok(content)
+    }
+
+    fn list(&self, path: &Path) -> io::Result<Vec<String>> {
+        Ok(Backend::list(self, path)?.iter().map(|name| name.to_string_lossy().into_owned()).collect())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        Backend::rename(self, from, to)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        Backend::remove(self, path)
+    }
+
+    fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        Backend::sync_dir(self, path)
+    }
+
+    fn random(&self) -> u64 {
+        Backend::random(self)
+    }
+}
