@@ -2,19 +2,19 @@
 
 use nix::time::{ClockId, clock_gettime};
 
-/// Nanoseconds of the monotonic clock that goes on counting while the machine is suspended, since this clock was started.
+/// A monotonic clock that also counts while the machine is suspended.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     origin: u64,
 }
 
 impl Clock {
-    /// Zero is now.
+    /// Starts a clock at zero.
     pub fn start() -> Self {
         Clock { origin: reading() }
     }
 
-    /// A reading of the same system clock, taken anywhere on this machine, as nanoseconds since the start.
+    /// Converts a reading of the same system clock to nanoseconds since the start.
     pub fn place(self, reading: u64) -> i64 {
         i64::try_from(i128::from(reading) - i128::from(self.origin)).unwrap_or(i64::MAX)
     }

@@ -1,11 +1,11 @@
-//! The place where a worker's process seems to stop: between deciding on a write and sending it.
+//! Simulates a pause of a worker's process, between its decision to write and the request.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::watch;
 
-/// Which workers stand still. Clones share one state.
+/// The set of paused workers. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Gate {
     stopped: watch::Sender<BTreeSet<usize>>,
@@ -20,7 +20,7 @@ impl Default for Gate {
 }
 
 impl Gate {
-    /// These workers stop at their next step, as well as those that stand already.
+    /// Pauses these workers at their next step, in addition to those already paused.
     pub fn stop(&self, workers: &[usize]) {
         self.stopped.send_modify(|stopped| stopped.extend(workers));
     }
@@ -31,7 +31,7 @@ impl Gate {
         std::mem::take(&mut *self.stood.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Stands still as long as `worker` is stopped. Answers whether it was.
+    /// Waits while `worker` is paused. Returns whether it was.
     pub async fn pass(&self, worker: usize) -> bool {
         let mut stopped = self.stopped.subscribe();
         if !stopped.borrow_and_update().contains(&worker) {
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stopped_worker_stands_until_the_gate_opens_and_others_pass() {
+    async fn a_paused_worker_waits_until_the_gate_opens_and_others_pass() {
         let gate = Gate::default();
         gate.stop(&[1]);
         assert!(!gate.pass(0).await);

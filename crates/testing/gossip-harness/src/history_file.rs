@@ -1,4 +1,4 @@
-//! Writes a history to its file while it grows, so that what was recorded outlives its recorder.
+//! Appends the history to its file during the run, so that it survives a crash of the harness.
 
 use std::fs::File;
 use std::io::{self, BufWriter};
@@ -12,21 +12,21 @@ use gossip_check::history::Writer;
 
 use crate::recorder::Recorder;
 
-/// So much of the newest may be lost with the recorder.
+/// The interval between writes. A crash loses at most this much history.
 const EVERY: Duration = Duration::from_millis(100);
 
-/// Follows a recorder.
+/// Copies new operations from a recorder to a file.
 #[derive(Debug)]
 pub struct HistoryFile {
     recorder: Recorder,
     path: PathBuf,
-    /// Closed when the recorder has come to its end.
+    /// Closed when the recording ends.
     end: Sender<()>,
     thread: io::Result<JoinHandle<io::Result<()>>>,
 }
 
 impl HistoryFile {
-    /// Begins the file. Where it cannot be written [`HistoryFile::finish`] says so.
+    /// Creates the file. [`HistoryFile::finish`] reports any write error.
     pub fn start(recorder: Recorder, path: PathBuf) -> HistoryFile {
         let (end, ended) = mpsc::channel();
         let (from, to) = (recorder.clone(), path.clone());
@@ -34,7 +34,7 @@ impl HistoryFile {
         HistoryFile { recorder, path, end, thread }
     }
 
-    /// Writes what is left; the whole once more where something could not be written, since there may be room again.
+    /// Writes the remaining operations. After an earlier error it rewrites the whole file, since space may be available again.
     ///
     /// # Errors
     /// The file does not hold the whole history.
@@ -45,7 +45,7 @@ impl HistoryFile {
         {
             return Ok(());
         }
-        // Beside what is there: that is all there is if there still is no room.
+        // A separate file, so that the partial history is kept if the disk is still full.
         let (_, ended) = mpsc::channel();
         let whole = self.path.with_extension("new");
         let written = follow(&self.recorder, &whole, &ended).and_then(|()| std::fs::rename(&whole, &self.path));
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_is_tried_once_more_and_told() {
+    fn a_failed_write_is_retried_and_reported() {
         let folder = tempfile::tempdir().unwrap();
         let (path, recorder) = (folder.path().join("later/history.edn"), Recorder::start());
         recorder.nemesis("kill", Value::Nil, None);

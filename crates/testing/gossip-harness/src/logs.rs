@@ -1,4 +1,4 @@
-//! What nodes' logs say that no sound node says: panics and error-level lines.
+//! Finds panics and errors in the nodes' logs.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
@@ -7,10 +7,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 
-/// Lines of one log that are kept; the rest is counted.
+/// The number of errors that are kept for each log. The others are only counted.
 const KEPT: usize = 5;
 
-/// The bad lines of one log, each with its number; at most a few, and how many there were.
+/// The first few panics and errors in a log, with line numbers, and their total count.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -30,7 +30,7 @@ pub fn bad_lines(path: &Path) -> Result<(Vec<String>, usize)> {
     Ok((kept, count))
 }
 
-/// Whether a line with all of `words` was written to a log behind its first `from` bytes.
+/// Whether a line after byte `from` contains all of `words`.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -42,8 +42,8 @@ pub fn says(path: &Path, from: u64, words: &[&str]) -> Result<bool> {
     Ok(String::from_utf8_lossy(&bytes).lines().any(|line| words.iter().all(|word| line.contains(word))))
 }
 
-/// What a program said last behind the first `from` bytes of its log: its last bad line, or else its last line.
-pub fn last_words(path: &Path, from: u64) -> Option<String> {
+/// The last panic or error after byte `from` of a log, or else its last line.
+pub fn last_message(path: &Path, from: u64) -> Option<String> {
     let mut file = File::open(path).ok()?;
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(from)).ok()?;
@@ -51,7 +51,7 @@ pub fn last_words(path: &Path, from: u64) -> Option<String> {
     let text = String::from_utf8_lossy(&bytes);
     let lines = || text.lines().filter(|line| !line.trim().is_empty() && !line.starts_with("note: run with"));
     let message = lines().rfind(|line| is_bad(line)).or_else(|| lines().next_back())?;
-    // A panic's reason stands on the line behind it.
+    // A panic's message is on the next line.
     let reason = if message.ends_with(':') { lines().skip_while(|line| *line != message).nth(1) } else { None };
     Some([Some(message), reason].into_iter().flatten().collect::<Vec<_>>().join(" "))
 }
@@ -64,7 +64,7 @@ fn is_bad(line: &str) -> bool {
     line.split_whitespace().take(2).any(|word| word == "ERROR")
 }
 
-/// The lines of a JSON log with their time on a clock whose zero was at `origin`. Lines without a time take that of the line before.
+/// The lines of a JSON log, with their nanoseconds since `origin`. A line without a timestamp gets that of the previous line.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_have_their_time_on_the_histories_clock() {
+    fn log_times_are_converted_to_the_clock_of_the_history() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
         std::fs::write(&path, "{\"timestamp\":\"2026-11-23T10:15:31.250000Z\"}\nplain\n").unwrap();
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn words_count_only_behind_the_place_asked_for() {
+    fn a_search_ignores_text_before_the_offset() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
         std::fs::write(&path, "clock control\nrate 2\n").unwrap();
@@ -144,12 +144,12 @@ mod tests {
     }
 
     #[test]
-    fn the_last_words_are_the_reason_and_not_what_came_around_it() {
+    fn the_last_error_is_preferred_to_the_lines_around_it() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
         let message = |text: &str, from| {
             std::fs::write(&path, text).unwrap();
-            last_words(&path, from)
+            last_message(&path, from)
         };
         assert_eq!(
             message("starts\ngossip-worker: the disk is full\n\n", 0).unwrap(),

@@ -1,9 +1,9 @@
-//! What the machine lacks. A node that ends for want of disk, memory or files is no failure of the service.
+//! Detects exhausted disk space, memory and file descriptors. A node that exits for such a reason is not a failure of the service.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What programs print when the system has no more to give.
+/// The operating system's messages for exhausted resources.
 const LACKS: [&str; 7] = [
     "disk full: ",
     "No space left on device",
@@ -14,31 +14,31 @@ const LACKS: [&str; 7] = [
     "memory allocation of",
 ];
 
-/// Whether a line of a log says that the machine had no more to give.
-pub fn is_lack(line: &str) -> bool {
+/// Whether a log line reports an exhausted resource.
+pub fn is_resource_error(line: &str) -> bool {
     LACKS.iter().any(|lack| line.contains(lack))
 }
 
-/// This machine, as far as nodes lean on it.
+/// The resources of this machine that nodes depend on.
 #[derive(Clone, Debug)]
 pub struct Machine {
-    /// Where nodes write.
+    /// The folders that nodes write to.
     folders: Vec<PathBuf>,
-    /// Processes that the system had ended for want of memory when the run began.
+    /// The number of out-of-memory kills before the run.
     oom_kills: Option<u64>,
 }
 
 impl Machine {
-    /// As it is now. Nodes write to these folders.
+    /// Records the current state. Nodes write to these folders.
     pub fn now(folders: Vec<PathBuf>) -> Machine {
         Machine { folders, oom_kills: oom_kills() }
     }
 
-    /// What it has lacked since, in words; memory only where a node `was_killed`. A folder is tried by writing to it: quotas and
-    /// reserved space count as well.
+    /// Describes a resource that has run out since then. Memory counts only if a node `was_killed`. Each folder is tested with a
+    /// write, so that quotas and reserved space count too.
     pub fn lack(&self, was_killed: bool) -> Option<String> {
         if was_killed && oom_kills() > self.oom_kills {
-            return Some("the system ended processes for want of memory".into());
+            return Some("the kernel killed processes because it ran out of memory".into());
         }
         let full = |folder: &PathBuf| {
             let error = try_write(folder).err()?;
@@ -48,18 +48,18 @@ impl Machine {
     }
 }
 
-/// A node writes at least so much at a time.
+/// The smallest write that a node needs room for.
 const BLOCK: usize = 65_536;
 
 fn try_write(folder: &Path) -> std::io::Result<()> {
     let probe = folder.join(".room");
     let wrote = fs::write(&probe, vec![1; BLOCK]);
-    // Not there where it could not be made.
+    // The file does not exist if creating it failed.
     let _ = fs::remove_file(&probe);
     wrote
 }
 
-/// Linux counts them.
+/// Reads Linux's count of out-of-memory kills.
 fn oom_kills() -> Option<u64> {
     let counters = fs::read_to_string("/proc/vmstat").ok()?;
     counters.lines().find_map(|line| line.strip_prefix("oom_kill "))?.trim().parse().ok()
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_that_cannot_be_written_is_named_and_one_that_can_is_left_as_it_was() {
+    fn an_unwritable_folder_is_named_and_a_writable_one_is_unchanged() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(Machine::now(vec![folder.path().into()]).lack(true), None);
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
@@ -79,10 +79,10 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_a_full_machine_are_told_from_others() {
-        assert!(is_lack("gossip-worker: disk full: 12 bytes free"));
-        assert!(is_lack("gossip-worker: opening the store: No space left on device (os error 28)"));
-        assert!(is_lack("thread 'main' panicked: Too many open files (os error 24)"));
-        assert!(!is_lack("gossip-worker: checksum mismatch"));
+    fn resource_errors_are_distinguished_from_other_errors() {
+        assert!(is_resource_error("gossip-worker: disk full: 12 bytes free"));
+        assert!(is_resource_error("gossip-worker: opening the store: No space left on device (os error 28)"));
+        assert!(is_resource_error("thread 'main' panicked: Too many open files (os error 24)"));
+        assert!(!is_resource_error("gossip-worker: checksum mismatch"));
     }
 }

@@ -1,21 +1,18 @@
 //! The planted bugs that this tier must catch, each by a workload and a nemesis.
 //!
-//! What is missing here is seen by the simulator or by the core's own tests alone: bugs that need a disk that lies
-//! (`checksum-unchecked`), an instant hit to the millisecond (`expiry-off-by-one`), two crashes within one election
-//! (`vote-not-persisted`), or clocks of several machines: all nodes here read the same monotonic clock, on which a lease clock that
-//! begins again (`lease-clock-restarts`) never falls. Bugs in the use of raft that need a race of milliseconds
-//! (`entries-joined-unfollowed`, `campaigns-while-installing`, `empty-learner-votes`, `removed-leader-stays`). Bugs that need a backup or a
-//! copy of a disk (`restore-keeps-fences`, `set-back-unnoticed`). And bugs of the failure
-//! detector: among three nodes a suspicion that nobody confirms lasts 30 s before it becomes a death that others could believe
-//! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), longer than any
-//! fault here; `no-local-health` shows in how often, not in whether. And `lives-share-incarnations`: it needs a wall clock that stays set back over
-//! two starts of one node, and all nodes here read the same one.
+//! The other planted bugs are caught only by the simulator or the core's tests. They need exact timing (`expiry-off-by-one`,
+//! `entries-joined-unfollowed`, `campaigns-while-installing`, `empty-learner-votes`, `removed-leader-stays`), two crashes in one
+//! election (`vote-not-persisted`), corruption that sled does not detect (`checksum-unchecked`), a bug in the offline restore
+//! (`restore-keeps-fences`), an old copy of a disk (`set-back-unnoticed`), or the separate clocks of several machines
+//! (`lease-clock-restarts`, `lives-share-incarnations`). Bugs of the failure detector need a fault of more than 30 s
+//! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
+//! statistics (`no-local-health`).
 
 use crate::schedule::Nemesis;
 use crate::workload::Kind;
 use crate::{job, scan};
 
-/// One row: a bug, where it is looked for, and what must say so.
+/// A planted bug, the run that catches it, and the expected violation.
 #[derive(Clone, Copy, Debug)]
 pub struct Planted {
     /// As in `gossip_core::mutants`, `gossip_scan::mutants` or [`crate::power_loss`].
@@ -24,9 +21,9 @@ pub struct Planted {
     pub workload: Kind,
     /// Under this nemesis.
     pub nemesis: Nemesis,
-    /// The id of what it violates: one of these. `node` stands only where the bug makes a sound node stop itself.
+    /// The run must violate one of these guarantees. `node` is listed only if the bug makes a node stop itself.
     pub violates: &'static [&'static str],
-    /// Shown to be caught on every `make test`.
+    /// Whether `make test` checks it.
     pub always: bool,
     /// A shorter run does not reach the fault that shows it.
     pub min_time_limit: u64,
@@ -52,17 +49,17 @@ pub const ALL: &[Planted] = &[
     always(row("done-is-acquirable", Kind::ShardAcquisition, Nemesis::None, &["S3", "L"])),
     always(row("split-drops-boundary", Kind::SplitCorrectness, Nemesis::None, &["S4"])),
     row("fence-not-raised-on-takeover", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S2", "L"]),
-    // The holder must stall past its deadline, and nobody may have taken the shard over: then only the lease's end refuses it.
+    // The holder must stall past its deadline without a takeover, so that only the expiry check can reject its write.
     row("expiry-unchecked", Kind::ProcessPause, Nemesis::PauseRandomNode, &["S1", "L"]),
     row("waiter-granted-unasked", Kind::ConcurrentAcquisition, Nemesis::None, &["S1", "S2", "L"]),
     row("wall-clock-lease", Kind::LeaseExclusivity, Nemesis::ClockSkew, &["S1"]),
     row("unpark-keeps-fence", Kind::FullLifecycle, Nemesis::None, &["S2", "L"]),
     row("complete-run-ignores-active", Kind::FullLifecycle, Nemesis::None, &["S3", "L"]),
-    // Each throwaway run is asked to go while it lives.
+    // The workload tries to delete each throwaway run while it is active.
     row("live-run-deletable", Kind::FullLifecycle, Nemesis::None, &["S3"]),
-    // Runs must end under the hands of those who work on them.
+    // Runs must end while workers still hold leases in them.
     row("cancel-does-not-fence", Kind::FullLifecycle, Nemesis::None, &["S2", "S3", "L"]),
-    // Runs come and go, and claims name them.
+    // Claims must name several different runs.
     row("run-of-claim-ignored", Kind::FullLifecycle, Nemesis::None, &["S3", "S4", "L"]),
     row("residual-overlaps", Kind::SplitCorrectness, Nemesis::None, &["S4"]),
     row("op-log-forgotten", Kind::CheckpointFence, Nemesis::FlakyLinks, &["S5", "L"]),
@@ -73,18 +70,18 @@ pub const ALL: &[Planted] = &[
     row("release-forgets-cursor", Kind::CheckpointFence, Nemesis::None, &["S7", "S8", "L"]),
     row("ack-before-sync", Kind::CrashRecovery, Nemesis::KillRandomNode, &["S8", "S2", "L"]),
     row("ack-before-commit", Kind::FullPartition, Nemesis::PartitionRandomHalves, &["S8", "S2", "L"]),
-    // A node finds that its log ends before what it had promised, and stops: that is how this one shows.
+    // The node detects that acknowledged entries are missing, and stops.
     row("restart-drops-tail", Kind::CrashRecovery, Nemesis::KillRandomNode, &["S8", "S2", "L", "node"]),
-    // A fresh node is brought up by a snapshot and is asked again for what others had answered.
+    // A new node catches up from a snapshot, and then receives retries of requests that other nodes have answered.
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
-    // Facts must go round by way of a third node. The first partition of a run is never a bridge.
+    // Facts must travel through a third node. The first partition of a run is never a bridge.
     Planted {
         min_time_limit: 45,
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
     },
-    // Old news must come late, over a slow link, after the new has come another way.
+    // An old fact must arrive over a slow link after a newer one.
     row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"]),
     // A node that finds durable writes missing refuses to start.
     always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),
@@ -99,7 +96,7 @@ pub const ALL: &[Planted] = &[
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S6"]),
 ];
 
-/// Nemeses that no bug above needs, and why they are there all the same.
+/// The nemeses that no bug above needs, each with its purpose.
 pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
     (
         Nemesis::ClockSkewStrong,
@@ -111,10 +108,7 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
         "the database drops what does not match its own checksums before ours are asked (`checksum-unchecked`): this one shows that \
          a node misses what it had promised to keep",
     ),
-    (
-        Nemesis::Combined,
-        "each of its faults has a bug of its own under that fault alone: this one looks for what nobody has planted",
-    ),
+    (Nemesis::Combined, "each of its faults has its own planted bug; this nemesis looks for unknown ones"),
 ];
 
 /// Whether a bug is planted in the nodes, and not in the scanner or `gossipctl`.

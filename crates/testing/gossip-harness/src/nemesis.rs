@@ -1,4 +1,4 @@
-//! Carries the schedule out, and notes what was really done and whether it took hold.
+//! Executes the fault schedule, and records each step and whether it took effect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same during another fault. Waiting delays the step that would end that fault.
 const STEP_TIMEOUT_UNDER_FAULTS: Duration = Duration::from_secs(2);
 
-/// A fault on links that is in force: what it was, and what these links had seen of faults when it began.
+/// An active link fault, and the effect count of its links when it began.
 #[derive(Clone, Debug)]
 struct OnLinks {
     value: Value,
@@ -28,7 +28,7 @@ struct OnLinks {
     before: u64,
 }
 
-/// Where a fault on links is to be seen.
+/// Where the effects of a link fault are counted.
 #[derive(Clone, Debug)]
 enum Hit {
     /// On these links between nodes, from and to.
@@ -39,7 +39,7 @@ enum Hit {
     Duplicates,
 }
 
-/// What the nemesis acts on beside the cluster.
+/// The state of the fault injector.
 #[derive(Debug)]
 pub struct Nemesis {
     recorder: Recorder,
@@ -70,7 +70,7 @@ fn names(nodes: &[usize]) -> Value {
 }
 
 fn edn(text: &str) -> Value {
-    text.parse().expect("our own words are EDN")
+    text.parse().expect("the harness generates valid EDN")
 }
 
 impl Nemesis {
@@ -189,9 +189,9 @@ impl Nemesis {
         match action {
             Action::StartPartition(cut, how) => Ok(self.start_partition(cut, *how, cluster).await),
             Action::StopPartition => {
-                cluster.wiring.mend();
+                cluster.wiring.repair();
                 let partition = self.partition.take();
-                self.took_hold("start-partition", partition, cluster);
+                self.check_effect("start-partition", partition, cluster);
                 Ok(Value::Nil)
             }
             Action::Kill(who) => {
@@ -295,15 +295,15 @@ impl Nemesis {
             Action::StartClientFault(who, fault) => Ok(self.start_client_fault(*who, *fault, cluster).await),
             Action::StopClientFault => {
                 self.duplicates.set(false);
-                cluster.wiring.mend_clients();
+                cluster.wiring.repair_clients();
                 let fault = self.client_fault.take();
-                self.took_hold("start-client-fault", fault, cluster);
+                self.check_effect("start-client-fault", fault, cluster);
                 Ok(Value::Nil)
             }
         }
     }
 
-    /// How much is seen by now of faults there.
+    /// The current effect count.
     fn effects(&self, hit: &Hit, cluster: &Cluster) -> u64 {
         match hit {
             Hit::Peers(links) => cluster.wiring.effects(|from, to| links.contains(&(from, to))),
@@ -317,12 +317,12 @@ impl Nemesis {
     }
 
     /// Records a fault as failed if it had no visible effect.
-    fn took_hold(&mut self, f: &str, fault: Option<OnLinks>, cluster: &Cluster) {
+    fn check_effect(&mut self, f: &str, fault: Option<OnLinks>, cluster: &Cluster) {
         let Some(OnLinks { value, hit, before }) = fault else { return };
         if self.effects(&hit, cluster) == before {
             let detail = match hit {
-                Hit::Duplicates => "no request was sent twice and answered",
-                Hit::Peers(_) | Hit::Clients(_) => "its links lost and slowed no byte",
+                Hit::Duplicates => "no duplicate request got a response",
+                Hit::Peers(_) | Hit::Clients(_) => "no traffic was dropped or delayed",
             };
             self.miss(f, value, "no-effect", detail);
         }
@@ -334,7 +334,7 @@ impl Nemesis {
         if let Some(value) = self.stalled.take()
             && stood.is_empty()
         {
-            self.miss("pause", value, "no-effect", "no worker came to the gate");
+            self.miss("pause", value, "no-effect", "no worker made a request during the pause");
         }
     }
 
@@ -359,7 +359,7 @@ impl Nemesis {
             }
             Cut::Bridge(who) => {
                 let node = self.resolve(*who, cluster).await;
-                // The others by turns on this side and that.
+                // The other nodes alternate between the two sides.
                 let side = move |n: usize| (n + usize::from(n > node)) % 2;
                 let cut = move |from, to| from != node && to != node && side(from) != side(to);
                 (format!("[:bridge {:?}]", node_name(node)), Box::new(cut))
@@ -371,7 +371,7 @@ impl Nemesis {
         let words = words.collect::<Vec<_>>().join(" ");
         let value = edn(&format!("{{:shape {shape} :how {} :cut [{words}]}}", how.edn()));
         self.partition = Some(self.on_links(value.clone(), Hit::Peers(links), cluster));
-        cluster.wiring.spoil(how.into(), &cuts);
+        cluster.wiring.set_peers(how.into(), &cuts);
         value
     }
 
@@ -394,30 +394,30 @@ impl Nemesis {
         value
     }
 
-    /// Bends the clocks of the nodes that run: one that is down or stopped takes nothing. Answers who took what.
+    /// Skews the clocks of the targets that are running. Returns the skews that they confirmed.
     async fn skew(&self, skews: &[(Who, Skew)], cluster: &mut Cluster) -> Result<Value, Miss> {
-        let mut bent = Vec::new();
+        let mut skewed = Vec::new();
         for &(who, skew) in skews {
             let node = self.resolve(who, cluster).await;
             if cluster.is_running(node) {
                 let before = cluster.log_length(node);
                 cluster.skew(node, skew)?;
-                bent.push((node, skew, before));
+                skewed.push((node, skew, before));
             }
         }
         let mut value = Value::map(Vec::<(String, Value)>::new());
         let mut took = 0;
-        for (node, skew, before) in bent {
+        for (node, skew, before) in skewed {
             if cluster.skew_is_seen(node, skew, before).await? {
                 value = value.with(&node_name(node), edn(&skew.edn()));
                 took += 1;
             } else {
-                // What it did not take in time it shall not take unnoticed later.
+                // Reset it, so that the node cannot apply an unrecorded skew later.
                 cluster.skew(node, TRUE_CLOCK)?;
             }
         }
         if took == 0 {
-            return Err(Miss("no-effect", "no node took its clocks from the control file".into()));
+            return Err(Miss("no-effect", "no node applied the clock skew".into()));
         }
         Ok(value)
     }
@@ -429,8 +429,8 @@ impl Nemesis {
     pub fn end_faults(&mut self, cluster: &mut Cluster) -> Result<()> {
         self.resume_workers();
         self.duplicates.set(false);
-        cluster.wiring.mend();
-        cluster.wiring.mend_clients();
+        cluster.wiring.repair();
+        cluster.wiring.repair_clients();
         reset_clocks(cluster)?;
         cluster.resume_all()?;
         cluster.delay_syncs(0..cluster.nodes.len(), 0)?;
@@ -438,28 +438,28 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits until the group has its members again and every node serves, for `patience` each. Then upgrades all nodes, if
+    /// Waits until the group has its members again and every node serves, for `limit` each. Then upgrades all nodes, if
     /// they began with an older build.
     ///
     /// # Errors
-    /// What the service did not do in time.
-    pub async fn recovery(&self, cluster: &mut Cluster, patience: Duration) -> Result<()> {
-        cluster.grow(patience).await.context("healing the membership")?;
-        cluster.serving(patience).await?;
-        cluster.await_voters(patience).await?;
+    /// The step that the service did not complete in time.
+    pub async fn recovery(&self, cluster: &mut Cluster, limit: Duration) -> Result<()> {
+        cluster.grow(limit).await.context("healing the membership")?;
+        cluster.serving(limit).await?;
+        cluster.await_voters(limit).await?;
         if cluster.has_older_build() {
             for node in 0..cluster.nodes.len() {
                 self.recorder.nemesis("upgrade", names(&[node]), None);
                 cluster.change_build(node, true).await.with_context(|| format!("upgrading {}", node_name(node)))?;
-                cluster.serving(patience).await.with_context(|| format!("upgrading {}", node_name(node)))?;
+                cluster.serving(limit).await.with_context(|| format!("upgrading {}", node_name(node)))?;
                 self.recorder.nemesis("upgrade", names(&[node]), None);
             }
         }
         Ok(())
     }
 
-    /// Notes that the load ends here, and that every fault is over: the service owes everything from now on. `unended` says why not
-    /// every one is: then it owes nothing.
+    /// Records the end of the load and of all faults. From here on, liveness is required, unless `unended` explains why a fault
+    /// remains.
     pub fn healed(&self, unended: Option<&str>) {
         self.recorder.nemesis("heal", Value::Nil, unended.map(|why| ("heal-failed", why)));
     }

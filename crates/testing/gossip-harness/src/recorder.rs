@@ -1,4 +1,4 @@
-//! The history as it happens: each operation's beginning and end, with the time at which it was noted.
+//! Records the invocation and completion of each operation, with timestamps.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -15,7 +15,7 @@ pub struct Recorder {
 }
 
 impl Recorder {
-    /// An empty history; its clock's zero is now.
+    /// Starts an empty history at time zero.
     pub fn start() -> Self {
         Recorder { clock: Clock::start(), ops: Arc::default() }
     }
@@ -32,7 +32,7 @@ impl Recorder {
 
     fn note(&self, make: impl FnOnce(i64) -> Op) {
         let mut ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner);
-        // Read under the lock: times rise with the order.
+        // The time is read under the lock, so that timestamps follow the order of the history.
         ops.push(make(self.now()));
     }
 
@@ -43,7 +43,7 @@ impl Recorder {
         Call { recorder: self.clone(), process, f, value, log: None }
     }
 
-    /// Notes something that the nemesis did. `error`: it could not, or it had no effect.
+    /// Records a step of the nemesis. `error` is set if it failed or had no effect.
     pub fn nemesis(&self, f: &str, value: Value, error: Option<(&str, &str)>) {
         self.note(|time| {
             let op = Op::new(Process::Nemesis, OpType::Info, f, value, time);
@@ -54,30 +54,30 @@ impl Recorder {
         });
     }
 
-    /// How many operations came to an end: ok, fail, info.
+    /// The numbers of `ok`, `fail` and `info` completions.
     pub fn counts(&self) -> [u64; 3] {
         let ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner);
         let count = |typ| ops.iter().filter(|op| op.is_client() && op.typ == typ).count() as u64;
         [count(OpType::Ok), count(OpType::Fail), count(OpType::Info)]
     }
 
-    /// What was noted behind the first `from` lines.
+    /// The operations from index `from` on.
     pub fn since(&self, from: usize) -> Vec<Op> {
         let ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner);
         ops.get(from..).unwrap_or_default().to_vec()
     }
 
-    /// How many lines the history has by now.
+    /// The current length of the history.
     pub fn len(&self) -> usize {
         self.ops.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Whether nothing was noted yet.
+    /// Whether the history is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether one of the lines behind the first `from` is as asked.
+    /// Whether any operation from index `from` on matches.
     pub fn any_since(&self, from: usize, is: impl Fn(&Op) -> bool) -> bool {
         let ops = self.ops.lock().unwrap_or_else(PoisonError::into_inner);
         ops.get(from..).is_some_and(|later| later.iter().any(is))
@@ -91,9 +91,9 @@ impl Recorder {
     }
 }
 
-/// An operation under way.
+/// An operation in progress.
 #[derive(Debug)]
-#[must_use = "an operation that is never ended stays open for ever"]
+#[must_use = "an operation without a completion stays open in the history"]
 pub struct Call {
     recorder: Recorder,
     process: Process,
@@ -103,7 +103,7 @@ pub struct Call {
 }
 
 impl Call {
-    /// Where in the log it was decided, if the service says so.
+    /// Sets the log position that the service reported.
     pub fn at(self, log: Option<Value>) -> Self {
         Call { log, ..self }
     }
@@ -120,14 +120,14 @@ impl Call {
         });
     }
 
-    /// It took effect; `value` is what was sent with what came back.
+    /// Records success. `add` merges the response into the request's value.
     pub fn ok(self, add: impl FnOnce(Value) -> Value) {
         self.end(|op| op, OpType::Ok, add);
     }
 
-    /// A section that its holder left when its belief was over: no protection is claimed for it.
+    /// Records a section that outlasted its holder's belief, and so claims no protection.
     pub fn overstayed(self, add: impl FnOnce(Value) -> Value) {
-        let detail = "the belief ended inside of the section";
+        let detail = "the holder's belief ended during the section";
         self.end(|op| op.with_error("lease-expired", detail), OpType::Fail, add);
     }
 

@@ -1,4 +1,4 @@
-//! One run: start, load under faults, heal, liveness, final reads, stop, judge, report.
+//! One test run: start the cluster, apply load and faults, heal, check liveness, read the final state, and write the reports.
 
 mod finish;
 mod jobs;
@@ -14,12 +14,12 @@ use gossip_check::judge::{Starvation, Troubles, Validity, Verdict};
 use gossip_client::{Client, Options, Tls};
 use tokio::sync::watch;
 
-use self::results::{Recalled, Store, Times};
+use self::results::{Store, StoredRun, Times};
 use self::stage::Stage;
 use crate::cli::progress::Progress;
 use crate::cluster::{Cluster, NodeEnded, Plan, Tuning};
 use crate::gate::Gate;
-use crate::machine::is_lack;
+use crate::machine::is_resource_error;
 use crate::recorder::Recorder;
 use crate::result::RunResult;
 use crate::schedule::{self, Schedule};
@@ -27,27 +27,27 @@ use crate::spec::Spec;
 use crate::starvation::{self, Monitor};
 use crate::store::Folder;
 use crate::verdict::{Conditions, RULES};
-use crate::workload::{Caller, Duplicates, Kind, Mix, Place, Rotation, Start, Watcher, Worker};
+use crate::workload::{Caller, Duplicates, Kind, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
 use crate::{logs, mutants};
 
-/// One attempt of a worker.
+/// The timeout for one attempt of a worker's call.
 const ATTEMPT: Duration = Duration::from_secs(1);
-/// So many finish at the end what the load left.
+/// The number of clients that finish the remaining shards after the load.
 const CLOSERS: usize = 8;
 /// The lease under which shards are finished at the end.
 const CLOSING_LEASE: Duration = Duration::from_secs(10);
-/// What came of a run.
+/// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
-    /// With what the harness saw taken in.
+    /// The overall verdict, including failures outside the history.
     pub validity: Validity,
-    /// The judge's, with what went wrong beside the history.
+    /// The judge's verdict, with those failures attached.
     pub verdict: Verdict,
     /// The summary that `result.json` holds.
     pub result: RunResult,
-    /// Where everything is.
+    /// The folder of the results.
     pub folder: PathBuf,
-    /// What of it could not be written, and why.
+    /// The errors for files that could not be written.
     pub unwritten: Vec<String>,
     /// The report, as printed.
     pub report: String,
@@ -65,7 +65,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// Draws everything that is drawn.
+    /// Draws the schedule and the sessions from the seed.
     pub fn new(spec: Spec) -> Self {
         let mix = spec.workload.mix();
         let mut schedule = spec.schedule();
@@ -76,7 +76,7 @@ impl Run {
         Run { command: spec.command(), spec, mix, schedule, digest }
     }
 
-    /// The digest of schedule and intents.
+    /// The digest of the schedule and the planned operations.
     pub fn digest(&self) -> &str {
         &self.digest
     }
@@ -86,7 +86,7 @@ impl Run {
         &self.schedule
     }
 
-    /// What is known of the run's conditions before it starts.
+    /// The conditions that are known before the run starts.
     fn conditions(&self) -> Conditions {
         let replayed = self.spec.replay.is_some();
         Conditions { rules: RULES, replayed, must_overlap: self.spec.must_overlap(), ..Conditions::default() }
@@ -97,15 +97,15 @@ impl Run {
         self.schedule.faults()
     }
 
-    /// Carries it out. `stop` turns true when the user wants it to end early.
+    /// Executes the run. `stop` becomes true when the user interrupts it.
     ///
     /// # Errors
-    /// The harness could not do its part.
-    pub async fn carry_out(&self, stop: watch::Receiver<bool>, progress: &Progress) -> Result<Outcome> {
+    /// The harness failed.
+    pub async fn execute(&self, stop: watch::Receiver<bool>, progress: &Progress) -> Result<Outcome> {
         let spec = &self.spec;
         let folder = Folder::create(&spec.store, &format!("{}-{}", spec.workload.name(), spec.nemesis.name()))?;
         folder.write("schedule.edn", &self.schedule.to_edn())?;
-        progress.print(&format!("{} nodes start; results in {}", spec.nodes, folder.path().display()));
+        progress.print(&format!("starting {} nodes; results in {}", spec.nodes, folder.path().display()));
         let binary = spec.binary().map_err(anyhow::Error::msg)?;
         let logs = folder.path().to_owned();
         let mutant = spec.mutant.clone().filter(|mutant| mutants::is_node_bug(mutant));
@@ -137,8 +137,8 @@ impl Run {
         let mut stage = Stage::new(self, cluster, recorder, folder.path());
         let measured = stage.play(stop.clone(), progress).await;
         if *stop.borrow() {
-            // What was not done cannot be a pass.
-            stage.troubles.harness.push(format!("interrupted: it was to run for {} s", spec.time_limit));
+            // An incomplete run cannot pass.
+            stage.troubles.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
         let Stage { mut cluster, recorder, mut troubles, steps, mut missed_deadlines, events, .. } = stage;
@@ -162,7 +162,7 @@ impl Run {
         }
         store.conditions = Conditions { steps, starved, events: events.counts(), ..self.conditions() };
         troubles.system.extend(cluster.deaths().iter().cloned());
-        look_at_logs(spec.nodes, &folder, &mut troubles);
+        check_logs(spec.nodes, &folder, &mut troubles);
         if let Some(lack) = cluster.lack() {
             excuse(&mut troubles, lack);
         }
@@ -175,11 +175,11 @@ impl Run {
         store.judge(self, &Recording { ops, broken_off: None }, troubles, times)
     }
 
-    /// A node that ended by itself before the load is the system's failure, and there is a report of it.
+    /// Reports a node that exited before the load as a failure of the service.
     fn never_served(&self, folder: &Folder, error: anyhow::Error) -> Result<Outcome> {
         let Some(ended) = error.downcast_ref::<NodeEnded>() else { return Err(error) };
         let mut troubles = Troubles { system: vec![format!("{error:#}")], ..Troubles::default() };
-        look_at_logs(self.spec.nodes, folder, &mut troubles);
+        check_logs(self.spec.nodes, folder, &mut troubles);
         if let Some(lack) = &ended.lack {
             excuse(&mut troubles, lack.clone());
         }
@@ -189,21 +189,21 @@ impl Run {
         store.judge(self, &Recording { ops: Vec::new(), broken_off: None }, troubles, times)
     }
 
-    /// A caller of this run. Each has its own connections, processes and draws.
-    fn caller(&self, knobs: &Knobs, process: usize, lease: Duration, options: Options) -> Result<Caller> {
+    /// Creates a caller with its own connections, process numbers and random streams.
+    fn caller(&self, shared: &Shared, process: usize, lease: Duration, options: Options) -> Result<Caller> {
         let spec = &self.spec;
         let start = Start {
-            endpoints: knobs.nodes.iter().map(|node| node.address.clone()).collect(),
+            endpoints: shared.nodes.iter().map(|node| node.address.clone()).collect(),
             options,
-            tls: knobs.tls.clone(),
-            recorder: knobs.recorder.clone(),
+            tls: shared.tls.clone(),
+            recorder: shared.recorder.clone(),
             process: i64::try_from(process)?,
-            // Behind the workers come the closers, the scans and the watcher.
+            // Process numbers are assigned to the workers, then the closers, the scanners and the watcher.
             step: i64::try_from(spec.concurrency + CLOSERS + 2)?,
             lease,
             seed: spec.seed,
             rate: spec.rate,
-            duplicates: knobs.duplicates.clone(),
+            duplicates: shared.duplicates.clone(),
         };
         Ok(Caller::new(start)?)
     }
@@ -215,61 +215,65 @@ impl Run {
     }
 
     /// The client that the side load and every other worker share. It is busy enough to use its pipeline.
-    fn shared_client(&self, nodes: &[Place], tls: Option<Tls>) -> Result<Client> {
+    fn shared_client(&self, nodes: &[NodeAddress], tls: Option<Tls>) -> Result<Client> {
         let endpoints = nodes.iter().map(|node| node.address.clone()).collect();
         Ok(Client::lazy_tls(endpoints, self.worker_options(3), tls)?)
     }
 
-    fn workers(&self, knobs: &Knobs) -> Result<Vec<Worker>> {
+    fn workers(&self, shared: &Shared) -> Result<Vec<Worker>> {
         let lease = Duration::from_millis(self.spec.workload.lease_ms());
         let worker = |number: usize| -> Result<Worker> {
             // With one retry, a call often ends with a rejection that follows a lost response.
             let retries = if number % 4 == 1 { 1 } else { 3 };
-            let caller = self.caller(knobs, number, lease, self.worker_options(retries))?;
+            let caller = self.caller(shared, number, lease, self.worker_options(retries))?;
             Ok(Worker {
                 number,
-                nodes: knobs.nodes.clone(),
-                caller: if number.is_multiple_of(2) { caller.with_client(knobs.shared_client.clone()) } else { caller },
+                nodes: shared.nodes.clone(),
+                caller: if number.is_multiple_of(2) {
+                    caller.with_client(shared.shared_client.clone())
+                } else {
+                    caller
+                },
                 mix: self.mix,
                 seed: self.spec.seed,
-                rotation: knobs.rotation.clone(),
-                gate: knobs.gate.clone(),
-                over: knobs.over.subscribe(),
+                rotation: shared.rotation.clone(),
+                gate: shared.gate.clone(),
+                over: shared.over.subscribe(),
                 lease,
             })
         };
         (0..self.spec.concurrency).map(worker).collect()
     }
 
-    /// They finish what the load left; the first one registers and reads as well. Their processes come after the workers'.
-    fn closers(&self, knobs: &Knobs) -> Result<Vec<Caller>> {
-        let closer = |n| self.caller(knobs, self.spec.concurrency + n, CLOSING_LEASE, Options::default());
+    /// The clients that finish the remaining shards. The first also creates the initial runs and does the final reads.
+    fn closers(&self, shared: &Shared) -> Result<Vec<Caller>> {
+        let closer = |n| self.caller(shared, self.spec.concurrency + n, CLOSING_LEASE, Options::default());
         (0..CLOSERS).map(closer).collect()
     }
 
     /// Watches the gossip, if there is more than one node.
-    fn watcher(&self, knobs: &Knobs) -> Result<Option<Watcher>> {
+    fn watcher(&self, shared: &Shared) -> Result<Option<Watcher>> {
         if self.spec.nodes == 1 {
             return Ok(None);
         }
         // Views are large, and would dominate the history of another workload.
         let interval = Duration::from_millis(if self.spec.workload == Kind::GossipConvergence { 250 } else { 1_000 });
         let options = Options { deadline: ATTEMPT, attempt: ATTEMPT / 2, retries: 0, ..Options::default() };
-        let caller = self.caller(knobs, self.spec.concurrency + CLOSERS + 1, CLOSING_LEASE, options)?;
-        Ok(Some(Watcher::new(caller, knobs.nodes.clone(), interval)))
+        let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 1, CLOSING_LEASE, options)?;
+        Ok(Some(Watcher::new(caller, shared.nodes.clone(), interval)))
     }
 }
 
-/// Judges a stored run again and writes its reports anew.
+/// Checks a stored run again and rewrites its reports.
 ///
 /// # Errors
 /// The folder holds no run, or one that cannot be read.
 pub fn analyze(folder: &Path) -> Result<Outcome> {
     let folder = Folder::open(folder)?;
-    let Recalled { run, mut troubles, times, conditions, ended } = results::recall(&folder)?;
-    let mut recording = results::recall_history(&folder)?;
+    let StoredRun { run, mut troubles, times, conditions, ended } = results::read_stored_run(&folder)?;
+    let mut recording = results::read_history(&folder)?;
     if !ended {
-        look_at_logs(run.spec.nodes, &folder, &mut troubles);
+        check_logs(run.spec.nodes, &folder, &mut troubles);
         recording
             .broken_off
             .get_or_insert_with(|| "the harness was ended before the run was over, or its disk was full".into());
@@ -279,16 +283,16 @@ pub fn analyze(folder: &Path) -> Result<Outcome> {
     store.judge(&run, &recording, troubles, times)
 }
 
-/// Whether this is the history of a run that did not come to its end, or has not yet.
+/// Whether this history belongs to a run that was interrupted or is still in progress.
 pub fn is_unfinished(history: &Path) -> bool {
     results::is_unfinished(history)
 }
 
-/// What the parts of a run share.
+/// The state that the tasks of a run share.
 #[derive(Debug)]
-struct Knobs {
+struct Shared {
     recorder: Recorder,
-    nodes: Vec<Place>,
+    nodes: Vec<NodeAddress>,
     tls: Option<Tls>,
     shared_client: Client,
     gate: Gate,
@@ -297,8 +301,8 @@ struct Knobs {
     over: watch::Sender<bool>,
 }
 
-/// Takes in what no sound node logs. What the machine had no room for is not the node's.
-fn look_at_logs(nodes: usize, folder: &Folder, troubles: &mut Troubles) {
+/// Collects the panics and errors in the nodes' logs. Exhausted resources count as harness errors.
+fn check_logs(nodes: usize, folder: &Folder, troubles: &mut Troubles) {
     for name in (0..nodes).map(schedule::node_name) {
         let (lines, count) = match logs::bad_lines(&folder.file(&format!("{name}.log"))) {
             Ok(found) => found,
@@ -308,7 +312,7 @@ fn look_at_logs(nodes: usize, folder: &Folder, troubles: &mut Troubles) {
             }
         };
         let kept = lines.len();
-        let (lacks, bad): (Vec<String>, Vec<String>) = lines.into_iter().partition(|line| is_lack(line));
+        let (lacks, bad): (Vec<String>, Vec<String>) = lines.into_iter().partition(|line| is_resource_error(line));
         troubles.harness.extend(lacks.iter().map(|line| format!("{name}.log:{line}")));
         troubles.system.extend(bad.iter().map(|line| format!("{name}.log:{line}")));
         if count > kept && !bad.is_empty() {
@@ -319,6 +323,6 @@ fn look_at_logs(nodes: usize, folder: &Folder, troubles: &mut Troubles) {
 
 /// If the machine ran out of a resource, other failures cannot be blamed on the service.
 fn excuse(troubles: &mut Troubles, lack: String) {
-    troubles.harness.push(format!("the machine had no more to give: {lack}"));
+    troubles.harness.push(format!("the machine ran out of resources: {lack}"));
     troubles.harness.append(&mut troubles.system);
 }

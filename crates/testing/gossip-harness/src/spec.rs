@@ -12,18 +12,18 @@ use crate::{job, power_loss, scan};
 /// A stored schedule that a run repeats.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Replay {
-    /// Its file.
+    /// The file that it was read from.
     pub path: PathBuf,
-    /// Its steps.
+    /// The schedule.
     pub schedule: Schedule,
 }
 
-/// A run that makes sense.
+/// The options of a run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Spec {
-    /// What the workers do.
+    /// The workload.
     pub workload: Kind,
-    /// What goes wrong meanwhile.
+    /// The nemesis.
     pub nemesis: Nemesis,
     /// Nodes of the cluster.
     pub nodes: usize,
@@ -33,7 +33,7 @@ pub struct Spec {
     pub concurrency: usize,
     /// Operations a second over all workers.
     pub rate: f64,
-    /// The seed of everything that is drawn.
+    /// The seed of all random choices.
     pub seed: u64,
     /// Only these faults of the schedule, by number.
     pub faults: Option<Vec<usize>>,
@@ -47,15 +47,15 @@ pub struct Spec {
     pub worker: Option<PathBuf>,
     /// The older build with which the nodes begin.
     pub old_bin: Option<PathBuf>,
-    /// Whether nodes and load speak TLS.
+    /// Whether nodes and clients use TLS.
     pub tls: bool,
-    /// Where results go.
+    /// The folder for the results.
     pub store: PathBuf,
 }
 
-/// Operations a second, least and most.
+/// The minimum and maximum of `--rate`.
 const RATES: (f64, f64) = (0.01, 1_000_000.0);
-/// Seconds of load.
+/// The maximum of `--time-limit`.
 pub const MAX_TIME_LIMIT_S: u64 = 7 * 24 * 3600;
 
 impl Spec {
@@ -71,24 +71,24 @@ impl Spec {
         Ok(own.with_file_name("gossip-worker"))
     }
 
-    /// Whether the node's binary runs, and holds the bug that is to be planted. Nothing stays behind.
+    /// Checks that the node's binary runs and supports the planted bug. It creates no files.
     ///
     /// # Errors
-    /// One line that says which option is wrong and what would be right.
+    /// A one-line message that names the invalid option.
     pub fn probe(&self) -> Result<(), String> {
         let binary = self.binary()?;
         let builds = [("--worker", Some(&binary)), ("--old-bin", self.old_bin.as_ref())];
         for (option, build) in builds.into_iter().filter_map(|(option, build)| Some((option, build?))) {
             let answer = ask(option, build, &["--version"])?;
-            // A script around it may have nothing to say.
+            // A wrapper script may print nothing.
             let other = !answer.stdout.is_empty() && !answer.stdout.starts_with(b"gossip-worker ");
             if !answer.status.success() || other {
-                return Err(format!("{option} {}: is no gossip-worker", build.display()));
+                return Err(format!("{option} {}: is not a gossip-worker", build.display()));
             }
         }
         let scanner = scan::binary(&binary);
         if self.workload == Kind::ScanExactlyOnce && !ask("--worker", &scanner, &["--version"])?.status.success() {
-            return Err(format!("--worker {}: the gossip-scan beside it does not run", binary.display()));
+            return Err(format!("--worker {}: the gossip-scan in the same folder does not run", binary.display()));
         }
         let gossipctl = job::binary(&binary);
         if self.workload == Kind::JobWithFailures && !ask("--worker", &gossipctl, &["--version"])?.status.success() {
@@ -102,10 +102,10 @@ impl Spec {
         self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_none())
     }
 
-    /// Whether the binary holds the bug that is to be planted, if there is one.
+    /// Checks that the binary supports the planted bug, if there is one.
     ///
     /// # Errors
-    /// One line that says how to get a binary that does.
+    /// A one-line message that explains how to build such a binary.
     pub fn probe_mutant(&self) -> Result<(), String> {
         let Some(mutant) = self.compiled_mutant() else { return Ok(()) };
         let binary = self.binary()?;
@@ -120,10 +120,10 @@ impl Spec {
         }
         let complaint = String::from_utf8_lossy(&answer.stderr);
         if complaint.contains("invalid value") {
-            return Err(format!("--mutant {mutant}: {} holds no such bug", binary.display()));
+            return Err(format!("--mutant {mutant}: {} does not have this planted bug", binary.display()));
         }
         Err(format!(
-            "--mutant {mutant}: {} holds no planted bugs: build one with `--features mutants` and name it by --worker",
+            "--mutant {mutant}: {} has no planted bugs: build it with `--features mutants` and pass it as --worker",
             binary.display()
         ))
     }
@@ -133,25 +133,25 @@ impl Spec {
         self.faults.clone().unwrap_or_else(|| (0..planned).collect())
     }
 
-    /// Whether it makes sense.
+    /// Checks the options against each other.
     ///
     /// # Errors
-    /// One line that says which option is wrong and what would be right.
+    /// A one-line message that names the invalid option.
     pub fn check(&self) -> Result<(), String> {
         let (workload, nemesis) = (self.workload.name(), self.nemesis.name());
         if !matches!(self.nodes, 1 | 3 | 5) {
             return Err(format!("--nodes {}: a cluster has 1, 3 or 5 nodes", self.nodes));
         }
         if self.nodes == 1 && self.nemesis.needs_peers() {
-            return Err(format!("--nodes 1: {nemesis} needs nodes that can be parted; use 3 or 5"));
+            return Err(format!("--nodes 1: {nemesis} needs more than one node; use 3 or 5"));
         }
         if self.nodes == 1 && self.workload == Kind::GossipConvergence {
-            return Err(format!("--nodes 1: {workload} needs nodes that talk to each other; use 3 or 5"));
+            return Err(format!("--nodes 1: {workload} needs more than one node; use 3 or 5"));
         }
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| scan::is_of_scanner(mutant))
             && self.workload != Kind::ScanExactlyOnce
         {
-            return Err(format!("--mutant {mutant}: shows under --workload scan-exactly-once alone"));
+            return Err(format!("--mutant {mutant}: needs --workload scan-exactly-once"));
         }
         if let Some(mutant) = self.mutant.as_ref().filter(|mutant| job::is_job_bug(mutant))
             && self.workload != Kind::JobWithFailures
@@ -176,7 +176,7 @@ impl Spec {
             return Err(format!("--nemesis {nemesis}: the faults of --schedule are {own}; omit --nemesis"));
         }
         if self.nemesis.parts().contains(&Nemesis::Upgrade) != self.old_bin.is_some() {
-            return Err(format!("--nemesis {nemesis}: upgrade and --old-bin, the older build, go together"));
+            return Err(format!("--nemesis {nemesis}: upgrade needs --old-bin, and --old-bin needs upgrade"));
         }
         if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {
             let help = ask("--tls with --old-bin", old_bin, &["--help"])?;
@@ -274,7 +274,7 @@ impl Spec {
         line
     }
 
-    /// Everything that its nemesis would do if all faults were kept.
+    /// The complete schedule, before `--faults` is applied.
     pub fn schedule(&self) -> Schedule {
         if let Some(replay) = &self.replay {
             return replay.schedule.clone();
@@ -291,13 +291,13 @@ impl Spec {
 
 fn ask(option: &str, binary: &Path, arguments: &[&str]) -> Result<Output, String> {
     let answer = Command::new(binary).args(arguments).stdin(Stdio::null()).output();
-    answer.map_err(|error| format!("{option} {}: {error}: build it, or name it", binary.display()))
+    answer.map_err(|error| format!("{option} {}: {error}: build it, or pass its path", binary.display()))
 }
 
-/// A path as a shell takes it for one word, and for no option.
+/// Quotes a path for a shell, so that it is one word and is not mistaken for an option.
 pub fn quoted(path: &Path) -> String {
     let text = path.to_string_lossy();
     let text = if text.starts_with('-') { format!("./{text}") } else { text.into_owned() };
-    // No path holds a NUL, which no shell can take.
+    // Quoting fails only for a NUL byte, which no path contains.
     shlex::try_quote(&text).map_or_else(|_| text.clone(), Cow::into_owned)
 }

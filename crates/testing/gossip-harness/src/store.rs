@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 
-/// No folder of results can be had where they are to go.
+/// The folder for the results cannot be created.
 #[derive(Debug, thiserror::Error)]
 #[error("--store {}: {source}", path.display())]
 pub struct Unwritable {
@@ -22,7 +22,7 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// Makes a new one under `root`.
+    /// Creates a new folder under `root`.
     ///
     /// # Errors
     /// When it cannot be made.
@@ -44,19 +44,18 @@ impl Folder {
         unreachable!("some number is free")
     }
 
-    /// One that is there.
+    /// Opens the folder of a stored run.
     ///
     /// # Errors
-    /// It is not, or holds many runs.
+    /// It does not exist, or holds several runs.
     pub fn open(path: &Path) -> Result<Folder> {
         let found = path.canonicalize().with_context(|| format!("no folder {}", path.display()))?;
         let latest = path.join("latest");
-        ensure!(!latest.is_dir(), "{} holds many runs: name one, such as {}", path.display(), latest.display());
+        ensure!(!latest.is_dir(), "{} contains several runs: select one, such as {}", path.display(), latest.display());
         Ok(Folder { path: found })
     }
 
-    /// Points the store's `latest` here. A convenience only: where links are not to be
-    /// had, the run goes on without.
+    /// Points the store's `latest` link here. Errors are ignored, because some file systems have no symbolic links.
     pub fn point_latest(&self) {
         let Some(root) = self.path.parent().and_then(Path::parent) else { return };
         let Ok(relative) = self.path.strip_prefix(root) else { return };
@@ -67,12 +66,12 @@ impl Folder {
         }
     }
 
-    /// Where it is.
+    /// The folder's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// A file in it.
+    /// The path of a file in the folder.
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
@@ -93,7 +92,7 @@ impl Folder {
         Ok(())
     }
 
-    /// Writes a whole file, or none: half a report would look like one.
+    /// Writes a file atomically, so that a partial report cannot be mistaken for a complete one.
     ///
     /// # Errors
     /// When it cannot be written.
@@ -101,7 +100,7 @@ impl Folder {
         let (path, fresh) = (self.file(name), self.file(&format!(".{name}.new")));
         let written = fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, &path));
         if written.is_err() {
-            // Not there where it could not be made.
+            // The file does not exist if creating it failed.
             let _ = fs::remove_file(&fresh);
         }
         written.with_context(|| format!("writing {}", path.display()))

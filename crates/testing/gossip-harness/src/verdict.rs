@@ -34,7 +34,7 @@ pub struct Steps {
     pub ineffective: usize,
 }
 
-/// How a run went, as far as the verdict depends on it and the history does not show it.
+/// The facts about a run that affect its verdict but are not in its history.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Conditions {
     /// See [`RULES`].
@@ -52,7 +52,7 @@ pub struct Conditions {
     pub events: events::Counts,
 }
 
-/// Those of a run that stored none.
+/// The conditions of a run that stored none.
 impl Default for Conditions {
     fn default() -> Self {
         Conditions {
@@ -66,12 +66,12 @@ impl Default for Conditions {
     }
 }
 
-/// What a run is held to.
+/// The criteria for a run's verdict.
 #[derive(Clone, Copy, Debug)]
 pub struct Criteria<'a> {
-    /// What the workers did.
+    /// The workload.
     pub workload: Kind,
-    /// What went wrong meanwhile.
+    /// The nemesis.
     pub nemesis: Nemesis,
     /// The size of the cluster.
     pub nodes: usize,
@@ -143,7 +143,7 @@ impl Criteria<'_> {
         options
     }
 
-    /// What the run must have seen, or else its name promises too much.
+    /// The events without which a run cannot pass.
     fn must_happen(&self) -> Vec<MustHappen> {
         if self.conditions.rules == 0 {
             // That suite checked its own coverage, and the caller passes its findings on.
@@ -151,7 +151,7 @@ impl Criteria<'_> {
         }
         let mut wanted: Vec<MustHappen> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
         if !wanted.is_empty() {
-            // A load that has nothing left to be granted shows nothing of what a fault does to it.
+            // Without a grant after the last fault, the run does not show that fault's effect.
             let faults = BEGINNINGS.map(str::to_owned).into();
             wanted.push(MustHappen::GrantAfterFaults { faults, before: "heal".into() });
         }
@@ -174,7 +174,7 @@ fn any(faults: &[&str]) -> MustHappen {
     MustHappen::Fault(faults.iter().map(|&f| f.to_owned()).collect::<BTreeSet<_>>())
 }
 
-/// Each fault must have taken hold.
+/// Each kind of fault must have taken effect.
 fn of_faults(nemesis: Nemesis) -> Vec<MustHappen> {
     use Nemesis as N;
     match nemesis {
@@ -193,7 +193,7 @@ fn of_faults(nemesis: Nemesis) -> Vec<MustHappen> {
     }
 }
 
-/// What a workload is about must have happened.
+/// The events that a workload exists to test.
 fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
     use Nemesis as N;
     let mut wanted = Vec::new();
@@ -211,7 +211,7 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
     if workload.lets_leases_run_out() {
         let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
         wanted.push(if stalls {
-            // The zombies of the workload let leases run out in any case.
+            // Late writers let leases expire even without a pause.
             MustHappen::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() }
         } else {
             MustHappen::LeaseExpiry

@@ -1,4 +1,4 @@
-//! `gossip-verify` as a program: what it refuses before anything starts, and what it leaves behind.
+//! Tests of the `gossip-verify` program: rejected arguments, exit codes and stored files.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -21,15 +21,15 @@ fn is_empty(folder: &Path) -> bool {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_with_254_and_leaves_nothing() {
+fn bad_arguments_exit_with_254_and_create_no_files() {
     let store = tempfile::tempdir().expect("a folder");
     for (arguments, word) in [
         (&["test", "--worker", "/nonexistent/gossip-worker"][..], "/nonexistent/gossip-worker"),
-        (&["test", "--worker", "/bin/false"], "is no gossip-worker"),
-        (&["test", "--worker", "/bin/true"], "is no gossip-worker"),
-        (&["test-all", "--worker", "/bin/false"], "is no gossip-worker"),
-        (&["mutants", "--worker", "/bin/false"], "is no gossip-worker"),
-        (&["shrink", "--worker", "/bin/false"], "is no gossip-worker"),
+        (&["test", "--worker", "/bin/false"], "is not a gossip-worker"),
+        (&["test", "--worker", "/bin/true"], "is not a gossip-worker"),
+        (&["test-all", "--worker", "/bin/false"], "is not a gossip-worker"),
+        (&["mutants", "--worker", "/bin/false"], "is not a gossip-worker"),
+        (&["shrink", "--worker", "/bin/false"], "is not a gossip-worker"),
         (&["test", "--rate", "1e-30"], "--rate"),
         (&["test", "--time-limit", "18446744073709551615"], "--time-limit"),
         (&["test", "--workload", "lease-exclusivty"], "Did you mean lease-exclusivity?"),
@@ -47,8 +47,8 @@ fn what_makes_no_sense_is_refused_with_254_and_leaves_nothing() {
     }
 }
 
-/// A stand-in for a node that answers `--version`, and is otherwise as the script says.
-fn stand_in(folder: &Path, script: &str) -> String {
+/// Writes a stub of a node that answers `--version`, and otherwise runs the script.
+fn stub_node(folder: &Path, script: &str) -> String {
     use std::os::unix::fs::PermissionsExt;
     let worker = folder.join("gossip-worker");
     std::fs::write(&worker, format!("#!/bin/sh\n[ \"$1\" = --version ] && exit 0\n{script}\n")).expect("a script");
@@ -57,9 +57,9 @@ fn stand_in(folder: &Path, script: &str) -> String {
 }
 
 #[test]
-fn a_bug_cannot_be_planted_in_a_build_that_holds_none() {
+fn a_bug_cannot_be_planted_in_a_build_without_mutants() {
     let (store, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
-    let worker = &stand_in(folder.path(), "echo 'error: unexpected argument' >&2; exit 2");
+    let worker = &stub_node(folder.path(), "echo 'error: unexpected argument' >&2; exit 2");
     for arguments in [&["test", "--mutant", "stale-read", "--worker", worker][..], &["mutants", "--worker", worker]] {
         let output = verify(arguments, store.path());
         assert_eq!(output.status.code(), Some(254), "{arguments:?}: {}", stderr(&output));
@@ -68,16 +68,16 @@ fn a_bug_cannot_be_planted_in_a_build_that_holds_none() {
     }
 }
 
-/// A run of three nodes, of which `n2` does as the script says and the others never serve.
+/// Starts three stub nodes. `n2` runs the script, and the others never serve.
 fn run_with_n2(script: &str, store: &Path) -> Output {
     let folder = tempfile::tempdir().expect("a folder");
     let script = format!("case \"$*\" in *\"--id n2 \"*) sleep 0.2; {script} ;; esac\nexec sleep 60");
-    let worker = &stand_in(folder.path(), &script);
+    let worker = &stub_node(folder.path(), &script);
     verify(&["test", "--worker", worker, "--nemesis", "none", "--time-limit", "1"], store)
 }
 
 #[test]
-fn a_node_that_ends_at_the_start_is_named_with_its_reason_in_every_report_and_no_other_is() {
+fn every_report_names_only_the_node_that_exited_at_startup() {
     let store = tempfile::tempdir().expect("a folder");
     let output = run_with_n2("echo 'the <disk> is odd' >&2; exit 3", store.path());
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
@@ -100,12 +100,12 @@ fn a_full_machine_is_not_blamed_on_the_service() {
     assert!(report.contains("Harness problems") && !report.contains("Node failures"), "{report}");
 }
 
-/// A terminal that is closed tells its shell, which tells its jobs once more.
+/// When a terminal closes, both the kernel and the shell send SIGHUP.
 #[test]
 fn a_closed_terminal_ends_a_run_in_order() {
     use nix::sys::signal::{Signal, kill};
     let (store, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
-    let worker = stand_in(folder.path(), "exec sleep 60");
+    let worker = stub_node(folder.path(), "exec sleep 60");
     let mut run = Command::new(env!("CARGO_BIN_EXE_gossip-verify"))
         .args(["test", "--worker", &worker, "--nemesis", "none"])
         .env("GOSSIP_STORE", store.path())
@@ -114,7 +114,7 @@ fn a_closed_terminal_ends_a_run_in_order() {
         .expect("gossip-verify runs");
     let mut stderr = std::io::BufReader::new(run.stderr.take().expect("piped"));
     let mut line = String::new();
-    while !line.contains("nodes start") {
+    while !line.contains("nodes; results in") {
         assert!(std::io::BufRead::read_line(&mut stderr, &mut line).expect("text") > 0, "{line}");
     }
     let pid = nix::unistd::Pid::from_raw(i32::try_from(run.id()).expect("a pid"));
@@ -126,7 +126,7 @@ fn a_closed_terminal_ends_a_run_in_order() {
     assert!(line.contains("interrupted while the nodes started"), "{line}");
 }
 
-/// What a run leaves whose harness was killed.
+/// The folder is that of a run whose harness was killed.
 #[test]
 fn a_run_without_an_end_is_judged_as_far_as_it_was_recorded() {
     let folder = tempfile::tempdir().expect("a folder");
@@ -155,7 +155,7 @@ fn a_run_without_an_end_is_judged_as_far_as_it_was_recorded() {
 }
 
 #[test]
-fn the_printed_command_repeats_a_check_of_any_name() {
+fn the_printed_command_quotes_the_history_file() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("it's my \"history\" $1.edn");
     std::fs::write(&file, "").expect("written");
@@ -174,7 +174,7 @@ fn the_printed_command_repeats_a_check_of_any_name() {
 #[test]
 fn a_node_that_dies_at_its_start_fails_the_run_with_a_report() {
     let (store, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
-    let worker = &stand_in(folder.path(), "echo \"thread 'main' panicked at nowhere\" >&2; exit 101");
+    let worker = &stub_node(folder.path(), "echo \"thread 'main' panicked at nowhere\" >&2; exit 101");
     let arguments = ["test", "--worker", worker, "--nodes", "1", "--nemesis", "none", "--time-limit", "1"];
     let output = verify(&arguments, store.path());
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));

@@ -1,4 +1,4 @@
-//! The local-cluster tier's program.
+//! The entry point of `gossip-verify`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -7,14 +7,14 @@ use clap::error::ErrorKind;
 use gossip_harness::cli::{self, BAD_ARGUMENTS, CRASH, Cli};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
-/// A history is many small values: this one is faster at them than the system's.
+/// A history consists of many small values, which mimalloc allocates faster than the system allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A thousand workers and their proxies need more files than shells allow at first. The nodes inherit it.
+/// Raises the limit on open files, because a thousand workers and their proxies exceed the default. The nodes inherit it.
 fn allow_many_files() {
     if let Ok((_, most)) = getrlimit(Resource::RLIMIT_NOFILE) {
-        // Fewer do for most runs.
+        // The default limit is enough for most runs.
         let _ = setrlimit(Resource::RLIMIT_NOFILE, most, most);
     }
 }
@@ -31,6 +31,6 @@ fn main() -> ExitCode {
         }
     };
     allow_many_files();
-    // A panic has said what it is on stderr; a script must not take its exit code for a verdict.
+    // The panic message is already on stderr. Scripts must not mistake the exit code for a verdict.
     catch_unwind(AssertUnwindSafe(|| cli::run_to_end(cli))).unwrap_or(CRASH).into()
 }

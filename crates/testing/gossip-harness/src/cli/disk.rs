@@ -10,7 +10,7 @@ use crate::cluster::damage::{Damaged, damage};
 use crate::power_loss::Disk;
 use crate::schedule::Damage;
 
-/// What to do to a folder.
+/// The disk subcommands.
 #[derive(Debug, Subcommand)]
 pub enum DiskCommand {
     /// Create an empty disk that can lose power, and print the environment for its writers
@@ -25,7 +25,7 @@ pub enum DiskCommand {
     Delay {
         /// The disk's folder
         root: PathBuf,
-        /// By how much
+        /// The delay in milliseconds
         millis: u64,
     },
     /// Discard everything that was not synced
@@ -33,14 +33,14 @@ pub enum DiskCommand {
         /// The disk's folder
         root: PathBuf,
     },
-    /// Flip a bit of one file in a data folder, or cut that file short
+    /// Flip a bit of one file in a data folder, or truncate that file
     Damage {
         /// The data folder
         data: PathBuf,
-        /// Where, in thousandths of the file
+        /// The offset, in thousandths of the file
         #[arg(value_parser = clap::value_parser!(u64).range(..1000))]
         at: u64,
-        /// Cut instead of flipping
+        /// Truncate instead of flipping a bit
         #[arg(long)]
         cut: bool,
     },

@@ -64,7 +64,7 @@ pub(super) fn monitor(folder: &Path) -> Result<u8> {
     Ok(0)
 }
 
-/// What [`monitor`] stored. Runs of earlier releases have no such file.
+/// Reads the periods that [`monitor`] stored. Runs of earlier releases have no such file.
 fn starved(folder: &Folder) -> Result<Vec<Period>> {
     let path = folder.file(starvation::FILE);
     if !path.exists() {
@@ -92,12 +92,12 @@ impl Note {
     }
 
     fn text(&self, key: &str) -> Result<String> {
-        Ok(self.get(key)?.as_str().with_context(|| format!("{NOTE}: :{key} is no text"))?.to_owned())
+        Ok(self.get(key)?.as_str().with_context(|| format!("{NOTE}: :{key} must be a string"))?.to_owned())
     }
 
     fn number(&self, key: &str) -> Result<u64> {
         let number = self.get(key)?.as_i64().and_then(|number| number.try_into().ok());
-        number.with_context(|| format!("{NOTE}: :{key} is no whole number above 0"))
+        number.with_context(|| format!("{NOTE}: :{key} must be a positive integer"))
     }
 
     fn items(&self, key: &str) -> &[Value] {
@@ -144,7 +144,8 @@ impl Note {
     }
 }
 
-/// Checks the history in a folder, adds what `run.edn` says that others found, and writes the reports, `verdict.edn` and `result.json`.
+/// Checks the history in a folder, adds the other checkers' findings from `run.edn`, and writes the reports, `verdict.edn` and
+/// `result.json`.
 ///
 /// A run that crashed has `:crash` in its note, and may have no history. It fails if there is evidence against the service, and is
 /// unknown otherwise.
@@ -256,7 +257,7 @@ mod tests {
 {:process 0 :type :ok :f :register :value {:run "r" :shards [{:shard "s" :start nil :end nil}]} :time 2}
 "#;
 
-    /// The report and the verdict of a run whose `run.edn` ends so.
+    /// The report and the verdict of a run whose `run.edn` ends with this text.
     fn judged(more: &str) -> (String, String) {
         let (report, verdict, _) = judged_with(Some(HISTORY), more);
         (report, verdict)
@@ -280,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn what_others_found_fails_the_run_and_stands_where_this_judge_tells_of_the_same() {
+    fn findings_of_other_checkers_fail_the_run_and_appear_under_the_matching_check() {
         assert!(judged("").0.contains("Result: UNKNOWN"));
         for (id, row) in [("S1", "(S1)"), ("L", "Valid history: no"), ("node", "VIOLATION node: seen")] {
             let (report, verdict) = judged(&format!(":found [{{:id {id:?} :message \"seen\" :at [1]}}]"));
@@ -330,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_that_lacks_something_is_refused_by_name() {
+    fn a_missing_key_in_run_edn_is_named_in_the_error() {
         let folder = tempfile::tempdir().unwrap();
         assert!(format!("{:#}", judge(folder.path()).unwrap_err()).contains(NOTE));
         fs::write(folder.path().join(NOTE), "{:workload \"full-lifecycle\"}").unwrap();

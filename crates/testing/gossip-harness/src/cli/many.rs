@@ -25,7 +25,7 @@ use crate::schedule::Nemesis;
 use crate::store::Folder;
 use crate::workload::Kind;
 
-/// What `test-all` runs.
+/// The options of `test-all`.
 #[derive(Args, Clone, Debug)]
 pub struct AllArgs {
     /// Only these workloads
@@ -39,10 +39,10 @@ pub struct AllArgs {
     /// The seed from which each run's seed is derived [default: random, and printed]
     #[arg(long)]
     test_seed: Option<u64>,
-    /// Runs of each pair
+    /// The number of runs for each pair
     #[arg(long, default_value_t = 1)]
     test_count: u32,
-    /// Runs at the same time
+    /// The number of concurrent runs
     #[arg(long, default_value_t = 1)]
     jobs: usize,
     /// Also write the summary to this file, as JSON
@@ -50,7 +50,7 @@ pub struct AllArgs {
     result_file: Option<PathBuf>,
 }
 
-/// What `mutants` runs.
+/// The options of `mutants`.
 #[derive(Args, Clone, Debug)]
 pub struct MutantArgs {
     /// Only these bugs
@@ -123,7 +123,7 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     let mut specs = Vec::new();
     for workload in workloads {
         for &nemesis in &nemeses {
-            // Its own stream: a part of the matrix gives its runs the same seeds as the whole.
+            // Each pair has its own stream, so its seeds do not depend on which other pairs are selected.
             let mut seeds = Stream::new(master, &format!("{}-{}", workload.name(), nemesis.name()));
             for _ in 0..args.test_count {
                 specs.push(args.common.spec(workload, nemesis, seeds.below(1 << 31))?);
@@ -164,14 +164,14 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
     let mut tasks = JoinSet::new();
     let mut planned = HashMap::new();
     for (number, spec) in specs.into_iter().enumerate() {
-        let (permits, stop, carried_out) = (Arc::clone(&permits), stop.clone(), spec.clone());
+        let (permits, stop, executed) = (Arc::clone(&permits), stop.clone(), spec.clone());
         let task = tasks.spawn(async move {
             let _permit = permits.acquire().await;
             let begun = Instant::now();
             let end = if *stop.borrow() {
                 Err("interrupted before it began".into())
             } else {
-                one(carried_out, stop, &Progress::quiet()).await.map_err(|error| format!("{error:#}"))
+                one(executed, stop, &Progress::quiet()).await.map_err(|error| format!("{error:#}"))
             };
             (end, begun.elapsed().as_secs_f64())
         });
@@ -203,7 +203,7 @@ async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, sum
     rows
 }
 
-/// What was run so far, by its place in the matrix.
+/// The finished runs, by their index in the matrix.
 type Rows = BTreeMap<usize, Row>;
 
 /// The stored table of many runs.

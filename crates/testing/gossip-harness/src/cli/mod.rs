@@ -27,7 +27,7 @@ use crate::runner::{self, Outcome, Run};
 use crate::scan;
 use crate::store::Unwritable;
 
-/// Bad arguments, as Jepsen exits.
+/// The exit code for bad arguments, the same as Jepsen's.
 pub const BAD_ARGUMENTS: u8 = 254;
 /// The harness crashed.
 pub const CRASH: u8 = 255;
@@ -45,12 +45,12 @@ Examples:
 #[derive(Debug, Parser)]
 #[command(name = "gossip-verify", version, after_help = EXIT_CODES)]
 pub struct Cli {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// What `gossip-verify` can do.
+/// The subcommands of `gossip-verify`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run one workload under one nemesis and judge the history
@@ -93,20 +93,20 @@ pub enum Command {
     /// Inject disk faults on a node of the Jepsen tier
     #[command(hide = true, subcommand)]
     Disk(DiskCommand),
-    /// Make files to scan on a node of the Jepsen tier, and print the truth about them
+    /// Generate files to scan on a node of the Jepsen tier, and print the expected findings
     #[command(hide = true)]
     Plant {
-        /// Where they go, with the rules to scan them by
+        /// The folder for the files and their rules
         folder: PathBuf,
         #[arg(long)]
         scan: String,
         #[arg(long)]
         seed: u64,
     },
-    /// Print what a scan of theirs reported, and which of its pages do not count
+    /// Print a scan's report and its uncommitted pages
     #[command(hide = true)]
     Scanned {
-        /// Where results are
+        /// The results folder
         results: PathBuf,
         #[arg(long)]
         scan: String,
@@ -117,7 +117,7 @@ pub enum Command {
     List,
 }
 
-/// Carries a command out. Answers the exit code.
+/// Runs a command and returns the exit code.
 pub fn run_to_end(cli: Cli) -> u8 {
     match tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build() {
         Ok(runtime) => runtime.block_on(run(cli)),
@@ -184,7 +184,7 @@ async fn test(args: &RunArgs) -> anyhow::Result<u8> {
     Ok(worst.exit_code())
 }
 
-/// The verdict first: what could not be stored must not take it along.
+/// Prints the verdict first, so that a storage error cannot hide it.
 fn print_outcome(outcome: &Outcome) {
     stdout::text(&outcome.report);
     stdout::line(format_args!("\nResults: {}", outcome.folder.display()));
@@ -197,7 +197,7 @@ async fn one(spec: Spec, stop: watch::Receiver<bool>, progress: &Progress) -> an
     let (workload, nemesis, seed) = (spec.workload.name(), spec.nemesis.name(), spec.seed);
     let run = Run::new(spec);
     progress.print(&format!("{workload} under {nemesis}, seed {seed}, schedule {}", run.digest()));
-    run.carry_out(stop, progress).await
+    run.execute(stop, progress).await
 }
 
 fn check(file: &Path, gossip_bound: Option<u32>) -> u8 {
@@ -239,7 +239,7 @@ fn list() -> u8 {
     for nemesis in crate::schedule::Nemesis::ALL {
         stdout::line(format_args!("  {}", nemesis.name()));
     }
-    // Not in line with the others, which every matrix has.
+    // Indented, because `test-all` does not include it.
     stdout::line("    upgrade (with --old-bin)");
     0
 }

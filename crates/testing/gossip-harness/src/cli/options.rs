@@ -1,4 +1,4 @@
-//! The options of a run, and why some are refused before anything starts.
+//! The options of a run, and their validation.
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -14,7 +14,7 @@ use crate::workload::Kind;
 /// As typed.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
-    /// What the workers do
+    /// The workload to run; see `gossip-verify list`
     #[arg(long, env = "GOSSIP_VERIFY_WORKLOAD", default_value = "lease-exclusivity")]
     pub workload: String,
     /// The faults to inject; a list such as kill,partition alternates them, unless --overlap is set [default: depends on the workload]
@@ -30,10 +30,10 @@ pub struct RunArgs {
     pub test_count: u32,
 }
 
-/// What `test` and `test-all` have in common.
+/// The options that `test` and `test-all` share.
 #[derive(Args, Clone, Debug)]
 pub struct CommonArgs {
-    /// Nodes of the cluster: 1, 3 or 5
+    /// The number of nodes: 1, 3 or 5
     #[arg(long, default_value_t = 3)]
     pub nodes: usize,
     /// Seconds of load, not counting recovery and final reads
@@ -69,7 +69,7 @@ pub struct CommonArgs {
     /// The names by which --schedule refers to the nodes [default: n1, n2, ...]
     #[arg(long, hide = true, value_delimiter = ',')]
     pub node_names: Option<Vec<String>>,
-    /// Plants a bug in every node, or in every scanner: needs a gossip-worker, or a gossip-scan, built with the feature `mutants`
+    /// Plant this bug in every node or scanner; needs a gossip-worker or gossip-scan built with the feature `mutants`
     #[arg(long)]
     pub mutant: Option<String>,
     /// The node's binary [default: gossip-worker beside this one]
@@ -81,7 +81,7 @@ pub struct CommonArgs {
     /// Use TLS, with certificates created for this run
     #[arg(long)]
     pub tls: bool,
-    /// Where results go
+    /// The folder for the results
     #[arg(long, env = "GOSSIP_STORE", default_value = "store")]
     pub store: PathBuf,
 }
@@ -90,7 +90,7 @@ impl RunArgs {
     /// Checks the options against each other. A missing seed is drawn.
     ///
     /// # Errors
-    /// One line that says which option is wrong and what would be right.
+    /// A one-line message that names the invalid option.
     pub fn spec(&self) -> Result<Spec, String> {
         let workload = workload(&self.workload)?;
         let nemesis = match &self.nemesis {
@@ -105,7 +105,7 @@ impl RunArgs {
 }
 
 impl CommonArgs {
-    /// A checked run of this workload under this nemesis.
+    /// The validated options for this workload and nemesis.
     ///
     /// # Errors
     /// As [`RunArgs::spec`].
@@ -172,7 +172,7 @@ pub fn nemesis(name: &str) -> Result<Nemesis, String> {
     Nemesis::named(name).ok_or_else(|| unknown("--nemesis", name, Nemesis::names().iter().map(|name| &**name)))
 }
 
-/// One nemesis, or several by turns, with commas between.
+/// Parses a comma-separated list of nemeses, which then alternate.
 ///
 /// # Errors
 /// As [`nemesis`].
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_named_for_a_fault_brings_it_along() {
+    fn a_workload_has_a_default_nemesis() {
         assert_eq!(spec("--workload full-partition").unwrap().nemesis, Nemesis::PartitionRandomHalves);
         assert_eq!(spec("--workload full-partition --nemesis none").unwrap().nemesis, Nemesis::None);
     }

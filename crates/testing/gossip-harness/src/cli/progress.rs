@@ -1,4 +1,4 @@
-//! What a run says while it goes on: a bar on a terminal, plain lines otherwise.
+//! Progress output: a bar on a terminal, and plain lines otherwise.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use gossip_check::report::stderr;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::time::Instant;
 
-/// Between two plain lines.
+/// The interval between plain lines.
 const PLAIN: Duration = Duration::from_secs(10);
 
-/// Speaks to stderr, so that stdout holds the report alone.
+/// Writes to stderr, so that stdout holds only the report.
 #[derive(Debug)]
 pub struct Progress {
     bar: Option<ProgressBar>,
@@ -29,7 +29,7 @@ impl Progress {
         Progress { bar, quiet: false }
     }
 
-    /// Says nothing: one of many runs.
+    /// Prints nothing. For commands that make many runs.
     pub fn quiet() -> Self {
         Progress { bar: None, quiet: true }
     }
@@ -43,7 +43,7 @@ impl Progress {
         }
     }
 
-    /// Shows how far the load is. Never ends by itself.
+    /// Shows the progress of the load. Never returns.
     pub async fn follow(&self, begun: Instant, limit: Duration, counts: impl Fn() -> [u64; 3]) {
         if self.quiet {
             return std::future::pending().await;

@@ -29,7 +29,7 @@ pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
             }
             stop.send_replace(true);
             if first.get_or_insert_with(Instant::now).elapsed() > SAME {
-                // The watchdog takes the nodes along.
+                // The watchdog kills the nodes.
                 std::process::exit(i32::from(CRASH));
             }
         }
@@ -44,7 +44,7 @@ async fn hung_up(hangup: &mut Option<Signal>) {
     }
 }
 
-/// Whether this was started by `nohup`: then it outlives its terminal.
+/// Whether SIGHUP is ignored, as under `nohup`.
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

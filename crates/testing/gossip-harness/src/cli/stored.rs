@@ -1,4 +1,4 @@
-//! What can be done with stored runs: judge one again, make a failing one smaller, show all.
+//! The commands `analyze`, `shrink` and `serve`.
 
 use std::path::{Path, PathBuf};
 
@@ -20,18 +20,18 @@ use super::signals::stop_signal;
 use super::{one, print_outcome, refuse};
 use crate::runner;
 
-/// What `serve` shows.
+/// The options of `serve`.
 #[derive(Args, Clone, Debug)]
 pub struct ServeArgs {
     /// The folder of all results
     #[arg(long, env = "GOSSIP_STORE", default_value = "store")]
     store: PathBuf,
-    /// Where to serve
+    /// The address to listen on
     #[arg(long, default_value = "127.0.0.1:8080")]
     listen: std::net::SocketAddr,
 }
 
-/// Judges a stored run again, by this build's judge, and writes its reports anew.
+/// Checks a stored run again with this build, and rewrites its reports.
 pub(super) fn analyze(folder: &Path) -> Result<u8> {
     let outcome = match runner::analyze(folder) {
         Ok(outcome) => outcome,
@@ -41,7 +41,7 @@ pub(super) fn analyze(folder: &Path) -> Result<u8> {
     Ok(outcome.validity.exit_code())
 }
 
-/// Tries smaller runs as long as they still fail. Each candidate has a few tries: real time is not replayed.
+/// Tries smaller runs as long as they still fail. Each candidate gets several attempts, because timing varies.
 pub(super) async fn shrink(args: &RunArgs) -> Result<u8> {
     let mut spec = match args.spec().and_then(|spec| spec.probe().map(|()| spec)) {
         Ok(spec) => spec,
@@ -50,26 +50,26 @@ pub(super) async fn shrink(args: &RunArgs) -> Result<u8> {
     let stop = stop_signal()?;
     let Some(wanted) = failure(&spec, None, &stop).await else {
         if *stop.borrow() {
-            stdout::line("stopped before a run failed: nothing is known");
+            stdout::line("interrupted before any run failed");
             return Ok(Validity::Unknown.exit_code());
         }
-        stdout::line(format_args!("not to be shrunk: it did not fail in {TRIES} tries\n  {}", spec.command()));
+        stdout::line(format_args!("nothing to shrink: the run did not fail in {TRIES} attempts\n  {}", spec.command()));
         return Ok(Validity::True.exit_code());
     };
-    stdout::line(format_args!("fails by {}: {}", wanted.join(" "), spec.command()));
+    stdout::line(format_args!("violates {}: {}", wanted.join(" "), spec.command()));
     while let Some(smaller) = smaller_that_fails(&spec, &wanted, &stop).await {
         stdout::line(format_args!("still fails: {}", smaller.command()));
         spec = smaller;
     }
-    let end = if *stop.borrow() { "Stopped; the smallest so far" } else { "The smallest that fails" };
+    let end = if *stop.borrow() { "Stopped; the smallest so far" } else { "The smallest failing run" };
     stdout::line(format_args!("\n{end}:\n  {}", spec.command()));
     Ok(Validity::False.exit_code())
 }
 
-/// Runs of one candidate.
+/// The attempts for one candidate.
 const TRIES: u32 = 3;
 
-/// What a failing run of this violates; `wanted`: only a failure that shares something with it counts.
+/// The guarantees that a failing run violates. With `wanted`, a failure counts only if it violates one of those.
 async fn failure(spec: &Spec, wanted: Option<&[String]>, stop: &watch::Receiver<bool>) -> Option<Vec<String>> {
     for _ in 0..TRIES {
         if *stop.borrow() {
@@ -83,7 +83,7 @@ async fn failure(spec: &Spec, wanted: Option<&[String]>, stop: &watch::Receiver<
                 }
             }
             Ok(_) => {}
-            // One run that could not be carried out says nothing of the candidate.
+            // A harness error says nothing about the candidate.
             Err(error) => stderr::line(format_args!("gossip-verify: {error:#}")),
         }
     }
@@ -99,7 +99,7 @@ async fn smaller_that_fails(spec: &Spec, wanted: &[String], stop: &watch::Receiv
     None
 }
 
-/// Candidates, the smallest first: less time, fewer workers, fewer faults; then one fault less, each in turn.
+/// Smaller runs, most promising first: less time, fewer workers, fewer faults, and then each single fault removed.
 fn smaller(spec: &Spec) -> Vec<Spec> {
     let faults = spec.kept_faults(spec.schedule().faults());
     let mut candidates = vec![
@@ -135,7 +135,7 @@ pub(super) async fn serve(args: &ServeArgs) -> Result<u8> {
         Ok(listener) => listener,
         Err(error) => return Ok(refuse(&format!("--listen {}: {error}", args.listen))),
     };
-    stdout::line(format_args!("{} is shown at http://{}/", store.display(), listener.local_addr()?));
+    stdout::line(format_args!("serving {} at http://{}/", store.display(), listener.local_addr()?));
     let mut stop = stop_signal()?;
     let router = Router::new().route("/", get(index)).route("/{*path}", get(file)).with_state(store);
     let stopped = async move {
@@ -154,7 +154,7 @@ async fn index(State(store): State<PathBuf>) -> Html<String> {
             rows.extend(row(&run, &path).map(|row| (path, row)));
         }
     }
-    // By time, the newest first: a run's folder is named by it.
+    // Newest first. A run's folder is named after its start time.
     rows.sort_by(|a, b| b.0.rsplit('/').next().cmp(&a.0.rsplit('/').next()));
     let rows: String = rows.into_iter().map(|(_, row)| row).collect();
     Html(format!(
@@ -164,7 +164,7 @@ async fn index(State(store): State<PathBuf>) -> Html<String> {
     ))
 }
 
-/// A run with links to all that it left; none if it recorded nothing. One without a report is under way, or was broken off.
+/// A run with links to its files, unless it recorded nothing. A run without a report is in progress or was interrupted.
 fn row(run: &Path, path: &str) -> Option<String> {
     let entries = std::fs::read_dir(run).into_iter().flatten().flatten();
     let mut files: Vec<String> =
@@ -178,7 +178,7 @@ fn row(run: &Path, path: &str) -> Option<String> {
     Some(format!("<tr><td>{}</td><td>{main}</td><td>{links}</td></tr>\n", result(run)))
 }
 
-/// Folders are named as their users like: `100% #3?` is text, not the end of an address.
+/// Escapes a path for a URL: users may name a folder `100% #3?`.
 fn link(path: &str, text: &str) -> String {
     const KEPT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
     format!("<a href=\"/{}\">{}</a>", utf8_percent_encode(path, KEPT), escape(text))
@@ -198,7 +198,7 @@ fn result(run: &Path) -> String {
     escape(line.split_whitespace().next().unwrap_or("-"))
 }
 
-/// `118 valid, 0 invalid, 3 unknown` of many runs.
+/// The summary line of `test-all`, such as `118 valid, 0 invalid, 3 unknown`.
 fn summary(run: &Path) -> String {
     let text = std::fs::read_to_string(run.join("summary.md")).unwrap_or_default();
     escape(text.lines().find(|line| line.contains(" valid, ")).unwrap_or("not judged"))

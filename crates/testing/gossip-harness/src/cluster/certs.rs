@@ -1,4 +1,4 @@
-//! Certificates for nodes and load that speak TLS, made as an operator makes them.
+//! TLS certificates for the nodes and clients, created with `gossipctl certs`.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -8,12 +8,12 @@ use gossip_client::Tls;
 
 use super::process::Environment;
 
-/// A folder with a CA and what it signed.
+/// A folder with a CA and its certificates.
 #[derive(Debug)]
 pub(super) struct Certs(PathBuf);
 
 impl Certs {
-    /// Makes those of `nodes` and of an operator, with the `gossipctl` beside this program.
+    /// Creates certificates for `nodes` and for an operator, using the `gossipctl` next to this program.
     pub(super) fn make(folder: PathBuf, nodes: &[&str]) -> Result<Certs> {
         std::fs::create_dir(&folder).with_context(|| format!("making {}", folder.display()))?;
         let gossipctl =
@@ -36,7 +36,7 @@ impl Certs {
         [flag("--tls-ca", "ca.crt"), flag("--tls-cert", &cert), flag("--tls-key", &key)].concat()
     }
 
-    /// By which our programs speak TLS as the operator.
+    /// The variables that give our programs the operator's certificate.
     pub(super) fn environment(&self) -> Environment {
         let files =
             [("GOSSIP_TLS_CA", "ca.crt"), ("GOSSIP_TLS_CERT", "operator.crt"), ("GOSSIP_TLS_KEY", "operator.key")];

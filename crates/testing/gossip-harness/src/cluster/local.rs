@@ -1,4 +1,4 @@
-//! A cluster under test: nodes, the links between them, and what a nemesis can do to both.
+//! The cluster under test: its nodes, their links, and the faults that a nemesis can inject.
 
 mod folders;
 mod members;
@@ -16,37 +16,37 @@ use self::members::Membership;
 use super::certs::Certs;
 use super::{Environment, Port, Process, Tuning, Watchdog, Wiring};
 use crate::logs;
-use crate::machine::{Machine, is_lack};
+use crate::machine::{Machine, is_resource_error};
 use crate::power_loss::{self, Disk};
 use crate::schedule::{Skew, node_name};
 
-/// A node that does not serve within this time after it was started never will.
-const START_PATIENCE: Duration = Duration::from_secs(20);
+/// How long a node may take to start serving.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A node ended by itself where it should serve.
+/// A node exited unexpectedly.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}")]
 pub struct NodeEnded {
     what: String,
-    /// What the machine lacked then.
+    /// The resource that the machine had run out of, if any.
     pub lack: Option<String>,
 }
 
 /// How long a node may take to stop.
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a cluster is started.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
     /// The node's binary.
     pub binary: PathBuf,
-    /// The older build that all nodes begin with, where they are to be upgraded.
+    /// The older build that the nodes start with in an upgrade test.
     pub older: Option<PathBuf>,
-    /// Planted in every node.
+    /// The bug that is planted in every node.
     pub mutant: Option<String>,
-    /// Whether nodes and load speak TLS.
+    /// Whether nodes and clients use TLS.
     pub tls: bool,
     /// Whether the nodes run on disks that can lose power.
     pub records_syncs: bool,
@@ -54,7 +54,7 @@ pub struct Plan {
     pub tuning: Tuning,
     /// The backup from which the nodes are restored before they start.
     pub backup: Option<PathBuf>,
-    /// Where logs go.
+    /// The folder for the nodes' logs.
     pub logs: PathBuf,
 }
 
@@ -63,7 +63,7 @@ pub struct Plan {
 pub struct Node {
     /// For example `n1`.
     pub name: String,
-    /// Where clients reach it: through a proxy.
+    /// The address of its proxy for clients.
     pub address: SocketAddr,
     process: Process,
     port: Port,
@@ -88,24 +88,24 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
     /// The links.
     pub wiring: Wiring,
-    /// With what clients show who they are.
+    /// The clients' TLS credentials.
     pub tls: Option<Tls>,
     /// The nodes that did not stop in time.
     pub stop_timeouts: Vec<String>,
     certs: Option<Certs>,
     plan: Plan,
-    /// The harness's own way to the nodes, past every proxy: its questions must not count as what a fault did to the load.
+    /// Bypasses the proxies, so that the harness's own requests do not count as effects of a fault.
     client: Client,
     deaths: Vec<String>,
     machine: Machine,
-    /// What the machine lacked when a node ended.
+    /// The resource that the machine had run out of when a node exited.
     lack: Option<String>,
-    // Goes with the cluster.
+    // Deleted when the cluster is dropped.
     _folder: tempfile::TempDir,
 }
 
 impl Cluster {
-    /// What a client's process needs to be let in.
+    /// The variables that a client process needs to authenticate.
     pub fn environment(&self) -> Environment {
         self.certs.as_ref().map(Certs::environment).unwrap_or_default()
     }
@@ -113,11 +113,11 @@ impl Cluster {
     /// Starts the nodes and waits until all of them serve.
     ///
     /// # Errors
-    /// A port, a folder or a process could not be had, or a node does not serve in time.
+    /// A port, folder or process could not be created, or a node did not serve in time.
     pub async fn start(plan: Plan) -> Result<Cluster> {
         let folder = tempfile::Builder::new().prefix("gossip-verify-").tempdir().context("making a folder")?;
-        let dog = Arc::new(Watchdog::start()?);
-        dog.remove_with_us(folder.path());
+        let watchdog = Arc::new(Watchdog::start()?);
+        watchdog.remove_with_us(folder.path());
         let machine = Machine::now(vec![folder.path().to_owned(), plan.logs.clone()]);
         let ports = (0..plan.nodes).map(|_| Port::take()).collect::<Result<Vec<_>>>()?;
         let real: Vec<SocketAddr> = ports.iter().map(|port| (Ipv4Addr::LOCALHOST, port.number()).into()).collect();
@@ -127,7 +127,7 @@ impl Cluster {
             let address = wiring.client_via(number).context("every node has a client link")?;
             let log = plan.logs.join(format!("{name}.log"));
             let binary = plan.older.as_ref().unwrap_or(&plan.binary).clone();
-            let mut process = Process::new(name.clone(), binary, Vec::new(), log, Arc::clone(&dog));
+            let mut process = Process::new(name.clone(), binary, Vec::new(), log, Arc::clone(&watchdog));
             let own = folder.path().join(&name);
             let disk = plan.records_syncs.then(|| Disk::create(&own)).transpose()?;
             let data = disk.as_ref().map_or(own, |disk| disk.root().join("data"));
@@ -166,7 +166,7 @@ impl Cluster {
             cluster.nodes[number].process.set_arguments(arguments);
             cluster.nodes[number].process.start()?;
         }
-        cluster.serving(START_PATIENCE).await?;
+        cluster.serving(START_TIMEOUT).await?;
         Ok(cluster)
     }
 
@@ -225,12 +225,12 @@ impl Cluster {
         arguments
     }
 
-    /// A client that asks this node alone, not by way of a proxy.
+    /// A client for this node only, which bypasses the proxy.
     fn direct(&self, number: usize) -> Client {
         self.client.pinned(&format!("{}:{}", Ipv4Addr::LOCALHOST, self.nodes[number].port.number()))
     }
 
-    /// The number of the node that leads, as the nodes themselves see it.
+    /// The node that reports itself as leader in the highest term.
     pub async fn leader(&self) -> Option<usize> {
         let asked = (0..self.nodes.len()).map(|number| async move {
             let client = self.direct(number);
@@ -243,26 +243,26 @@ impl Cluster {
     /// Waits until every node that runs can serve.
     ///
     /// # Errors
-    /// One cannot, or has ended.
-    pub async fn serving(&mut self, patience: Duration) -> Result<()> {
+    /// A node did not serve in time, or exited.
+    pub async fn serving(&mut self, limit: Duration) -> Result<()> {
         let start = Instant::now();
         loop {
-            // One that ended keeps the others from serving, and not they.
+            // A node that has exited is the cause if others cannot serve, so it is reported first.
             self.note_deaths();
             if let Some(node) = self.nodes.iter_mut().find_map(|node| (!node.process.is_up()).then_some(&node.name)) {
                 let death = self.deaths.iter().rfind(|death| death.starts_with(&format!("{node} ")));
-                let what = death.cloned().unwrap_or_else(|| format!("{node} does not run"));
+                let what = death.cloned().unwrap_or_else(|| format!("{node} is not running"));
                 return Err(NodeEnded { what, lack: self.lack.clone() }.into());
             }
             let late = self.not_ready().await;
             if late.is_empty() {
                 return Ok(());
             }
-            if start.elapsed() > patience {
-                let late = said_of(&late);
+            if start.elapsed() > limit {
+                let late = describe_unready(&late);
                 self.lack = self.lack.take().or_else(|| self.machine.lack(false));
                 let why = self.lack.as_ref().map(|lack| format!(" ({lack})")).unwrap_or_default();
-                bail!("not serving within {patience:?}: {late}{why}");
+                bail!("not serving within {limit:?}: {late}{why}");
             }
             sleep(Duration::from_millis(50)).await;
         }
@@ -285,17 +285,20 @@ impl Cluster {
 
     fn note_deaths(&mut self) {
         for node in &mut self.nodes {
-            // A removed node's end is asked for; a panic on the way stands in its log.
+            // A removed node is expected to exit. If it panics, its log shows that.
             let Some(death) = node.process.take_death().filter(|_| !node.is_out()) else { continue };
             if self.lack.is_none() {
-                self.lack =
-                    if is_lack(&death) { Some(death.clone()) } else { self.machine.lack(death.contains("signal: 9")) };
+                self.lack = if is_resource_error(&death) {
+                    Some(death.clone())
+                } else {
+                    self.machine.lack(death.contains("signal: 9"))
+                };
             }
             self.deaths.push(death);
         }
     }
 
-    /// What the machine lacked when a node ended by itself.
+    /// The resource that the machine had run out of when a node exited unexpectedly.
     pub fn lack(&mut self) -> Option<String> {
         self.note_deaths();
         self.lack.clone()
@@ -332,7 +335,7 @@ impl Cluster {
         Ok(started)
     }
 
-    /// SIGSTOP. Answers whether the process was then seen stopped.
+    /// Sends SIGSTOP. Returns whether the process was then observed as stopped.
     ///
     /// # Errors
     /// It does not run.
@@ -348,7 +351,7 @@ impl Cluster {
         Ok(false)
     }
 
-    /// SIGCONT to every paused node. Answers which.
+    /// Sends SIGCONT to every paused node, and returns those nodes.
     ///
     /// # Errors
     /// A signal could not be sent.
@@ -383,12 +386,12 @@ impl Cluster {
         process.is_up() && !process.is_paused()
     }
 
-    /// How long a node's log is by now, in bytes.
+    /// The current size of a node's log, in bytes.
     pub fn log_length(&self, number: usize) -> u64 {
         std::fs::metadata(self.log(number)).map_or(0, |log| log.len())
     }
 
-    /// Waits until a node says in its log, behind its first `from` bytes, that it took these clocks for its own. `false`: it did not.
+    /// Waits until the node's log, after byte `from`, confirms this clock skew. Returns `false` on a timeout.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -406,14 +409,14 @@ impl Cluster {
         Ok(false)
     }
 
-    /// Bends a node's clocks.
+    /// Skews a node's clocks.
     ///
     /// # Errors
     /// The control file cannot be written.
     pub fn skew(&self, number: usize, skew: Skew) -> Result<()> {
         let path = &self.nodes[number].clock;
         let text = format!("rate={}\nwall_offset_ms={}\n", f64::from(skew.rate_ppm) / 1e6, skew.wall_ms);
-        // A node that reads half of it would run on half of it.
+        // Replaced atomically, so that the node never reads a partial file.
         let fresh = path.with_extension("new");
         std::fs::write(&fresh, text).with_context(|| format!("writing {}", fresh.display()))?;
         std::fs::rename(&fresh, path).with_context(|| format!("writing {}", path.display()))
@@ -424,7 +427,7 @@ impl Cluster {
         self.note_deaths();
         for node in &mut self.nodes {
             if node.process.is_up()
-                && let Err(error) = node.process.terminate(STOP_PATIENCE).await
+                && let Err(error) = node.process.terminate(STOP_TIMEOUT).await
             {
                 self.stop_timeouts.push(format!("{}: {error:#}", node.name));
             }
@@ -432,8 +435,8 @@ impl Cluster {
     }
 }
 
-/// A node that is silent keeps the others from serving, and not they.
-fn said_of(late: &[(&str, bool)]) -> String {
+/// Lists unresponsive nodes first, because they keep the others from serving.
+fn describe_unready(late: &[(&str, bool)]) -> String {
     let named = |answers: bool| {
         let names: Vec<&str> = late.iter().filter(|node| node.1 == answers).map(|node| node.0).collect();
         names.join(", ")
@@ -451,10 +454,10 @@ mod tests {
 
     #[test]
     fn a_silent_node_is_named_before_those_that_wait_for_it() {
-        assert_eq!(said_of(&[("n1", true), ("n3", true)]), "n1, n3");
-        assert_eq!(said_of(&[("n1", false), ("n2", false)]), "n1, n2: no answer");
+        assert_eq!(describe_unready(&[("n1", true), ("n3", true)]), "n1, n3");
+        assert_eq!(describe_unready(&[("n1", false), ("n2", false)]), "n1, n2: no answer");
         assert_eq!(
-            said_of(&[("n1", true), ("n2", false), ("n3", true)]),
+            describe_unready(&[("n1", true), ("n2", false), ("n3", true)]),
             "n2: no answer, and n1, n3 cannot serve alone"
         );
     }

@@ -6,10 +6,10 @@ use anyhow::{Result, bail};
 
 use crate::rng::{Stream, fresh_seed};
 
-/// Below the range from which systems draw the ports of outgoing connections: else one of those could take a dead node's port.
+/// Below the ephemeral range, so that no outgoing connection can take a stopped node's port.
 const RANGE: (u64, u64) = (20_000, 31_999);
 
-/// A port that no other run on this machine takes as long as this lives.
+/// A port that is reserved against other runs on this machine until it is dropped.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
@@ -18,10 +18,10 @@ pub struct Port {
 }
 
 impl Port {
-    /// Takes a free one.
+    /// Reserves a free port.
     ///
     /// # Errors
-    /// When a hundred tries found none.
+    /// No free port was found in a hundred attempts.
     pub fn take() -> Result<Port> {
         let mut draw = Stream::new(fresh_seed(), "ports");
         let mut last = None;
@@ -37,7 +37,7 @@ impl Port {
         bail!("no free loopback port between {} and {}{why}", RANGE.0, RANGE.1)
     }
 
-    /// Its number.
+    /// The port number.
     pub fn number(&self) -> u16 {
         self.number
     }
@@ -57,7 +57,7 @@ mod tests {
         let other_run = |number: &u16| UdpSocket::bind((Ipv4Addr::LOCALHOST, *number));
         assert!(numbers.iter().all(|number| other_run(number).is_err()), "a node that is down keeps its port");
         for number in numbers {
-            // A process that another test has just forked may hold our probing socket until it has become its program.
+            // A process that another test has just forked may hold our probing socket until it calls exec.
             while TcpListener::bind((Ipv4Addr::LOCALHOST, number)).is_err() {
                 std::thread::sleep(std::time::Duration::from_millis(5));
             }

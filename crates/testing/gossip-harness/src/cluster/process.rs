@@ -16,10 +16,10 @@ use tokio::time::timeout;
 use super::watchdog::Watchdog;
 use crate::logs;
 
-/// What a process finds in its environment beside ours.
+/// Environment variables in addition to the inherited ones.
 pub type Environment = Vec<(&'static str, PathBuf)>;
 
-/// A process that runs, or not.
+/// A child process that can be stopped and restarted.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -27,10 +27,10 @@ pub struct Process {
     arguments: Vec<String>,
     environment: Environment,
     log: PathBuf,
-    dog: Arc<Watchdog>,
+    watchdog: Arc<Watchdog>,
     child: Option<Child>,
     paused: bool,
-    /// How long the log was when it started.
+    /// The size of the log at the last start.
     log_from: u64,
     /// Set when the process exited unexpectedly.
     died: Option<String>,
@@ -38,18 +38,35 @@ pub struct Process {
 
 impl Process {
     /// A process that is not started yet. Its output is appended to `log`.
-    pub fn new(name: String, binary: PathBuf, arguments: Vec<String>, log: PathBuf, dog: Arc<Watchdog>) -> Process {
+    pub fn new(
+        name: String,
+        binary: PathBuf,
+        arguments: Vec<String>,
+        log: PathBuf,
+        watchdog: Arc<Watchdog>,
+    ) -> Process {
         let environment = Vec::new();
-        Process { name, binary, arguments, environment, log, dog, child: None, paused: false, log_from: 0, died: None }
+        Process {
+            name,
+            binary,
+            arguments,
+            environment,
+            log,
+            watchdog,
+            child: None,
+            paused: false,
+            log_from: 0,
+            died: None,
+        }
     }
 
     /// Starts it.
     ///
     /// # Errors
-    /// When it runs already, or cannot be started.
+    /// It is already running, or cannot be started.
     pub fn start(&mut self) -> Result<()> {
         if self.is_up() {
-            bail!("{} runs already", self.name);
+            bail!("{} is already running", self.name);
         }
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log: File = log.with_context(|| format!("opening {}", self.log.display()))?;
@@ -60,13 +77,13 @@ impl Process {
             .stdin(std::process::Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // Its own group: a Ctrl-C at the terminal is ours to handle.
+            // A separate process group, so that only the harness receives a Ctrl-C.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("starting {}", self.binary.display()))?;
         if let Some(pid) = child.id() {
-            self.dog.add(pid);
+            self.watchdog.add(pid);
         }
         self.child = Some(child);
         self.paused = false;
@@ -88,7 +105,7 @@ impl Process {
         self.arguments = arguments;
     }
 
-    /// Whether it runs. A process that ended by itself is noted on the way.
+    /// Whether it is running. Also records an unexpected exit.
     pub fn is_up(&mut self) -> bool {
         let Some(child) = self.child.as_mut() else { return false };
         let pid = child.id();
@@ -97,14 +114,14 @@ impl Process {
             Ok(Some(status)) => {
                 // A killed process cannot log a reason.
                 let killed = status.signal() == Some(Signal::SIGKILL as i32);
-                let words = if killed { None } else { logs::last_words(&self.log, self.log_from) };
+                let words = if killed { None } else { logs::last_message(&self.log, self.log_from) };
                 let words = words.map(|words| format!(": {words}")).unwrap_or_default();
                 self.died = Some(format!("{} ended by itself: {status}{words}", self.name));
                 self.forget(pid);
                 false
             }
             Err(error) => {
-                self.died = Some(format!("{} cannot be watched: {error}", self.name));
+                self.died = Some(format!("{} cannot be waited for: {error}", self.name));
                 self.forget(pid);
                 false
             }
@@ -113,13 +130,13 @@ impl Process {
 
     fn forget(&mut self, pid: Option<u32>) {
         if let Some(pid) = pid {
-            self.dog.remove(pid);
+            self.watchdog.remove(pid);
         }
         self.child = None;
         self.paused = false;
     }
 
-    /// Whether it is stopped by a signal, by our own book.
+    /// Whether the harness has paused it.
     pub fn is_paused(&self) -> bool {
         self.paused
     }
@@ -131,11 +148,11 @@ impl Process {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let Some(pid) = self.child.as_ref().and_then(Child::id) else { bail!("{} does not run", self.name) };
+        let Some(pid) = self.child.as_ref().and_then(Child::id) else { bail!("{} is not running", self.name) };
         kill(Pid::from_raw(pid as i32), signal).with_context(|| format!("sending {signal} to {}", self.name))
     }
 
-    /// SIGKILL, and waits for the end. Answers how it ended.
+    /// Sends SIGKILL and returns the exit status.
     ///
     /// # Errors
     /// When it does not run.
@@ -145,29 +162,29 @@ impl Process {
         self.wait(Duration::from_secs(10)).await
     }
 
-    /// Waits for an end that is expected. Answers the exit code, if it is one, and what the process said last; none if it runs on.
-    pub async fn ended(&mut self, patience: Duration) -> Option<(Option<i32>, String)> {
-        let status = self.wait(patience).await.ok()?;
-        Some((status.code(), logs::last_words(&self.log, self.log_from).unwrap_or_default()))
+    /// Waits for an expected exit. Returns the exit code and the last log message, or `None` if the process is still running.
+    pub async fn ended(&mut self, limit: Duration) -> Option<(Option<i32>, String)> {
+        let status = self.wait(limit).await.ok()?;
+        Some((status.code(), logs::last_message(&self.log, self.log_from).unwrap_or_default()))
     }
 
-    /// SIGTERM, and waits for the end: a clean stop.
+    /// Sends SIGTERM and returns the exit status.
     ///
     /// # Errors
-    /// When it does not run or does not end in time.
-    pub async fn terminate(&mut self, patience: Duration) -> Result<std::process::ExitStatus> {
+    /// It is not running, or does not exit in time.
+    pub async fn terminate(&mut self, limit: Duration) -> Result<std::process::ExitStatus> {
         self.signal(Signal::SIGTERM)?;
         if self.paused {
             self.signal(Signal::SIGCONT)?;
         }
-        self.wait(patience).await
+        self.wait(limit).await
     }
 
-    async fn wait(&mut self, patience: Duration) -> Result<std::process::ExitStatus> {
-        let Some(child) = self.child.as_mut() else { bail!("{} does not run", self.name) };
+    async fn wait(&mut self, limit: Duration) -> Result<std::process::ExitStatus> {
+        let Some(child) = self.child.as_mut() else { bail!("{} is not running", self.name) };
         let pid = child.id();
-        let Ok(status) = timeout(patience, child.wait()).await else {
-            bail!("{} did not end within {patience:?}", self.name)
+        let Ok(status) = timeout(limit, child.wait()).await else {
+            bail!("{} did not end within {limit:?}", self.name)
         };
         self.forget(pid);
         Ok(status?)
@@ -193,18 +210,18 @@ impl Process {
         Ok(())
     }
 
-    /// Whether the system says that it is stopped.
+    /// Whether the kernel reports it as stopped.
     pub fn is_seen_stopped(&self) -> bool {
         let Some(pid) = self.child.as_ref().and_then(Child::id) else { return false };
         match state_of(pid) {
             Ok(state) => state == 'T',
-            // Without /proc the signal's own success has to do.
+            // Without /proc, assume that the signal took effect.
             Err(_) => !Path::new("/proc/self/stat").exists(),
         }
     }
 }
 
-/// The state letter of `/proc/PID/stat`, behind the name in parentheses, which may itself hold some.
+/// The state letter in `/proc/PID/stat`. It follows the parenthesized name, which may itself contain parentheses.
 fn state_of(pid: u32) -> io::Result<char> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
@@ -216,9 +233,9 @@ mod tests {
     use super::*;
 
     fn sh(script: &str, folder: &Path) -> Process {
-        let dog = Arc::new(Watchdog::start().unwrap());
+        let watchdog = Arc::new(Watchdog::start().unwrap());
         let arguments = vec!["-c".into(), script.into()];
-        Process::new("p".into(), "/bin/sh".into(), arguments, folder.join("log"), dog)
+        Process::new("p".into(), "/bin/sh".into(), arguments, folder.join("log"), watchdog)
     }
 
     #[tokio::test]
@@ -237,7 +254,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_that_ends_by_itself_is_told_once() {
+    async fn an_unexpected_exit_is_reported_once() {
         let folder = tempfile::tempdir().unwrap();
         let mut process = sh("echo no room >&2; exit 3", folder.path());
         process.start().unwrap();

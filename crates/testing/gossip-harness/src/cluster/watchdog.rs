@@ -1,8 +1,7 @@
-//! Kills what this process started, also when this process is killed, and removes its folder.
+//! Kills the child processes and removes the temporary folder, even if the harness is killed.
 //!
-//! A `sh` of its own process group reads from a pipe which processes there are. When the pipe closes, which the kernel sees to
-//! however the writer ends, it kills those that are left. SIGKILL also ends a stopped process, which could not watch for
-//! itself.
+//! A shell in its own process group reads process ids from a pipe. The kernel closes the pipe when the harness exits, and the shell
+//! then sends SIGKILL to the remaining processes. That also ends a paused process, which could not notice the exit itself.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -26,7 +25,7 @@ for pid in $pids; do kill -KILL "$pid" 2>/dev/null; done
 [ -z "$folder" ] || rm -rf -- "$folder" || { sleep 1; rm -rf -- "$folder"; }
 "#;
 
-/// The watching shell.
+/// The watchdog's shell.
 #[derive(Debug)]
 pub struct Watchdog {
     child: Child,
@@ -52,17 +51,17 @@ impl Watchdog {
         Ok(Watchdog { child, pipe })
     }
 
-    /// From now on this process dies with us.
+    /// Registers a process to be killed when the harness exits.
     pub fn add(&self, pid: u32) {
         self.send("add", pid);
     }
 
-    /// This process has ended; its number may be given to another.
+    /// Unregisters a process that has exited, because its id may be reused.
     pub fn remove(&self, pid: u32) {
         self.send("del", pid);
     }
 
-    /// This folder is of no use without us. One whose name the shell would read as another's stays.
+    /// Registers a folder to be removed when the harness exits. A name that the shell would misread is ignored.
     pub fn remove_with_us(&self, folder: &Path) {
         if let Some(name) = folder.to_str().filter(|name| !name.contains('\n') && name.trim() == *name) {
             self.send("folder", name);
@@ -96,24 +95,24 @@ mod tests {
     #[test]
     fn closing_the_pipe_kills_those_that_are_left_and_only_those() {
         let (mut gone, mut left, mut other) = (sleeper(), sleeper(), sleeper());
-        let dog = Watchdog::start().unwrap();
+        let watchdog = Watchdog::start().unwrap();
         for child in [&left, &gone, &other] {
-            dog.add(child.id());
+            watchdog.add(child.id());
         }
-        dog.remove(gone.id());
+        watchdog.remove(gone.id());
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("a name with blanks");
         std::fs::create_dir(&data).unwrap();
-        dog.remove_with_us(&data);
+        watchdog.remove_with_us(&data);
         for odd in ["a name with blanks\nand more", "a name with blanks "] {
-            dog.remove_with_us(&folder.path().join(odd));
+            watchdog.remove_with_us(&folder.path().join(odd));
         }
-        drop(dog);
+        drop(watchdog);
         assert!(!data.exists() && folder.path().exists());
-        let (other_folder, dog) = (folder.path().join("kept"), Watchdog::start().unwrap());
+        let (other_folder, watchdog) = (folder.path().join("kept"), Watchdog::start().unwrap());
         std::fs::create_dir(&other_folder).unwrap();
-        dog.remove_with_us(&folder.path().join("kept\nand more"));
-        drop(dog);
+        watchdog.remove_with_us(&folder.path().join("kept\nand more"));
+        drop(watchdog);
         assert!(other_folder.exists(), "the beginning of a name is another folder's");
         use std::os::unix::process::ExitStatusExt;
         assert_eq!(left.wait().unwrap().signal(), Some(9));

@@ -1,4 +1,4 @@
-//! The links between nodes, and between clients and nodes, with a proxy on each that a nemesis may spoil.
+//! The fault proxies between nodes, and between clients and nodes.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ impl Wiring {
     /// Opens a proxy on every peer link, if `peers`, and before every node, if `clients`.
     ///
     /// # Errors
-    /// When a port cannot be had.
+    /// A port cannot be bound.
     pub async fn open(addresses: &[SocketAddr], peers: bool, clients: bool) -> Result<Wiring> {
         let mut wiring = Wiring::default();
         for (to, address) in addresses.iter().enumerate() {
@@ -45,22 +45,22 @@ impl Wiring {
         self.clients.get(node).map(|link| link.address())
     }
 
-    /// The ways of all clients.
+    /// The proxies between clients and nodes.
     pub fn client_links(&self) -> Vec<Arc<Link>> {
         self.clients.clone()
     }
 
     /// Applies a fault to the connections that `from` opens to `to` wherever `cut(from, to)` says so, and repairs all others. A node
     /// sends its messages only over connections that it opened, so a one-way cut leaves the other direction working.
-    pub fn spoil(&self, way: Way, cut: impl Fn(usize, usize) -> bool) {
+    pub fn set_peers(&self, way: Way, cut: impl Fn(usize, usize) -> bool) {
         for (&(from, to), link) in &self.peers {
             link.set(Rule::both(if cut(from, to) { way } else { Way::Pass }));
         }
     }
 
-    /// Mends every peer link.
-    pub fn mend(&self) {
-        self.spoil(Way::Pass, |_, _| false);
+    /// Repairs every peer link.
+    pub fn repair(&self) {
+        self.set_peers(Way::Pass, |_, _| false);
     }
 
     /// Sets what happens between clients and `node`.
@@ -70,20 +70,20 @@ impl Wiring {
         }
     }
 
-    /// Mends the ways of all clients.
-    pub fn mend_clients(&self) {
+    /// Repairs every client link.
+    pub fn repair_clients(&self) {
         for link in &self.clients {
             link.set(Rule::default());
         }
     }
 
-    /// How often a fault took an effect so far on the links that carry what `cut` stops.
+    /// Counts the effects of faults so far on the peer links that `cut` selects.
     pub fn effects(&self, cut: impl Fn(usize, usize) -> bool) -> u64 {
         let hit = self.peers.iter().filter(|((from, to), _)| cut(*from, *to));
         hit.map(|(_, link)| link.counters().effects()).sum()
     }
 
-    /// How often a fault took an effect so far between clients and `node`.
+    /// Counts the effects of faults so far between clients and `node`.
     pub fn client_effects(&self, node: usize) -> u64 {
         self.clients.get(node).map_or(0, |link| link.counters().effects())
     }
@@ -112,7 +112,7 @@ mod tests {
         let nodes = [TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap()];
         let wiring = Wiring::open(&nodes.each_ref().map(|node| node.local_addr().unwrap()), true, false).await.unwrap();
         let cut = |from, _| from == 0;
-        wiring.spoil(Way::Drop, cut);
+        wiring.set_peers(Way::Drop, cut);
 
         let mut opened = TcpStream::connect(wiring.via(1, 0).unwrap()).await.unwrap();
         let (mut accepted, _) = nodes[0].accept().await.unwrap();

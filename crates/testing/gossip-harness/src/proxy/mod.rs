@@ -1,8 +1,7 @@
-//! A TCP proxy on one directed link, which can lose, tear, delay and throttle what passes, and counts what it did.
+//! A TCP proxy for one directed link. It can drop, cut, delay and throttle traffic, and counts the effects.
 //!
-//! It stands between two processes on one machine, so no rights over the kernel's network are needed. Bytes of a TCP stream
-//! cannot be lost and the stream go on: a connection that lost some is reset when the link heals, as a connection dies
-//! that was cut for longer than its peers have patience.
+//! It runs in user space, so it needs no privileges. A TCP stream cannot continue after losing bytes, so such a connection is reset
+//! when the link heals, as if it had timed out.
 
 mod pump;
 
@@ -18,9 +17,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-use self::pump::{Ended, Taint, pump, swallow};
+use self::pump::{DataLoss, Ended, pump, swallow};
 
-/// What happens to bytes that flow one way.
+/// The fault in one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Way {
     /// They arrive.
@@ -28,7 +27,7 @@ pub enum Way {
     Pass,
     /// They vanish.
     Drop,
-    /// So many more arrive on each connection, then it is reset; new connections get no answer.
+    /// Each connection passes this many more bytes and is then reset. New connections hang.
     Tear {
         /// Bytes that still pass.
         after: u64,
@@ -62,14 +61,14 @@ impl Rule {
     }
 }
 
-/// What a link has done since it was made.
+/// The traffic and fault counts of a link.
 #[derive(Debug, Default)]
 pub struct Counters {
     /// Connections accepted.
     pub connections: AtomicU64,
     /// Bytes that arrived, both ways.
     pub passed: AtomicU64,
-    /// Bytes that vanished.
+    /// Bytes that were dropped.
     pub dropped: AtomicU64,
     /// Bytes that arrived late or slowly.
     pub slowed: AtomicU64,
@@ -84,7 +83,7 @@ impl Counters {
         counter.fetch_add(by as u64, Ordering::Relaxed);
     }
 
-    /// How often a fault took an effect on this link: any number above zero shows that it did.
+    /// Counts the effects of faults on this link. Any number above zero shows that a fault took effect.
     pub fn effects(&self) -> u64 {
         [&self.dropped, &self.slowed, &self.torn, &self.hung].iter().map(|c| c.load(Ordering::Relaxed)).sum()
     }
@@ -103,7 +102,7 @@ impl Link {
     /// Listens on a free loopback port for connections to `target`.
     ///
     /// # Errors
-    /// When no port can be had.
+    /// No port can be bound.
     pub async fn open(target: SocketAddr) -> io::Result<Link> {
         let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
@@ -118,12 +117,12 @@ impl Link {
         self.address
     }
 
-    /// Changes what the link does from now on, to connections that are open too.
+    /// Changes the link's rule, for open connections too.
     pub fn set(&self, rule: Rule) {
         self.rule.send_replace(rule);
     }
 
-    /// What it did so far.
+    /// The link's counters.
     pub fn counters(&self) -> &Counters {
         &self.counters
     }
@@ -162,13 +161,13 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
     }
     let dialled = tokio::time::timeout(Duration::from_secs(2), TcpStream::connect(target)).await;
     let Ok(Ok(far)) = dialled else { return };
-    // Small messages must not wait for each other.
+    // Disables Nagle's algorithm, which would delay small messages.
     let (_, _) = (near.set_nodelay(true), far.set_nodelay(true));
     let (near_in, near_out) = near.into_split();
     let (far_in, far_out) = far.into_split();
-    let taint = Taint::default();
-    let there = pump(near_in, far_out, rule.clone(), |r| r.forward, &taint, &counters);
-    let back = pump(far_in, near_out, rule.clone(), |r| r.backward, &taint, &counters);
+    let data_loss = DataLoss::default();
+    let there = pump(near_in, far_out, rule.clone(), |r| r.forward, &data_loss, &counters);
+    let back = pump(far_in, near_out, rule.clone(), |r| r.backward, &data_loss, &counters);
     let both = async {
         match select(pin!(there), pin!(back)).await {
             Either::Left((Ended::Closed, other)) => drop(other.await),
@@ -178,7 +177,7 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
     };
     tokio::select! {
         () = both => {}
-        () = taint.doom(rule) => { Counters::add(&counters.torn, 1); }
+        () = data_loss.must_reset(rule) => { Counters::add(&counters.torn, 1); }
     }
 }
 

@@ -13,20 +13,20 @@ use tokio::time::{Duration, Instant, sleep, sleep_until};
 use super::{Counters, Rule, Way};
 
 const CHUNK: usize = 16 * 1024;
-/// Chunks under way in a slow direction before the reader is held back.
+/// The number of chunks that a slow direction buffers before it applies backpressure.
 const QUEUE: usize = 256;
 
 /// Whether a connection lost bytes and so cannot go on.
 #[derive(Debug, Default)]
-pub(super) struct Taint(AtomicBool);
+pub(super) struct DataLoss(AtomicBool);
 
-impl Taint {
+impl DataLoss {
     fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Ends when the connection must be reset: it lost bytes, and neither way loses any now.
-    pub(super) async fn doom(&self, mut rule: watch::Receiver<Rule>) {
+    /// Resolves when the connection must be reset: it has lost bytes, and the link has healed.
+    pub(super) async fn must_reset(&self, mut rule: watch::Receiver<Rule>) {
         loop {
             let now = *rule.borrow_and_update();
             if self.0.load(Ordering::Relaxed) && !now.forward.blocks() && !now.backward.blocks() {
@@ -47,31 +47,31 @@ struct Chunk {
 /// How one direction of a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// Its sender closed it, and everything that was under way has arrived: the other direction goes on.
+    /// The sender closed it, and all buffered data was delivered. The other direction continues.
     Closed,
-    /// Torn, or a side broke: nothing more passes, either way.
+    /// A fault or an error ended both directions.
     Broken,
 }
 
-/// Carries bytes from `from` to `to` as the rule in force says, until either side closes or the connection is torn.
+/// Copies bytes from `from` to `to` under the current rule, until a side closes or the connection is reset.
 pub(super) async fn pump(
     mut from: OwnedReadHalf,
     to: OwnedWriteHalf,
     rule: watch::Receiver<Rule>,
     way: impl Fn(Rule) -> Way,
-    taint: &Taint,
+    data_loss: &DataLoss,
     counters: &Counters,
 ) -> Ended {
     let (queue, arriving) = mpsc::channel(QUEUE);
     let (mut ruled, way) = (rule.clone(), &way);
     let reading = async move {
         let mut buffer = vec![0; CHUNK];
-        // What a tear lets pass is counted from the moment it began.
+        // The bytes before a cut are counted from the start of the fault.
         let mut budget = None;
         loop {
             let n = match from.read(&mut buffer).await {
                 Ok(0) => {
-                    // A cut link loses the farewell as well, until it heals. Then what is in the queue arrives, and the writer ends.
+                    // A cut link also delays the close until it heals. Then the queue is delivered and the writer ends.
                     let _ = ruled.wait_for(|rule| way(*rule) != Way::Drop).await;
                     return Ended::Closed;
                 }
@@ -90,7 +90,7 @@ pub(super) async fn pump(
                 }
                 Way::Drop => {
                     Counters::add(&counters.dropped, n);
-                    taint.set();
+                    data_loss.set();
                     continue;
                 }
                 Way::Tear { after } => {
@@ -105,7 +105,7 @@ pub(super) async fn pump(
             }
             if torn {
                 Counters::add(&counters.torn, 1);
-                // The last bytes are under way.
+                // The last bytes are still being delivered.
                 sleep(Duration::from_millis(2)).await;
                 return Ended::Broken;
             }
@@ -150,7 +150,7 @@ async fn writing(
             rest = &rest[part..];
         }
     }
-    // Only this direction: a client that has said all may still wait for the answer.
+    // Only this direction: a client that has finished sending may still wait for the response.
     if to.shutdown().await.is_err() { Ended::Broken } else { Ended::Closed }
 }
 

@@ -3,7 +3,7 @@ use tokio::time::Instant;
 
 use super::*;
 
-/// A server that sends back what it gets.
+/// An echo server.
 async fn echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -38,7 +38,7 @@ async fn is_silent(stream: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn a_sound_link_passes_everything_in_order() {
+async fn a_healthy_link_passes_everything_in_order() {
     let (link, mut stream) = link_and_stream().await;
     let text: Vec<u8> = (0..200_000u32).map(|i| (i % 251) as u8).collect();
     let (mut reader, mut writer) = stream.split();
@@ -80,13 +80,13 @@ async fn one_way_loss_lets_the_other_way_pass() {
     link.set(Rule { forward: Way::Pass, backward: Way::Drop });
     stream.write_all(b"x").await.unwrap();
     assert!(is_silent(&mut stream).await);
-    // The request arrived, its answer vanished.
+    // The request arrived, and its response was dropped.
     assert_eq!(link.counters().passed.load(Ordering::Relaxed), 1);
     assert_eq!(link.counters().dropped.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test]
-async fn new_connections_hang_while_the_way_there_is_cut() {
+async fn new_connections_hang_while_the_forward_direction_is_cut() {
     let link = Link::open(echo().await).await.unwrap();
     link.set(Rule::both(Way::Drop));
     let mut stream = TcpStream::connect(link.address()).await.unwrap();
@@ -121,7 +121,7 @@ async fn delay_and_throttle_slow_down_and_lose_nothing() {
     assert_eq!(link.counters().slowed.load(Ordering::Relaxed), 1004);
 }
 
-/// Sends back what it gets once the other side has said everything, and not before.
+/// Echoes the input only after the client has closed its side.
 async fn late_echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -136,7 +136,7 @@ async fn late_echo() -> SocketAddr {
 }
 
 #[tokio::test]
-async fn who_closes_its_half_loses_nothing_and_still_gets_the_answer() {
+async fn a_half_closed_connection_still_gets_its_response() {
     let slow = Way::Throttle(4_000_000);
     for rule in [Rule::default(), Rule::both(Way::Delay(Duration::from_millis(40))), Rule::both(slow)] {
         let link = Link::open(late_echo().await).await.unwrap();

@@ -1,4 +1,4 @@
-//! After the faults: every shard comes to an end, and every node is asked for everything.
+//! The final phase: finishes every shard, and reads the whole state from every node.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -7,21 +7,21 @@ use std::time::Duration;
 use gossip_client::{Consistency, RunStatus, ShardStatus};
 use tokio::time::{Instant, sleep};
 
-use crate::workload::{Caller, Place, Rotation};
+use crate::workload::{Caller, NodeAddress, Rotation};
 
 /// The liveness phase and the final reads.
-pub(super) struct Closing<'a> {
-    pub(super) nodes: &'a [Place],
+pub(super) struct FinalPhase<'a> {
+    pub(super) nodes: &'a [NodeAddress],
     pub(super) rotation: &'a Rotation,
-    /// For each of the two.
-    pub(super) patience: Duration,
+    /// The time limit for each of the two phases.
+    pub(super) limit: Duration,
 }
 
-impl Closing<'_> {
-    /// Drives every shard to a terminal state, and ends the runs. What could not be done shows in the final reads. The closers share
-    /// the runs: how many there are grows with the load.
+impl FinalPhase<'_> {
+    /// Drives every shard to a terminal state, and ends the runs. Anything left over shows in the final reads. The closers share the
+    /// runs, whose number grows with the load.
     pub(super) async fn drive(&self, closers: &mut [Caller]) {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.limit;
         let left = Mutex::new(VecDeque::from(self.rotation.runs()));
         let take = || left.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let driving = closers.iter_mut().map(|closer| async {
@@ -34,11 +34,11 @@ impl Closing<'_> {
 
     /// Reads everything from each node, until each has answered or the time is up.
     pub(super) async fn final_reads(&self, closer: &mut Caller) {
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.limit;
         for node in self.nodes {
             for run in self.rotation.runs() {
                 while let Err(reason) = closer.read_run(&run, node, true).await {
-                    // The making of a run may have been lost for good.
+                    // The request that would have created the run may have been lost.
                     if reason == NO_RUN || Instant::now() > until {
                         break;
                     }
@@ -52,17 +52,17 @@ impl Closing<'_> {
 const NO_RUN: &str = "RUN_NOT_FOUND";
 
 async fn drive_one(closer: &mut Caller, run: &str, until: Instant) {
-    // Waits only where a lease of the load may still live.
+    // The first pass does not wait. Later ones wait for the load's leases to expire.
     let mut wait = Duration::ZERO;
     while Instant::now() < until && !finished(closer, run).await {
-        // Parked shards wait for an operator; everything else for a worker.
+        // Parked shards must be unparked before they can be claimed.
         for shard in parked(closer, run).await {
             let _ = closer.unpark(&shard).await;
         }
         while Instant::now() < until && complete_one(closer, run, wait).await {}
         wait = Duration::from_secs(1);
     }
-    // Refused where it was ended before, never made, or cannot be finished.
+    // This fails if the run has already ended, does not exist or has unfinished shards.
     let _ = closer.end_run("complete-run", run).await;
 }
 
@@ -81,7 +81,7 @@ async fn parked(closer: &Caller, run: &str) -> Vec<String> {
     page.map(|page| page.value.items.into_iter().map(|shard| shard.shard).collect()).unwrap_or_default()
 }
 
-/// Claims a shard and completes it. `false`: nothing is free, or the service cannot.
+/// Claims a shard and completes it. Returns `false` if none is free or a call fails.
 async fn complete_one(closer: &mut Caller, run: &str, wait: Duration) -> bool {
     let op = closer.op_id();
     let grant = match closer.claim(op, run, wait).await {

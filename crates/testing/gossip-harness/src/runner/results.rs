@@ -1,4 +1,4 @@
-//! From a history to verdict, report and the files of a run.
+//! Stores a run's files, and produces its verdict and reports.
 
 use std::path::Path;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ use crate::starvation::unix_ms;
 use crate::store::Folder;
 use crate::verdict::{Conditions, Criteria};
 
-/// How long it was, and when the recorder's zero was.
+/// The duration of the load, and the wall-clock time at which the history began.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Times {
     seconds: f64,
@@ -35,7 +35,7 @@ impl Times {
     }
 }
 
-/// What `run.json` says: all that the history does not.
+/// The content of `run.json`: everything about a run that its history lacks.
 #[derive(Debug, Deserialize, Serialize)]
 struct Note {
     workload: String,
@@ -58,18 +58,18 @@ struct Note {
     conditions: Conditions,
     schedule_digest: String,
     load_seconds: f64,
-    /// Of the history's zero, since 1970.
+    /// The start of the history, in milliseconds since 1970.
     wall_ms: u64,
     trouble_of_nodes: Vec<String>,
     trouble_of_harness: Vec<String>,
     #[serde(default)]
     measured: Vec<String>,
-    /// False from the first moment on, until the run has come to its end and its history is whole.
+    /// False until the run has ended and its history is complete.
     #[serde(default = "yes")]
     ended: bool,
 }
 
-/// Runs of builds that noted no end had one.
+/// Earlier builds wrote `run.json` only at the end of a run.
 fn yes() -> bool {
     true
 }
@@ -103,20 +103,20 @@ fn note(run: &Run, conditions: &Conditions, troubles: &Troubles, times: Times, e
 }
 
 /// A stored run.
-pub(super) struct Recalled {
+pub(super) struct StoredRun {
     pub(super) run: Run,
     pub(super) troubles: Troubles,
     pub(super) times: Times,
     pub(super) conditions: Conditions,
-    /// Whether it came to its end.
+    /// Whether the run was completed.
     pub(super) ended: bool,
 }
 
-/// Reads a folder's note.
-pub(super) fn recall(folder: &Folder) -> Result<Recalled> {
+/// Reads a folder's `run.json`.
+pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
     let path = folder.file("run.json");
     let text = std::fs::read_to_string(&path).with_context(|| {
-        let what = "this folder holds no run of `gossip-verify test` that came as far as its load; `gossip-verify check` judges any history";
+        let what = "not the folder of a `gossip-verify test` run, or the run ended before its load; use `gossip-verify check` for a history file";
         format!("reading {}: {what}", path.display())
     })?;
     let note: Note = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
@@ -143,26 +143,26 @@ pub(super) fn recall(folder: &Folder) -> Result<Recalled> {
     let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
     let troubles = Troubles { system: note.trouble_of_nodes, harness: note.trouble_of_harness, notes: note.measured };
     let times = Times { seconds: note.load_seconds, wall };
-    Ok(Recalled { run, troubles, times, conditions: note.conditions, ended: note.ended })
+    Ok(StoredRun { run, troubles, times, conditions: note.conditions, ended: note.ended })
 }
 
-/// Whether this is the history of a run that did not come to its end, or has not yet.
+/// Whether this history belongs to a run that was interrupted or is still in progress.
 pub(super) fn is_unfinished(history: &Path) -> bool {
     let note = std::fs::read_to_string(history.with_file_name("run.json"));
     let note = note.ok().and_then(|text| serde_json::from_str::<Note>(&text).ok());
     history.ends_with(HISTORY) && note.is_some_and(|note| !note.ended)
 }
 
-pub(super) fn recall_history(folder: &Folder) -> Result<Recording> {
+pub(super) fn read_history(folder: &Folder) -> Result<Recording> {
     let [plain, packed] = [HISTORY, PACKED].map(|name| folder.file(name));
     Ok(history::load(if packed.exists() && !plain.exists() { &packed } else { &plain })?)
 }
 
 const HISTORY: &str = "history.edn";
-/// As `gzip` leaves it to those who keep many.
+/// The history's name after `gzip`.
 const PACKED: &str = "history.edn.gz";
 
-/// What a run leaves, and what of it could not be written: no full disk may take the verdict along.
+/// Writes a run's files. It collects write errors, so that a full disk cannot hide the verdict.
 #[derive(Debug)]
 pub(super) struct Store {
     folder: Folder,
@@ -172,12 +172,12 @@ pub(super) struct Store {
 }
 
 impl Store {
-    /// Of a run that is judged again.
+    /// Opens the folder of a stored run.
     pub(super) fn of(folder: Folder, conditions: Conditions) -> Store {
         Store { folder, conditions, history: None, unwritten: Vec::new() }
     }
 
-    /// Notes the run and follows its recorder, so that what is there can be judged if this process ends here.
+    /// Writes `run.json` and starts the history file, so that the run can be analyzed even if the harness crashes.
     pub(super) fn begin(run: &Run, folder: &Folder, recorder: &Recorder, wall: SystemTime) -> Store {
         let history = HistoryFile::start(recorder.clone(), folder.file(HISTORY));
         let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
@@ -188,7 +188,7 @@ impl Store {
         store
     }
 
-    /// The whole history, and how the run went.
+    /// Writes the rest of the history and the final `run.json`.
     pub(super) fn end(&mut self, run: &Run, troubles: &Troubles, times: Times) {
         let kept = self.history.take().map_or(Ok(()), HistoryFile::finish);
         self.put("run.json", note(run, &self.conditions, troubles, times, kept.is_ok()));
@@ -232,7 +232,7 @@ impl Store {
         Ok(Outcome { validity, verdict, result, folder, unwritten: self.unwritten, report })
     }
 
-    /// A log that is not there any more leaves a line that says so.
+    /// A missing log is replaced by its error message.
     fn log(&self, node: String, wall: SystemTime) -> NodeLog {
         let lines = logs::timed_lines(&self.folder.file(&format!("{node}.log")), wall);
         NodeLog { node, lines: lines.unwrap_or_else(|error| vec![(0, format!("{error:#}"))]) }
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_store_that_can_no_longer_be_written_does_not_take_the_verdict_along() {
+    fn an_unwritable_store_does_not_hide_the_verdict() {
         let root = tempfile::tempdir().unwrap();
         let (run, recorder) = (run(root.path()), Recorder::start());
         let folder = Folder::create(root.path(), "w-n").unwrap();

@@ -1,4 +1,4 @@
-//! The phases of a run on a cluster that serves.
+//! The phases of a run, after the cluster has started.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,12 +11,12 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
 
 use super::jobs::JobTask;
-use super::{CLOSERS, Knobs, Run, finish};
+use super::{CLOSERS, Run, Shared, finish};
 use crate::cli::progress::Progress;
 use crate::cluster::{Cluster, Node, NodeEnded};
 use crate::events::{Event, Events};
 use crate::gate::Gate;
-use crate::machine::is_lack;
+use crate::machine::is_resource_error;
 use crate::nemesis::Nemesis;
 use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
@@ -24,26 +24,26 @@ use crate::scan::{self, Scanning};
 use crate::schedule::Action;
 use crate::side_load::{self, SideLoad, restore};
 use crate::verdict::{GOSSIP_ROUND_NS, Steps};
-use crate::workload::{Duplicates, Kind, Place, Rotation, Watcher, register};
+use crate::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
 
-/// After the faults are over, everything must be well again within this time.
+/// The time limit for recovery after the faults end.
 const LIVENESS: Duration = Duration::from_secs(60);
 /// How long each of the last phases waits after a node has crashed.
 const AFTER_A_CRASH: Duration = Duration::from_secs(5);
-/// After the last change, all views of the gossip must be the same within this time.
-const GOSSIP_PATIENCE: Duration = Duration::from_secs(15);
+/// The time limit for all gossip views to converge after the last change.
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A run under way.
+/// A run in progress.
 pub(super) struct Stage<'a> {
     run: &'a Run,
     pub(super) cluster: Cluster,
     pub(super) recorder: Recorder,
     pub(super) troubles: Troubles,
-    /// With their times. They are failures of the service, unless the machine turns out to have been starved.
+    /// Missed deadlines with their times. They are failures of the service, unless the machine was starved of CPU.
     pub(super) missed_deadlines: Vec<(i64, String)>,
     pub(super) steps: Option<Steps>,
     pub(super) events: Events,
-    /// Where results go.
+    /// The folder of the results.
     folder: PathBuf,
 }
 
@@ -62,12 +62,12 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// All phases. Answers how many seconds the load ran.
+    /// Runs all phases. Returns the duration of the load in seconds.
     pub(super) async fn play(&mut self, mut stop: watch::Receiver<bool>, progress: &Progress) -> Result<f64> {
         let spec = &self.run.spec;
-        let place = |node: &Node| Place { name: node.name.clone(), address: node.address.to_string() };
-        let nodes: Vec<Place> = self.cluster.nodes.iter().map(place).collect();
-        let knobs = Knobs {
+        let place = |node: &Node| NodeAddress { name: node.name.clone(), address: node.address.to_string() };
+        let nodes: Vec<NodeAddress> = self.cluster.nodes.iter().map(place).collect();
+        let shared = Shared {
             recorder: self.recorder.clone(),
             shared_client: self.run.shared_client(&nodes, self.cluster.tls.clone())?,
             nodes,
@@ -77,25 +77,25 @@ impl<'a> Stage<'a> {
             rotation: Rotation::new(&self.run.mix),
             over: watch::channel(false).0,
         };
-        let mut closers = self.run.closers(&knobs)?;
-        register(&mut closers[0], &knobs.rotation)
+        let mut closers = self.run.closers(&shared)?;
+        register(&mut closers[0], &shared.rotation)
             .await
             .map_err(anyhow::Error::msg)
             .context("registering the shards")?;
 
-        let scanning = self.scanning(&knobs)?;
-        let mut load = Load::start(self.run, &knobs, scanning)?;
+        let scanning = self.scanning(&shared)?;
+        let mut load = Load::start(self.run, &shared, scanning)?;
         let side_load = SideLoad::start(&side_load::Context {
-            client: knobs.shared_client.clone(),
-            nodes: knobs.nodes.clone(),
+            client: shared.shared_client.clone(),
+            nodes: shared.nodes.clone(),
             recorder: self.recorder.clone(),
             events: self.events.clone(),
             seed: spec.seed,
-            over: knobs.over.subscribe(),
+            over: shared.over.subscribe(),
         });
         let begun = Instant::now();
         let jobs = JobTask::start(spec, &self.cluster, &self.recorder, &self.folder)?;
-        let mut nemesis = Nemesis::new(self.recorder.clone(), knobs.gate.clone(), knobs.duplicates.clone());
+        let mut nemesis = Nemesis::new(self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
         let limit = Duration::from_secs(spec.time_limit);
         let faults = async {
             nemesis.run(&self.run.schedule, &mut self.cluster, begun, begun + limit + spec.max_extension()).await;
@@ -103,42 +103,42 @@ impl<'a> Stage<'a> {
         };
         tokio::select! {
             () = faults => {}
-            _ = stop.wait_for(|stop| *stop) => progress.print("stopping early: what was recorded is judged"),
+            _ = stop.wait_for(|stop| *stop) => progress.print("stopping early; the history so far will be checked"),
             () = progress.follow(begun, limit, || self.recorder.counts()) => {}
         }
         self.steps = Some(nemesis.steps());
         let seconds = begun.elapsed().as_secs_f64();
-        progress.print(&format!("faults heal: every node must serve again within {} s", LIVENESS.as_secs()));
-        // The load goes on: that the service comes back is seen by those who use it.
+        progress.print(&format!("ending the faults; every node must serve again within {} s", LIVENESS.as_secs()));
+        // The load continues, so that clients observe the recovery.
         let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
         // If every node has died, none will respond.
         let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
-        let mut patience = if are_gone { Duration::ZERO } else { LIVENESS };
+        let mut timeout = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &unended {
             self.troubles.harness.push(format!("faults could not be ended: {why}"));
-        } else if let Err(error) = nemesis.recovery(&mut self.cluster, patience).await {
+        } else if let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await {
             let problem = format!("after the faults healed: {error:#}");
             progress.print(&problem);
             if error.is::<NodeEnded>() {
                 // The run has failed, and the node will not return.
-                patience = patience.min(AFTER_A_CRASH);
+                timeout = timeout.min(AFTER_A_CRASH);
                 self.troubles.system.push(problem);
             } else {
                 self.missed_deadlines.push((self.recorder.now(), problem));
             }
-            // A node that the machine has no room for owes nothing.
+            // Liveness is not required if the machine has run out of resources.
             unended = self.cluster.lack();
         }
         if !are_gone {
             self.until_a_grant().await;
         }
         nemesis.healed(unended.as_deref());
-        knobs.over.send_replace(true);
+        shared.over.send_replace(true);
         let watcher = load.end(&mut self.troubles).await;
-        // A duplicate may come one and a half leases late, and then has its attempts.
-        self.troubles.harness.extend(knobs.duplicates.end(patience).await);
-        progress.print("every shard is driven to its end, every node is read");
-        let closing = finish::Closing { nodes: &knobs.nodes, rotation: &knobs.rotation, patience };
+        // A duplicate may be delayed by one and a half leases, and is then retried.
+        self.troubles.harness.extend(shared.duplicates.end(timeout).await);
+        progress.print("finishing all shards and reading every node");
+        let closing = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
         closing.drive(&mut closers).await;
         closing.final_reads(&mut closers[0]).await;
         if let Some(jobs) = jobs {
@@ -147,7 +147,7 @@ impl<'a> Stage<'a> {
             self.troubles.harness.extend(finished.err().map(|error| format!("the jobs: {error:#}")));
         }
         if let Some(scanning) = load.scanning(&mut self.troubles).await {
-            progress.print("the last scan is driven to its end, all reports are read");
+            progress.print("finishing the last scan and reading all reports");
             let (panics, problem) = scanning.settle(LIVENESS).await;
             self.troubles.system.extend(panics);
             self.troubles.harness.extend(problem);
@@ -162,7 +162,7 @@ impl<'a> Stage<'a> {
         }
         // Last, because views differ while anything writes.
         if let Some(watcher) = watcher {
-            self.settle(watcher, patience.min(GOSSIP_PATIENCE)).await;
+            self.settle(watcher, timeout.min(GOSSIP_TIMEOUT)).await;
         }
         Ok(seconds)
     }
@@ -175,7 +175,7 @@ impl<'a> Stage<'a> {
             }
             Err(error) => {
                 let problem = format!("restoring a backup: {error:#}");
-                if is_lack(&problem) {
+                if is_resource_error(&problem) {
                     self.troubles.harness.push(problem);
                 } else {
                     self.missed_deadlines.push((self.recorder.now(), problem));
@@ -184,8 +184,8 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// Scans beside the load, where that is what the workload is about.
-    fn scanning(&self, knobs: &Knobs) -> Result<Option<Scanning>> {
+    /// Prepares the scanners, if the workload has any.
+    fn scanning(&self, shared: &Shared) -> Result<Option<Scanning>> {
         let spec = &self.run.spec;
         if spec.workload != Kind::ScanExactlyOnce {
             return Ok(None);
@@ -195,7 +195,7 @@ impl<'a> Stage<'a> {
         let setting = scan::Setting {
             binary: scan::binary(&spec.binary().map_err(anyhow::Error::msg)?),
             mutant: spec.mutant.clone().filter(|mutant| scan::is_of_scanner(mutant)),
-            endpoints: knobs.nodes.iter().map(|node| node.address.clone()).collect(),
+            endpoints: shared.nodes.iter().map(|node| node.address.clone()).collect(),
             tls: self.cluster.tls.clone(),
             environment: self.cluster.environment(),
             links: if are_free { self.cluster.wiring.client_links() } else { Vec::new() },
@@ -208,7 +208,7 @@ impl<'a> Stage<'a> {
         Scanning::new(setting).map(Some)
     }
 
-    /// The healed service should grant something; whether it did is for the judge.
+    /// Waits for a grant after the faults. The judge checks that there was one.
     async fn until_a_grant(&self) {
         let lease = Duration::from_millis(self.run.spec.workload.lease_ms());
         let (before, until) = (self.recorder.len(), Instant::now() + lease * 5);
@@ -218,18 +218,16 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// The last views of the gossip.
+    /// Reads the final gossip views.
     async fn settle(&mut self, mut watcher: Watcher, timeout: Duration) {
         let (took, doubles) = watcher.settle(timeout).await;
         self.troubles.system.extend(doubles);
         self.troubles.notes.push(match took {
             Some(took) => {
                 let (seconds, rounds) = (took.as_secs_f64(), took.as_nanos() as f64 / GOSSIP_ROUND_NS as f64);
-                format!(
-                    "gossip: after the last change all views were the same within {seconds:.1} s ({rounds:.0} rounds)"
-                )
+                format!("gossip: after the last change, all views converged within {seconds:.1} s ({rounds:.0} rounds)")
             }
-            None => format!("gossip: after the last change the views were not the same within {timeout:?}"),
+            None => format!("gossip: after the last change, the views did not converge within {timeout:?}"),
         });
     }
 }
@@ -242,18 +240,18 @@ struct Load {
 }
 
 impl Load {
-    fn start(run: &Run, knobs: &Knobs, scanning: Option<Scanning>) -> Result<Load> {
+    fn start(run: &Run, shared: &Shared, scanning: Option<Scanning>) -> Result<Load> {
         let mut workers = JoinSet::new();
-        // Scanners need the machine as well.
+        // Leaves CPU time for scanners and jobs.
         let has_processes = scanning.is_some() || run.spec.workload == Kind::JobWithFailures;
         let rate = if has_processes { run.spec.rate / 10.0 } else { run.spec.rate };
         let pace = std::sync::Arc::new(RateLimiter::new(rate));
-        for worker in run.workers(knobs)? {
+        for worker in run.workers(shared)? {
             let pace = std::sync::Arc::clone(&pace);
             workers.spawn(async move { worker.run(&pace).await });
         }
-        let watcher = run.watcher(knobs)?.map(|watcher| tokio::spawn(watcher.run(knobs.over.subscribe())));
-        let scanning = scanning.map(|scanning| tokio::spawn(scanning.run(knobs.over.subscribe())));
+        let watcher = run.watcher(shared)?.map(|watcher| tokio::spawn(watcher.run(shared.over.subscribe())));
+        let scanning = scanning.map(|scanning| tokio::spawn(scanning.run(shared.over.subscribe())));
         Ok(Load { workers, watcher, scanning })
     }
 
@@ -263,15 +261,15 @@ impl Load {
         ended.map_err(|error| troubles.harness.push(format!("the scans: {error}"))).ok()
     }
 
-    /// The last operations end by their own deadlines. A task that panicked did not do its part, and the run says nothing.
+    /// Waits for the last operations. If a task panicked, the run cannot pass.
     async fn end(&mut self, troubles: &mut Troubles) -> Option<Watcher> {
         while let Some(ended) = self.workers.join_next().await {
-            troubles.harness.extend(ended.err().map(|error| format!("a worker of the load: {error}")));
+            troubles.harness.extend(ended.err().map(|error| format!("a worker task: {error}")));
         }
         match self.watcher.take()?.await {
             Ok(watcher) => Some(watcher),
             Err(error) => {
-                troubles.harness.push(format!("the watcher of the gossip: {error}"));
+                troubles.harness.push(format!("the watcher task: {error}"));
                 None
             }
         }
@@ -283,7 +281,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_task_of_the_load_that_panics_is_trouble_of_the_harness() {
+    async fn a_panic_in_a_load_task_is_a_harness_error() {
         let mut workers = JoinSet::new();
         workers.spawn(async {});
         workers.spawn(async { panic!("planted") });

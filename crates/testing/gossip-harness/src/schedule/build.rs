@@ -5,7 +5,7 @@ use gossip_check::DRIFT_MARGIN_PPM;
 use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Skew, SlowNodes, Step, Who};
 use crate::rng::Stream;
 
-/// What a schedule is made for.
+/// The parameters that a schedule depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
     /// Nodes of the cluster.
@@ -89,7 +89,7 @@ impl Plan {
         if self.rng.chance(35) { Who::Leader(node) } else { Who::Node(node) }
     }
 
-    /// Adds one fault with its end, and says how long it lasts.
+    /// Adds one fault and its end, and returns its duration.
     pub(super) fn fault(&mut self, nemesis: Nemesis, at: u64) -> u64 {
         match nemesis {
             Nemesis::None => self.shape.time_limit_ms,
@@ -146,7 +146,7 @@ impl Plan {
 
     fn asymmetric(&mut self, at: u64) -> u64 {
         let who = self.who();
-        // By turns, so that a throwaway run has each shape.
+        // The shapes alternate, so that even a short run has each.
         let cut = match (self.round + self.rng.below(2)) % 3 {
             0 => Cut::Deaf(who),
             1 => Cut::Mute(who),
@@ -202,7 +202,7 @@ impl Plan {
         length
     }
 
-    /// Nodes stop in two of three cases; holders of leases stall in two of three.
+    /// Nodes are paused in two of three cases, and so are lease holders.
     fn pause(&mut self, at: u64) -> u64 {
         let length = self.past_a_lease();
         let kind = (self.round + self.rng.below(2)) % 3;
@@ -225,7 +225,7 @@ impl Plan {
         self.during(at, length.min(self.shape.lease_ms * 2), Action::PauseWorkers(workers), Action::ResumeWorkers);
     }
 
-    /// Each node's wall clock jumps on its own; rates are off by between half of `ppm` and all of it.
+    /// Each node's wall clock jumps independently. Rates deviate by between half of `ppm` and all of it.
     fn skew(&mut self, at: u64, ppm: u64) -> u64 {
         let mut skews = Vec::new();
         for node in 0..self.shape.nodes {
@@ -257,7 +257,7 @@ impl Plan {
         length
     }
 
-    /// Within what was written, so that something is lost that the node had promised to keep.
+    /// The offset is within the written bytes, so that acknowledged data is damaged.
     fn damage(&mut self, at: u64) -> u64 {
         let (who, length) = (self.who(), self.length(1_000));
         let place = self.rng.between(50, 900);

@@ -1,4 +1,4 @@
-//! A schedule as EDN, and a step's words in a history.
+//! The EDN format of schedules and of their steps in a history.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,7 @@
-//! What the nemesis will do, decided before the run: a list of (offset, action, nodes) drawn from the seed alone.
+//! The fault schedule: a list of (offset, action, nodes) that depends only on the seed.
 //!
-//! One thing is left open on purpose: who leads at that moment. A step may aim [`Who::Leader`]; the history then names the
-//! node that was hit, and the schedule names the node that is hit when no leader is known.
+//! The leader is not known in advance, so a step may target [`Who::Leader`]. The history names the actual target, and the schedule
+//! names a fallback for when there is no leader.
 
 mod build;
 mod edn;
@@ -18,14 +18,14 @@ pub use build::Shape;
 pub use edn::node_name;
 pub use planner::Planner;
 
-/// Every nemesis, with what it does. The names are the same at the local and the Jepsen tier.
+/// The nemeses. Their names are the same in the local and the Jepsen tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Nemesis {
     /// Nothing: the control run.
     None,
     /// A random majority against the rest.
     PartitionRandomHalves,
-    /// One node alone.
+    /// One node is isolated.
     PartitionRandomNode,
     /// Messages pass one way only between two sides, or one node sees two sides that do not see each other.
     PartitionAsymmetric,
@@ -37,28 +37,28 @@ pub enum Nemesis {
     ClockSkew,
     /// Wall clocks jump, monotonic rates are off by more than the drift margin: beliefs may overlap, fences must hold.
     ClockSkewStrong,
-    /// Nodes leave and come back.
+    /// Nodes are removed and added again.
     Membership,
-    /// Answers are lost after the commit, requests arrive twice, links are slow or torn.
+    /// Responses are lost after the commit, requests arrive twice, and links are slow or cut.
     FlakyLinks,
     /// Kills, pauses, partitions, membership changes, clock skew and client faults, each on its own schedule.
     Combined,
-    /// SIGKILL, then a flipped bit or a cut file: the node must refuse its disk, and is replaced by an empty one.
+    /// SIGKILL, then a flipped bit or a truncated file. The node must refuse to start, and is replaced by an empty one.
     DamageDisk,
     /// One node, a majority or all nodes lose everything that they have not synced, often while syncs are slow.
     PowerLoss,
-    /// Node after node goes from one build to another and back; at the end all go on to the new one.
+    /// Nodes are upgraded and rolled back one by one. At the end, all are upgraded.
     Upgrade,
-    /// Several by turns.
+    /// Several nemeses that alternate.
     Turns(Set),
 }
 
-/// Some nemeses, by their places in the list of all.
+/// A set of nemeses, as indexes into the list of all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Set(u16);
 
 impl Nemesis {
-    /// All that need nothing but one build.
+    /// All nemeses that need only one build.
     pub const ALL: [Nemesis; 13] = [
         Nemesis::None,
         Nemesis::PartitionRandomHalves,
@@ -75,12 +75,12 @@ impl Nemesis {
         Nemesis::PowerLoss,
     ];
 
-    /// Those that can have a turn beside others.
+    /// The nemeses that can alternate with others.
     fn single() -> impl Iterator<Item = Nemesis> {
         Nemesis::ALL.into_iter().chain([Nemesis::Upgrade])
     }
 
-    /// Short names, as Jepsen's own suites have them.
+    /// The short names that Jepsen's own suites use.
     const SHORT: [(&str, Nemesis); 6] = [
         ("partition", Nemesis::PartitionRandomHalves),
         ("kill", Nemesis::KillRandomNode),
@@ -125,7 +125,7 @@ impl Nemesis {
         Nemesis::single().map(Nemesis::name).chain(Nemesis::SHORT.map(|(short, _)| short.into())).collect()
     }
 
-    /// Several by turns, whatever their order; one where there is only one beside `none`.
+    /// Combines nemeses that alternate, in any order. `none` is ignored, and a single nemesis is returned as it is.
     pub fn turns(parts: &[Nemesis]) -> Nemesis {
         let is_wanted = |n: &Nemesis| *n != Nemesis::None && parts.contains(n);
         let wanted = (0..).zip(Nemesis::single()).filter(|(_, n)| is_wanted(n));
@@ -137,13 +137,13 @@ impl Nemesis {
         }
     }
 
-    /// Those that it does by turns: itself, where it is one.
+    /// The nemeses that it alternates, or only itself.
     pub fn parts(self) -> Vec<Nemesis> {
         let Nemesis::Turns(Set(places)) = self else { return vec![self] };
         (0..).zip(Nemesis::single()).filter(|(place, _)| places & (1 << place) != 0).map(|(_, part)| part).collect()
     }
 
-    /// Whether it needs more than one node: a partition of one node, or a group that shrinks to none, means nothing.
+    /// Whether it needs more than one node.
     pub fn needs_peers(self) -> bool {
         use Nemesis as N;
         self.parts().into_iter().any(|part| {
@@ -166,7 +166,7 @@ impl Nemesis {
     }
 }
 
-/// A node to be hit. Nodes count from 0; node 0 is called `n1`.
+/// The target of a fault. Nodes count from 0, and node 0 is called `n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
     /// This one.
@@ -190,19 +190,19 @@ pub enum Cut {
     Bridge(Who),
 }
 
-/// What a cut link does to bytes.
+/// How a cut link treats traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum How {
-    /// They vanish; a connection that lost some is reset when the link heals.
+    /// Bytes are dropped. A connection that lost some is reset when the link heals.
     Drop,
-    /// Like [`How::Drop`], after a connection was torn in the middle of a message.
+    /// Like [`How::Drop`], but each connection is first cut in the middle of a message.
     Tear {
         /// Bytes that still pass.
         after: u64,
     },
     /// They arrive late.
     Delay {
-        /// By so much.
+        /// The delay.
         millis: u64,
     },
     /// They arrive slowly.
@@ -215,30 +215,30 @@ pub enum How {
 /// What happens between clients and one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientFault {
-    /// Requests arrive, answers vanish.
+    /// Requests arrive, and responses are dropped.
     LoseAnswers,
-    /// Answers arrive late.
+    /// Responses arrive late.
     DelayAnswers {
-        /// By so much.
+        /// The delay.
         millis: u64,
     },
-    /// Each mutation is sent a second time, over another way and perhaps much later.
+    /// Each mutation is sent a second time, over another connection and possibly much later.
     Duplicate,
     /// Connections are accepted and never answered.
     Hang,
 }
 
-/// What becomes of the database's file while its node is down.
+/// How a file is damaged while its node is down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
-    /// One bit is another.
+    /// One bit is flipped.
     Flip {
-        /// At so many thousandths of what was written.
+        /// The offset, in thousandths of the written bytes.
         at: u64,
     },
-    /// The end is gone.
+    /// The file is truncated.
     Cut {
-        /// From there on.
+        /// The new length, in thousandths of the written bytes.
         at: u64,
     },
 }
@@ -254,21 +254,21 @@ pub enum SlowNodes {
     One(Who),
 }
 
-/// A clock off from the truth.
+/// The skew of a node's clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Skew {
-    /// The wall clock is ahead by so much.
+    /// The offset of the wall clock, in milliseconds.
     pub wall_ms: i64,
     /// The monotonic clock runs at this rate, in parts per million of the true one.
     pub rate_ppm: u32,
 }
 
-/// One thing that the nemesis does.
+/// One action of the nemesis.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Cuts peer links.
     StartPartition(Cut, How),
-    /// All peer links pass again.
+    /// Repairs all peer links.
     StopPartition,
     /// SIGKILL.
     Kill(Vec<Who>),
@@ -288,25 +288,25 @@ pub enum Action {
     Resume,
     /// These harness workers stop between deciding on a write and sending it.
     PauseWorkers(Vec<usize>),
-    /// They go on.
+    /// Resumes the paused workers.
     ResumeWorkers,
-    /// These nodes' clocks go wrong.
+    /// Skews these nodes' clocks.
     Skew(Vec<(Who, Skew)>),
-    /// All clocks are right again.
+    /// Resets all clocks.
     ResetClock,
     /// Removes a node from the group and wipes it.
     Shrink(Who),
-    /// Stops these nodes one after the other and starts them on their data in the newer build.
+    /// Restarts these nodes one by one on their data, with the newer build.
     Upgrade(Vec<Who>),
-    /// And back in the older one.
+    /// The same with the older build.
     Downgrade(Vec<Who>),
-    /// Damages a node's disk while it is down. One that refuses it leaves the group, until [`Action::Grow`].
+    /// Damages a node's disk while it is down. The node is then removed until [`Action::Grow`].
     DamageDisk(Who, Damage),
     /// Adds removed nodes again, empty.
     Grow,
-    /// Spoils the way between clients and a node.
+    /// Injects a fault between clients and a node.
     StartClientFault(Who, ClientFault),
-    /// Clients reach all nodes again.
+    /// Repairs all client links.
     StopClientFault,
 }
 
@@ -315,7 +315,7 @@ pub enum Action {
 pub struct Step {
     /// Milliseconds since the load began.
     pub at_ms: u64,
-    /// What to do.
+    /// The action.
     pub action: Action,
 }
 
@@ -327,7 +327,7 @@ pub struct Schedule {
 }
 
 impl Action {
-    /// Whether it begins a fault; else it ends some.
+    /// Whether it begins a fault. All other actions end one.
     pub fn begins(&self) -> bool {
         !matches!(
             self,
@@ -393,14 +393,13 @@ impl Schedule {
         self.has(|action| matches!(action, Action::PowerLoss(_) | Action::SlowSync(..) | Action::ResetSync))
     }
 
-    /// Keeps the faults of these numbers, counted from 0. Ends without a beginning change nothing.
+    /// Keeps only the faults with these numbers, counted from 0. The remaining end steps have no effect.
     pub fn keep(&mut self, kept: &[usize]) {
         let mut number = 0..;
         self.steps.retain(|step| !step.action.begins() || number.next().is_some_and(|number| kept.contains(&number)));
     }
 
-    /// A short hash over the schedule and over `intents`, the operations that the workload will try: two runs with the same
-    /// digest did the same faults at the same offsets and meant to do the same operations.
+    /// A short hash of the schedule and of `intents`, the workload's planned operations. Runs with the same digest have the same plan.
     pub fn digest(&self, intents: &str) -> String {
         let hash = Sha256::new().chain_update(self.to_edn()).chain_update(intents).finalize();
         hash[..8].iter().map(|b| format!("{b:02x}")).collect()

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use self::guards::Guards;
 use crate::events::Events;
 use crate::recorder::Recorder;
-use crate::workload::Place;
+use crate::workload::NodeAddress;
 
 /// What the parts share.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct Context {
     /// The client that half of the workload's workers also use.
     pub client: Client,
     /// The nodes.
-    pub nodes: Vec<Place>,
+    pub nodes: Vec<NodeAddress>,
     /// The history.
     pub recorder: Recorder,
     /// The rare events.

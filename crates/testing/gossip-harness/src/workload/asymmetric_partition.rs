@@ -1,13 +1,11 @@
-//! `asymmetric-partition`: links that pass one way only, or one node that sees two sides which do not see each other.
+//! `asymmetric-partition`: one-way links, or one node that connects two otherwise separated sides.
 //!
 //! A leader that can send but not receive still looks alive to its followers. A request may also arrive while its response is
 //! lost. So this workload writes more and waits less than `full-partition`. It finishes shards, and retries lost requests at any
 //! node.
 //!
-//! Operations: acquire and claim; checkpoint, renew, complete, release; replays; reads of shards and of the run from any node.
-//! A violation: two holders (S1), an op id that was applied twice because its answer was lost on the way back (S5), a finished
-//! shard that moves (S3), a read from the past by a leader that cannot know that it is none any more (L).
-//! Phases: the usual ones. Shards end, so that the load moves on to fresh runs.
+//! Violations: two holders (S1), an op id applied twice after a lost response (S5), a change to a finished shard (S3), or a stale read
+//! from a deposed leader (L).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -1,5 +1,4 @@
-//! A worker's way to the service: sends, notes the beginning and the end, and takes a new process number after an operation whose
-//! outcome is open.
+//! A worker's client. It records each call, and takes a new process number after a call whose outcome is unknown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,34 +13,34 @@ use crate::clock::Clock;
 use crate::recorder::{Call, Recorder};
 use crate::rng::Stream;
 
-/// An ended operation: what came back, or the reason in the error table.
+/// The result of a call: its response, or the error's reason.
 pub type Outcome<T> = Result<T, String>;
 
-/// How a call ended, and where in the log that was decided.
+/// The result of a call, and its log position.
 pub(super) type Placed<T> = (Result<T, Error>, Option<LogPlace>);
 
-/// Between two tries to learn what became of a call without an answer, and how many there are.
-const ASK_AGAIN: Duration = Duration::from_millis(300);
-const QUESTIONS: usize = 60;
+/// The pause between retries of a call whose outcome is unknown, and their maximum number.
+const RETRY_DELAY: Duration = Duration::from_millis(300);
+const MAX_RETRIES: usize = 60;
 
-/// What a caller is made of.
+/// The settings of a caller.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Where the nodes are, for clients.
+    /// The nodes' client addresses.
     pub endpoints: Vec<String>,
-    /// How its client behaves.
+    /// The client's options.
     pub options: Options,
-    /// With what it shows who it is.
+    /// The client's TLS credentials.
     pub tls: Option<Tls>,
-    /// Notes what it does.
+    /// The history.
     pub recorder: Recorder,
     /// Its first process; the worker is named after it.
     pub process: i64,
-    /// Added to the process number when one is spent.
+    /// Added to the process number after a call whose outcome is unknown.
     pub step: i64,
     /// The length of its leases.
     pub lease: Duration,
-    /// The seed of what it draws.
+    /// The run's seed.
     pub seed: u64,
     /// Operations a second over all callers.
     pub rate: f64,
@@ -49,11 +48,11 @@ pub struct Start {
     pub duplicates: Duplicates,
 }
 
-/// A way to the service.
+/// A client that records its calls.
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub(super) client: Client,
-    /// Has connections and a favourite node of its own: what it sends does not travel with what `client` sends.
+    /// Sends duplicates. It has its own connections and prefers another node, so that they take a different route.
     duplicate: Client,
     endpoints: Vec<String>,
     recorder: Recorder,
@@ -63,7 +62,7 @@ pub struct Caller {
     pub(super) lease: Duration,
     seed: u64,
     op_ids: Stream,
-    /// Of the duplicates alone, so that nothing else shifts when the nemesis turns them on.
+    /// A separate stream for duplicates, so that enabling them changes no other random choice.
     dice: Stream,
     rate: f64,
     duplicates: Duplicates,
@@ -73,7 +72,7 @@ impl Caller {
     /// A caller that begins as process `process` and names its worker after it.
     ///
     /// # Errors
-    /// An address that is none.
+    /// An address is malformed.
     pub fn new(start: Start) -> Result<Self, Error> {
         let Start { endpoints, options, tls, recorder, process, step, lease, seed, rate, duplicates } = start;
         let mut rotated = endpoints.clone();
@@ -101,7 +100,7 @@ impl Caller {
         Caller { client, ..self }
     }
 
-    /// Op ids are drawn anew for each session: how many the last one needed depended on its answers.
+    /// Starts a new stream of op ids, because the number that the last session used depends on its responses.
     pub(super) fn begin_session(&mut self, worker: usize, session: u64) {
         self.op_ids = Stream::new(self.seed, &format!("op-ids-{worker}-{session}"));
     }
@@ -125,7 +124,7 @@ impl Caller {
         self.recorder.invoke(self.process, f, value)
     }
 
-    /// Notes how a mutation ended.
+    /// Records the completion of a mutation.
     pub(super) fn end<T: Answered>(&mut self, call: Call, (outcome, place): Placed<T>) -> Outcome<T> {
         let clock = self.clock();
         self.end_with(call, outcome, place.as_ref().map(log), |sent, answer| with_answer(clock, sent, answer))
@@ -154,8 +153,8 @@ impl Caller {
         }
     }
 
-    /// Carries a mutation out, and its duplicate beside it if the nemesis wants one. Where no answer comes, it is asked again in the background
-    /// what became of it: the judge needs to know.
+    /// Sends a mutation, and a duplicate if the nemesis requests one. If the outcome is unknown, it is retried in the background,
+    /// because the judge needs the outcome.
     pub(super) async fn send<T, F>(
         &mut self,
         asked: &Request,
@@ -187,12 +186,12 @@ impl Caller {
     {
         let (client, recorder, duplicates) = (self.duplicate.clone(), self.recorder.clone(), self.duplicates.clone());
         self.duplicates.spawn(async move {
-            for _ in 0..QUESTIONS {
+            for _ in 0..MAX_RETRIES {
                 let call = recorder.invoke(duplicates.process(), f, value.clone());
                 if note(&recorder, call, with_place(request(client.clone())).await) {
                     return;
                 }
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         });
     }
@@ -216,8 +215,10 @@ impl Caller {
             let call = recorder.invoke(duplicates.process(), f, value);
             duplicates.note_sent();
             let answer = match with_place(request(elsewhere)).await {
-                // That node took nothing: the request goes on to one that does.
-                (Err(error), _) if error.definite && is_of_the_way(&error.reason) => with_place(request(client)).await,
+                // That node did not accept the request, so try the others.
+                (Err(error), _) if error.definite && is_routing_error(&error.reason) => {
+                    with_place(request(client)).await
+                }
                 answer => answer,
             };
             if note(&recorder, call, answer) {
@@ -226,10 +227,10 @@ impl Caller {
         });
     }
 
-    /// Together with the first, a little later, or when the lease is long over.
+    /// The duplicate is sent immediately, a little later, or after the lease has expired.
     fn duplicate_delay(&mut self, late: Late) -> Duration {
         let lease = u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX);
-        // A shard keeps the answers of its newest 64 operations: half as many may be sent meanwhile.
+        // A shard remembers its last 64 responses. This delay allows for 32 more operations.
         let soon = ((32_000.0 / self.rate) as u64).min(lease / 8);
         let most = match (late, self.dice.below(4)) {
             (_, 0) => 1,
@@ -241,7 +242,7 @@ impl Caller {
     }
 }
 
-/// Notes how a call in the background ended. Says whether the service has answered it.
+/// Records the completion of a background call. Returns whether the service decided it.
 fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T>) -> bool {
     let call = call.at(place.as_ref().map(log));
     match outcome {
@@ -251,12 +252,12 @@ fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T
         }
         Err(error) => {
             call.failed(&error);
-            place.is_some() || (error.definite && !is_of_the_way(&error.reason))
+            place.is_some() || (error.definite && !is_routing_error(&error.reason))
         }
     }
 }
 
-/// Refusals by a node that did not take the request.
-fn is_of_the_way(reason: &str) -> bool {
+/// Whether a node rejected the request without processing it.
+fn is_routing_error(reason: &str) -> bool {
     matches!(reason, "NOT_LEADER" | "UNREACHABLE" | "STOPPING" | "OVERLOADED")
 }

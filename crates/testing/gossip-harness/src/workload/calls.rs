@@ -1,4 +1,4 @@
-//! The mutations of histories.
+//! The recorded mutations.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use gossip_client::{Child, Client, Cursor, Grant, LeaseRef, OpId, ShardSpec, wit
 
 use super::caller::{Caller, Outcome};
 use super::duplicates::Late;
-use super::reads::Place;
+use super::reads::NodeAddress;
 use super::rotation::run_of;
 use super::values::{cursor, millis, range};
 
@@ -59,7 +59,7 @@ impl Caller {
         self.send(&asked, Late::Soon, request).await
     }
 
-    /// Makes the lease longer. Answers until when it is believed.
+    /// Renews the lease. Returns the end of the holder's belief.
     ///
     /// # Errors
     /// The reason.
@@ -71,7 +71,7 @@ impl Caller {
         self.send(&asked, Late::PastTheLease, request).await.map(|renewal| renewal.believed_until)
     }
 
-    /// Moves the cursor, with a token that tells this checkpoint from others at the same key.
+    /// Moves the cursor, with a token that distinguishes this checkpoint from others at the same key.
     ///
     /// # Errors
     /// The reason.
@@ -83,7 +83,7 @@ impl Caller {
         self.send(&asked, Late::PastTheLease, request).await.map(drop)
     }
 
-    /// Gives the lease back.
+    /// Releases the lease.
     ///
     /// # Errors
     /// The reason.
@@ -105,7 +105,7 @@ impl Caller {
         self.send(&asked, Late::PastTheLease, request).await
     }
 
-    /// Sets the shard aside.
+    /// Parks the shard.
     ///
     /// # Errors
     /// The reason.
@@ -138,7 +138,7 @@ impl Caller {
         self.send(&asked, Late::PastTheLease, request).await
     }
 
-    /// Splits the rest off.
+    /// Splits off the end of the shard's range.
     ///
     /// # Errors
     /// The reason.
@@ -149,7 +149,7 @@ impl Caller {
         self.send(&asked, Late::PastTheLease, request).await
     }
 
-    /// Makes a run with these shards, and starts it.
+    /// Creates and starts a run with these shards.
     ///
     /// # Errors
     /// The reason of a refusal.
@@ -161,12 +161,11 @@ impl Caller {
         self.start(run, shards).await
     }
 
-    /// Makes a run without shards by a request that reached one node alone, and once: no copy of it can come after the run was
-    /// deleted and make it once more.
+    /// Creates an empty run with a request that is never retried or duplicated. A late copy could recreate the run after its deletion.
     ///
     /// # Errors
     /// The reason. The run may exist.
-    pub(super) async fn create_once(&mut self, run: &str, nodes: &[Place]) -> Outcome<()> {
+    pub(super) async fn create_once(&mut self, run: &str, nodes: &[NodeAddress]) -> Outcome<()> {
         let create = self.op_id();
         let value = asked(run, create, Ask::CreateRun { metadata: [].into() }).to_value();
         let mut outcome = Err("UNREACHABLE".to_owned());
@@ -182,7 +181,7 @@ impl Caller {
         outcome
     }
 
-    /// Gives a run its shards, and starts it.
+    /// Registers a run's shards, and starts it.
     ///
     /// # Errors
     /// The reason.

@@ -1,10 +1,8 @@
-//! `checkpoint-fence`: cursors moved by holders, by zombies and by replays.
+//! `checkpoint-fence`: checkpoints by holders, by former holders and by retries.
 //!
-//! Operations: acquire and claim, in line or not; many checkpoints, renew, release; writes after the deadline; requests sent again
-//! under their op id after the lease is over, and op ids used for another request; reads; wrong cursors.
-//! A violation: a cursor that moves back or leaves its range (S7), a stale fence accepted (S2), an op id with two effects or two
-//! meanings (S5), an acknowledged cursor that is gone at the end (S8).
-//! Phases: the usual ones. A lease must have run out.
+//! Workers also write after their deadline, repeat requests after the lease has ended, reuse op ids and send invalid cursors.
+//! Violations: a cursor that moves back or leaves its range (S7), an accepted stale fence (S2), an op id with two effects or two
+//! payloads (S5), or a lost checkpoint (S8). The run is unknown unless a lease expires.
 
 use gossip_check::invariants::Invariant;
 

@@ -1,9 +1,6 @@
 //! `concurrent-acquisition`: all workers want the same shard at once, with and without queueing.
 //!
-//! Operations: acquire and claim with and without waiting; section, a checkpoint, release; replays; reads of the shard and of the
-//! run.
-//! A violation: two holders (S1), fences out of order (S2), a waiter that is granted what it was not (L).
-//! Phases: the usual ones.
+//! Violations: two holders (S1), fences out of order (S2), or a wrong grant to a queued request (L).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -1,9 +1,7 @@
 //! `crash-recovery`: a steady stream of writes. Every acknowledged write must survive.
 //!
-//! Operations: claim and acquire; checkpoint, renew, complete, split both ways, park, unpark, release; zombies' late writes;
-//! replays; reads of shards and of the run.
-//! A violation: a cursor, a terminal state, a fence or a split that was acknowledged and is gone (S8), or came undone (S3, S7).
-//! Phases: the usual ones. The load moves on to fresh runs; the final reads take in every one of them.
+//! Workers use every shard operation, write late, and retry requests. The load moves on to fresh runs, and the final reads cover all
+//! of them. Violations: an acknowledged cursor, terminal state, fence or split that is lost (S8) or reverted (S3, S7).
 
 use gossip_check::invariants::Invariant;
 

@@ -1,9 +1,8 @@
-//! Requests that are delivered twice: while the nemesis wants it, every mutation has a duplicate.
+//! Duplicated requests: while the fault is active, every mutation is sent twice.
 //!
-//! A duplicate is the same request under the same op id, over a connection of its own, first to another node and then to wherever
-//! that one points, after a delay that may outlast the lease. It stands in the history as a call of its own, by a process
-//! of its own: what the primary's refusal means is then not mixed with what the duplicate did, and the judge compares the two
-//! answers (S5) and takes both for one operation (L).
+//! A duplicate has the same op id and payload. It uses its own connection, goes first to a random node, and may be delayed beyond the
+//! lease. The history records it as a separate call by a separate process. The judge compares the two responses (S5), and treats both
+//! calls as one operation (L).
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -11,10 +10,10 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-/// Duplicates are processes from here on; workers stay below.
+/// The first process number of duplicates. Those of workers are lower.
 pub(super) const FIRST_PROCESS: i64 = 1_000_000_000;
 
-/// The switch of the nemesis, and what came of it. Clones share one state.
+/// The state and counters of the fault. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Duplicates(Arc<State>);
 
@@ -28,7 +27,7 @@ struct State {
 }
 
 impl Duplicates {
-    /// From now on every mutation has a duplicate, or none has.
+    /// Turns duplication on or off.
     pub fn set(&self, on: bool) {
         self.0.on.store(on, Ordering::Relaxed);
     }
@@ -60,17 +59,18 @@ impl Duplicates {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(duplicate);
     }
 
-    /// Waits until every duplicate has its answer, or `patience` is over. Answers what went wrong: a duplicate that panicked, or that is still under way.
-    pub async fn end(&self, patience: Duration) -> Vec<String> {
+    /// Waits until every duplicate has completed, for at most `limit`. Returns an error for each that panicked, and one if any is
+    /// still pending.
+    pub async fn end(&self, limit: Duration) -> Vec<String> {
         let mut tasks = std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         let mut wrong = Vec::new();
         let all = async {
             while let Some(ended) = tasks.join_next().await {
-                wrong.extend(ended.err().map(|error| format!("a doubled request: {error}")));
+                wrong.extend(ended.err().map(|error| format!("a duplicate request: {error}")));
             }
         };
-        if tokio::time::timeout(patience, all).await.is_err() {
-            wrong.push(format!("doubled requests have no answer after {patience:?}"));
+        if tokio::time::timeout(limit, all).await.is_err() {
+            wrong.push(format!("duplicate requests have no response after {limit:?}"));
         }
         wrong
     }
@@ -79,7 +79,7 @@ impl Duplicates {
 /// How late a duplicate may come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Late {
-    /// While the service surely remembers the first: without a fence, a request whose op id is forgotten is a new one.
+    /// While the service still remembers the op id. Later, a request without a fence would count as a new one.
     Soon,
     /// Even after the lease has ended: its fence is stale by then.
     PastTheLease,
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_end_waits_for_twins_and_tells_of_one_that_panicked() {
+    async fn the_end_waits_for_duplicates_and_reports_a_panic() {
         let duplicates = Duplicates::default();
         let counted = duplicates.clone();
         duplicates.spawn(async move {
@@ -102,6 +102,6 @@ mod tests {
         duplicates.spawn(async { panic!("planted") });
         assert_eq!(duplicates.end(Duration::from_secs(5)).await.len(), 1);
         duplicates.spawn(std::future::pending());
-        assert!(duplicates.end(Duration::from_millis(20)).await[0].contains("no answer"));
+        assert!(duplicates.end(Duration::from_millis(20)).await[0].contains("no response"));
     }
 }

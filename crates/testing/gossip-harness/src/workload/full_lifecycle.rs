@@ -1,14 +1,9 @@
-//! `full-lifecycle`: everything that the service can do, on main runs that come to their end by themselves and on side runs that are
-//! cancelled and failed by turns while others work on them.
+//! `full-lifecycle`: every operation of the service. Main runs are completed. Side runs are alternately cancelled and failed while
+//! workers use them.
 //!
-//! Operations: all of them. register, under load as well; acquire, claim, in line or not; section, checkpoint, renew, release,
-//! complete, park, unpark, split-replace, split-residual; complete-run, before its time and in time; cancel-run, fail-run;
-//! delete-run, before its time and in time; late writes, replays, reused op ids, wrong cursors; reads of shards and of runs.
-//! A violation: any of S1 to S8, or a shard without a linearization. A run in which no deletion succeeded, or none was refused
-//! because its run had not ended, is unknown.
-//! Phases: the usual ones. A side run lasts a hundred sessions and gets a sixth of them. It is then ended while workers still
-//! hold leases. One session in ten first creates a private throwaway run, tries to delete it, ends it and deletes it. Only these
-//! runs are deleted, because an unanswered deletion leaves the judge unsure whether the run exists.
+//! Violations: any of S1 to S8, or a shard history that is not linearizable. The run is unknown unless one deletion succeeds and one
+//! is rejected because its run has not ended. About one session in ten first creates a private throwaway run, tries to delete it, ends
+//! it and deletes it. Only these runs are deleted, because after an unanswered deletion the judge cannot tell whether the run exists.
 
 use gossip_check::invariants::Invariant;
 

@@ -1,9 +1,7 @@
-//! `full-partition`: leases on both sides of a cut that nothing passes.
+//! `full-partition`: leases and reads on both sides of a complete partition.
 //!
-//! Operations: acquire and claim, in line or not; section, checkpoint, renew, release; zombies' late writes; replays; many reads, of
-//! shards and of the run, from any node: the side that lost included.
-//! A violation: holders on both sides (S1), a write accepted on the side that lost (S2), a read from the past (L).
-//! Phases: the usual ones. A lease must have run out: one whose holder could not reach the side that kept the majority.
+//! Violations: holders on both sides (S1), a write that the minority accepts (S2), or a stale read (L). The run is unknown unless a
+//! lease expires.
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -1,13 +1,10 @@
-//! `gossip-convergence`: leaders and leases move while all nodes' views of the cluster are read; at the end all views are one.
+//! `gossip-convergence`: reads every node's view of the cluster while leaders and leases change. All views must converge at the end.
 //!
-//! A watcher stands beside the workers. It asks each node how it stands, and notes as published what that node says of itself,
-//! at a version: the log index that it has applied. And it reads each node's view of all others. The workers move it: they write.
+//! A watcher records each node's applied log index as a published fact, and reads each node's view of the others. The workers' writes
+//! advance that index.
 //!
-//! Operations: publish, read-view; acquire, claim, checkpoint, release, a few replays and reads to keep the log growing.
-//! A violation: a fact that a node which it could reach does not see within the bound, or sees in an older version than before
-//! (G2); live nodes whose final views differ or lack what was published (G1). A node that gives no final view has not converged.
-//! Phases: leases are long, so that faults last long enough to see whether facts go round by way of a third node. After the
-//! usual final reads the views are read until they are the same, or the time for that is over.
+//! Violations: a fact that a reachable node does not see within the bound, or sees in an older version than before (G2); final views
+//! that differ or lack a published fact (G1). A node without a final view has not converged.
 
 use gossip_check::invariants::Invariant;
 
@@ -18,7 +15,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     name: "gossip-convergence",
     least_workers: 1,
     required: &[Invariant::G1, Invariant::G2],
-    // Facts must have time to go round by way of a third node, or to fail to.
+    // Long leases make long faults, which give facts time to travel through a third node.
     lease_ms: 5_000,
     mix: Mix {
         roots: 6,

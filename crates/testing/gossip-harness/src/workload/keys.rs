@@ -1,11 +1,11 @@
-//! Keys of the harness: root in two bytes, place in the root in four.
+//! The workload's keys: two bytes for the root shard, and four for the position within it.
 
 use gossip_client::Range;
 
-/// Places in one root.
+/// The number of positions in one root.
 pub(super) const SPAN: u64 = 1 << 32;
 
-/// The range of root `root` of `roots`, which tile all keys.
+/// The range of root number `root` out of `roots`. Together they cover all keys.
 pub(super) fn root_range(root: usize, roots: usize) -> Range {
     let edge = |n: usize| if n == 0 || n == roots { Vec::new() } else { (n as u16).to_be_bytes().to_vec() };
     Range { start: edge(root), end: edge(root + 1) }
@@ -19,15 +19,15 @@ fn place(key: &[u8]) -> u64 {
     key.get(2..6).and_then(|tail| tail.try_into().ok()).map_or(0, |tail| u64::from(u32::from_be_bytes(tail)))
 }
 
-/// What of a range is still to be done: places after the cursor, before the end.
+/// The unprocessed part of a range: the positions after the cursor and before the end.
 #[derive(Clone, Debug)]
 pub(super) struct Rest {
     root: u16,
-    /// The first place inside.
+    /// The first position in the range.
     start: u64,
-    /// The last place that is done.
+    /// The last processed position.
     pub(super) done: u64,
-    /// The first place outside.
+    /// The first position after the range.
     pub(super) end: u64,
 }
 
@@ -40,12 +40,12 @@ impl Rest {
         Rest { root, start, done: start.max(cursor.map_or(0, place)), end }
     }
 
-    /// How many places are left.
+    /// The number of remaining positions.
     pub(super) fn left(&self) -> u64 {
         (self.end - 1).saturating_sub(self.done)
     }
 
-    /// A key before what is done, if there is one inside of the range.
+    /// A key in the range that is before the cursor, if there is one.
     pub(super) fn behind(&self) -> Option<Vec<u8>> {
         (self.done > self.start + 1).then(|| self.at(self.done - 1))
     }
@@ -55,7 +55,7 @@ impl Rest {
         (self.end < SPAN).then(|| self.at(self.end))
     }
 
-    /// The key of the place `by` after what is done.
+    /// The key `by` positions after the cursor.
     pub(super) fn key(&self, by: u64) -> Vec<u8> {
         self.at(self.done + by)
     }
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_the_rest_lie_behind_the_cursor_and_inside() {
+    fn remaining_keys_are_after_the_cursor_and_inside_the_range() {
         let range = root_range(3, 5);
         let fresh = Rest::of(&range, None);
         assert_eq!(fresh.left(), SPAN - 1);

@@ -1,4 +1,4 @@
-//! `lease-exclusivity`: many workers fight for few shards and do two things under each lease.
+//! `lease-exclusivity`: many workers compete for a few shards, and do two kinds of work under each lease.
 //!
 //! An *unfenced section* is protected only by the holder's belief in its lease. The holder enters and leaves it by its own clock,
 //! and the history records the true times. Sections on one shard must not overlap while clocks stay within the drift margin (S1).
@@ -7,10 +7,8 @@
 //! A *fenced effect* is a checkpoint. The service must reject one with an old fence, whatever clocks do (S2). Some holders stall
 //! past their deadline and then write.
 //!
-//! Operations: acquire and claim, in line or not; section, checkpoint, renew, release; zombies' late writes; replays and reused op
-//! ids; reads of shards and of the run; wrong cursors.
-//! A violation: overlapping grants, beliefs or sections (S1), a stale fence accepted (S2).
-//! Phases: the usual ones. Under `pause-random-node` a lease must expire during a pause, or the run is unknown.
+//! Violations: overlapping grants, beliefs or sections (S1), or an accepted stale fence (S2). Under `pause-random-node`, the run is
+//! unknown unless a lease expires during a pause.
 
 use gossip_check::invariants::Invariant;
 

@@ -27,7 +27,7 @@ mod worker;
 
 pub use caller::{Caller, Outcome, Start};
 pub use duplicates::Duplicates;
-pub use reads::Place;
+pub use reads::NodeAddress;
 pub use rotation::{Rotation, run_of};
 pub use session::{Extra, Finish, Mix, Session};
 pub use watch::Watcher;
@@ -37,18 +37,18 @@ use gossip_check::invariants::Invariant;
 
 use crate::schedule::Nemesis;
 
-/// A workload. What its workers do, and what would be a violation, stands at the head of its file.
+/// A workload. The header of its file describes its operations and violations.
 #[derive(Clone, Copy, Debug)]
 struct Workload {
     /// As on the command line.
     name: &'static str,
     /// The nemesis that runs when none is named.
     nemesis: Nemesis,
-    /// The fewest workers with which it means anything.
+    /// The minimum number of workers.
     least_workers: usize,
-    /// What a run of it must have given the judge something to check by, beside what every run must.
+    /// The checks that must have data, in addition to those of every workload.
     required: &'static [Invariant],
-    /// Whether a lease must have run out.
+    /// Whether a lease must expire.
     leases_run_out: bool,
     /// Whether a second cluster is restored from a backup at the end.
     restores: bool,
@@ -122,23 +122,23 @@ impl Kind {
         self.workload().nemesis
     }
 
-    /// The fewest workers with which it means anything.
+    /// The minimum number of workers.
     pub fn min_concurrency(self) -> usize {
         self.workload().least_workers
     }
 
-    /// From what its sessions are drawn.
+    /// The distribution of its sessions.
     pub fn mix(self) -> Mix {
         self.workload().mix
     }
 
-    /// What a run of it must have given the judge something to check by, or else it is unknown.
+    /// The checks that must have data, or the run is unknown.
     pub fn required(self) -> Vec<Invariant> {
         use Invariant as I;
         [&[I::S1, I::S2, I::S4, I::S6, I::S7, I::S8][..], self.workload().required].concat()
     }
 
-    /// Whether a run of it in which no lease ran out is unknown.
+    /// Whether the run is unknown unless a lease expires.
     pub fn lets_leases_run_out(self) -> bool {
         self.workload().leases_run_out
     }

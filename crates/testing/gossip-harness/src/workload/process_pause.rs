@@ -1,10 +1,7 @@
-//! `process-pause`: holders and leaders that stand still past a deadline and go on as if nothing had happened.
+//! `process-pause`: holders and leaders are paused past a deadline, and then continue.
 //!
-//! Operations: acquire and claim, in line or not; section, in which a worker may stand still; checkpoint, renew, complete, release;
-//! late writes; replays; reads of shards and of the run.
-//! A violation: a late write accepted (S2, L), two holders (S1), a finished shard that moves (S3).
-//! Phases: the usual ones. A lease must expire during a pause, or the run is unknown. Workers finish shards, so the load moves on
-//! to fresh runs.
+//! Violations: an accepted late write (S2, L), two holders (S1), or a change to a finished shard (S3). The run is unknown unless a
+//! lease expires during a pause.
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

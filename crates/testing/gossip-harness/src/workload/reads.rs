@@ -1,4 +1,4 @@
-//! The reads of histories. Each asks one node, whichever part it plays.
+//! The recorded reads. Each goes to one node, whatever its role.
 
 use gossip_check::history::Value;
 use gossip_client::{Client, Consistency, Error, Member, NodeStatus, Read, RunInfo, ShardInfo, with_place};
@@ -7,9 +7,9 @@ use super::caller::{Caller, Outcome};
 use super::rotation::run_of;
 use super::values::{log, number, record, view};
 
-/// A node to be asked: its name and where clients reach it.
+/// A node's name and client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct NodeAddress {
     /// For example `n1`.
     pub name: String,
     /// `host:port`.
@@ -34,11 +34,11 @@ impl Caller {
         .map(drop)
     }
 
-    /// Everything of a run, from one node. Answers the shards. `last`: nothing is written after it.
+    /// Reads a run's status and shards from one node, and returns the shards. `last` marks a final read.
     ///
     /// # Errors
     /// The reason.
-    pub async fn read_run(&mut self, run: &str, node: &Place, last: bool) -> Outcome<Vec<ShardInfo>> {
+    pub async fn read_run(&mut self, run: &str, node: &NodeAddress, last: bool) -> Outcome<Vec<ShardInfo>> {
         let value = Value::map([("run", run), ("node", node.name.as_str())]);
         let call = self.begin("read-run", if last { value.with("final?", true) } else { value });
         let (outcome, place) = with_place(everything(&self.client.pinned(&node.address), run, last)).await;
@@ -56,27 +56,27 @@ impl Caller {
     ///
     /// # Errors
     /// The reason.
-    pub async fn read_view(&mut self, node: &Place, last: bool) -> Outcome<Vec<Member>> {
+    pub async fn read_view(&mut self, node: &NodeAddress, last: bool) -> Outcome<Vec<Member>> {
         let value = Value::map([("node", node.name.as_str())]);
         let call = self.begin("read-view", if last { value.with("final?", true) } else { value });
         let outcome = self.client.pinned(&node.address).members().await;
         self.end_with(call, outcome, None, |sent, members| sent.with("view", view(members)))
     }
 
-    /// How a node stands, by its own word: what it publishes about itself.
-    pub(super) async fn status(&self, node: &Place) -> Option<NodeStatus> {
+    /// The status that a node reports about itself.
+    pub(super) async fn status(&self, node: &NodeAddress) -> Option<NodeStatus> {
         self.client.pinned(&node.address).status().await.ok().filter(|status| !status.loading)
     }
 
-    /// Notes that a node published a fact.
+    /// Records that a node published a fact.
     pub(super) fn published(&self, node: &str, key: &str, version: i64) {
         let value = Value::map([("node", node), ("key", key)]).with("version", version);
         self.begin("publish", value).ok(|sent| sent);
     }
 }
 
-/// All shards of a run and its status. Pages are read one after the other, so that under load only a single page shows one moment.
-/// The status is read first, since the judge expects that where a run has ended its shards have.
+/// A run's status and all its shards. Under load, only a single page is a consistent snapshot. The status is read first, because the
+/// judge expects the shards of an ended run to be terminal.
 async fn everything(client: &Client, run: &str, last: bool) -> Result<(Read<RunInfo>, u64, Vec<ShardInfo>), Error> {
     let whole = client.get_run(run, Consistency::Linearizable).await?;
     let (mut shards, mut after) = (Vec::new(), None::<String>);
@@ -93,7 +93,7 @@ async fn everything(client: &Client, run: &str, last: bool) -> Result<(Read<RunI
                 definite: true,
                 retry_after: None,
                 metadata: std::collections::BTreeMap::new(),
-                message: "more than one page: no picture of one moment".into(),
+                message: "the shards do not fit on one page, so the read is not a snapshot".into(),
             });
         }
     }

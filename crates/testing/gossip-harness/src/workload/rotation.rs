@@ -1,9 +1,8 @@
 //! The rotation of runs under load: which runs exist, and which of their shards the workers have seen.
 //!
-//! Shards end, and a load that has used all of them up tests nothing more. So after so many sessions it moves on to a fresh run,
-//! and the old one is left as it stands: the liveness phase finishes it. The side run does not only get old: it is ended,
-//! cancelled and failed by turns, while others still work on it. Which session meets which run is left to the moment, as is
-//! who leads: the sessions themselves are drawn before.
+//! A load whose shards are all finished tests nothing. So it moves on to a fresh run after a number of sessions, and the liveness
+//! phase finishes the old one. Side runs are instead cancelled or failed while workers still use them. The sessions come from the
+//! seed, but which run a session uses depends on timing.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,9 +13,9 @@ use super::keys::root_range;
 use super::session::Mix;
 use crate::rng::Stream;
 
-/// The line of runs on which most sessions work.
+/// The name prefix of the runs that most sessions use.
 const MAIN: &str = "main";
-/// The line of runs that are ended on the way.
+/// The name prefix of the runs that are cancelled or failed under load.
 const SIDE: &str = "side";
 
 /// The name of a root shard.
@@ -39,24 +38,24 @@ pub(super) fn roots(run: &str, count: usize) -> Vec<ShardSpec> {
     (0..count).map(spec).collect()
 }
 
-/// What a session does for all of them before its own work.
+/// A rotation that one session performs before its own work.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Duty {
+pub(super) struct Rotate {
     /// The run that must end, and how.
     pub(super) end: Option<(String, &'static str)>,
-    /// The run that must be there next, with so many roots.
+    /// The next run, and its number of roots.
     pub(super) open: (String, usize),
     side: bool,
 }
 
-/// One line of runs.
+/// A sequence of runs that replace each other.
 #[derive(Debug)]
 struct Line {
     name: &'static str,
     roots: usize,
-    /// Sessions until a run is old; 0: it never is.
+    /// The number of sessions after which a run is replaced, or 0 for never.
     sessions: u64,
-    /// Of the run on which sessions work now.
+    /// The number of the current run.
     current: u64,
     /// The number of the newest run that a worker tried to create.
     newest: u64,
@@ -74,8 +73,8 @@ impl Line {
         format!("{}-{number}", self.name)
     }
 
-    /// Counts one session. It may be the one that has to move on.
-    fn begin(&mut self) -> Option<Duty> {
+    /// Counts one session. Returns a rotation if that session must perform one.
+    fn begin(&mut self) -> Option<Rotate> {
         self.begun += 1;
         if self.sessions == 0 || self.begun <= self.sessions || self.moving {
             return None;
@@ -85,7 +84,7 @@ impl Line {
         let how = if self.newest.is_multiple_of(2) { "fail-run" } else { "cancel-run" };
         let side = self.name == SIDE;
         let end = side.then(|| (self.run(self.current), how));
-        Some(Duty { end, open: (self.run(self.newest), self.roots), side })
+        Some(Rotate { end, open: (self.run(self.newest), self.roots), side })
     }
 
     fn moved(&mut self, opened: bool) {
@@ -103,9 +102,9 @@ struct State {
     /// Every shard that a response has named.
     shards: BTreeSet<String>,
     parked: BTreeSet<String>,
-    /// Runs of single sessions that are not known to be deleted.
+    /// The throwaway runs that are not known to be deleted.
     throwaway: BTreeSet<String>,
-    /// The newest of those that are.
+    /// The most recently deleted throwaway runs.
     deleted: VecDeque<String>,
 }
 
@@ -117,7 +116,7 @@ const ASKED: usize = 32;
 pub struct Rotation(Arc<Mutex<State>>);
 
 impl Rotation {
-    /// Before anything is made.
+    /// The state before any run exists.
     pub fn new(mix: &Mix) -> Self {
         let side = (mix.side_roots > 0).then(|| Line::new(SIDE, mix.side_roots, mix.side_sessions));
         let main = Line::new(MAIN, mix.roots, mix.sessions);
@@ -135,24 +134,24 @@ impl Rotation {
         [Some(&state.main), state.side.as_ref()].into_iter().flatten().map(|line| (line.run(0), line.roots)).collect()
     }
 
-    /// The run on which a session works, and what it has to do for all before.
-    pub(super) fn begin(&self, side: bool) -> (String, Option<Duty>) {
+    /// The run that a session uses, and any rotation that it must perform first.
+    pub(super) fn begin(&self, side: bool) -> (String, Option<Rotate>) {
         let mut state = self.state();
         let State { main, side: second, .. } = &mut *state;
         let line = if side { second.as_mut().unwrap_or(main) } else { main };
-        let duty = line.begin();
-        (line.run(line.current), duty)
+        let rotate = line.begin();
+        (line.run(line.current), rotate)
     }
 
-    /// The duty is done, or could not be: then another session tries, with another run.
-    pub(super) fn moved(&self, duty: &Duty, opened: bool) {
+    /// Records the result of a rotation. After a failure, another session tries with a new run name.
+    pub(super) fn moved(&self, rotate: &Rotate, opened: bool) {
         let mut state = self.state();
         let State { main, side, .. } = &mut *state;
-        if duty.side { side.as_mut().unwrap_or(main) } else { main }.moved(opened);
+        if rotate.side { side.as_mut().unwrap_or(main) } else { main }.moved(opened);
     }
 
     /// Records that a worker is about to create a throwaway run.
-    pub(super) fn founds(&self, run: &str) {
+    pub(super) fn creating(&self, run: &str) {
         self.state().throwaway.insert(run.to_owned());
     }
 
@@ -166,7 +165,7 @@ impl Rotation {
         }
     }
 
-    /// Every run that may exist, and the newest of those that must not.
+    /// Every run that may exist, and the most recently deleted ones.
     pub fn runs(&self) -> Vec<String> {
         let state = self.state();
         let lines = [Some(&state.main), state.side.as_ref()].into_iter().flatten();
@@ -196,7 +195,7 @@ impl Rotation {
         (!pool.is_empty()).then(|| (*dice.pick(&pool)).clone())
     }
 
-    /// A parked shard of the run, which counts as parked no longer.
+    /// Removes and returns one of the run's parked shards.
     pub(super) fn unpark(&self, run: &str, dice: &mut Stream) -> Option<String> {
         let mut state = self.state();
         let own: Vec<String> = state.parked.iter().filter(|shard| run_of(shard) == run).cloned().collect();
@@ -218,17 +217,17 @@ mod tests {
     }
 
     #[test]
-    fn a_run_gets_old_one_session_moves_on_and_a_failed_move_is_tried_again_with_another_run() {
+    fn one_session_rotates_the_run_and_a_failure_is_retried_under_a_new_name() {
         let mix = Mix { sessions: 3, side_sessions: 2, side_roots: 2, roots: 5, ..Kind::FullLifecycle.mix() };
         let rotation = Rotation::new(&mix);
         for _ in 0..3 {
             assert_eq!(rotation.begin(false), ("main-0".into(), None));
         }
-        let (run, duty) = rotation.begin(false);
-        let duty = duty.expect("the fourth session moves on");
-        assert_eq!((run.as_str(), &duty.end, &duty.open), ("main-0", &None, &("main-1".into(), 5)));
+        let (run, rotate) = rotation.begin(false);
+        let rotate = rotate.expect("the fourth session moves on");
+        assert_eq!((run.as_str(), &rotate.end, &rotate.open), ("main-0", &None, &("main-1".into(), 5)));
         assert_eq!(rotation.begin(false), ("main-0".into(), None), "others do not wait");
-        rotation.moved(&duty, false);
+        rotation.moved(&rotate, false);
         let (run, again) = rotation.begin(false);
         assert_eq!((run.as_str(), &again.as_ref().unwrap().open.0[..]), ("main-0", "main-2"));
         rotation.moved(&again.unwrap(), true);
@@ -237,10 +236,10 @@ mod tests {
     }
 
     #[test]
-    fn a_throwaway_run_is_asked_for_at_the_end_until_newer_ones_were_deleted() {
+    fn the_final_reads_cover_the_most_recently_deleted_runs() {
         let rotation = Rotation::new(&Kind::FullLifecycle.mix());
         let lasting = rotation.runs();
-        (0..ASKED + 2).for_each(|number| rotation.founds(&format!("brief-0-{number}")));
+        (0..ASKED + 2).for_each(|number| rotation.creating(&format!("brief-0-{number}")));
         (0..=ASKED).for_each(|number| rotation.deleted(&format!("brief-0-{number}")));
         let runs = rotation.runs();
         assert_eq!(runs.len(), lasting.len() + ASKED + 1);
@@ -249,13 +248,13 @@ mod tests {
     }
 
     #[test]
-    fn side_runs_are_cancelled_and_failed_by_turns() {
+    fn side_runs_are_alternately_cancelled_and_failed() {
         let rotation = Rotation::new(&Mix { side_sessions: 1, side_roots: 2, ..Kind::FullLifecycle.mix() });
         let mut ends = Vec::new();
         for _ in 0..6 {
-            if let (_, Some(duty)) = rotation.begin(true) {
-                ends.push(duty.end.clone().unwrap());
-                rotation.moved(&duty, true);
+            if let (_, Some(rotate)) = rotation.begin(true) {
+                ends.push(rotate.end.clone().unwrap());
+                rotation.moved(&rotate, true);
             }
         }
         let seen: Vec<(&str, &str)> = ends.iter().map(|(run, how)| (run.as_str(), *how)).collect();
@@ -263,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_find_children_and_a_parked_shard_is_told_once() {
+    fn reads_find_children_and_a_parked_shard_is_returned_once() {
         let (rotation, mut dice) = (Rotation::new(&Kind::SplitCorrectness.mix()), Stream::new(1, "dice"));
         assert_eq!(rotation.any("main-0", &mut dice), None);
         for shard in ["main-0-1", "main-0-1~1", "main-1-1"] {

@@ -1,36 +1,36 @@
-//! What a worker means to do: sessions, drawn from the seed before the run.
+//! A worker's planned operations: sessions that are drawn from the seed.
 //!
-//! A session takes one lease, works under it and ends it in some way. What comes of it depends on the service and on the faults;
-//! what is *meant* does not, and goes into the schedule's digest. So each session draws from a stream of its own: how much one
-//! draws depends on its answers, and must not shift the next.
+//! A session takes one lease, works under it and ends it. Its results depend on the service and the faults. Its plan does not, and is
+//! part of the schedule's digest. Each session has its own random stream, because the number of values that it draws depends on its
+//! results.
 
 use std::fmt::Write as _;
 
 use crate::rng::Stream;
 
-/// How a session leaves its lease.
+/// How a session ends its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finish {
-    /// Gives it back.
+    /// Releases it.
     Release,
-    /// Lets it run out, then writes once more: a zombie.
+    /// Lets it expire, and then writes once more.
     Zombie,
     /// Finishes the shard.
     Complete,
-    /// Sets the shard aside.
+    /// Parks the shard.
     Park,
     /// Splits the shard into children.
     SplitReplace,
-    /// Splits the rest off and goes on.
+    /// Splits off the end of the range, and releases the lease.
     SplitResidual,
 }
 
-/// What else a session tries.
+/// An additional operation of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extra {
     /// Nothing.
     None,
-    /// Sends its first request again under the same op id when all is over.
+    /// Repeats its first request under the same op id at the end.
     Replay,
     /// Uses its first op id for another request.
     Reuse,
@@ -40,9 +40,9 @@ pub enum Extra {
     ReadRun,
     /// Unparks a shard first.
     Unpark,
-    /// Wants the run to be complete, long before it is.
+    /// Tries to complete the run while it has active shards.
     CompleteEarly,
-    /// Founds a run of its own, ends it and deletes it.
+    /// Creates a private run, ends it and deletes it.
     Throwaway,
 }
 
@@ -51,31 +51,30 @@ pub enum Extra {
 pub struct Session {
     /// The root to acquire; `None`: claim whatever is free.
     pub root: Option<u64>,
-    /// In the side run, which is ended on the way.
+    /// Whether it uses the side run.
     pub side: bool,
-    /// Waits in line if the lease is held.
+    /// Whether it queues if the lease is held.
     pub wait: bool,
-    /// Moves of the cursor.
+    /// The number of checkpoints.
     pub checkpoints: u64,
-    /// Enters an unfenced critical section between moves.
+    /// Whether it enters an unfenced section before each checkpoint.
     pub section: bool,
-    /// Renews the lease between moves.
+    /// Whether it renews the lease.
     pub renew: bool,
     /// How it ends.
     pub finish: Finish,
-    /// What else.
+    /// Its additional operation.
     pub extra: Extra,
-    /// What it draws with on the way: steps of the cursor, cuts, nodes to be asked.
+    /// The stream for its remaining choices: cursor steps, split points and nodes.
     pub dice: Stream,
 }
 
-/// From what sessions are drawn. Numbers are weights or percentages.
+/// The distribution of sessions. Numbers are weights or percentages.
 #[derive(Clone, Copy, Debug)]
 pub struct Mix {
     /// Roots of a main run.
     pub roots: usize,
-    /// Sessions, of all workers together, after which the load moves on to a fresh main run, before this one's shards are used
-    /// up; 0: its shards never end, and it stays.
+    /// The number of sessions, over all workers, after which the main run is replaced. It is 0 if shards are never finished.
     pub sessions: u64,
     /// Roots of a side run; 0: there is none.
     pub side_roots: usize,
@@ -83,9 +82,9 @@ pub struct Mix {
     pub side_sessions: u64,
     /// Sessions that claim instead of naming a root, in percent.
     pub claim: u64,
-    /// Sessions that wait in line, in percent.
+    /// Sessions that queue, in percent.
     pub wait: u64,
-    /// Most moves of the cursor in a session.
+    /// The maximum number of checkpoints in a session.
     pub checkpoints: u64,
     /// Sessions with critical sections, in percent.
     pub section: u64,
@@ -93,7 +92,7 @@ pub struct Mix {
     pub renew: u64,
     /// How sessions end, by weight.
     pub finish: &'static [(u64, Finish)],
-    /// What else they try, by weight.
+    /// Their additional operations, by weight.
     pub extra: &'static [(u64, Extra)],
 }
 
@@ -109,7 +108,7 @@ fn weighted<T: Copy>(rng: &mut Stream, items: &[(u64, T)], otherwise: T) -> T {
 }
 
 impl Mix {
-    /// Nothing at all.
+    /// All values are zero or empty.
     pub(super) const EMPTY: Mix = Mix {
         roots: 0,
         sessions: 0,
@@ -124,7 +123,7 @@ impl Mix {
         extra: &[],
     };
 
-    /// The sessions of a worker, one after the other and without an end.
+    /// The endless sequence of a worker's sessions.
     pub fn sessions(&self, seed: u64, worker: usize) -> impl Iterator<Item = Session> + Send + use<> {
         let mix = *self;
         (0u64..).map(move |number| mix.draw(Stream::new(seed, &format!("worker-{worker}-session-{number}"))))
@@ -188,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_workload_whose_shards_end_moves_on_and_one_whose_shards_stay_does_not() {
+    fn a_workload_rotates_its_runs_only_if_it_finishes_shards() {
         for &kind in Kind::ALL {
             let mix = kind.mix();
             let weight = |is: fn(Finish) -> bool| -> u64 {
@@ -197,7 +196,7 @@ mod tests {
             let ends = weight(|finish| matches!(finish, Finish::Complete | Finish::Park | Finish::SplitReplace));
             assert_eq!(mix.sessions > 0, ends > 0, "{}", kind.name());
             assert_eq!(mix.side_sessions > 0, mix.side_roots > 0, "{}", kind.name());
-            // More than its roots would be used up before the load moves on.
+            // The load must move on before all roots are finished.
             let spent = mix.sessions * ends / weight(|_| true);
             let split = weight(|finish| finish == Finish::SplitReplace) > 0;
             assert!(spent < mix.roots as u64 || split, "{}: {spent} of {}", kind.name(), mix.roots);

@@ -1,10 +1,7 @@
-//! `shard-acquisition`: workers claim and acquire whatever is free, work a little and give it back, finish it or set it aside.
+//! `shard-acquisition`: workers claim or acquire free shards, work briefly, and then release, complete or park them.
 //!
-//! Operations: claim, acquire, in line or not; checkpoint, release, complete, park, unpark; late writes of zombies; replays; reads
-//! of shards and of the run; wrong cursors.
-//! A violation: two grants of one shard that overlap (S1), a fence that does not rise (S2), a finished shard that is granted or
-//! moves (S3), an acknowledged end that is gone (S8).
-//! Phases: the usual ones. Shards end, so that the load moves on to a fresh run before this one's are used up.
+//! Violations: overlapping grants of one shard (S1), a fence that does not rise (S2), a grant of or change to a finished shard (S3),
+//! or a lost completion (S8).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

@@ -1,9 +1,6 @@
-//! `split-correctness`: shards are split while others read, finish and fight for them.
+//! `split-correctness`: shards are split while other workers read, acquire and complete them.
 //!
-//! Operations: acquire and claim, of children as of roots; checkpoint, split-replace, split-residual, complete, release; zombies'
-//! late writes; replays and reused op ids; reads of single shards, children first, and of the whole run at one moment.
-//! A violation: leaves that do not tile the roots exactly, at any read (S4); a write on a shard that was split (S3).
-//! Phases: the usual ones. The load moves on to a fresh run before all is split and finished.
+//! Violations: unsplit shards that do not cover the roots exactly in some read (S4), or a write to a shard that was split (S3).
 
 use gossip_check::invariants::Invariant;
 

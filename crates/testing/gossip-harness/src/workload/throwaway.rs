@@ -1,7 +1,7 @@
-//! Throwaway runs: a session founds one for itself, tries to delete it while it lives, ends it and deletes it.
+//! Throwaway runs: a session creates a private run, tries to delete it while it is active, ends it and deletes it.
 //!
-//! Its name comes never again, and its life goes on only if it was surely made once: a copy of the founding that came after the
-//! deletion would make another run of this name.
+//! Names are never reused. The session continues only if the run was created exactly once, because a late copy of that request could
+//! recreate the run after its deletion.
 
 use std::time::Duration;
 
@@ -12,22 +12,22 @@ use crate::rate_limiter::RateLimiter;
 use crate::rng::Stream;
 
 impl Worker {
-    /// The life of one. It ends early where a founding is not answered.
+    /// Runs the whole sequence. It stops early if the creation fails.
     pub(super) async fn throwaway_run(&mut self, session: u64, dice: &mut Stream, pace: &RateLimiter) -> Outcome<()> {
         let run = format!("brief-{}-{session}", self.number);
-        self.rotation.founds(&run);
+        self.rotation.creating(&run);
         self.caller.create_once(&run, &self.nodes).await?;
         self.caller.start(&run, roots(&run, 1)).await?;
         self.turn(pace).await;
-        // It lives: refused, or the judge will say so.
+        // The run is active, so the judge expects a rejection.
         let _ = self.caller.delete_run(&run).await;
         self.turn(pace).await;
-        // Where the end was lost the deletion shows whether it came to pass.
+        // If the response is lost, the deletion shows whether the run has ended.
         let _ = self.end_throwaway_run(&run, dice).await;
         self.turn(pace).await;
         self.caller.delete_run(&run).await?;
         self.rotation.deleted(&run);
-        // Nothing of it is left.
+        // The judge expects that the run no longer exists.
         let op = self.caller.op_id();
         self.caller.acquire(op, &root_name(&run, 0), Duration::ZERO).await.map(drop)
     }

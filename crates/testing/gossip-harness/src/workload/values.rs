@@ -33,26 +33,26 @@ fn part(child: &Child) -> Part {
     Part { shard: child.shard[..].into(), range: range(&child.range) }
 }
 
-/// What a section says of its lease.
+/// The history value of a section under this lease.
 pub(super) fn section(lease: &LeaseRef) -> Value {
     let run = super::run_of(&lease.shard);
     Value::map([("run", run), ("shard", &lease.shard), ("worker", &lease.worker)]).with("fence", number(lease.fence))
 }
 
-/// Where in the log an answer was decided.
+/// The history value of a log position.
 pub(super) fn log(place: &LogPlace) -> Value {
     let LogPlace { index, effect_index, lease_clock_ms } = *place;
     Value::map([("index", number(index)), ("effect", number(effect_index)), ("clock", number(lease_clock_ms))])
 }
 
-/// What a mutation brings back.
+/// The response to a mutation.
 pub(super) trait Answered {
-    /// In the words of histories.
+    /// The response in the judge's types.
     fn answer(&self) -> Answer {
         Answer::Done
     }
 
-    /// Until when its holder believes in a lease.
+    /// The end of the holder's belief, if the response grants or renews a lease.
     fn believed_until(&self) -> Option<Moment> {
         None
     }
@@ -69,7 +69,7 @@ pub(super) fn with_answer(clock: Clock, sent: Value, answered: &impl Answered) -
 
 impl Answered for () {}
 
-/// A checkpoint's: what was sent.
+/// A checkpoint's response only repeats its cursor.
 impl Answered for Cursor {}
 
 impl Answered for u64 {
@@ -148,11 +148,10 @@ pub(super) fn record(info: &ShardInfo) -> Value {
     service::record(&info.shard, &shard)
 }
 
-/// Facts that stand still when nothing is written any more; load never does.
+/// The facts that stop changing when writes stop. Load figures never do.
 const SETTLED: [&str; 4] = ["role", "leader", "build", "applied"];
 
-/// At which version a node shows a fact, where its value says so by itself: the log index that its owner had applied, the
-/// term of the leader that its owner knew. Both only rise.
+/// The version of a fact whose value only increases: its owner's applied log index, or the term of its owner's leader.
 pub(super) fn version(key: &str, value: &str) -> Option<i64> {
     match key {
         "applied" => value.parse().ok(),

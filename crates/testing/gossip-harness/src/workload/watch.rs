@@ -1,8 +1,8 @@
-//! Watches the gossip: what each node says of itself, and what each says of the others.
+//! Records what each node reports about itself, and what it knows about the others through gossip.
 //!
-//! The service publishes on its own: its clients cannot. So a node's own word (`Status`) is the truth that a publication is noted
-//! from: the log index that it has applied, which only rises. (Whom it takes for the leader is withdrawn while it knows none, so
-//! that no view owes it; but what a view shows of that must not go back either.) What others know is read from `Members`.
+//! Clients cannot publish facts, so the applied log index in a node's `Status` is recorded as its publication. The leader fact is
+//! withdrawn while a node knows no leader. Views therefore need not show it, but it must not go back in them either. Views are read
+//! from `Members`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,13 +12,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::caller::Caller;
-use super::reads::Place;
+use super::reads::NodeAddress;
 use super::values::version;
 
 /// The pause between two rounds of final views.
 const FINAL_INTERVAL: Duration = Duration::from_millis(125);
 
-/// The fact that every view owes.
+/// The fact that every view must show.
 const APPLIED: &str = "applied";
 
 /// Facts with a version: owner and key to version.
@@ -28,7 +28,7 @@ type Versions = BTreeMap<(String, String), i64>;
 #[derive(Debug)]
 pub struct Watcher {
     caller: Caller,
-    nodes: Vec<Place>,
+    nodes: Vec<NodeAddress>,
     interval: Duration,
     /// The last version that each node reported.
     published: Versions,
@@ -36,7 +36,7 @@ pub struct Watcher {
 
 impl Watcher {
     /// Watches these nodes, with a pause of `interval` between two rounds.
-    pub fn new(caller: Caller, nodes: Vec<Place>, interval: Duration) -> Self {
+    pub fn new(caller: Caller, nodes: Vec<NodeAddress>, interval: Duration) -> Self {
         Watcher { caller, nodes, interval, published: BTreeMap::new() }
     }
 
@@ -50,7 +50,7 @@ impl Watcher {
         self
     }
 
-    /// Notes what the nodes published since the last time.
+    /// Records what the nodes have published since the last round.
     async fn publications(&mut self) {
         for node in &self.nodes {
             let Some(status) = self.caller.status(node).await else { continue };
@@ -73,9 +73,9 @@ impl Watcher {
         views
     }
 
-    /// After the load: reads all views until they show everything and are the same, or `patience` is over. The last ones count.
-    /// Answers how long it took, `None` if they never did, and which node listed another twice.
-    pub async fn settle(&mut self, patience: Duration) -> (Option<Duration>, Vec<String>) {
+    /// After the load, reads all views until they are complete and equal, for at most `limit`. Only the last views are final. Returns
+    /// the time to converge, if they did, and an error for each view that lists a node twice.
+    pub async fn settle(&mut self, limit: Duration) -> (Option<Duration>, Vec<String>) {
         let begun = Instant::now();
         loop {
             self.publications().await;
@@ -84,7 +84,7 @@ impl Watcher {
             if self.is_settled(&views) {
                 return (Some(begun.elapsed()), doubles);
             }
-            if begun.elapsed() > patience {
+            if begun.elapsed() > limit {
                 return (None, doubles);
             }
             sleep(FINAL_INTERVAL).await;
@@ -103,7 +103,7 @@ impl Watcher {
     }
 }
 
-/// The versions that a view shows, and who is not alive in it.
+/// The versions in a view, and the nodes that it does not show as alive.
 type Summary = (Versions, BTreeSet<String>);
 
 fn summarize(view: &[Member]) -> Summary {
@@ -115,8 +115,8 @@ fn summarize(view: &[Member]) -> Summary {
     (facts.collect(), unwell.collect())
 }
 
-/// A view that lists a node twice, in words.
-fn twice((node, view): (&Place, &Option<Vec<Member>>)) -> Option<String> {
+/// Describes a view that lists a node twice.
+fn twice((node, view): (&NodeAddress, &Option<Vec<Member>>)) -> Option<String> {
     let mut seen = BTreeSet::new();
     let double = view.iter().flatten().find(|member| !seen.insert(&member.node))?;
     Some(format!("the view of {} lists {} twice", node.name, double.node))
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn views_are_settled_when_all_show_what_was_published_and_the_same() {
+    fn views_are_settled_when_they_are_complete_and_equal() {
         let now = || vec![member("n1", &[("applied", "41"), ("leader", "2@7")])];
         let watcher = watcher();
         assert!(watcher.is_settled(&[Some(now()), Some(now())]));
@@ -169,8 +169,8 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_listed_twice_is_told() {
-        let place = Place { name: "n2".into(), address: String::new() };
+    fn a_node_that_is_listed_twice_is_reported() {
+        let place = NodeAddress { name: "n2".into(), address: String::new() };
         let duplicate = Some(vec![member("n1", &[]), member("n3", &[]), member("n1", &[])]);
         assert_eq!(twice((&place, &duplicate)).unwrap(), "the view of n2 lists n1 twice");
         assert_eq!(twice((&place, &Some(vec![member("n1", &[])]))), None);

@@ -1,4 +1,4 @@
-//! A worker: carries one session out after another until the load ends.
+//! A worker runs one session after another until the load ends.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use tokio::time::sleep;
 
 use super::caller::{Caller, Outcome};
 use super::keys::Rest;
-use super::reads::Place;
-use super::rotation::{Duty, Rotation, root_name, roots};
+use super::reads::NodeAddress;
+use super::rotation::{Rotate, Rotation, root_name, roots};
 use super::session::{Extra, Finish, Mix, Session};
 use crate::gate::Gate;
 use crate::rate_limiter::RateLimiter;
@@ -19,19 +19,19 @@ use crate::rng::Stream;
 /// One worker of the load.
 #[derive(Debug)]
 pub struct Worker {
-    /// Its number; processes are numbered apart.
+    /// The worker's number, which differs from its process number in the history.
     pub number: usize,
-    /// Where the nodes are.
-    pub nodes: Vec<Place>,
-    /// Its way to the service.
+    /// The nodes.
+    pub nodes: Vec<NodeAddress>,
+    /// The worker's client.
     pub caller: Caller,
-    /// From what its sessions are drawn.
+    /// The distribution of its sessions.
     pub mix: Mix,
-    /// With which seed.
+    /// The run's seed.
     pub seed: u64,
     /// Shared with the other workers.
     pub rotation: Rotation,
-    /// Where it stands still when it is paused.
+    /// Blocks the worker while it is paused.
     pub gate: Gate,
     /// Turns true when the load is over.
     pub over: watch::Receiver<bool>,
@@ -39,7 +39,7 @@ pub struct Worker {
     pub lease: Duration,
 }
 
-/// Makes the first runs of a load.
+/// Creates the initial runs.
 ///
 /// # Errors
 /// The reason of a refusal.
@@ -65,7 +65,7 @@ impl Holding {
         Holding { lease: grant.lease.clone(), believed_until: grant.believed_until, rest, op }
     }
 
-    /// How long the holder may still believe.
+    /// The time until the holder's belief ends.
     fn left(&self) -> Duration {
         self.believed_until.since(Moment::now())
     }
@@ -80,11 +80,11 @@ impl Worker {
             }
             self.caller.begin_session(self.number, number);
             self.caller.lease = self.lease_length(&format!("grant-{number}"));
-            let (run, duty) = self.rotation.begin(session.side);
-            if let Some(duty) = duty {
-                self.move_on(&duty).await;
+            let (run, rotate) = self.rotation.begin(session.side);
+            if let Some(rotate) = rotate {
+                self.move_on(&rotate).await;
             }
-            // A reason ends the session; what it was stands in the history.
+            // An error ends the session, and is already in the history.
             let _ = self.session(session, number, &run, pace).await;
         }
     }
@@ -96,18 +96,18 @@ impl Worker {
         Duration::from_millis(super::values::millis(self.lease) * percent / 100)
     }
 
-    /// Ends the run that got old, if it is one that must end, and makes the next one.
-    async fn move_on(&mut self, duty: &Duty) {
-        if let Some((run, how)) = &duty.end {
-            // Refused or lost: others go on in it, which is a test as well.
+    /// Ends the old run if the rotation requires that, and creates the next one.
+    async fn move_on(&mut self, rotate: &Rotate) {
+        if let Some((run, how)) = &rotate.end {
+            // If this fails, the other workers simply continue in that run.
             let _ = self.caller.end_run(how, run).await;
         }
-        let (run, count) = &duty.open;
+        let (run, count) = &rotate.open;
         let opened = self.caller.register(run, roots(run, *count)).await.is_ok();
-        self.rotation.moved(duty, opened);
+        self.rotation.moved(rotate, opened);
     }
 
-    /// Waits until it may go on; for its turn only while the load lasts, which may come long after its end.
+    /// Waits at the gate, and then for the rate limiter. The end of the load interrupts the second wait.
     pub(super) async fn turn(&self, pace: &RateLimiter) {
         self.gate.pass(self.number).await;
         let mut over = self.over.clone();
@@ -123,7 +123,7 @@ impl Worker {
             return Ok(());
         }
         if session.extra == Extra::Throwaway {
-            // A reason ends the throwaway run; the session goes on.
+            // The session continues even if this fails.
             let _ = self.throwaway_run(number, &mut session.dice, pace).await;
         }
         let named = session.root.map(|root| root_name(run, root));
@@ -137,7 +137,7 @@ impl Worker {
         let grant = match grant {
             Ok(grant) => grant,
             Err(reason) => {
-                // Nothing to be had: others should have their turn.
+                // Back off, so that other workers get their turn.
                 sleep(self.lease / 20).await;
                 return Err(reason);
             }
@@ -160,7 +160,7 @@ impl Worker {
             Extra::Reuse => {
                 self.turn(pace).await;
                 let next = holding.rest.key(1);
-                // Another payload under an op id that was answered.
+                // Reuses an answered op id with a different payload.
                 self.caller.checkpoint(holding.op, &holding.lease, &next).await?;
             }
             _ => {}
@@ -168,7 +168,7 @@ impl Worker {
         finished
     }
 
-    /// What a session does beside its lease, before it has one.
+    /// Performs the session's additional operation before it takes a lease.
     async fn aside(&mut self, session: &mut Session, run: &str) {
         let dice = &mut session.dice;
         // A shard that a worker has seen, or else the first root.
@@ -202,7 +202,7 @@ impl Worker {
             if session.section {
                 self.section(holding).await;
             }
-            // Half-way, however fast it went, and whenever it gets late.
+            // Renews halfway through the session, and whenever half of the lease has passed.
             if session.renew && (step == session.checkpoints / 2 || holding.left() < self.lease / 2) {
                 self.turn(pace).await;
                 let length = self.lease_length(&format!("renewal-{}-{step}", holding.op));
@@ -212,7 +212,7 @@ impl Worker {
             if holding.rest.left() < 2 {
                 return Ok(());
             }
-            // Decided now; sent when the gate lets it through, perhaps long after the lease was lost.
+            // The cursor is chosen before the gate, so a paused worker may send it long after losing the lease.
             let by = 1 + session.dice.below(holding.rest.left().min(1000));
             let at = holding.rest.key(by);
             self.turn(pace).await;
@@ -225,7 +225,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Now and then a cursor that must be refused: behind what is done, or outside of the range.
+    /// Occasionally sends a cursor that moves back or is out of range.
     async fn wrong_cursor(&mut self, dice: &mut Stream, holding: &Holding) {
         let at = match dice.below(16) {
             0 => holding.rest.behind(),
@@ -234,14 +234,14 @@ impl Worker {
         };
         if let Some(at) = at {
             let op = self.caller.op_id();
-            // Refused, or the judge will say so.
+            // The judge checks that it is rejected.
             let _ = self.caller.checkpoint(op, &holding.lease, &at).await;
         }
     }
 
-    /// Works in a section in steps, and looks before each and before it leaves whether it still believes. It stalls there like
-    /// anywhere else. Times are the true ones: a section that was left under a belief must not meet another. One that
-    /// was overstayed is noted as failed: what a holder does after it last looked is its own risk, and it knows by now.
+    /// Works in steps, and checks the belief after each step and before leaving. The worker can be paused inside. The section's true
+    /// times are recorded, and it must not overlap another. A section that outlasts the belief is recorded as failed, because work
+    /// after the last check is at the holder's risk.
     async fn section(&mut self, holding: &Holding) {
         const STEPS: u32 = 4;
         let left = holding.left();
@@ -258,7 +258,7 @@ impl Worker {
                 break;
             }
         }
-        // Looks again if so much time went by since that the look says nothing of the leaving.
+        // Checks again if the worker stalled between the check and the timestamp.
         let (mut believed, mut out) = (!holding.left().is_zero(), clock.now().cast_signed());
         while believed {
             let looked = clock.now().cast_signed();
@@ -318,7 +318,7 @@ impl Worker {
     }
 }
 
-/// A look is worth nothing after so many nanoseconds: far below the drift margin of any lease here.
+/// The longest accepted stall after a check, in nanoseconds. It is far below the drift margin of any lease here.
 const FRESH_NS: i64 = 10_000_000;
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
-use super::{Cluster, Membership, STOP_PATIENCE};
+use super::{Cluster, Membership, STOP_TIMEOUT};
 use crate::cluster::damage::{self, Damaged};
 use crate::power_loss::Disk;
 use crate::schedule::Damage;
@@ -47,7 +47,7 @@ impl Cluster {
         let node = &mut self.nodes[number];
         node.process.set_binary(binary);
         if !node.is_out() && node.process.is_up() {
-            node.process.terminate(STOP_PATIENCE).await?;
+            node.process.terminate(STOP_TIMEOUT).await?;
             node.process.start()?;
         }
         Ok(())

@@ -27,7 +27,7 @@ fn worker(address: &str, recorder: &Recorder, gate: &Gate, over: &watch::Sender<
     let mix = Kind::FullLifecycle.mix();
     Worker {
         number: 3,
-        nodes: vec![Place { name: "n1".into(), address: address.into() }],
+        nodes: vec![NodeAddress { name: "n1".into(), address: address.into() }],
         caller: caller.unwrap(),
         mix,
         seed: 77,
@@ -38,8 +38,7 @@ fn worker(address: &str, recorder: &Recorder, gate: &Gate, over: &watch::Sender<
     }
 }
 
-/// The root that each session asked for, `None` for a claim: what is left of its intent where no lease can be had. Questions about lost
-/// calls are no session's.
+/// The root that each session requested, or `None` for a claim. Background retries are excluded.
 fn asked(history: &[Op]) -> Vec<Option<u64>> {
     let own = |process: &Process| matches!(process, Process::Client(number) if *number < FIRST_PROCESS);
     let invoked = history.iter().filter(|op| op.typ == OpType::Invoke && own(&op.process));
@@ -64,9 +63,9 @@ async fn sessions_at(address: &str, wanted: usize) -> (Vec<Option<u64>>, Vec<Op>
 }
 
 #[tokio::test]
-async fn sessions_are_the_intents_whatever_came_of_those_before() {
+async fn sessions_follow_the_plan_whatever_their_results() {
     const WANTED: usize = 24;
-    // One service refuses every connection, the other takes them and never answers: definite and open ends.
+    // One server refuses connections and the other never responds, which gives definite and indefinite errors.
     let refusing = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (refused, history) = sessions_at(&refusing, WANTED).await;
@@ -84,7 +83,7 @@ async fn sessions_are_the_intents_whatever_came_of_those_before() {
 }
 
 #[tokio::test]
-async fn the_end_of_the_load_does_not_wait_for_turns_that_are_far_off() {
+async fn the_end_of_the_load_does_not_wait_for_the_rate_limiter() {
     let (recorder, over) = (Recorder::start(), watch::channel(false).0);
     let pace = Arc::new(RateLimiter::new(0.01));
     let working = (0..3).map(|_| worker("127.0.0.1:1", &recorder, &Gate::default(), &over)).map(|worker| {
@@ -105,7 +104,7 @@ fn holding(believed: Duration) -> Holding {
 }
 
 #[tokio::test]
-async fn a_section_is_noted_at_its_true_times_and_one_that_was_overstayed_says_so() {
+async fn a_section_has_its_true_times_and_fails_if_it_outlasts_the_belief() {
     let (recorder, gate, over) = (Recorder::start(), Gate::default(), watch::channel(false).0);
     let mut worker = worker("127.0.0.1:1", &recorder, &gate, &over);
     worker.section(&holding(Duration::from_secs(5))).await;
