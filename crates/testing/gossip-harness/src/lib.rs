@@ -1,4 +1,4 @@
-//! The local-cluster tier: real `gossip-worker` processes on this machine, driven, disturbed and judged.
+//! The local tier: runs real `gossip-worker` processes on this machine under load and faults, and checks the history.
 
 pub mod cli;
 pub mod clock;
@@ -10,8 +10,10 @@ pub mod job;
 pub mod logs;
 pub mod machine;
 pub mod mutants;
+pub mod names;
 pub mod nemesis;
 pub mod power_loss;
+pub mod progress;
 pub mod proxy;
 pub mod rate_limiter;
 pub mod recorder;

@@ -16,10 +16,10 @@ use tokio::sync::watch;
 
 use self::results::{Store, StoredRun, Times};
 use self::stage::Stage;
-use crate::cli::progress::Progress;
 use crate::cluster::{Cluster, NodeEnded, Plan, Tuning};
 use crate::gate::Gate;
 use crate::machine::is_resource_error;
+use crate::progress::Progress;
 use crate::recorder::Recorder;
 use crate::result::RunResult;
 use crate::schedule::{self, Schedule};

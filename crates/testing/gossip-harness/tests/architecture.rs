@@ -1,4 +1,4 @@
-//! Rules that prose cannot hold: who may depend on whom, what the core may touch, how long a file may be.
+//! Enforces the architecture: dependencies between crates and modules, the core's independence of I/O, and file length.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,7 +9,7 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().expect("the workspace's folder")
 }
 
-/// Our crates and, of each, what it links on a target with an operating system (dev-dependencies not counted).
+/// The dependencies of each of our crates, without dev-dependencies and target-specific ones.
 fn dependencies() -> BTreeMap<String, Vec<String>> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
@@ -38,9 +38,9 @@ fn the_dependency_rules_hold() {
         |of: &str| -> Vec<&str> { all[of].iter().map(String::as_str).filter(|d| all.contains_key(*d)).collect() };
 
     assert_eq!(ours("gossip-core"), Vec::<&str>::new(), "the core depends on no crate of ours");
-    assert_eq!(ours("gossip-check"), Vec::<&str>::new(), "the judge shares nothing with the accused");
-    assert!(!ours("gossip-sim").contains(&"gossip-worker"), "simulator and service never see each other");
-    assert!(!ours("gossip-worker").contains(&"gossip-sim"), "simulator and service never see each other");
+    assert_eq!(ours("gossip-check"), Vec::<&str>::new(), "the judge shares no code with the service");
+    assert!(!ours("gossip-sim").contains(&"gossip-worker"), "the simulator and the service do not link each other");
+    assert!(!ours("gossip-worker").contains(&"gossip-sim"), "the simulator and the service do not link each other");
     assert!(!ours("gossip-worker").contains(&"gossip-check"), "the service does not link its judge");
     assert!(!ours("gossip-client").contains(&"gossip-core"), "users of the client do not link the state machine");
     for light in ["gossip-ctl", "gossip-common"] {
@@ -73,7 +73,7 @@ fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The modules at the top of a crate, each with those that it names as `crate::other` or by `super`.
+/// A crate's top-level modules, each with those that it imports as `crate::other` or by `super`.
 fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
     let root = crate_folder.join("src");
     let mut files = Vec::new();
@@ -82,7 +82,9 @@ fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
     for file in files {
         let parts: Vec<&str> = file.strip_prefix(&root).expect("below src").iter().filter_map(|p| p.to_str()).collect();
         let name = parts[0].trim_end_matches(".rs");
-        if matches!(name, "lib" | "main" | "bin") || parts.iter().any(|part| part.contains("test")) {
+        if matches!(name, "lib" | "main" | "bin")
+            || parts.iter().any(|part| part.trim_end_matches(".rs").rsplit('_').next() == Some("tests"))
+        {
             continue;
         }
         let depth = parts.len() - usize::from(parts.last() == Some(&"mod.rs"));
@@ -114,8 +116,8 @@ fn first_names(text: &str) -> Vec<String> {
     paths.iter().map(|path| name(path)).collect()
 }
 
-/// Groups of modules that lead back to each other.
-fn circles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>> {
+/// The groups of modules that import each other.
+fn cycles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>> {
     let reach = |from: &String| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
         while let Some((_, names)) = next.pop().and_then(|name| modules.get_key_value(name)) {
@@ -124,35 +126,25 @@ fn circles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>
         seen
     };
     let reached: BTreeMap<&String, BTreeSet<String>> = modules.keys().map(|name| (name, reach(name))).collect();
-    let circle = |name: &String| -> Vec<String> {
+    let cycle = |name: &String| -> Vec<String> {
         reached[name].iter().filter(|other| reached[*other].contains(name)).cloned().collect()
     };
-    modules.keys().map(circle).filter(|circle| circle.len() > 1).collect()
+    modules.keys().map(cycle).filter(|cycle| cycle.len() > 1).collect()
 }
 
-/// A module that others stand on does not lean on them. The circles that there are may only be taken apart.
 #[test]
-fn no_new_circle_ties_modules_together() {
-    let known: &[(&str, &[&[&str]])] = &[("gossip-worker", &[]), ("testing/gossip-harness", &[&["cli", "runner"]])];
+fn no_import_cycle_ties_modules_together() {
     let crates = ["", "testing"].map(|folder| root().join("crates").join(folder));
     let folders = crates.iter().flat_map(|folder| fs::read_dir(folder).expect("a folder of crates"));
     for folder in folders.map(|e| e.expect("an entry").path()).filter(|folder| folder.join("src").is_dir()) {
-        let name = folder.strip_prefix(root().join("crates")).expect("below crates").to_str().expect("text").to_owned();
-        let known = known.iter().find(|(of, _)| *of == name).map_or(&[] as &[&[&str]], |(_, circles)| circles);
-        let known: BTreeSet<Vec<String>> =
-            known.iter().map(|circle| circle.iter().map(|&module| module.to_owned()).collect()).collect();
-        assert_eq!(
-            circles(&modules(&folder)),
-            known,
-            "{name}: left today, right as known; take a broken circle off the list"
-        );
+        assert_eq!(cycles(&modules(&folder)), BTreeSet::new(), "import cycles in {}", folder.display());
     }
 }
 
 #[test]
 fn no_source_file_is_longer_than_500_lines() {
     let mut files = Vec::new();
-    sources(&root(), &[".rs", ".clj", ".proto", ".sh"], &mut files);
+    sources(&root(), &[".rs", ".clj", ".proto", ".sh", ".c"], &mut files);
     assert!(files.len() > 50, "found only {} sources", files.len());
     assert!(
         files.iter().any(|file| file.ends_with("gossip-worker/src/store/mod.rs")),
@@ -163,7 +155,7 @@ fn no_source_file_is_longer_than_500_lines() {
         .map(|file| (fs::read_to_string(file).expect("source is text").lines().count(), file))
         .filter(|(lines, _)| *lines > 500)
         .collect();
-    assert!(long.is_empty(), "which of these has two subjects in it? {long:#?}");
+    assert!(long.is_empty(), "split these files: {long:#?}");
 }
 
 #[test]

@@ -14,10 +14,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::options::{self, CommonArgs, Spec};
-use super::progress::Progress;
 use super::signals::stop_signal;
 use super::{one, refuse};
 use crate::mutants::{self, Planted};
+use crate::progress::Progress;
 use crate::result::Status;
 use crate::rng::{Stream, fresh_seed};
 use crate::runner::Outcome;

@@ -4,7 +4,6 @@ mod disk;
 mod jepsen;
 mod many;
 pub mod options;
-pub mod progress;
 mod signals;
 mod stored;
 
@@ -19,9 +18,9 @@ use tokio::sync::watch;
 use self::disk::DiskCommand;
 use self::many::{AllArgs, MutantArgs};
 use self::options::{RunArgs, Spec, quoted};
-use self::progress::Progress;
 use self::signals::stop_signal;
 use self::stored::ServeArgs;
+use crate::progress::Progress;
 use crate::rng::Stream;
 use crate::runner::{self, Outcome, Run};
 use crate::scan;

@@ -15,9 +15,9 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::watch;
 
 use super::options::{RunArgs, Spec};
-use super::progress::Progress;
 use super::signals::stop_signal;
 use super::{one, print_outcome, refuse};
+use crate::progress::Progress;
 use crate::runner;
 
 /// The options of `serve`.

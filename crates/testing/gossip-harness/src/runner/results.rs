@@ -11,9 +11,9 @@ use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use serde::{Deserialize, Serialize};
 
 use super::{Outcome, Run};
-use crate::cli::options;
 use crate::history_file::HistoryFile;
 use crate::logs;
+use crate::names;
 use crate::recorder::Recorder;
 use crate::result::{self, RunResult};
 use crate::schedule::{Planner, node_name};
@@ -121,8 +121,8 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
     })?;
     let note: Note = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
     let spec = Spec {
-        workload: options::workload(&note.workload).map_err(anyhow::Error::msg)?,
-        nemesis: options::nemeses(&note.nemesis).map_err(anyhow::Error::msg)?,
+        workload: names::workload(&note.workload).map_err(anyhow::Error::msg)?,
+        nemesis: names::nemeses(&note.nemesis).map_err(anyhow::Error::msg)?,
         nodes: note.nodes,
         time_limit: note.time_limit,
         concurrency: note.concurrency,

@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use super::jobs::JobTask;
 use super::{CLOSERS, Run, Shared, finish};
-use crate::cli::progress::Progress;
 use crate::cluster::{Cluster, Node, NodeEnded};
 use crate::events::{Event, Events};
 use crate::gate::Gate;
 use crate::machine::is_resource_error;
 use crate::nemesis::Nemesis;
+use crate::progress::Progress;
 use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
 use crate::scan::{self, Scanning};

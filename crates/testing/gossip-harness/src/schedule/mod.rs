@@ -402,6 +402,6 @@ impl Schedule {
     /// A short hash of the schedule and of `intents`, the workload's planned operations. Runs with the same digest have the same plan.
     pub fn digest(&self, intents: &str) -> String {
         let hash = Sha256::new().chain_update(self.to_edn()).chain_update(intents).finalize();
-        hash[..8].iter().map(|b| format!("{b:02x}")).collect()
+        hex::encode(&hash[..8])
     }
 }

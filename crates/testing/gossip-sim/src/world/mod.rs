@@ -4,6 +4,7 @@
 //! load with its scheduled faults, recovery, in which every shard must reach a terminal state, and the final reads.
 
 pub mod clock;
+mod configuration;
 mod delays;
 pub mod disk;
 mod finish;

@@ -47,6 +47,8 @@ pub(super) struct Caller {
 pub(super) struct Process {
     pub(super) group: Group<Watched>,
     pub(super) outbox: Outbox<Box<Message>>,
+    /// The index of a received snapshot that is not applied yet.
+    pub(super) installing: Option<u64>,
     pub(super) calls: BTreeMap<Token, Caller>,
     /// The inputs that arrived during a pause. `None` if the process is running.
     pub(super) stopped: Option<Vec<Input<Watched>>>,

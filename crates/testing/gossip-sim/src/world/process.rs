@@ -53,6 +53,7 @@ impl World {
         machine.process = Some(Process {
             group,
             outbox: Default::default(),
+            installing: None,
             calls: Default::default(),
             stopped: None,
             received: Default::default(),

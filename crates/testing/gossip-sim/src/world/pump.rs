@@ -83,6 +83,7 @@ impl World {
 
     fn after_input(&mut self, place: usize) {
         self.check_ledger();
+        self.check_configuration(place);
         let Some(process) = &self.machines[place].process else { return };
         let status = process.group.status();
         if status.role == Role::Leader {
@@ -112,7 +113,12 @@ impl World {
         }
         match &write.snapshot {
             Some(_) if write.keeps_log => self.reach.event(Rare::SnapshotMade),
-            Some(_) => self.reach.event(Rare::SnapshotInstalled),
+            Some(snapshot) => {
+                self.reach.event(Rare::SnapshotInstalled);
+                if let Some(process) = machine.process.as_mut().filter(|_| !self.blind) {
+                    process.installing = Some(snapshot.index);
+                }
+            }
             None => {}
         }
         self.trace.mark(self.queue.now(), 0x300 | place as u64 | write.ticket << 16);

@@ -1,0 +1,39 @@
+//! Parses the names of workloads and nemeses.
+
+use crate::schedule::Nemesis;
+use crate::workload::Kind;
+
+/// The workload of this name.
+///
+/// # Errors
+/// The valid names, with the nearest match.
+pub fn workload(name: &str) -> Result<Kind, String> {
+    Kind::named(name).ok_or_else(|| unknown("--workload", name, Kind::ALL.iter().map(|k| k.name())))
+}
+
+/// The nemesis of this name.
+///
+/// # Errors
+/// The valid names, with the nearest match.
+pub fn nemesis(name: &str) -> Result<Nemesis, String> {
+    Nemesis::named(name).ok_or_else(|| unknown("--nemesis", name, Nemesis::names().iter().map(|name| &**name)))
+}
+
+/// Parses a comma-separated list of nemeses, which then alternate.
+///
+/// # Errors
+/// As [`nemesis`].
+pub fn nemeses(names: &str) -> Result<Nemesis, String> {
+    Ok(Nemesis::turns(&names.split(',').map(nemesis).collect::<Result<Vec<_>, _>>()?))
+}
+
+fn unknown<'a>(option: &str, name: &str, valid: impl Iterator<Item = &'a str>) -> String {
+    let valid: Vec<&str> = valid.collect();
+    let near =
+        valid.iter().map(|v| (strsim::normalized_damerau_levenshtein(name, v), v)).max_by(|a, b| a.0.total_cmp(&b.0));
+    let hint = match near {
+        Some((score, near)) if score >= 0.5 => format!(" Did you mean {near}?"),
+        _ => String::new(),
+    };
+    format!("{option} {name}: no such name.{hint}\n  valid: {}", valid.join(", "))
+}
