@@ -24,10 +24,11 @@ pub(crate) enum Tier {
     Jepsen,
     JepsenMutants,
     CargoMutants,
+    Soak,
 }
 
 impl Tier {
-    pub(crate) const ALL: [Tier; 9] = [
+    pub(crate) const ALL: [Tier; 10] = [
         Tier::Test,
         Tier::Compatibility,
         Tier::Simulation,
@@ -37,11 +38,12 @@ impl Tier {
         Tier::Jepsen,
         Tier::JepsenMutants,
         Tier::CargoMutants,
+        Tier::Soak,
     ];
 
-    /// The tiers that a sign-off requires. A random sample of mutations measures the tests, and says nothing about a release.
+    /// The tiers that a sign-off requires. The other two run only nightly.
     pub(crate) fn of_signoff() -> impl Iterator<Item = Tier> {
-        Tier::ALL.into_iter().filter(|tier| *tier != Tier::CargoMutants)
+        Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak))
     }
 
     pub(crate) fn name(self) -> &'static str {
@@ -55,6 +57,7 @@ impl Tier {
             Tier::Jepsen => "jepsen",
             Tier::JepsenMutants => "jepsen-mutants",
             Tier::CargoMutants => "cargo-mutants",
+            Tier::Soak => "soak",
         }
     }
 

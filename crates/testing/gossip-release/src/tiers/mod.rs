@@ -7,6 +7,7 @@ mod maelstrom;
 mod mutants;
 mod record;
 mod simulation;
+mod soak;
 
 use anyhow::Result;
 
@@ -23,6 +24,7 @@ pub(crate) fn run(tier: Tier, record: &mut Record<'_>) -> Result<()> {
         Tier::Local => cluster::local(record),
         Tier::Mutants => mutants::local(record),
         Tier::CargoMutants => cargo_mutants::run(record),
+        Tier::Soak => soak::run(record),
         Tier::Maelstrom => maelstrom::run(record),
         Tier::Jepsen => in_containers(tier, record, cluster::jepsen),
         Tier::JepsenMutants => in_containers(tier, record, mutants::jepsen),

@@ -11,4 +11,5 @@ mod local;
 mod maelstrom;
 mod signoff;
 mod simulation;
+mod soak;
 mod steps;

@@ -1,0 +1,28 @@
+//! The tier `soak`: an hour of steady load, during which the nodes' memory must not grow.
+
+use std::time::Instant;
+
+use anyhow::Result;
+use gossip_harness::result::Status;
+
+use super::record::Record;
+use crate::process;
+use crate::rows::{Row, Verdict};
+use crate::settings::{self, Tier};
+
+const LOG: &str = "soak.log";
+
+pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
+    let seconds = settings::number("NIGHTLY_SOAK_SECONDS", 3600)?.to_string();
+    let options = ["--only", "soak", "--soak-seconds", &seconds];
+    let started = Instant::now();
+    let mut command = process::command("target/release/gossip-bench");
+    command.args(options);
+    let exit = process::run_logged(command, &record.new_path(LOG)?)?;
+    let note = if exit.status() == Status::Pass { String::new() } else { format!("{exit}; see {LOG}") };
+    record.add(Row {
+        seconds: Some(started.elapsed().as_secs()),
+        command: format!("gossip-bench {}", options.join(" ")),
+        ..Row::new(Tier::Soak, "soak", Verdict::Test(exit.status()), note)
+    })
+}
