@@ -43,7 +43,7 @@ const RULES_VARIABLE: &str = "GITLEAKS_CONFIG_TOML";
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct RulesArgs {
-    /// Rules in the format of gitleaks.toml; "builtin" selects the built-in rules, and "all" adds the noisier ones
+    /// Rules in the format of gitleaks.toml, or built-in ones: "builtin", "all" (adds low confidence) or "providers" (no generic rules)
     ///
     /// Without it: the text in GITLEAKS_CONFIG_TOML, else .gitleaks.toml in the scanned folder or repository, else the
     /// built-in rules
@@ -68,6 +68,7 @@ impl RulesArgs {
         let (rules, file) = match (&self.rules, Self::inline(), in_folder) {
             (Some(name), ..) if name.as_os_str() == "builtin" => (Rules::builtin(false), None),
             (Some(name), ..) if name.as_os_str() == "all" => (Rules::builtin(true), None),
+            (Some(name), ..) if name.as_os_str() == "providers" && !name.is_file() => (Rules::providers(), None),
             (Some(file), ..) => (Rules::read(file), Some(file.clone())),
             (None, Some(text), _) => (Rules::parse(RULES_VARIABLE, &text), None),
             (None, None, Some(file)) => (Rules::read(&file), Some(file)),

@@ -1,10 +1,19 @@
-//! Finds secrets in text: keywords first, then each rule's expression where its keywords are.
+//! Finds secrets in text: one pass locates all keywords, then each rule searches around its own.
 
+mod assigned;
+mod lines;
+mod overlap;
+
+pub(crate) use lines::Lines;
+pub(crate) use overlap::add_decoded;
+
+use crate::confidence::{Evidence, Reason};
 use crate::keywords::Keywords;
-use crate::rules::{Candidate, Line, LongLines, Pattern, Place, Rule, Rules};
+use crate::rules::{Candidate, Line, Pattern, Place, Rule, Rules};
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Findings on a line with this text are not reported.
@@ -15,9 +24,9 @@ const ALLOW_MARK: &str = "gitleaks:allow";
 pub struct Engine {
     rules: Rules,
     keywords: Option<Keywords>,
-    /// For each keyword the rules that have it.
+    /// The rules that use each keyword.
     rules_of: Vec<Vec<usize>>,
-    /// Rules without keywords, which see every text.
+    /// Rules without keywords, which search all text.
     always: Vec<usize>,
     obey_marks: bool,
     /// Identifies the engine that a [`Scratch`] belongs to. Never 0.
@@ -27,7 +36,7 @@ pub struct Engine {
 /// A match. Lines and columns start at 1, columns count characters, and the end is inclusive.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Hit {
-    /// The rule, as a number in the order of [`Rules::iter`].
+    /// The rule, as an index into [`Rules::iter`].
     pub rule: usize,
     pub start_line: u64,
     pub end_line: u64,
@@ -35,12 +44,23 @@ pub struct Hit {
     pub end_column: u64,
     pub entropy: f64,
     pub secret: String,
-    /// All that the rule's expression matched.
+    /// The whole match.
     pub matched: String,
+    pub evidence: Evidence,
     /// The byte range in the scanned text. For a decoded hit, that of the encoded text.
     pub(crate) start: usize,
     pub(crate) end: usize,
+    /// The secret's byte range in the text that the rule searched.
+    pub(crate) secret_range: Range<usize>,
     pub(crate) is_decoded: bool,
+}
+
+/// A match that entropy and allowlists have not yet filtered.
+struct Match {
+    span: Span,
+    /// `None` if the groups of the rule's regex determine the secret.
+    secret: Option<Span>,
+    evidence: Evidence,
 }
 
 impl Engine {
@@ -51,7 +71,7 @@ impl Engine {
         let mut always = Vec::new();
         let mut by_word = std::collections::BTreeMap::<&str, Vec<usize>>::new();
         for (number, rule) in rules.as_slice().iter().enumerate() {
-            if rule.silent || rule.pattern.is_none() {
+            if rule.silent || rule.is_path_only() {
                 continue;
             }
             if rule.keywords.is_empty() {
@@ -120,7 +140,7 @@ impl Scanner<'_> {
         let path = place.path;
         let found = |(number, rule): (usize, &Rule)| {
             let named =
-                rule.pattern.is_none() && !rule.silent && rule.path.as_ref().is_some_and(|regex| place.matches(regex));
+                rule.is_path_only() && !rule.silent && rule.path.as_ref().is_some_and(|regex| place.matches(regex));
             (named && !rule.allowlists.iter().any(|list| list.allows_file(place))).then(|| Hit {
                 rule: number,
                 start_line: 0,
@@ -130,15 +150,17 @@ impl Scanner<'_> {
                 entropy: 0.0,
                 secret: String::new(),
                 matched: format!("file detected: {path}"),
+                evidence: Evidence { confidence: rule.confidence, reason: Reason::FileName },
                 start: 0,
                 end: 0,
+                secret_range: 0..0,
                 is_decoded: false,
             })
         };
         self.engine.rules.as_slice().iter().enumerate().filter_map(found).collect()
     }
 
-    /// All secrets that start in the part's own text, by place.
+    /// All secrets that start in the part's own text, sorted by position.
     pub fn scan(&mut self, place: Place<'_>, part: &Part<'_>) -> Vec<Hit> {
         let place = Some(place);
         self.find_spans(part.text.as_bytes());
@@ -152,18 +174,19 @@ impl Scanner<'_> {
             self.search(number, place, part, &spans, &mut lines, &mut hits);
             self.scratch.spans[number] = spans;
             self.scratch.spans[number].clear();
-            self.keep_accompanied(number, place, part, &mut lines, &mut hits, from);
+            self.apply_required(number, place, part, &mut lines, &mut hits, from);
         }
         self.scratch.touched = touched;
-        self.drop_generic(&mut hits);
+        overlap::drop_generic(self.engine.rules.as_slice(), &mut hits);
+        overlap::drop_less_specific(self.engine.rules.as_slice(), &mut hits);
         hits.retain(|hit| part.own.contains(&hit.start));
         hits.sort_by_key(|hit| (hit.start, hit.rule));
         hits
     }
 
-    /// Whether one rule alone finds something in a text, wherever the text may lie.
+    /// Whether one rule matches a text, ignoring its path conditions.
     pub fn finds(&mut self, rule: usize, text: &str) -> bool {
-        if self.engine.rules.as_slice()[rule].pattern.is_none() {
+        if self.engine.rules.as_slice()[rule].is_path_only() {
             return self.scan_path(Place::file(text)).iter().any(|hit| hit.rule == rule);
         }
         let part = Part::whole(text);
@@ -178,7 +201,7 @@ impl Scanner<'_> {
         !hits.is_empty()
     }
 
-    /// Notes for each rule where its keywords are.
+    /// Records the ranges that each rule must search.
     fn find_spans(&mut self, text: &[u8]) {
         let Engine { rules, keywords, rules_of, always, .. } = self.engine;
         let whole = Span { start: 0, end: text.len() };
@@ -191,18 +214,20 @@ impl Scanner<'_> {
             for &rule in &rules_of[found.number] {
                 let spans = &mut self.scratch.spans[rule];
                 let user = &rules.as_slice()[rule];
-                let reach = user.pattern.as_ref().and_then(|pattern| pattern.reach(&user.keywords));
-                let span = reach.map_or(whole, |reach| Span {
+                if spans.is_empty() {
+                    self.scratch.touched.push(rule);
+                }
+                if user.has_extractor() {
+                    spans.push(Span { start: found.start, end: found.end });
+                    continue;
+                }
+                let span = user.reach().map_or(whole, |reach| Span {
                     start: found.end.saturating_sub(reach),
                     end: (found.start + reach).min(text.len()),
                 });
                 match spans.last_mut() {
                     Some(last) if span.start <= last.end => last.end = last.end.max(span.end),
-                    Some(_) => spans.push(span),
-                    None => {
-                        spans.push(span);
-                        self.scratch.touched.push(rule);
-                    }
+                    _ => spans.push(span),
                 }
             }
         });
@@ -219,14 +244,18 @@ impl Scanner<'_> {
         hits: &mut Vec<Hit>,
     ) {
         let rule = &self.engine.rules.as_slice()[number];
-        let elsewhere = |place: Place<'_>| {
+        let is_excluded = |place: Place<'_>| {
             rule.path.as_ref().is_some_and(|regex| !place.matches(regex))
                 || rule.allowlists.iter().any(|list| list.allows_file(place))
         };
-        if place.is_some_and(elsewhere) {
+        if place.is_some_and(is_excluded) {
             return;
         }
+        for found in assigned::matches(rule, place.unwrap_or_default().path, part.text, spans) {
+            hits.extend(self.filter(number, place, part, found, lines));
+        }
         let Some(pattern) = &rule.pattern else { return };
+        let evidence = Evidence { confidence: rule.confidence, reason: Reason::Pattern };
         let core = pattern.core();
         for span in spans {
             if let Some(core) = core {
@@ -243,7 +272,8 @@ impl Scanner<'_> {
                     self.scratch.caches[number].get_or_insert_with(|| (regex.create_cache(), regex.create_captures()));
                 let Some(found) = regex.search_with(cache, &input) else { break };
                 if !found.is_empty() {
-                    hits.extend(self.judge(number, place, part, found.span(), lines));
+                    let found = Match { span: found.span(), secret: None, evidence };
+                    hits.extend(self.filter(number, place, part, found, lines));
                 }
                 let next = if found.is_empty() { found.end() + 1 } else { found.end() };
                 if next > span.end {
@@ -254,13 +284,13 @@ impl Scanner<'_> {
         }
     }
 
-    /// Whether a match is a finding.
-    fn judge(
+    /// Turns a match into a hit, unless it is allowed or its entropy is too low.
+    fn filter(
         &mut self,
         number: usize,
         place: Option<Place<'_>>,
         part: &Part<'_>,
-        found: Span,
+        Match { span: found, secret, evidence }: Match,
         lines: &mut Lines,
     ) -> Option<Hit> {
         let engine = self.engine;
@@ -268,15 +298,23 @@ impl Scanner<'_> {
         let whole = &part.text[found.range()];
         let matched = whole.trim_matches('\n');
         let offset = found.start + whole.len() - whole.trim_start_matches('\n').len();
-        // Where the match is said to start counts line ends that were trimmed, as in gitleaks, so that lines agree.
+        // As in gitleaks, the reported start includes trimmed line ends.
         let span = Span { start: found.start, end: found.start + matched.len() };
         let line = lines.around(part.text, span);
         let line = Line { text: &part.text[line.range()], long: &lines.long };
         if engine.obey_marks && line.has(ALLOW_MARK, |line| line.contains(ALLOW_MARK)) {
             return None;
         }
-        let (cache, captures) = self.scratch.caches[number].as_mut()?;
-        let secret = secret_in(rule, rule.pattern.as_ref()?, matched, cache, captures);
+        let secret = match secret {
+            Some(secret) => {
+                let within = |at: usize| at.saturating_sub(offset).min(matched.len());
+                Span { start: within(secret.start), end: within(secret.end) }
+            }
+            None => {
+                let (cache, captures) = self.scratch.caches[number].as_mut()?;
+                secret_in(rule, rule.pattern.as_ref()?, matched, cache, captures)
+            }
+        };
         let entropy = entropy(&matched[secret.range()]);
         if rule.entropy != 0.0 && entropy <= rule.entropy {
             return None;
@@ -298,14 +336,16 @@ impl Scanner<'_> {
             entropy,
             secret: raw(secret),
             matched: raw(Span { start: 0, end: matched.len() }),
+            evidence: rule.checksum.map_or(evidence, |checksum| checksum.evidence(&matched[secret.range()])),
             start: found.start,
             end: found.end,
+            secret_range: secret.offset(offset).range(),
             is_decoded: false,
         })
     }
 
     /// Keeps only the hits that have a match of every required rule nearby.
-    fn keep_accompanied(
+    fn apply_required(
         &mut self,
         number: usize,
         place: Option<Place<'_>>,
@@ -334,39 +374,11 @@ impl Scanner<'_> {
             });
         }
     }
-
-    /// Drops a generic rule's hit if a specific rule found the same secret on that line.
-    fn drop_generic(&self, hits: &mut Vec<Hit>) {
-        let generic: Vec<bool> = {
-            let rules = self.engine.rules.as_slice();
-            hits.iter().map(|hit| rules[hit.rule].id.to_lowercase().contains("generic")).collect()
-        };
-        if !generic.contains(&true) {
-            return;
-        }
-        // All of a line in one text: a line can have very many.
-        let mut better = std::collections::BTreeMap::<u64, String>::new();
-        for (hit, _) in hits.iter().zip(&generic).filter(|(_, generic)| !**generic) {
-            let all = better.entry(hit.start_line).or_default();
-            if !all.ends_with(&hit.secret) {
-                all.push(BETWEEN);
-                all.push_str(&hit.secret);
-            }
-        }
-        let mut generic = generic.into_iter();
-        hits.retain(|hit| {
-            let is_generic = generic.next().unwrap_or_default();
-            !is_generic || !better.get(&hit.start_line).is_some_and(|all| all.contains(&hit.secret))
-        });
-    }
 }
-
-/// A separator that no secret contains.
-const BETWEEN: char = '\u{10ffff}';
 
 /// The secret within a match: the group that the rule names, else the first that is not empty, else all.
 ///
-/// Searches the match on its own, as gitleaks does: a group may come out otherwise without the text around it.
+/// Searches the match on its own, as gitleaks does: a group can differ without the surrounding text.
 fn secret_in(rule: &Rule, pattern: &Pattern, matched: &str, cache: &mut Cache, captures: &mut Captures) -> Span {
     let all = Span { start: 0, end: matched.len() };
     if pattern.expression.groups == 0 {
@@ -401,46 +413,4 @@ fn entropy(text: &str) -> f64 {
         -frequency * frequency.log2()
     };
     ascii.iter().chain(others.values()).filter(|count| **count > 0).map(bits).sum()
-}
-
-/// The positions of line ends, computed on first use.
-#[derive(Default)]
-pub(crate) struct Lines {
-    ends: Option<Vec<usize>>,
-    /// The place that was asked for last, and its column: a long line is counted once, not for each finding in it.
-    last: Option<(usize, u64)>,
-    /// What is known of long lines.
-    long: LongLines,
-}
-
-impl Lines {
-    fn ends(&mut self, text: &str) -> &[usize] {
-        self.ends.get_or_insert_with(|| memchr::memchr_iter(b'\n', text.as_bytes()).collect())
-    }
-
-    /// The lines that a match touches, with the line end before them: what an allow-list for lines sees in gitleaks.
-    fn around(&mut self, text: &str, found: Span) -> Span {
-        let ends = self.ends(text);
-        let before = ends.partition_point(|end| *end <= found.start);
-        let after = ends.partition_point(|end| *end < found.end.max(found.start + 1));
-        Span {
-            start: if before == 0 { 0 } else { ends[before - 1] },
-            end: ends.get(after).copied().unwrap_or(text.len()),
-        }
-    }
-
-    /// Line and column. A line end counts as the start of the next line.
-    pub(crate) fn place(&mut self, part: &Part<'_>, at: usize) -> (u64, u64) {
-        let ends = self.ends(part.text);
-        let before = ends.partition_point(|end| *end <= at);
-        let (line_start, column) = match before.checked_sub(1) {
-            None => (0, part.column),
-            Some(last) => (ends[last] + 1, 0),
-        };
-        let counted = self.last.filter(|(last, _)| (line_start..=at).contains(last));
-        let (from, column) = counted.unwrap_or((line_start, column + 1));
-        let column = column + text::characters(&part.text.as_bytes()[from.min(at)..at]);
-        self.last = Some((at, column));
-        (part.line + before as u64, column)
-    }
 }

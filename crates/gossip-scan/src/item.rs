@@ -1,10 +1,10 @@
 //! The result of scanning one entry: the record that stored results consist of.
 
+use crate::confidence::Evidence;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -133,6 +133,8 @@ pub struct Found {
     /// See [`secret_check`]. Absent in format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub check: Option<u16>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub evidence: Evidence,
     /// In a history scan, how many copies of this secret precede it in the file.
     #[serde(default, skip_serializing_if = "is_default")]
     pub copy: u32,
@@ -266,15 +268,11 @@ impl std::fmt::Debug for SecretId {
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    bytes.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
-    text
+    hex::encode(bytes)
 }
 
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: u8| char::from(byte).to_digit(16);
-    let pair = |pair: &[u8]| u8::try_from(digit(pair[0])? * 16 + digit(*pair.get(1)?)?).ok();
-    text.as_bytes().chunks(2).map(pair).collect()
+    hex::decode(text).ok()
 }
 
 impl Serialize for SecretId {
@@ -294,7 +292,7 @@ impl<'de> Deserialize<'de> for SecretId {
 /// A key in JSON: a string if it is UTF-8, otherwise hex.
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
-enum Written<'a> {
+enum JsonKey<'a> {
     #[serde(borrow)]
     Text(std::borrow::Cow<'a, str>),
     Bytes {
@@ -305,8 +303,8 @@ enum Written<'a> {
 impl Serialize for Key {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let written = match std::str::from_utf8(&self.0) {
-            Ok(text) => Written::Text(text.into()),
-            Err(_) => Written::Bytes { hex: hex(&self.0) },
+            Ok(text) => JsonKey::Text(text.into()),
+            Err(_) => JsonKey::Bytes { hex: hex(&self.0) },
         };
         written.serialize(serializer)
     }
@@ -314,9 +312,9 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        match Written::deserialize(deserializer)? {
-            Written::Text(text) => Ok(Self(text.into_owned().into_bytes())),
-            Written::Bytes { hex } => {
+        match JsonKey::deserialize(deserializer)? {
+            JsonKey::Text(text) => Ok(Self(text.into_owned().into_bytes())),
+            JsonKey::Bytes { hex } => {
                 from_hex(&hex).map(Self).ok_or_else(|| serde::de::Error::custom("a key is not hexadecimal"))
             }
         }
@@ -341,6 +339,7 @@ mod tests {
             secret: id,
             member: Some("inner".into()),
             check: Some(7),
+            evidence: Evidence::of_score(80),
             copy: 1,
             commit: None,
             context: None,

@@ -1,13 +1,13 @@
-//! Finds the keywords of all rules in one pass over a text, in any case.
+//! Finds the keywords of all rules in one pass over a text, ignoring case.
 //!
-//! The automaton waits for memory at each byte. So a text is walked at four places at the same time.
+//! Each step of the automaton waits for a memory load, so four quarters of the text are searched in an interleaved loop.
 
 use aho_corasick::automaton::{Automaton, StateID};
 use aho_corasick::dfa::DFA;
 use aho_corasick::{Anchored, BuildError, MatchKind};
 
-/// Shorter text is walked at one place.
-const LONG: usize = 1 << 10;
+/// Shorter quarters are not worth interleaving.
+const MIN_QUARTER: usize = 1 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Keywords {
@@ -16,7 +16,7 @@ pub(crate) struct Keywords {
     longest: usize,
 }
 
-/// A keyword by its number, and where it is.
+/// A keyword's index and position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Keyword {
     pub(crate) number: usize,
@@ -35,10 +35,10 @@ impl Keywords {
         Ok(Self { start, longest: words.iter().map(|word| word.len()).max().unwrap_or(0), dfa })
     }
 
-    /// All keywords in a text, by where they end.
+    /// Reports all keywords in a text, ordered by their end.
     pub(crate) fn each(&self, text: &[u8], mut found: impl FnMut(Keyword)) {
         let part = text.len() / 4;
-        if part < LONG.max(self.longest) {
+        if part < MIN_QUARTER.max(self.longest) {
             self.walk(self.start, text, 0, &mut found);
             return;
         }
@@ -46,9 +46,9 @@ impl Keywords {
         let (second, rest) = rest.split_at(part);
         let (third, rest) = rest.split_at(part);
         let (fourth, rest) = rest.split_at(part);
-        // A keyword may have begun in the part before.
-        let begun = |at: usize| self.walk(self.start, &text[at - self.longest..at], 0, &mut |_| ());
-        let mut states = [self.start, begun(part), begun(2 * part), begun(3 * part)];
+        // A keyword may start in the previous quarter.
+        let state_at = |at: usize| self.walk(self.start, &text[at - self.longest..at], 0, &mut |_| ());
+        let mut states = [self.start, state_at(part), state_at(2 * part), state_at(3 * part)];
         let mut ends: [Vec<(usize, StateID)>; 4] = Default::default();
         for (at, (((first, second), third), fourth)) in first.iter().zip(second).zip(third).zip(fourth).enumerate() {
             for (state, byte) in states.iter_mut().zip([first, second, third, fourth]) {
@@ -66,7 +66,7 @@ impl Keywords {
         self.walk(states[3], rest, 4 * part, &mut found);
     }
 
-    /// Goes on from a state. `before`: where in its text this one begins.
+    /// Continues from a state. `before` is the offset of `text` in the whole text.
     fn walk(&self, mut state: StateID, text: &[u8], before: usize, found: &mut impl FnMut(Keyword)) -> StateID {
         for (at, byte) in text.iter().enumerate() {
             state = self.dfa.next_state(Anchored::No, state, *byte);
@@ -91,7 +91,7 @@ mod tests {
     use rand::{RngExt, SeedableRng};
 
     #[test]
-    fn four_places_find_what_one_finds() {
+    fn interleaved_search_equals_a_naive_search() {
         let words = ["key", "keyring", "ring", "a", "aab", "secret_access_key"];
         let keywords = Keywords::new(&words).expect("few words");
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(1);

@@ -5,13 +5,16 @@
 //! findings in pages.
 
 mod archive;
+mod assignment;
 pub mod bucket;
 pub mod cluster;
+pub mod confidence;
 mod decode;
 pub mod engine;
 pub mod git;
 pub mod item;
 mod keywords;
+pub mod model;
 pub mod mutants;
 mod order;
 pub mod page;

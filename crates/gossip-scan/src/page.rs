@@ -27,7 +27,7 @@ pub(crate) fn check_format(format: u32) -> Result<(), String> {
     Ok(())
 }
 
-/// Names a page by its content.
+/// The hash of a page's content.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PageName(String);
 
@@ -36,7 +36,7 @@ impl PageName {
         Self(hex(&Sha256::digest(content)))
     }
 
-    /// A name as it was written: 64 hex digits.
+    /// Parses 64 hex digits.
     pub fn parse(text: &str) -> Option<Self> {
         let valid = text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         valid.then(|| Self(text.to_owned()))
@@ -47,7 +47,7 @@ impl PageName {
     }
 }
 
-/// How far a range of keys is done, and the newest page with its results.
+/// The last completed key of a range, and the page that contains it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cursor {
     pub key: Key,
@@ -61,7 +61,7 @@ pub struct Header {
     pub format: u32,
     /// The run that the page belongs to.
     pub run: String,
-    /// The page with the results before these.
+    /// The previous page.
     pub before: Option<PageName>,
     /// The key of the first item.
     pub first: Key,
@@ -100,14 +100,14 @@ pub struct Committed {
     cursor: Cursor,
 }
 
-/// When a page is full.
-const MOST_BYTES: u64 = 64 << 20;
-const MOST_FINDINGS: usize = 1_000;
-const MOST_ITEMS: usize = 20_000;
+/// The limits at which a page is full.
+const MAX_BYTES: u64 = 64 << 20;
+const MAX_FINDINGS: usize = 1_000;
+const MAX_ITEMS: usize = 20_000;
 
 /// An item arrived out of order. This is a bug in the source's listing, and would lose or repeat results.
 #[derive(Debug, thiserror::Error)]
-#[error("{} does not come after the file before it", crate::text::readable(&.0.0))]
+#[error("{} is out of order in the listing", crate::text::readable(&.0.0))]
 pub struct OutOfOrder(Key);
 
 impl Page<Open> {
@@ -131,7 +131,7 @@ impl Page<Open> {
 
     pub fn is_full(&self) -> bool {
         let Open { items, bytes, findings } = &self.state;
-        *bytes >= MOST_BYTES || *findings >= MOST_FINDINGS || items.len() >= MOST_ITEMS
+        *bytes >= MAX_BYTES || *findings >= MAX_FINDINGS || items.len() >= MAX_ITEMS
     }
 
     /// Links the page to the last committed one. Returns `None` if it is empty.

@@ -10,6 +10,7 @@ mod sql;
 
 pub use collect::Collector;
 
+use crate::confidence::{Confidence, Evidence};
 use crate::item::{Found, Item, Key, REDACTED, RuleInfo};
 use serde::Serialize;
 use sql::Dialect;
@@ -23,9 +24,9 @@ use std::path::Path;
 pub enum Format {
     /// For people: grouped by secret
     Text,
-    /// One JSON object a line, with the field names of gitleaks
+    /// One JSON object on each line, with the field names of gitleaks
     Jsonl,
-    /// The same as one JSON array: the format json of gitleaks
+    /// The same objects in one array, like the json format of gitleaks
     Json,
     /// SARIF 2.1.0, for code hosts
     Sarif,
@@ -46,6 +47,7 @@ pub struct Report {
     items: Vec<Item>,
     /// The number of findings that a baseline or ignore list removed.
     accepted: usize,
+    below_min_confidence: usize,
     warnings: BTreeSet<String>,
 }
 
@@ -66,12 +68,18 @@ impl<'a> BySecret<'a> {
     }
 }
 
+/// The evidence of the finding that has the highest confidence in its group.
+fn best_evidence(group: &[Grouped<'_>]) -> Evidence {
+    let all = group.iter().rev().map(|finding| finding.found.evidence);
+    all.max_by_key(|evidence| evidence.confidence).unwrap_or_default()
+}
+
 impl Report {
     /// `root` is the folder or bucket that relative names are based on.
     pub fn new(root: &Path, rules: Vec<RuleInfo>) -> Self {
         let rules = rules.into_iter().map(|rule| (rule.id.clone(), rule)).collect();
         let root = root.as_os_str().as_bytes().to_vec();
-        Self { root, rules, items: Vec::new(), accepted: 0, warnings: BTreeSet::new() }
+        Self { root, rules, items: Vec::new(), accepted: 0, below_min_confidence: 0, warnings: BTreeSet::new() }
     }
 
     /// Adds an item under its name in the report. Clean items are dropped.
@@ -87,6 +95,10 @@ impl Report {
 
     pub fn accepted(&self) -> usize {
         self.accepted
+    }
+
+    pub fn below_min_confidence(&self) -> usize {
+        self.below_min_confidence
     }
 
     pub fn is_complete(&self) -> bool {
@@ -118,7 +130,7 @@ impl Report {
         self.items.iter().flat_map(|item| item.found.iter().map(|found| (&item.key, found)))
     }
 
-    /// What could not be read, or not wholly, and why.
+    /// The files that were not scanned completely, with the reasons.
     pub fn skipped(&self) -> impl Iterator<Item = (&Key, &str)> {
         self.items.iter().filter_map(|item| Some((&item.key, item.skipped.as_deref()?)))
     }
@@ -180,12 +192,14 @@ impl Report {
             date: commit.map_or("", |commit| commit.date.as_str()),
             message: commit.map_or("", |commit| commit.message.as_str()),
             tags: rule.map_or(&[][..], |rule| rule.tags.as_slice()),
+            confidence: found.evidence.confidence,
+            confidence_reason: found.evidence.reason.to_string(),
             secret_check: found.check,
         }
     }
 }
 
-/// A finding with the names that gitleaks gives its fields.
+/// A finding with gitleaks' field names.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Record<'a> {
@@ -209,7 +223,9 @@ struct Record<'a> {
     message: &'a str,
     tags: &'a [String],
     fingerprint: String,
-    /// Not in gitleaks.
+    /// This and the following fields are not in gitleaks.
+    confidence: Confidence,
+    confidence_reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     secret_check: Option<u16>,
 }

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 /// Increase this whenever the same content and rules can produce different findings. Stored results of another
 /// version are not reused.
-pub const ENGINE_VERSION: u32 = 2;
+pub const ENGINE_VERSION: u32 = 3;
 /// The default limit on archives within archives.
 pub const DEFAULT_ARCHIVE_DEPTH: u32 = 8;
 

@@ -1,6 +1,6 @@
-//! Bytes of any origin as text: UTF-8, UTF-16 with or without a mark, legacy code pages, binary files.
+//! Decodes bytes to text: UTF-8, UTF-16 with or without a BOM, legacy code pages and binary files.
 //!
-//! A large file comes in parts that overlap, so that memory does not grow with it.
+//! A large file is read in overlapping parts, so that memory use is bounded.
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
@@ -12,7 +12,7 @@ use std::ops::Range;
 const PART: usize = 4 << 20;
 /// Text that two parts share. A match longer than this may be missed where two parts meet.
 pub const OVERLAP: usize = 64 << 10;
-/// Stands for a byte that is no UTF-8: one character, as such a byte is for the expressions.
+/// Replaces a byte that is not valid UTF-8. Go's regexes also treat such a byte as one character.
 const SUBSTITUTE: u8 = 0x1a;
 
 /// A file's text, part by part.
@@ -20,7 +20,7 @@ const SUBSTITUTE: u8 = 0x1a;
 pub struct Parts<R: Read> {
     reader: DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>,
     buffer: Vec<u8>,
-    /// Where in the buffer the text begins that no part had yet.
+    /// The offset in the buffer of the text that no part has owned yet.
     fresh: usize,
     masked: Vec<u8>,
     line: u64,
@@ -28,11 +28,11 @@ pub struct Parts<R: Read> {
     ended: bool,
 }
 
-/// One part. Findings that start within `own` are this part's; the text around it is there for context.
+/// One part. It reports the findings that start within `own`; the rest is context.
 #[derive(Clone, Debug)]
 pub struct Part<'a> {
     pub text: &'a str,
-    /// As many bytes as `text`: what the file has where `text` has substitutes.
+    /// The same text without substitutes. It has the same length.
     pub raw: &'a [u8],
     pub own: Range<usize>,
     /// The line on which `text` begins, from 1, and the characters before it on that line.
@@ -52,7 +52,7 @@ impl<R: Read> Parts<R> {
     pub fn new(mut reader: R, size: u64) -> io::Result<Self> {
         let mut head = Vec::with_capacity(512);
         reader.by_ref().take(512).read_to_end(&mut head)?;
-        let encoding = utf16_without_mark(&head);
+        let encoding = utf16_without_bom(&head);
         let reader = DecodeReaderBytesBuilder::new()
             .encoding(encoding)
             .bom_sniffing(true)
@@ -81,13 +81,13 @@ impl<R: Read> Parts<R> {
         }
         let drop = self.fresh.saturating_sub(OVERLAP);
         let drop = (drop..self.fresh).find(|at| starts_character(self.buffer[*at])).unwrap_or(drop);
-        self.pass(drop);
+        self.discard(drop);
         let want = self.fresh + PART + OVERLAP;
         let missing = (want - self.buffer.len()) as u64;
         let got = self.reader.by_ref().take(missing).read_to_end(&mut self.buffer)?;
         self.ended = (got as u64) < missing;
         let start = self.fresh;
-        // What follows `own` is the next part's, except after the last.
+        // The text after `own` belongs to the next part.
         let end = if self.ended { self.buffer.len() } else { self.fresh + PART };
         self.fresh = end;
         let mut seen = self.buffer.len();
@@ -99,8 +99,8 @@ impl<R: Read> Parts<R> {
         Ok(Some(Part { text, raw, own: start..end, line: self.line, column: self.column }))
     }
 
-    /// Forgets the first bytes of the buffer.
-    fn pass(&mut self, bytes: usize) {
+    /// Discards the start of the buffer, and advances the line and column.
+    fn discard(&mut self, bytes: usize) {
         let passed = &self.buffer[..bytes];
         self.line += memchr::memchr_iter(b'\n', passed).count() as u64;
         self.column = match memchr::memrchr(b'\n', passed) {
@@ -121,8 +121,8 @@ fn starts_character(byte: u8) -> bool {
     byte & 0xc0 != 0x80
 }
 
-/// UTF-16 as Windows programs write it without a mark: every other byte of its Latin letters is zero.
-fn utf16_without_mark(head: &[u8]) -> Option<&'static Encoding> {
+/// Detects UTF-16 without a BOM: in Latin text, every other byte is zero.
+fn utf16_without_bom(head: &[u8]) -> Option<&'static Encoding> {
     let zeros = |from: usize| head.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
     let (even, odd, pairs) = (zeros(0), zeros(1), head.len() / 2);
     match (even, odd) {
@@ -146,7 +146,7 @@ fn as_text<'a>(raw: &'a [u8], masked: &'a mut Vec<u8>) -> &'a str {
     std::str::from_utf8(masked).unwrap_or_default()
 }
 
-/// Text to show. What is no UTF-8 is most likely Windows-1252, which has a character for each byte.
+/// Text for display. Invalid UTF-8 is read as Windows-1252, which maps every byte.
 pub fn readable(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -154,9 +154,9 @@ pub fn readable(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// A small file as a whole. What is in no Unicode encoding is refused: a guess would change what the file says.
+/// Decodes a small file. Encodings other than Unicode are rejected, because a wrong guess would change its meaning.
 pub fn whole(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
-    let encoding = Encoding::for_bom(bytes).map(|(encoding, _)| encoding).or_else(|| utf16_without_mark(bytes));
+    let encoding = Encoding::for_bom(bytes).map(|(encoding, _)| encoding).or_else(|| utf16_without_bom(bytes));
     if let Some(encoding) = encoding.filter(|encoding| *encoding != UTF_8) {
         return Ok(encoding.decode(bytes).0);
     }
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_cover_the_file_once_and_know_their_line() {
+    fn parts_cover_the_file_once_with_correct_positions() {
         let lines: Vec<String> = (0..700_000).map(|number| format!("zeile {number} ü\n")).collect();
         let file = lines.concat();
         let parts = read(file.as_bytes());

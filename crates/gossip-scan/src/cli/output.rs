@@ -3,6 +3,7 @@
 use super::warn;
 use anyhow::Context;
 use clap::{Args, ValueEnum};
+use gossip_scan::confidence::Confidence;
 use gossip_scan::item::SecretKey;
 use gossip_scan::report::ignored::Ignored;
 use gossip_scan::report::{Collector, Format, Report, display};
@@ -26,6 +27,9 @@ pub(super) struct OutputArgs {
     /// Omit the findings of an earlier JSON report from gitleaks or gossip-scan
     #[arg(long, short = 'b', visible_alias = "baseline-path", value_name = "FILE")]
     baseline: Option<PathBuf>,
+    /// Omit findings of lower confidence; they do not affect the exit code
+    #[arg(long, value_name = "LEVEL", value_enum, ignore_case = true, default_value_t = Confidence::Low)]
+    min_confidence: Confidence,
     /// Write the secrets themselves into the report
     #[arg(long)]
     pub(super) show_secrets: bool,
@@ -74,6 +78,7 @@ impl OutputArgs {
             warnings.extend(invalid.iter().map(|line| format!("{file}: not a fingerprint: {line}")));
         }
         let mut collector = Collector::new(report, key.clone(), accepted, is_single_repository);
+        collector.set_min_confidence(self.min_confidence);
         warnings.into_iter().for_each(|warning| collector.warn(warning));
         if let Some((file, text)) = source_list {
             collector.use_ignore_list(&file, &text);
@@ -108,7 +113,8 @@ impl OutputArgs {
 pub(super) fn summary(report: &Report) -> String {
     let count = |number: usize, what: &str| if number > 0 { format!(", {number} {what}") } else { String::new() };
     let skipped = count(report.skipped().count(), "NOT SCANNED");
-    format!("{} found{skipped}{}", report.findings().count(), count(report.accepted(), "known before"))
+    let omitted = count(report.below_min_confidence(), "below --min-confidence");
+    format!("{} found{skipped}{}{omitted}", report.findings().count(), count(report.accepted(), "known before"))
 }
 
 /// The name and text of a folder's `.gitleaksignore`, if it has one.

@@ -1,4 +1,4 @@
-//! `gossip-scan rules`: what is looked for, and whether each rule finds what it says.
+//! `gossip-scan rules`: lists the rules, and tests each on its examples.
 
 use super::RulesArgs;
 use gossip_scan::engine::Engine;
@@ -11,16 +11,18 @@ pub(crate) fn run(args: &RulesArgs) -> anyhow::Result<ExitCode> {
     let engine = Engine::new(rules, true)?;
     let mut scanner = engine.scanner();
     let mut out = std::io::stdout().lock();
-    let (mut count, mut texts, mut wrong) = (0, 0, 0);
+    let mut count = 0;
+    let mut texts = 0;
+    let mut wrong = 0;
     for (number, rule) in engine.rules().iter().enumerate() {
         writeln!(out, "{:<36} {}", plain(&rule.id), plain(&rule.description))?;
         let examples = rule.examples.iter().map(|text| (text, true, "does not find its example"));
         let near_misses = rule.near_misses.iter().map(|text| (text, false, "finds a near miss"));
-        for (text, expected, complaint) in examples.chain(near_misses) {
+        for (text, expected, message) in examples.chain(near_misses) {
             texts += 1;
             if scanner.finds(number, text) != expected {
                 wrong += 1;
-                writeln!(out, "  WRONG: {complaint}: {}", plain(text))?;
+                writeln!(out, "  WRONG: {message}: {}", plain(text))?;
             }
         }
         count += 1;

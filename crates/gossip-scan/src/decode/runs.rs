@@ -28,13 +28,13 @@ fn is_base64(byte: u8) -> bool {
     BASE64[usize::from(byte)]
 }
 
-/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` on are. Looks at all of them at once.
+/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` on are. Tests them in parallel.
 fn may_be_base64(eight: &[u8]) -> bool {
     const EACH: u64 = 0x0101_0101_0101_0101;
     let Ok(bytes) = eight.try_into().map(u64::from_le_bytes) else { return false };
     let high = 0x80 * EACH;
     let low = bytes & !high;
-    // The highest bit of each byte says whether it is at least so large.
+    // The highest bit of each byte is set if the byte is at least this value.
     let at_least = |least: u64| low + (0x80 - least) * EACH;
     let letter = (low | (0x20 * EACH)) + (0x80 - 0x61) * EACH;
     (letter | (at_least(0x2b) & !at_least(0x3a))) & !bytes & high == high

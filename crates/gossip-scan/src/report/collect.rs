@@ -2,6 +2,7 @@
 
 use super::Report;
 use super::ignored::Ignored;
+use crate::confidence::Confidence;
 use crate::item::{Found, Item, Key, Revision, SecretId, SecretKey};
 use crate::text;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -19,6 +20,7 @@ pub struct Collector {
     /// Whether a path relative to a repository is unambiguous.
     is_single_repository: bool,
     accepted_rule_ids: BTreeSet<String>,
+    min_confidence: Confidence,
 }
 
 /// The results of the current repository, regrouped by file.
@@ -34,7 +36,12 @@ impl Collector {
     pub fn new(report: Report, key: SecretKey, accepted: Ignored, is_single_repository: bool) -> Self {
         let accepted_rule_ids = accepted.rule_ids().into_iter().map(str::to_owned).collect();
         let local = Ignored::new(key.clone());
-        Self { report, key, accepted, local, repository: None, is_single_repository, accepted_rule_ids }
+        let min_confidence = Confidence::Low;
+        Self { report, key, accepted, local, repository: None, is_single_repository, accepted_rule_ids, min_confidence }
+    }
+
+    pub fn set_min_confidence(&mut self, confidence: Confidence) {
+        self.min_confidence = confidence;
     }
 
     /// Applies the `.gitleaksignore` of the scanned folder, which `file` names in warnings, to the items that follow.
@@ -56,6 +63,9 @@ impl Collector {
         let mut found = std::mem::take(&mut item.found);
         found.retain(|found| !self.is_accepted(&name, &item.key, found));
         self.report.accepted += before - found.len();
+        let before = found.len();
+        found.retain(|found| found.evidence.confidence >= self.min_confidence);
+        self.report.below_min_confidence += before - found.len();
         self.report.push(name, Item { found, ..item });
     }
 

@@ -5,13 +5,13 @@ use serde::Serialize;
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Whether a character could move the cursor, change colours, or turn the direction in which text is read.
+/// Whether a character could move the cursor, change colours, or change the text direction.
 pub(super) fn is_active(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
-/// A path as text. Bytes that are no UTF-8 come as `\xff`, so that two names never look the same.
+/// A path as text. Invalid UTF-8 is escaped as `\xff`, so that different names stay distinct.
 pub fn path(bytes: &[u8]) -> Cow<'_, str> {
     match std::str::from_utf8(bytes) {
         Ok(text) => Cow::Borrowed(text),
@@ -26,7 +26,7 @@ pub fn path(bytes: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// Where a finding is: a file, or one within an archive.
+/// A finding's path, including its member in an archive.
 pub fn place<'a>(file: &'a Key, found: &Found) -> Cow<'a, str> {
     let outer = path(&file.0);
     found.member.as_ref().map_or(outer.clone(), |member| format!("{outer}!{member}").into())
@@ -67,7 +67,7 @@ pub fn plain(text: &str) -> Cow<'_, str> {
     Cow::Owned(plain)
 }
 
-/// JSON on one line. Characters that a terminal would obey are escaped there, too.
+/// JSON on one line. Control characters are escaped.
 pub fn json(value: &impl Serialize) -> serde_json::Result<String> {
     let json = serde_json::to_string(value)?;
     if !json.contains(is_active) {
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_terminal_obeys_gets_through() {
+    fn control_characters_are_escaped() {
         assert_eq!(plain("a\u{1b}[31m\nb\u{9b}2J"), "a\\u{1b}[31m\\nb\\u{9b}2J");
         assert_eq!(plain("naïve.txt"), "naïve.txt");
         let text = "a\u{9b}\u{202e}\u{7f}\u{1b}é";

@@ -1,6 +1,6 @@
 //! A self-contained HTML page, grouped by secret.
 
-use super::{Report, display};
+use super::{Report, best_evidence, display};
 use crate::item::REDACTED;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -36,7 +36,7 @@ impl Report {
         }
         writeln!(
             out,
-            "<p><label>Filter <input id=\"filter\" type=\"search\" placeholder=\"rule, file or author\"></label>"
+            "<p><label>Filter <input id=\"filter\" type=\"search\" placeholder=\"rule, file, author or confidence\"></label>"
         )?;
         writeln!(out, "<output id=\"shown\"></output></p>")?;
         for group in findings.groups() {
@@ -44,9 +44,10 @@ impl Report {
             let description = self.rules.get(&first.rule).map_or("", |rule| &rule.description);
             writeln!(
                 out,
-                "<section class=\"secret\"><h2>{} <small>{}</small></h2><ul>",
+                "<section class=\"secret\"><h2>{} <small>{}</small> <small>({})</small></h2><ul>",
                 escape(&first.rule),
-                escape(description)
+                escape(description),
+                best_evidence(group)
             )?;
             for finding in group {
                 write!(out, "<li>{}", escape(&display::location(finding.file, finding.found)))?;

@@ -85,6 +85,7 @@ impl Report {
             "message": { "text": format!("{} has found a secret in {}.", found.rule, record.file) },
             "locations": [{ "physicalLocation": { "artifactLocation": { "uri": uri(&file.0) }, "region": region } }],
             "partialFingerprints": { "gossipScan/v1": record.fingerprint },
+            "properties": { "confidence": record.confidence, "confidenceReason": record.confidence_reason },
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The text report: each secret once, with all its locations.
 
-use super::{Report, display};
+use super::{Report, best_evidence, display};
 use std::io::{self, Write};
 
 impl Report {
@@ -12,6 +12,7 @@ impl Report {
             if let Some(rule) = self.rules.get(&first.rule).filter(|rule| !rule.description.is_empty()) {
                 writeln!(out, "  {}", display::plain(&rule.description))?;
             }
+            writeln!(out, "  {}", best_evidence(group))?;
             if let Some(text) = first.text.as_ref().filter(|text| !text.secret.is_empty()) {
                 writeln!(out, "  secret: {}", display::plain(&text.secret))?;
             }

@@ -4,6 +4,7 @@
 //! report twice is safe.
 
 use super::{Report, display};
+use crate::confidence::Evidence;
 use crate::item::{Found, Key, hex};
 use sha2::{Digest, Sha256};
 use std::collections::HashSet;
@@ -15,7 +16,7 @@ pub(super) enum Dialect {
     Postgres,
 }
 
-/// Rows in one statement: few statements are quick, and none gets too long.
+/// Rows in one statement: enough to load quickly, without exceeding limits on length.
 const ROWS: usize = 500;
 
 const TABLES: &str = "\
@@ -25,6 +26,7 @@ CREATE TABLE IF NOT EXISTS gossip_findings (
   end_column BIGINT NOT NULL, rule TEXT NOT NULL, description TEXT NOT NULL, tags TEXT NOT NULL,
   entropy DOUBLE PRECISION NOT NULL, secret TEXT, matched TEXT,
   commit_id TEXT, author TEXT, email TEXT, commit_date TEXT, message TEXT);
+CREATE TABLE IF NOT EXISTS gossip_confidence (id TEXT PRIMARY KEY, confidence TEXT NOT NULL, reason TEXT NOT NULL);
 CREATE TABLE IF NOT EXISTS gossip_not_scanned (
   id TEXT PRIMARY KEY, added_at TIMESTAMP NOT NULL DEFAULT CURRENT_TIMESTAMP,
   file TEXT NOT NULL, reason TEXT NOT NULL);
@@ -39,7 +41,7 @@ const UNLESS_LOADED: (&str, &str) = (
 );
 
 impl Dialect {
-    /// Makes the program stop at the first error, and say nothing else.
+    /// Makes the client stop at the first error, and suppresses its other output.
     fn head(self) -> &'static str {
         match self {
             Self::Sqlite => ".bail on\nBEGIN;\n",
@@ -50,9 +52,9 @@ impl Dialect {
         }
     }
 
-    /// Text as a value. What a terminal would obey is escaped, here as in other reports.
+    /// A string literal. Control characters are escaped, as in other reports.
     fn text(self, text: &str) -> io::Result<String> {
-        // No database has room for this character in a text.
+        // Neither database can store NUL in text.
         let text = text.replace('\0', "\u{fffd}");
         if !text.contains(display::is_active) {
             return Ok(format!("'{}'", text.replace('\'', "''")));
@@ -68,17 +70,16 @@ impl Dialect {
 /// One value of a row.
 enum Value<'a> {
     Text(&'a str),
-    /// None where there is nothing to say.
     Nullable(Option<&'a str>),
     Number(u64),
     Real(f64),
 }
 
-/// Writes rows in statements of a good size.
+/// Writes rows in batches.
 struct Rows<'a> {
     out: &'a mut dyn Write,
     dialect: Dialect,
-    /// With its columns.
+    /// The table's name and columns.
     table: &'static str,
     /// The text before and after the list of rows.
     around: (&'static str, &'static str),
@@ -119,15 +120,8 @@ impl Report {
         let table = "gossip_findings (id,file,start_line,end_line,start_column,end_column,rule,description,tags,entropy,\
                      secret,matched,commit_id,author,email,commit_date,message)";
         let mut rows = Rows { out, dialect, table, around: UNLESS_LOADED, written: 0 };
-        let mut ids = HashSet::new();
-        for (file, found) in self.findings() {
-            let file = self.whole(file);
+        for (file, found, id, location) in self.identified() {
             let record = self.record(&file, found);
-            let location = location_id(&file, found, &mut ids);
-            let id = found.check.map_or(location.to_vec(), |check| {
-                let secret = format!("{check} {}", found.entropy as f32);
-                Sha256::new().chain_update(location).chain_update(secret).finalize()[..16].to_vec()
-            });
             let commit = |text| Value::Nullable(found.commit.as_ref().map(|_| text));
             let secret = |text| Value::Nullable(found.text.as_ref().map(|_| text));
             rows.push(&[
@@ -152,10 +146,22 @@ impl Report {
             ])?;
         }
         rows.end()?;
+        // A table of its own, because SQLite cannot add a column only if it is missing.
+        let table = "gossip_confidence (id,confidence,reason)";
+        let mut rows = Rows { out, dialect, table, around: ("", ""), written: 0 };
+        for (_, found, id, _) in self.identified() {
+            let Evidence { confidence, reason } = found.evidence;
+            rows.push(&[
+                Value::Text(&hex(&id)),
+                Value::Text(&confidence.to_string()),
+                Value::Text(&reason.to_string()),
+            ])?;
+        }
+        rows.end()?;
         let mut rows =
             Rows { out, dialect, table: "gossip_not_scanned (id,file,reason)", around: ("", ""), written: 0 };
         for (file, reason) in self.skipped() {
-            let file = self.whole(file);
+            let file = self.absolute(file);
             let id = hex(&Sha256::new().chain_update(&file.0).chain_update([0]).chain_update(reason).finalize()[..16]);
             rows.push(&[Value::Text(&id), Value::Text(&display::path(&file.0)), Value::Text(reason)])?;
         }
@@ -163,8 +169,22 @@ impl Report {
         writeln!(out, "COMMIT;")
     }
 
-    /// A path that means the same wherever the report was made.
-    fn whole(&self, file: &Key) -> Key {
+    /// Each finding with its absolute path, its id, and the id of its location.
+    fn identified(&self) -> impl Iterator<Item = (Key, &Found, Vec<u8>, [u8; 16])> {
+        let mut ids = HashSet::new();
+        self.findings().map(move |(file, found)| {
+            let file = self.absolute(file);
+            let location = location_id(&file, found, &mut ids);
+            let id = found.check.map_or(location.to_vec(), |check| {
+                let secret = format!("{check} {}", found.entropy as f32);
+                Sha256::new().chain_update(location).chain_update(secret).finalize()[..16].to_vec()
+            });
+            (file, found, id, location)
+        })
+    }
+
+    /// A path that does not depend on the working directory.
+    fn absolute(&self, file: &Key) -> Key {
         if file.0.starts_with(b"/") || is_url(&file.0) {
             return file.clone();
         }
@@ -209,7 +229,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_text() {
+    fn literals_are_escaped() {
         for dialect in [Dialect::Sqlite, Dialect::Postgres] {
             assert_eq!(dialect.text("it's \\ \0").expect("text"), "'it''s \\ \u{fffd}'");
         }
@@ -221,7 +241,7 @@ mod tests {
     #[test]
     fn a_file_has_one_name_wherever_the_scan_was_started() {
         let name = |root: &str, file: &str| {
-            let key = Report::new(root.as_ref(), Vec::new()).whole(&Key(file.as_bytes().to_vec()));
+            let key = Report::new(root.as_ref(), Vec::new()).absolute(&Key(file.as_bytes().to_vec()));
             String::from_utf8(key.0).expect("text")
         };
         for (root, file) in [("/a/b", "c"), ("/a", "b/c"), ("/a/x", "../b/c"), ("/", "/a/b/c"), ("/x", "../a/b/c")] {

@@ -1,4 +1,4 @@
-//! What is allowed: secrets and places that a rule file says are none.
+//! Allowlists: the secrets, paths and commits that a rules file excludes.
 
 use super::file;
 use super::pattern::Expression;
@@ -52,7 +52,7 @@ impl<'a> Place<'a> {
     }
 }
 
-/// A possible finding, as allow-lists see it.
+/// A possible finding, as input for allowlists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate<'a> {
     pub(crate) place: Place<'a>,
@@ -68,8 +68,8 @@ pub(crate) struct Line<'a> {
     pub(crate) long: &'a LongLines,
 }
 
-/// Answers to questions about long lines: a file without line ends can have thousands of findings in one, and to search all of it
-/// for each of them would take hours. By the question, and where the line is in memory.
+/// Caches searches of long lines, keyed by the addresses of the pattern and the line. One line can have thousands of
+/// findings, and searching it for each would be quadratic.
 #[derive(Debug, Default)]
 pub(crate) struct LongLines(RefCell<HashMap<[usize; 3], bool>>);
 
@@ -77,13 +77,13 @@ pub(crate) struct LongLines(RefCell<HashMap<[usize; 3], bool>>);
 const LONG: usize = 2 << 10;
 
 impl Line<'_> {
-    /// `question` must be the same value in memory whenever the same is asked.
-    pub(crate) fn has<Q: ?Sized>(self, question: &Q, ask: impl FnOnce(&str) -> bool) -> bool {
+    /// The address of `pattern` identifies the search in the cache.
+    pub(crate) fn has<Q: ?Sized>(self, pattern: &Q, search: impl FnOnce(&str) -> bool) -> bool {
         if self.text.len() < LONG {
-            return ask(self.text);
+            return search(self.text);
         }
-        let key = [std::ptr::from_ref(question).cast::<u8>().addr(), self.text.as_ptr().addr(), self.text.len()];
-        *self.long.0.borrow_mut().entry(key).or_insert_with(|| ask(self.text))
+        let key = [std::ptr::from_ref(pattern).cast::<u8>().addr(), self.text.as_ptr().addr(), self.text.len()];
+        *self.long.0.borrow_mut().entry(key).or_insert_with(|| search(self.text))
     }
 }
 
@@ -98,7 +98,7 @@ impl Allowlist {
             "" | "secret" => Target::Secret,
             "match" => Target::Match,
             "line" => Target::Line,
-            other => return Err(format!("regexTarget {other:?} is none of \"secret\", \"match\", \"line\"")),
+            other => return Err(format!("regexTarget {other:?} must be one of \"secret\", \"match\", \"line\"")),
         };
         if [&list.commits, &list.paths, &list.regexes, &list.stopwords].iter().all(|criteria| criteria.is_empty()) {
             return Err("has none of commits, paths, regexes, stopwords".into());
@@ -136,7 +136,7 @@ impl Allowlist {
         self.paths.as_ref().map(|paths| place.is_allowed_by(paths))
     }
 
-    /// A file that lies in a folder has no commit, so a list that asks for one does not hold.
+    /// A file outside history has no commit, so it fails a commit criterion.
     fn allows_commit(&self, place: Place<'_>) -> Option<bool> {
         (!self.commits.is_empty()).then(|| place.commit.is_some_and(|id| self.names_commit(id)))
     }
@@ -160,7 +160,7 @@ impl Allowlist {
     }
 }
 
-/// One expression for all. Joined as text, as gitleaks does it: a flag such as `(?i)` holds for those that follow, too.
+/// Joins expressions as text, as gitleaks does, so a flag such as `(?i)` also applies to the later ones.
 fn any_of(sources: &[String]) -> Result<Option<Expression>, String> {
     if sources.is_empty() {
         return Ok(None);

@@ -1,3 +1,3 @@
-//! The rule files of this crate: all that lie in `rules/`, listed while building.
+//! The files in `rules/`, which the build script lists.
 
 include!(concat!(env!("OUT_DIR"), "/builtin.rs"));

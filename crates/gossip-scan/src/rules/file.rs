@@ -1,17 +1,39 @@
-//! A `gitleaks.toml` as it is written: keys in any case, allow-lists in the old and the new form, `[extend]`.
+//! Parses a `gitleaks.toml`: keys in any case, both forms of allowlists, and `[extend]`.
 
+use super::assigned::Extractor;
 use super::{ReadFile, RulesError, builtin};
+use crate::confidence::{Checksum, Confidence};
 use crate::text;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The built-in rules that are off unless the user asks for them.
-const OPTIONAL: &str = "optional.toml";
 /// Keys that cannot affect findings, and need no warning.
 const INFORMATIONAL_KEYS: [&str; 4] = ["title", "description", "minversion", "betterleaksminversion"];
 /// How many files may extend one another.
-const MOST_FILES: usize = 8;
+const MAX_FILES: usize = 8;
+
+/// The sets of built-in rules. Each includes the previous one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Builtin {
+    Providers,
+    Default,
+    /// For `useDefault`: gitleaks also reports identifiers that are not secret.
+    Gitleaks,
+    All,
+}
+
+impl Builtin {
+    /// The smallest set that includes a rule file.
+    fn of_file(name: &str) -> Self {
+        match name {
+            "generic.toml" => Self::Default,
+            "identifiers.toml" => Self::Gitleaks,
+            "optional.toml" => Self::All,
+            _ => Self::Providers,
+        }
+    }
+}
 
 #[derive(Debug, Default, Deserialize)]
 pub(super) struct Config {
@@ -55,6 +77,20 @@ pub(super) struct Rule {
     pub(super) documentation: String,
     pub(super) path: Option<String>,
     pub(super) regex: Option<String>,
+    /// A regex for part of a name. With it, `regex` describes the assigned value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) assigned_to: Option<String>,
+    /// A plain regex for the forms of the secret that are not assignments.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) also: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) extractor: Option<Extractor>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) min_score: Option<u8>,
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "known_confidence")]
+    pub(super) confidence: Option<Confidence>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) checksum: Option<Checksum>,
     #[serde(default, rename = "secretgroup")]
     pub(super) secret_group: usize,
     #[serde(default)]
@@ -70,7 +106,7 @@ pub(super) struct Rule {
     pub(super) required: Vec<Required>,
     #[serde(default, rename = "skipreport")]
     pub(super) skip_report: bool,
-    /// Texts that the rule must find, and texts that it must not: `gossip-scan rules` tries them.
+    /// Texts that the rule must find, and texts that it must not: `gossip-scan rules` tests them.
     #[serde(default)]
     pub(super) examples: Vec<String>,
     #[serde(default)]
@@ -127,12 +163,16 @@ pub(super) struct Merged {
 }
 
 impl Merged {
-    /// The built-in rules. `optional`: also those that report more than secrets.
-    pub(super) fn builtin(optional: bool) -> Result<Self, RulesError> {
+    pub(super) fn builtin(set: Builtin) -> Result<Self, RulesError> {
         let mut all = Self::default();
-        for (name, source) in builtin::FILES.iter().filter(|(name, _)| optional || *name != OPTIONAL) {
+        for (name, source) in builtin::FILES.iter().filter(|(name, _)| Builtin::of_file(name) <= set) {
             let mut one = Self::parse(Path::new(name), source, &|_| Err(std::io::ErrorKind::NotFound.into()), 1)?;
-            all.rules.extend(one.rules.drain(..).map(|rule| Rule { builtin: true, ..rule }));
+            for rule in one.rules.drain(..) {
+                match all.rules.iter_mut().find(|earlier| !rule.is_complete() && earlier.id == rule.id) {
+                    Some(earlier) => earlier.change(rule),
+                    None => all.rules.push(Rule { builtin: true, ..rule }),
+                }
+            }
             all.absorb(one);
         }
         Ok(all)
@@ -156,9 +196,9 @@ impl Merged {
 
     pub(super) fn parse(path: &Path, source: &str, read: ReadFile<'_>, depth: usize) -> Result<Self, RulesError> {
         let invalid = |reason: String| RulesError::File { path: path.to_owned(), reason };
-        let table: toml::Table = source.parse().map_err(|error| invalid(words(&error, source)))?;
+        let table: toml::Table = source.parse().map_err(|error| invalid(describe(&error, source)))?;
         let config = lower_case_keys(toml::Value::Table(table));
-        let mut config: Config = config.try_into().map_err(|error| invalid(words(&error, source)))?;
+        let mut config: Config = config.try_into().map_err(|error| invalid(describe(&error, source)))?;
         let mut merged = Self::default();
         if config.allowlist.is_some() && !config.allowlists.is_empty() {
             return Err(invalid("has both [allowlist], the old form, and [[allowlists]]: keep one".into()));
@@ -207,13 +247,13 @@ impl Merged {
         let mut base = match (&extend.path, extend.use_default) {
             (None, false) => return Ok(()),
             (Some(_), true) => return Err(invalid("[extend] has both path and useDefault: keep one")),
-            (Some(_), false) if depth == MOST_FILES => {
+            (Some(_), false) if depth == MAX_FILES => {
                 return Err(invalid("[extend] path: too many files, or a cycle"));
             }
             // Relative to the working directory, as in gitleaks, or else to this file.
             (Some(base), false) if read(base).is_ok() => Self::read(base, read, depth + 1)?,
             (Some(base), false) => Self::read(&path.with_file_name("").join(base), read, depth + 1)?,
-            (None, true) => Self::builtin(false)?,
+            (None, true) => Self::builtin(Builtin::Gitleaks)?,
         };
         for id in &extend.disabled_rules {
             // An id that names a rule exactly does not also act as an alias.
@@ -225,7 +265,7 @@ impl Merged {
         }
         let ours = std::mem::replace(&mut self.rules, std::mem::take(&mut base.rules));
         for rule in ours {
-            let is_complete = rule.regex.is_some() || rule.path.is_some();
+            let is_complete = rule.is_complete();
             // A rule with its own regex keeps its id in reports, even if that id is an alias.
             let by_alias = !is_complete && self.rules.iter().all(|old| old.id != rule.id);
             let modifies = |old: &&mut Rule| old.id == rule.id || (by_alias && old.has_id(&rule.id));
@@ -250,6 +290,11 @@ impl Rule {
         self.id == id || self.aliases.iter().any(|alias| alias == id)
     }
 
+    /// Whether this defines a rule, instead of only modifying one.
+    fn is_complete(&self) -> bool {
+        self.regex.is_some() || self.path.is_some() || self.extractor.is_some()
+    }
+
     /// Stops reporting the secrets that `id` covers. Returns whether the rule still has others to find.
     fn disable(&mut self, id: &str) -> bool {
         let Some(regex) = self.alias_secrets.get(id) else { return !self.has_id(id) };
@@ -268,7 +313,18 @@ impl Rule {
         if new.secret_group != 0 {
             self.secret_group = new.secret_group;
         }
-        self.regex = new.regex.or(self.regex.take());
+        if new.regex.is_some() || new.extractor.is_some() {
+            // A new regex describes the whole match, unless it comes with its own `assigned_to`.
+            self.regex = new.regex;
+            self.extractor = new.extractor;
+            self.assigned_to = None;
+            self.also = None;
+        }
+        self.assigned_to = new.assigned_to.or(self.assigned_to.take());
+        self.also = new.also.or(self.also.take());
+        self.min_score = new.min_score.or(self.min_score);
+        self.confidence = new.confidence.or(self.confidence);
+        self.checksum = new.checksum.or(self.checksum);
         self.path = new.path.or(self.path.take());
         self.tags.extend(new.tags);
         self.keywords.extend(new.keywords);
@@ -279,11 +335,16 @@ impl Rule {
     }
 }
 
-/// What is wrong with a file, on one line, and where if that is known.
-fn words(error: &toml::de::Error, source: &str) -> String {
+/// Other scanners give this key other values, which must not make their files unreadable.
+fn known_confidence<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Confidence>, D::Error> {
+    Ok(toml::Value::deserialize(deserializer)?.try_into().ok())
+}
+
+/// A parse error on one line, with its line number if that is known.
+fn describe(error: &toml::de::Error, source: &str) -> String {
     let before = error.span().and_then(|span| source.get(..span.start));
     let line = before.map_or(String::new(), |before| format!("line {}: ", before.matches('\n').count() + 1));
-    // Without a place in the text the error names the key.
+    // An error without a position names the key.
     let what = if line.is_empty() { error.to_string() } else { error.message().to_owned() };
     format!("{line}{}", what.trim().replace('\n', ", "))
 }

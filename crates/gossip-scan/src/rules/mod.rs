@@ -1,6 +1,7 @@
-//! Rules: what a secret looks like, and what is none. Read from any `gitleaks.toml` or built in.
+//! Rules: patterns and allowlists, built in or read from a `gitleaks.toml`.
 
 mod allow;
+mod assigned;
 mod builtin;
 mod file;
 mod pattern;
@@ -8,14 +9,16 @@ mod syntax;
 
 pub use allow::Place;
 pub(crate) use allow::{Allowlist, Candidate, Line, LongLines};
+pub(crate) use assigned::Assigned;
 pub(crate) use pattern::{Expression, Pattern};
 
+use crate::confidence::{Checksum, Confidence};
 use crate::item::RuleInfo;
-use file::Merged;
+use file::{Builtin, Merged};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Why rules could not be read. Nothing is scanned with half of them.
+/// Why rules could not be read. A scan never runs with only some of its rules.
 #[derive(Debug, thiserror::Error)]
 pub enum RulesError {
     #[error("cannot read {}", path.display())]
@@ -45,21 +48,38 @@ pub struct Rule {
     pub tags: Vec<String>,
     /// Texts that the rule must find, each on its own.
     pub examples: Vec<String>,
-    /// Texts that look alike, in which the rule must find nothing.
+    /// Similar texts that the rule must not match.
     pub near_misses: Vec<String>,
     pub(crate) keywords: Vec<String>,
     pub(crate) path: Option<Expression>,
-    /// None: the path alone is the finding.
     pub(crate) pattern: Option<Pattern>,
+    pub(crate) assigned: Option<Assigned>,
+    pub(crate) confidence: Confidence,
+    pub(crate) checksum: Option<Checksum>,
+    /// Whether the id contains "generic", which has a meaning in gitleaks.
+    pub(crate) is_generic: bool,
+    pub(crate) specificity: Specificity,
     pub(crate) secret_group: usize,
     pub(crate) entropy: f64,
     pub(crate) allowlists: Vec<Allowlist>,
     pub(crate) required: Vec<Required>,
-    /// Found only on behalf of rules that require it.
+    /// Not reported; only used by rules that require it.
     pub(crate) silent: bool,
 }
 
-/// Another rule that must find something near by.
+/// How much a rule says about a secret. Of several rules that find the same one, the most specific reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Specificity {
+    Scored,
+    /// Recognizes what surrounds the secret, such as a URL.
+    Context,
+    Named,
+    Format,
+    /// A plain rule from the user's file.
+    Custom,
+}
+
+/// Another rule that must match nearby.
 #[derive(Debug)]
 pub(crate) struct Required {
     pub(crate) rule: usize,
@@ -72,16 +92,22 @@ pub(crate) struct Required {
 pub struct Rules {
     rules: Vec<Rule>,
     pub(crate) allowlists: Vec<Allowlist>,
-    /// What in the file has no effect.
+    /// Keys and ids in the file that have no effect.
     pub warnings: Vec<String>,
-    /// All of them as one text, from which [`Rules::from_json`] makes them again.
+    /// The serialized rules, for [`Rules::from_json`].
     pub json: String,
 }
 
 impl Rules {
-    /// The rules that come with the program. `optional`: also those that go by names alone, and report more than secrets.
+    /// The built-in rules. `optional` adds identifiers and findings of low confidence.
     pub fn builtin(optional: bool) -> Result<Self, RulesError> {
-        Self::compile(Path::new("built-in rules"), Merged::builtin(optional)?)
+        let set = if optional { Builtin::All } else { Builtin::Default };
+        Self::compile(Path::new("built-in rules"), Merged::builtin(set)?)
+    }
+
+    /// The default rules, without those that use the model.
+    pub fn providers() -> Result<Self, RulesError> {
+        Self::compile(Path::new("built-in rules"), Merged::builtin(Builtin::Providers)?)
     }
 
     /// A file in the format of `gitleaks.toml`.
@@ -94,12 +120,12 @@ impl Rules {
         Self::compile(path, Merged::read(path, read, 1)?)
     }
 
-    /// The text of such a file. `name` stands for it in errors.
+    /// Parses the text of such a file. Errors refer to it as `name`.
     pub fn parse(name: &str, text: &str) -> Result<Self, RulesError> {
         Self::compile(Path::new(name), Merged::parse(Path::new(name), text, &|path| std::fs::read(path), 1)?)
     }
 
-    /// Rules that another process wrote down as [`Rules::json`].
+    /// Rules that another process serialized as [`Rules::json`].
     pub fn from_json(name: &str, text: &str) -> Result<Self, RulesError> {
         let merged = serde_json::from_str(text)
             .map_err(|error| RulesError::File { path: name.into(), reason: error.to_string() })?;
@@ -114,7 +140,7 @@ impl Rules {
         &self.rules
     }
 
-    /// Whether the rules say of a file or folder that nothing in it counts.
+    /// Whether an allowlist excludes a whole file or folder.
     pub fn allow(&self, place: Place<'_>) -> bool {
         self.allowlists.iter().any(|list| list.allows_file(place))
     }
@@ -188,14 +214,36 @@ impl Rule {
         }
     }
 
+    /// Whether a matching path is itself the finding.
+    pub(crate) fn is_path_only(&self) -> bool {
+        self.pattern.is_none() && self.assigned.is_none()
+    }
+
+    /// Whether the rule starts at each keyword, instead of searching around it.
+    pub(crate) fn has_extractor(&self) -> bool {
+        matches!(self.assigned, Some(Assigned::Scored { .. } | Assigned::KubernetesSecret { .. }))
+    }
+
+    /// How far from a keyword the rule's patterns can match, or `None` if there is no limit.
+    pub(crate) fn reach(&self) -> Option<usize> {
+        let name = match &self.assigned {
+            Some(Assigned::Named { name, .. }) => Some(name),
+            _ => None,
+        };
+        self.pattern.iter().chain(name).try_fold(0, |reach, pattern| Some(pattern.reach(&self.keywords)?.max(reach)))
+    }
+
     fn compile(rule: &file::Rule, all: &[file::Rule]) -> Result<Self, String> {
-        let keywords: Vec<String> = rule.keywords.iter().map(|keyword| keyword.to_lowercase()).collect();
+        let mut keywords: Vec<String> = rule.keywords.iter().map(|keyword| keyword.to_lowercase()).collect();
+        keywords.extend(rule.extractor.iter().flat_map(|extractor| extractor.keywords()).map(ToString::to_string));
+        let assigned = Assigned::new(rule)?;
         let given = |source: &Option<String>| source.clone().filter(|source| !source.is_empty());
-        let pattern = given(&rule.regex).map(|regex| Pattern::new(&regex)).transpose();
-        let pattern = pattern.map_err(|error| format!("regex: {error}"))?;
+        let (key, regex) = if assigned.is_some() { ("also", &rule.also) } else { ("regex", &rule.regex) };
+        let pattern = given(regex).map(|regex| Pattern::new(&regex)).transpose();
+        let pattern = pattern.map_err(|error| format!("{key}: {error}"))?;
         let path = given(&rule.path).map(|path| Expression::new(&path)).transpose();
         let path = path.map_err(|error| format!("path: {error}"))?;
-        if pattern.is_none() && path.is_none() {
+        if pattern.is_none() && assigned.is_none() && path.is_none() {
             return Err("has neither regex nor path".into());
         }
         let groups = pattern.as_ref().map_or(usize::MAX, |pattern| pattern.expression.groups);
@@ -206,9 +254,28 @@ impl Rule {
             let at = all.iter().position(|rule| rule.id == required.id);
             let at = at.or_else(|| all.iter().position(|rule| rule.has_id(&required.id)));
             let at = at.ok_or_else(|| format!("requires rule {:?}, which does not exist", required.id))?;
+            if all[at].extractor.is_some() {
+                return Err(format!("requires rule {:?}, which has an extractor", required.id));
+            }
             Ok(Required { rule: at, within_lines: required.within_lines, within_columns: required.within_columns })
         });
+        let is_generic = rule.id.to_lowercase().contains("generic");
+        let default = if is_generic || assigned.is_some() { Confidence::Medium } else { Confidence::High };
+        let confidence = rule.confidence.unwrap_or(default);
+        let specificity = match assigned {
+            Some(Assigned::Scored { .. }) => Specificity::Scored,
+            Some(Assigned::KubernetesSecret { .. }) => Specificity::Context,
+            Some(Assigned::Named { .. }) => Specificity::Named,
+            None if !rule.builtin => Specificity::Custom,
+            None if confidence < Confidence::High => Specificity::Context,
+            None => Specificity::Format,
+        };
         Ok(Self {
+            checksum: rule.checksum,
+            assigned,
+            confidence,
+            is_generic,
+            specificity,
             required: required.collect::<Result<_, String>>()?,
             allowlists: rule
                 .allowlists

@@ -1,4 +1,4 @@
-//! Compiled expressions, and what the engine must know of them to search only where they can match.
+//! Compiled expressions, and the analysis that limits where the engine searches for them.
 
 use super::syntax::parse;
 use aho_corasick::automaton::{Automaton, StateID};
@@ -9,36 +9,36 @@ use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
 use regex_syntax::hir::{Class, Hir, HirKind};
 use std::sync::OnceLock;
 
-/// An expression that is compiled when it is first needed: most scans meet few of some hundred rules.
+/// An expression that is compiled on first use, because most scans need only a few of the rules.
 #[derive(Debug)]
 pub(crate) struct Expression {
     source: String,
-    /// How many groups it has, besides the whole match.
+    /// The number of explicit capture groups.
     pub(crate) groups: usize,
     regex: OnceLock<Regex>,
 }
 
-/// The most states that an expression may have. The largest of gitleaks has 30,000.
-const MOST_STATES: u64 = 3_000_000;
+/// The limit on an expression's size. The largest in gitleaks has 30,000 states.
+const MAX_STATES: u64 = 3_000_000;
 
 impl Expression {
     pub(crate) fn new(go: &str) -> Result<Self, String> {
-        let hir = parse(go).map_err(|error| words(&error))?;
-        if states(&hir) > MOST_STATES {
-            return Err("repeats so much that it would take too much memory".into());
+        let hir = parse(go).map_err(|error| describe(&error))?;
+        if states(&hir) > MAX_STATES {
+            return Err("is too large: reduce its repetition counts".into());
         }
         Ok(Self { source: go.to_owned(), groups: hir.properties().explicit_captures_len(), regex: OnceLock::new() })
     }
 
     fn hir(&self) -> Hir {
-        parse(&self.source).expect("parsed when it was made")
+        parse(&self.source).expect("validated by the constructor")
     }
 
     pub(crate) fn regex(&self) -> &Regex {
         self.regex.get_or_init(|| {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
             let builder = Regex::builder().configure(config.hybrid_cache_capacity(8 << 20)).build_from_hir(&self.hir());
-            builder.expect("small enough when it was made")
+            builder.expect("the constructor checked its size")
         })
     }
 
@@ -47,8 +47,8 @@ impl Expression {
     }
 }
 
-/// What is wrong with an expression, on one line.
-fn words(error: &regex_syntax::Error) -> String {
+/// A syntax error on one line.
+fn describe(error: &regex_syntax::Error) -> String {
     match error {
         regex_syntax::Error::Parse(error) => error.kind().to_string(),
         regex_syntax::Error::Translate(error) => error.kind().to_string(),
@@ -56,7 +56,7 @@ fn words(error: &regex_syntax::Error) -> String {
     }
 }
 
-/// About how many states an expression takes when its repetitions are written out.
+/// Estimates the number of states after repetitions are expanded.
 fn states(hir: &Hir) -> u64 {
     match hir.kind() {
         HirKind::Empty | HirKind::Look(_) => 1,
@@ -85,8 +85,8 @@ impl Pattern {
         Ok(Self { expression: Expression::new(go)?, reach: OnceLock::new(), core: OnceLock::new() })
     }
 
-    /// The expression without what may be missing at its start, if there is such a thing: it matches in the same texts. Most rules
-    /// begin with up to fifty letters of any kind, which take most of the time of a search.
+    /// The expression without its optional prefix, if it has one. It matches the same texts, and is much faster: most
+    /// gitleaks rules begin with up to fifty arbitrary letters.
     pub(crate) fn core(&self) -> Option<&Regex> {
         let build = || {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
@@ -108,15 +108,14 @@ impl Pattern {
 
 fn core(hir: Hir) -> Option<Hir> {
     let HirKind::Concat(mut parts) = hir.into_kind() else { return None };
-    let may_be_missing = |part: &Hir| matches!(part.kind(), HirKind::Repetition(repetition) if repetition.min == 0);
-    let first = parts.iter().position(|part| !may_be_missing(part)).filter(|first| *first > 0)?;
+    let is_optional = |part: &Hir| matches!(part.kind(), HirKind::Repetition(repetition) if repetition.min == 0);
+    let first = parts.iter().position(|part| !is_optional(part)).filter(|first| *first > 0)?;
     Some(Hir::concat(parts.split_off(first)))
 }
 
-/// Whether each text that the expression matches contains a keyword, in any case.
+/// Whether every match of the expression contains a keyword, ignoring case.
 ///
-/// Walks the expression's automaton and the keywords' side by side. A match without a keyword is a way from start to end
-/// on which the second automaton never reports one.
+/// Explores the product of the two automata, looking for a path to a match on which no keyword occurs.
 fn has_keyword(hir: &Hir, keywords: &[String]) -> bool {
     if keywords.is_empty() {
         return false;
@@ -166,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn what_would_take_too_much_memory_is_refused() {
+    fn oversized_expressions_are_rejected() {
         assert!(Expression::new("((a{1000}){1000}){1000}").is_err());
         assert!(Expression::new(r"[\w./+-]{20,2000}={0,2}").is_ok());
     }
 
     #[test]
-    fn what_is_wrong_takes_one_line() {
+    fn syntax_errors_take_one_line() {
         let wrong = |go| Expression::new(go).err();
         assert_eq!(wrong("(ghp_"), Some("unclosed group".into()));
         assert_eq!(
@@ -188,7 +187,7 @@ mod tests {
             (r"a*\bb", ["aab", "a b", "ab"]),
         ] {
             let pattern = Pattern::new(go).expect(go);
-            let core = pattern.core().expect("it begins with what may be missing");
+            let core = pattern.core().expect("it has an optional prefix");
             for text in texts {
                 assert_eq!(core.is_match(text), pattern.expression.is_match(text), "{go} in {text}");
             }
@@ -197,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_keyword_is_proven_only_where_no_match_can_do_without() {
+    fn a_keyword_is_proven_only_if_every_match_contains_it() {
         assert!(proven(r"\b(ghp_[0-9a-z]{36})\b", &["ghp_"]));
         assert!(proven(r"(?i)(?:sk|rk)_(?:live|test)_\w+", &["sk_live", "sk_test", "rk_live", "rk_test"]));
         assert!(!proven(r"(?i)(?:sk|rk)_(?:live|test)_\w+", &["sk_live", "sk_test", "rk_live"]));

@@ -1,6 +1,6 @@
-//! Regular expressions as Go reads them, which is how a `gitleaks.toml` is written, for an engine with another dialect.
+//! Translates Go regular expressions, which a `gitleaks.toml` contains, to Rust's dialect.
 //!
-//! Three things differ: `\w \d \s \b` are ASCII in Go, a brace that is no repetition stands for itself, and the operators
+//! Three things differ: `\w \d \s \b` are ASCII in Go, a brace outside a repetition is literal, and the operators
 //! of Rust's bracket expressions (`&&`, `--`, `~~`, a nested `[`) do not exist.
 
 use regex_syntax::ParserBuilder;
@@ -13,7 +13,7 @@ pub(crate) fn parse(go: &str) -> Result<Hir, Box<regex_syntax::Error>> {
     Ok(ascii_case(hir))
 }
 
-/// Without regard to case, Unicode counts `ſ` as `s` and the Kelvin sign as `k`. No token contains them, and without them
+/// When ignoring case, Unicode counts `ſ` as `s` and the Kelvin sign as `k`. No token contains them, and without them
 /// the engine can search for plain letters.
 fn ascii_case(hir: Hir) -> Hir {
     match hir.into_kind() {
@@ -114,7 +114,7 @@ impl Translation<'_> {
         let mut first = true;
         while !self.rest.is_empty() && (first || !self.rest.starts_with(']')) {
             first = false;
-            // The one operator that both dialects have is the range. A hyphen at the end stands for itself.
+            // The one operator that both dialects have is the range. A final hyphen is literal.
             if self.member() && self.rest.starts_with('-') && !self.rest.starts_with("-]") {
                 self.copy(1);
                 self.member();
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn braces_that_repeat_nothing_are_plain() {
+    fn braces_outside_repetitions_are_literal() {
         assert!(matches(r"^\$(?:\d+|{\d+})$", "${12}"));
         assert!(matches(r"^{,5}$", "{,5}"));
         assert!(matches(r"^a{2,}b{1}$", "aaab"));
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_count_and_not_bytes() {
+    fn repetitions_count_characters() {
         assert!(matches(r"^.{3}$", "密码是"));
         assert!(matches(r"\Qa.b\E", "a.b") && !matches(r"\Qa.b\E", "acb"));
         assert!(matches(r"\<a\>", "<a>"));

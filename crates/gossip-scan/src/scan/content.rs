@@ -3,7 +3,7 @@
 use super::Scan;
 use crate::archive;
 use crate::decode;
-use crate::engine::{Hit, Scanner, Scratch};
+use crate::engine::{self, Hit, Scanner, Scratch};
 use crate::item::{Found, Item, REDACTED, Text, secret_check};
 use crate::rules::Place;
 use crate::source::{Stream, reason};
@@ -47,8 +47,8 @@ impl Scan<'_> {
             // Sparse files consist mostly of zeros.
             if part.raw.iter().any(|byte| *byte != 0) {
                 hits.append(&mut scanner.scan(place, &part));
-                let mut decoded = decode::scan(scanner, place, &part, &hits);
-                hits.append(&mut decoded);
+                let decoded = decode::scan(scanner, place, &part, &hits);
+                engine::add_decoded(self.engine.rules().as_slice(), &mut hits, decoded);
             }
             hits.sort_by_key(|hit| hit.start);
             let mut contexts = if self.keep_context { contexts(&part, &hits) } else { Vec::new() }.into_iter();
@@ -72,6 +72,7 @@ impl Scan<'_> {
             entropy: hit.entropy,
             secret: self.key.id(&hit.secret),
             check: Some(secret_check(&hit.secret, hit.entropy)),
+            evidence: hit.evidence,
             copy: 0,
             member: member.map(Into::into),
             commit: None,

@@ -1,4 +1,4 @@
-//! The rules that come with the program find what they say, and nothing that only looks like it.
+//! The built-in rules match their examples, and none of their near misses.
 
 use gossip_scan::engine::Engine;
 use gossip_scan::rules::Rules;

@@ -69,8 +69,8 @@ fn the_report_groups_places_by_secret_and_hides_it() {
         ("clean", b"tok_"),
     ]);
     let (code, report) = folder.report(&["src"]);
-    let expected = "test-token, 3 places\n  A token for tests\n    src/a.c:1:3\n    src/a/x.txt:3:3\n    src/b.txt:1:7\n\n\
-                    key-file\n  A key store\n    src/store.p12\n\n";
+    let expected = "test-token, 3 places\n  A token for tests\n  high confidence: matches the rule's pattern\n    src/a.c:1:3\n    src/a/x.txt:3:3\n    src/b.txt:1:7\n\n\
+                    key-file\n  A key store\n  high confidence: the file name matches\n    src/store.p12\n\n";
     assert_eq!((code, report.as_str()), (1, expected));
     assert!(folder.report(&["src", "--show-secrets"]).1.contains(&format!("  secret: {TOKEN}\n")));
     assert_eq!(folder.report(&["src/clean"]), (0, String::new()));

@@ -1,9 +1,11 @@
 //! The scanner from outside: its engine, its sources, its reports, and its work in a cluster.
 
+mod assignments;
 mod bucket;
 mod builtin;
 mod cli;
 mod cluster;
+mod confidence;
 mod credentials;
 mod encodings;
 mod engine;

@@ -1,0 +1,212 @@
+//! Finds the value that is assigned to a name, in configuration files, source code and command lines.
+//!
+//! The parser starts at a name and reads only the text around it. So it needs no file type, and works on fragments and
+//! on one syntax embedded in another.
+
+mod command;
+mod cursor;
+mod kubernetes;
+mod record;
+
+pub(crate) use kubernetes::secret_values;
+
+use cursor::{Cursor, Value, is_name_byte, line_before};
+use std::ops::Range;
+
+/// A longer word is encoded data.
+const MAX_NAME: usize = 120;
+/// Operators that give a name a value or a default. An operator precedes its own prefixes.
+const OPERATORS: [&str; 12] = ["=>", ":=", ":-", "?=", "||=", "||", "??", "?:", "<-", "=", ":", "："];
+const COMPARISONS: [&str; 4] = ["===", "!==", "==", "!="];
+/// The words that precede a credential in an `Authorization` header.
+const SCHEMES: [&str; 6] = ["bearer ", "basic ", "token ", "oauth ", "apikey ", "bot "];
+
+/// How a value is attached to its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Syntax {
+    /// `name = value`
+    Equals,
+    /// `name: value`
+    Colon,
+    /// `name == "value"`, `expect(name).toBe("value")`
+    Comparison,
+    /// `name = decode("value")`
+    Wrapped,
+    /// `name("value")`
+    Call,
+    /// `set("name", "value")`
+    Argument,
+    /// `name value`
+    Space,
+    /// `--name value`, `mysql -pvalue`
+    Flag,
+    /// `<name>value</name>`
+    Element,
+    /// `{"name": "name", "value": "value"}`
+    Record,
+    /// `Bearer value`
+    Header,
+    /// `scheme://user:value@host`
+    Url,
+    /// `IDENTIFIED BY 'value'`
+    Sql,
+}
+
+/// A name and its value, as byte ranges of the text. The value excludes its quotes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Assignment {
+    pub(crate) name: Range<usize>,
+    pub(crate) value: Range<usize>,
+    pub(crate) syntax: Syntax,
+    pub(crate) is_quoted: bool,
+}
+
+impl Assignment {
+    /// Whether the value is an expression, given that the text is source code.
+    ///
+    /// An unquoted value can still be a literal in a string or comment. One that spans lines cannot be recognized from
+    /// here, so a value with a digit gets the benefit of the doubt.
+    pub(crate) fn is_expression(&self, text: &str) -> bool {
+        if self.is_quoted || !matches!(self.syntax, Syntax::Equals | Syntax::Colon | Syntax::Space) {
+            return false;
+        }
+        let value = &text.as_bytes()[self.value.clone()];
+        let before = line_before(text.as_bytes(), self.name.start);
+        let is_in_string = b"\"'`".iter().any(|quote| before.iter().filter(|byte| *byte == quote).count() % 2 == 1);
+        let is_name_quoted = matches!(text.as_bytes().get(self.name.end), Some(b'"' | b'\''));
+        let is_in_comment = [&b"#"[..], b"//", b"*"].iter().any(|mark| before.trim_ascii_start().starts_with(mark));
+        let is_literal = (is_in_string && !is_name_quoted) || is_in_comment || value.iter().any(u8::is_ascii_digit);
+        !is_literal || value.iter().any(|byte| b"([".contains(byte))
+    }
+}
+
+/// Parses the assignment to the name that contains `part`.
+pub(crate) fn find(text: &str, part: Range<usize>) -> Option<Assignment> {
+    let bytes = text.as_bytes();
+    if &bytes[part.clone()] == b"://" {
+        return command::url_password(bytes, part);
+    }
+    let name = whole_name(bytes, part)?;
+    let cursor = Cursor::new(bytes, name.end);
+    let (syntax, value) = command::credential(bytes, &name)
+        .or_else(|| record::value(bytes, &name).map(|value| (Syntax::Record, value)))
+        .or_else(|| value_after(cursor, &name))?;
+    let mut assignment = Assignment { name, value: value.range, syntax, is_quoted: value.is_quoted };
+    let mut credential = Cursor::new(bytes, assignment.value.start);
+    if credential.take_any(&SCHEMES).is_some() {
+        assignment.value = credential.blanks().bare(false)?.range;
+        assignment.syntax = Syntax::Header;
+    }
+    text.get(assignment.value.clone()).is_some_and(|value| !value.is_empty()).then_some(assignment)
+}
+
+fn whole_name(text: &[u8], part: Range<usize>) -> Option<Range<usize>> {
+    let before = text[..part.start].iter().rev().take(MAX_NAME).take_while(|byte| is_name_byte(**byte)).count();
+    let after = text[part.end..].iter().take(MAX_NAME).take_while(|byte| is_name_byte(**byte)).count();
+    (before + after < MAX_NAME).then(|| part.start - before..part.end + after)
+}
+
+/// Parses what follows a name.
+fn value_after(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
+    let is_name_quoted = cursor.closing_quote();
+    cursor.take_any(&["[]", "]", "**"]);
+    let is_closed = cursor.take(")");
+    let end = cursor.at;
+    cursor.blanks();
+    let is_spaced = cursor.at > end;
+    if cursor.take_any(&COMPARISONS).is_some() {
+        return Some((Syntax::Comparison, cursor.blanks().quoted()?));
+    }
+    if cursor.take("::") {
+        return None;
+    }
+    if let Some(operator) = cursor.take_any(&OPERATORS) {
+        let syntax = if matches!(operator, ":" | "：") { Syntax::Colon } else { Syntax::Equals };
+        return after_type(cursor).filter(|_| operator.ends_with(':')).or_else(|| assigned(cursor, name, syntax));
+    }
+    match cursor.next()? {
+        b'>' => Some((Syntax::Element, cursor.element_text()?)),
+        b'(' | b'{' if !is_name_quoted => Some((Syntax::Call, cursor.whitespace().quoted()?)),
+        b',' if is_name_quoted || cursor.text[..name.start].ends_with(b":") => {
+            cursor.whitespace().take_any(&["with:", "default=", "default:"]);
+            Some((Syntax::Argument, cursor.blanks().quoted()?))
+        }
+        b',' if line_before(cursor.text, name.start).is_empty() => Some((Syntax::Argument, cursor.bare(false)?)),
+        b'.' if is_closed => {
+            cursor.skip(30, |byte| is_name_byte(byte) || byte == b' ').take("(");
+            Some((Syntax::Comparison, cursor.quoted()?))
+        }
+        _ if is_spaced => {
+            cursor.at -= 1;
+            after_type(cursor).or_else(|| after_space(cursor, name))
+        }
+        _ => None,
+    }
+}
+
+/// Parses the rest of a typed declaration, such as `&'static str = "value"`.
+fn after_type(mut cursor: Cursor<'_>) -> Option<(Syntax, Value)> {
+    cursor.blanks().take("&'static");
+    let start = cursor.at;
+    cursor.skip(40, |byte| byte.is_ascii_alphanumeric() || b" \t&[]<>|?_.".contains(&byte));
+    let kind = cursor.text[start..cursor.at].trim_ascii();
+    let is_type = !kind.is_empty() && (!kind.contains(&b' ') || kind.contains(&b'|')) && cursor.take("=");
+    let is_type = is_type && (cursor.text[cursor.at - 2] == b' ' || cursor.peek().is_some_and(|byte| byte <= b' '));
+    is_type.then(|| cursor.whitespace().quoted()).flatten().map(|value| (Syntax::Equals, value))
+}
+
+/// Parses what follows an assignment operator.
+fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Option<(Syntax, Value)> {
+    let before = line_before(cursor.text, name.start).trim_ascii();
+    let is_statement = matches!(before, b"" | b"-" | b"#" | b"export" | b"ENV" | b"ARG" | b"set");
+    // In `"password=" + value`, the quote ends the string that contains the name.
+    let is_in_string = |quote: u8| before.iter().filter(|byte| **byte == quote).count() % 2 == 1;
+    let is_name_quoted = Cursor::new(cursor.text, name.end).closing_quote();
+    let quote = cursor.blanks().peek().filter(|byte| b"\"'".contains(byte));
+    let is_last = cursor.text.get(cursor.at + 1).is_none_or(|byte| b" +,.);\r\n".contains(byte));
+    if !is_name_quoted && is_last && quote.is_some_and(is_in_string) {
+        return None;
+    }
+    let mut continued = cursor;
+    continued.take_any(&["|-", ">-", "|", ">", "\\", "(", "["]);
+    if continued.blanks().is_at_line_end() {
+        continued.whitespace();
+        let is_indented = line_before(cursor.text, continued.at).len() > line_before(cursor.text, name.start).len();
+        let is_scalar = |value: &Value| syntax == Syntax::Colon && is_indented && value.is_alone_on_line(cursor.text);
+        let value = continued.quoted().or_else(|| continued.bare(true).filter(is_scalar))?;
+        let is_key = cursor.text[value.range.end - 1] == b':' || continued.blanks().peek() == Some(b':');
+        return (!is_key).then_some((syntax, value));
+    }
+    if let Some(value) = cursor.quoted() {
+        return Some((syntax, value));
+    }
+    let mut call = cursor;
+    call.take_any(&["new ", "[]"]);
+    call.skip(60, |byte| is_name_byte(byte) || b":!$>".contains(&byte));
+    if call.take_any(&["(", "["]).is_some()
+        && let Some(first) = call.whitespace().quoted()
+    {
+        // The second argument of `getenv("NAME", "value")` is a default.
+        let is_variable =
+            cursor.text[first.range.clone()].iter().all(|byte| byte.is_ascii_uppercase() || *byte == b'_');
+        let default = (is_variable && call.take(",")).then(|| call.whitespace().quoted()).flatten();
+        return Some((Syntax::Wrapped, default.unwrap_or(first)));
+    }
+    Some((syntax, cursor.bare(is_statement)?))
+}
+
+/// Parses a value that only blanks separate from its name.
+fn after_space(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
+    if cursor.text[name.start] == b'-' {
+        if cursor.take("\\") {
+            cursor.whitespace();
+        }
+        let value =
+            cursor.quoted().or_else(|| cursor.bare(false).filter(|value| cursor.text[value.range.start] != b'-'));
+        return Some((Syntax::Flag, value?));
+    }
+    let before = line_before(cursor.text, name.start).trim_ascii();
+    let is_directive = matches!(before, b"" | b"ENV" | b"set" | b"setx" | b"setenv" | b"SetEnv");
+    let bare = |mut cursor: Cursor<'_>| cursor.bare(true).filter(|value| value.is_alone_on_line(cursor.text));
+    Some((Syntax::Space, cursor.quoted().or_else(|| is_directive.then(|| bare(cursor)).flatten())?))
+}

@@ -1,0 +1,71 @@
+//! Finds the matches of rules that use the assignment parser.
+
+use super::Match;
+use crate::assignment::{self, Assignment};
+use crate::confidence::{Evidence, Reason};
+use crate::model;
+use crate::rules::{Assigned, Expression, Rule};
+use regex_automata::{Input, Span};
+
+/// For a rule with a name pattern, `spans` are the ranges to search. For the others, they are its keywords.
+pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Vec<Match> {
+    let with_format = |found: &Assignment, start: usize, format: &Expression| {
+        let secret = secret_in_value(format, text, found)?;
+        let evidence = Evidence { confidence: rule.confidence, reason: Reason::NameAndFormat };
+        Some(Match::assigned(found, start, secret, evidence))
+    };
+    let mut matches: Vec<Match> = Vec::new();
+    match &rule.assigned {
+        None => {}
+        Some(Assigned::Named { name, value }) => {
+            let names = spans.iter().flat_map(|span| name.expression.regex().find_iter(Input::new(text).span(*span)));
+            for name in names.filter(|name| !name.is_empty()) {
+                let found = assignment::find(text, name.range());
+                let literal = found.filter(|found| !(model::is_source_code(path) && found.is_expression(text)));
+                matches.extend(literal.and_then(|found| with_format(&found, name.start(), value)));
+            }
+        }
+        Some(Assigned::KubernetesSecret { value }) => {
+            for kind in spans.iter().map(|span| span.start) {
+                let entries = assignment::secret_values(text, kind..text.len().min(kind + "kind".len()));
+                for (index, entry) in entries.iter().enumerate() {
+                    // gitleaks reports the first value at `kind`, and fingerprints contain the line.
+                    let start = if index == 0 { kind.min(entry.name.start) } else { entry.name.start };
+                    matches.extend(with_format(entry, start, value));
+                }
+            }
+        }
+        Some(Assigned::Scored { min_score }) => {
+            let mut candidates: Vec<_> =
+                spans.iter().filter_map(|span| model::candidate(path, text, span.range())).collect();
+            candidates.dedup();
+            for found in candidates {
+                let score = model::score(path, text, &found);
+                if score >= *min_score {
+                    let secret = Span::from(found.value.clone());
+                    matches.push(Match::assigned(&found, found.name.start, secret, Evidence::of_score(score)));
+                }
+            }
+        }
+    }
+    matches
+}
+
+/// The first group of the rule's regex that is not empty, else all that it matches.
+fn secret_in_value(format: &Expression, text: &str, found: &Assignment) -> Option<Span> {
+    let regex = format.regex();
+    let value = &text[found.value.clone()];
+    regex.is_match(value).then_some(())?;
+    let mut captures = regex.create_captures();
+    regex.captures(value, &mut captures);
+    let groups = (2..captures.group_len()).chain([1]).filter_map(|group| captures.get_group(group));
+    groups.into_iter().find(|group| !group.is_empty()).map(|group| group.offset(found.value.start))
+}
+
+impl Match {
+    /// A match that covers the name, from `start`, and the secret.
+    fn assigned(found: &Assignment, start: usize, secret: Span, evidence: Evidence) -> Self {
+        let span = Span { start: start.min(secret.start), end: secret.end.max(found.name.end) };
+        Self { span, secret: Some(secret), evidence }
+    }
+}

@@ -1,0 +1,92 @@
+//! Reduces several hits for one secret to that of the most specific rule.
+
+use super::Hit;
+use crate::rules::{Rule, Specificity};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// Separates secrets. No secret contains it.
+const SEPARATOR: char = '\u{10ffff}';
+
+/// Applies gitleaks' rule: drops a generic rule's hit if another rule found the same secret on that line.
+pub(super) fn drop_generic(rules: &[Rule], hits: &mut Vec<Hit>) {
+    let is_scored = |hit: &Hit| rules[hit.rule].specificity == Specificity::Scored;
+    let is_generic = |hit: &Hit| rules[hit.rule].is_generic && !is_scored(hit);
+    if !hits.iter().any(is_generic) {
+        return;
+    }
+    // One string for each line, because a line can have very many hits.
+    let mut specific = BTreeMap::<u64, String>::new();
+    for hit in hits.iter().filter(|hit| !is_generic(hit) && !is_scored(hit)) {
+        let all = specific.entry(hit.start_line).or_default();
+        if !all.ends_with(&hit.secret) {
+            all.push(SEPARATOR);
+            all.push_str(&hit.secret);
+        }
+    }
+    hits.retain(|hit| !is_generic(hit) || !specific.get(&hit.start_line).is_some_and(|all| all.contains(&hit.secret)));
+}
+
+/// Drops a hit whose secret overlaps that of a better one. The plain rules of a user's file all report, as in gitleaks.
+pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
+    if hits.len() < 2 || hits.iter().all(|hit| rules[hit.rule].specificity == Specificity::Custom) {
+        return;
+    }
+    hits.sort_by_key(|hit| (Reverse((rules[hit.rule].specificity, hit.evidence.confidence)), hit.rule, hit.start));
+    let mut custom = Ranges::default();
+    let mut taken = Ranges::default();
+    hits.retain(|hit| {
+        let range = &hit.secret_range;
+        let is_kept = match rules[hit.rule].specificity {
+            Specificity::Custom => {
+                custom.insert(range.clone());
+                return true;
+            }
+            // One token can contain another.
+            Specificity::Format => taken.overlap(range).as_ref() != Some(range),
+            Specificity::Named | Specificity::Context => taken.overlap(range).is_none(),
+            Specificity::Scored => taken.overlap(range).or_else(|| custom.overlap(range)).is_none(),
+        };
+        if is_kept {
+            taken.insert(range.clone());
+        }
+        is_kept
+    });
+}
+
+/// Adds the hits in decoded text. Where a value was found both before and after decoding, the model's hit yields.
+pub(crate) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec<Hit>) {
+    if decoded.is_empty() {
+        return;
+    }
+    let is_scored = |hit: &Hit| rules[hit.rule].specificity == Specificity::Scored;
+    let mut specific = Ranges::default();
+    decoded.iter().filter(|hit| !is_scored(hit)).for_each(|hit| specific.insert(hit.start..hit.end));
+    plain.retain(|hit| !is_scored(hit) || specific.overlap(&hit.secret_range).is_none());
+    let mut reported = Ranges::default();
+    plain.iter().for_each(|hit| reported.insert(hit.secret_range.clone()));
+    decoded.retain(|hit| !is_scored(hit) || reported.overlap(&(hit.start..hit.end)).is_none());
+    plain.append(&mut decoded);
+}
+
+/// Disjoint ranges: the end of each, by its start.
+#[derive(Default)]
+struct Ranges(BTreeMap<usize, usize>);
+
+impl Ranges {
+    fn overlap(&self, range: &Range<usize>) -> Option<Range<usize>> {
+        let (start, end) = self.0.range(..range.end).next_back()?;
+        (*end > range.start).then_some(*start..*end)
+    }
+
+    fn insert(&mut self, mut range: Range<usize>) {
+        while let Some(other) = self.overlap(&range) {
+            self.0.remove(&other.start);
+            range = range.start.min(other.start)..range.end.max(other.end);
+        }
+        if !range.is_empty() {
+            self.0.insert(range.start, range.end);
+        }
+    }
+}

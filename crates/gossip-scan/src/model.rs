@@ -1,0 +1,91 @@
+//! Estimates whether a value under a suspicious name is a secret. `model/README.md` describes the training.
+
+mod features;
+mod trees;
+mod vocabulary;
+
+use crate::assignment::{self, Assignment, Syntax};
+use std::ops::Range;
+
+pub use features::Features;
+
+/// The parts of a name that suggest a password, and the words that precede one in URLs, SQL and commands.
+pub(crate) const PASSWORD_KEYWORDS: [&str; 6] = ["pass", "pw", "://", "identified", "mysql", "curl "];
+/// The parts of a name that suggest a key or token.
+pub(crate) const SECRET_KEYWORDS: [&str; 9] =
+    ["otp", "secret", "token", "key", "auth", "cred", "bearer", "basic ", "ticket"];
+
+const LENGTHS: Range<usize> = 4..2048;
+const MAX_SPACES: usize = 4;
+/// Values that start like this are templates.
+const TEMPLATES: [&str; 9] = ["${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
+const CONSTANTS: [&str; 9] = ["true", "false", "null", "none", "undefined", "string", "required", "function", "self"];
+
+/// Whether a path has the extension of a language in which string literals need quotes.
+pub(crate) fn is_source_code(path: &str) -> bool {
+    vocabulary::has_extension(path, vocabulary::SOURCE_CODE)
+}
+
+/// The assignment at a keyword, unless it is plainly not a secret.
+pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option<Assignment> {
+    let word = text.get(keyword.clone())?.trim_end();
+    let found = assignment::find(text, keyword.start..keyword.start + word.len())?;
+    let value = &text[found.value.clone()];
+    let is = |words: &[&str]| words.iter().any(|other| word.eq_ignore_ascii_case(other));
+    let has_digit = value.bytes().any(|byte| byte.is_ascii_digit());
+    let is_plausible = if is(&["mysql", "curl"]) {
+        found.syntax == Syntax::Flag
+            && found.name.len() <= "mysqladmin".len()
+            && !text[found.name.clone()].starts_with('-')
+    } else if is(&["pass", "pw", "secret", "://", "identified"]) {
+        true
+    } else {
+        // These words have many other meanings, so the value must look generated.
+        value.len() >= 6 && !value.contains(' ') && (has_digit || features::looks_random(value))
+    };
+    let is_candidate = is_plausible
+        && LENGTHS.contains(&value.len())
+        && !TEMPLATES.iter().any(|start| value.starts_with(start))
+        && !CONSTANTS.iter().any(|constant| value.eq_ignore_ascii_case(constant))
+        && !is_masked(value)
+        && !value.contains(char::is_control)
+        && value.bytes().filter(|byte| *byte == b' ').count() <= MAX_SPACES
+        && !(is_source_code(path) && found.is_expression(text));
+    is_candidate.then_some(found)
+}
+
+/// Whether most of a value is a mask such as `xxxx`.
+fn is_masked(value: &str) -> bool {
+    let masks = value.bytes().filter(|byte| b"xX*0".contains(byte)).count();
+    masks * 3 > value.len() * 2
+}
+
+/// The estimated probability, in percent, that a candidate is a secret.
+pub(crate) fn score(path: &str, text: &str, candidate: &Assignment) -> u8 {
+    trees::score(&Features::of(path, text, candidate))
+}
+
+/// A candidate, as input for training.
+#[derive(Debug)]
+pub struct Sample {
+    /// The byte range of the value.
+    pub value: Range<usize>,
+    pub features: Features,
+}
+
+impl Sample {
+    /// The score of the built-in model, in percent.
+    pub fn score(&self) -> u8 {
+        trees::score(&self.features)
+    }
+}
+
+/// All candidates that a scan of this file would score, sorted by position.
+pub fn samples(path: &str, text: &str) -> Vec<Sample> {
+    let lower = text.to_ascii_lowercase();
+    let keywords = PASSWORD_KEYWORDS.iter().chain(&SECRET_KEYWORDS).flat_map(|word| lower.match_indices(word));
+    let mut found: Vec<_> = keywords.filter_map(|(at, word)| candidate(path, text, at..at + word.len())).collect();
+    found.sort_by_key(|found| (found.value.start, found.name.start));
+    found.dedup();
+    found.into_iter().map(|found| Sample { features: Features::of(path, text, &found), value: found.value }).collect()
+}

@@ -1,0 +1,248 @@
+//! The inputs of the model. Changing one requires retraining.
+
+use super::vocabulary::{self, Vocabulary, has_extension, normalize};
+use crate::assignment::{Assignment, Syntax};
+use std::sync::LazyLock;
+
+/// How much text on each side of an assignment is its context.
+const CONTEXT: usize = 120;
+
+const SYNTAXES: [(&str, Syntax); 13] = [
+    ("equals", Syntax::Equals),
+    ("colon", Syntax::Colon),
+    ("comparison", Syntax::Comparison),
+    ("wrapped", Syntax::Wrapped),
+    ("call", Syntax::Call),
+    ("argument", Syntax::Argument),
+    ("space", Syntax::Space),
+    ("flag", Syntax::Flag),
+    ("element", Syntax::Element),
+    ("record", Syntax::Record),
+    ("header", Syntax::Header),
+    ("url", Syntax::Url),
+    ("sql", Syntax::Sql),
+];
+
+/// For each sequence of three letters, whether it is common in English and in identifiers.
+static COMMON_TRIPLES: LazyLock<Vec<bool>> = LazyLock::new(|| {
+    let mut common = vec![false; 26 * 26 * 26];
+    for triple in include_str!("../../model/triples.txt").split_ascii_whitespace() {
+        common[triple_index(triple.as_bytes())] = true;
+    }
+    common
+});
+
+fn triple_index(letters: &[u8]) -> usize {
+    letters.iter().fold(0, |index, letter| index * 26 + usize::from(letter.to_ascii_lowercase() - b'a'))
+}
+
+/// Named numbers that describe a candidate.
+#[derive(Debug)]
+pub struct Features {
+    pub names: Vec<&'static str>,
+    pub values: Vec<f32>,
+}
+
+impl Features {
+    pub(super) fn of(path: &str, text: &str, candidate: &Assignment) -> Self {
+        let mut this = Self { names: Vec::with_capacity(160), values: Vec::with_capacity(160) };
+        let value = &text[candidate.value.clone()];
+        let name = &text.as_bytes()[candidate.name.clone()];
+        this.add_statistics(value.as_bytes());
+        this.add_shape(value);
+        this.add_name(name, value.as_bytes());
+        this.add_context(text.as_bytes(), candidate);
+        for (feature, syntax) in SYNTAXES {
+            this.flag(feature, candidate.syntax == syntax);
+        }
+        let is_code = has_extension(path, vocabulary::SOURCE_CODE);
+        this.flag("quoted", candidate.is_quoted);
+        this.flag("source_code", is_code);
+        this.flag("unquoted_in_source_code", is_code && !candidate.is_quoted);
+        this.flag("configuration", has_extension(path, vocabulary::CONFIGURATION));
+        this.flag("script", has_extension(path, vocabulary::SCRIPTS));
+        this.flag("document", has_extension(path, vocabulary::DOCUMENTS));
+        this.flag("json", has_extension(path, "json"));
+        this.words(&vocabulary::PATH, &normalize(path.as_bytes()));
+        this
+    }
+
+    /// Values are rounded, so that they do not depend on the platform's logarithm.
+    fn number(&mut self, name: &'static str, value: f32) {
+        self.names.push(name);
+        self.values.push((value * 64.0).round() / 64.0);
+    }
+
+    fn count(&mut self, name: &'static str, count: usize) {
+        self.names.push(name);
+        self.values.push(count as f32);
+    }
+
+    fn flag(&mut self, name: &'static str, is_set: bool) {
+        self.count(name, usize::from(is_set));
+    }
+
+    fn words(&mut self, vocabulary: &Vocabulary, normalized: &[u8]) {
+        vocabulary.search(normalized).for_each(|(name, is_present)| self.flag(name, is_present));
+    }
+
+    fn add_statistics(&mut self, value: &[u8]) {
+        let length = value.len() as f32;
+        let mut counts = [0u16; 256];
+        value.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
+        let frequencies = counts.iter().filter(|count| **count > 0).map(|count| f32::from(*count) / length);
+        let entropy: f32 = frequencies.map(|frequency| -frequency * frequency.log2()).sum();
+        let alphabet: f32 = if value.iter().all(u8::is_ascii_hexdigit) { 16.0 } else { 64.0 };
+        self.count("length", value.len());
+        self.number("entropy", entropy);
+        self.number("relative_entropy", entropy / length.min(alphabet).log2());
+        let (common, rare) = count_triples(value);
+        self.number("common_triples", common as f32 / length);
+        self.number("rare_triples", rare as f32 / (common + rare).max(1) as f32);
+        let mut classes = 0;
+        for (index, name) in ["lower_case", "upper_case", "digits", "punctuation"].into_iter().enumerate() {
+            let count = value.iter().filter(|byte| class(**byte) == index).count();
+            self.number(name, count as f32 / length);
+            classes += usize::from(count > 0);
+        }
+        self.count("classes", classes);
+        let pairs = |test: fn(u8, u8) -> bool| value.windows(2).filter(|pair| test(pair[0], pair[1])).count();
+        self.number("class_changes", pairs(|a, b| class(a) != class(b)) as f32 / length);
+        self.number("repeats", pairs(|a, b| a == b) as f32 / length);
+        self.number("ascending", pairs(|a, b| a.wrapping_add(1) == b) as f32 / length);
+        self.count("digits_before_letters", pairs(|a, b| a.is_ascii_digit() && b.is_ascii_alphabetic()).min(6));
+        let periodic = value.windows(3).filter(|triple| triple[0] == triple[2]).count();
+        self.number("period_two", periodic as f32 / length);
+        self.count("longest_repeat", value.chunk_by(|a, b| a == b).map(<[u8]>::len).max().unwrap_or(0));
+        let longest_word = value.split(|byte| !byte.is_ascii_alphanumeric()).map(<[u8]>::len).max();
+        self.count("longest_word", longest_word.unwrap_or(0));
+        let count = |set: &[u8]| set.iter().map(|byte| usize::from(counts[usize::from(*byte)])).sum();
+        for (name, set) in [
+            ("spaces", &b" "[..]),
+            ("dots", b"."),
+            ("slashes", b"/"),
+            ("underscores", b"_"),
+            ("hyphens", b"-"),
+            ("colons", b":"),
+            ("brackets", b"()[]{}<>"),
+            ("symbols", b"!@#$%^&*"),
+            ("separators", b",;|\"'`"),
+            ("backslashes", b"\\"),
+        ] {
+            self.count(name, count(set));
+        }
+    }
+
+    fn add_shape(&mut self, value: &str) {
+        let consists_of =
+            |extra: &[u8]| value.bytes().all(|byte| byte.is_ascii_alphanumeric() || extra.contains(&byte));
+        let is_hex = value.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+        let stem = value.trim_end_matches(|character: char| !character.is_ascii_alphabetic());
+        let extension = value.rsplit_once('.').map_or("", |(_, extension)| extension);
+        self.flag("hex", is_hex);
+        self.flag("uuid", is_hex && value.split('-').map(str::len).eq([8, 4, 4, 4, 12]));
+        self.flag("hex_number", value.starts_with("0x"));
+        self.flag("base64", consists_of(b"+/=_-"));
+        self.flag("padded", value.ends_with('='));
+        self.flag("inner_equals", value.trim_end_matches('=').contains('='));
+        self.flag("identifier", consists_of(b"_.") && !value.starts_with(|first: char| first.is_ascii_digit()));
+        self.flag("word_with_suffix", stem.len() < value.len() && stem.bytes().all(|byte| byte.is_ascii_alphabetic()));
+        self.flag("capitalized", value.starts_with(|first: char| first.is_ascii_uppercase()));
+        self.flag(
+            "starts_like_variable",
+            value.starts_with(['$', '%', '<', '{', '[', '#', '@', '*', ':', '&', '!', '(']),
+        );
+        self.flag("starts_like_path", value.starts_with(['.', '/', '~', '-', '_']));
+        self.flag("ends_like_text", value.ends_with(['.', ':', ' ', '_', '-', '>', ')', ']', '}', '/']));
+        self.flag("template", ["${", "#{", "{{", "%s", "%d", "%v", "{}", "{0"].iter().any(|mark| value.contains(mark)));
+        self.flag("truncated", value.contains("...") || value.contains("***") || value.contains('…'));
+        self.flag("has_url", value.contains("://"));
+        self.flag("extension", (2..=4).contains(&extension.len()) && extension.bytes().all(|byte| class(byte) == 0));
+        self.flag("password_hash", value.starts_with(['$', '{']) && value.matches(['$', '{', '}']).count() >= 2);
+        self.flag("encoded_json", value.starts_with("eyJ"));
+        self.flag(
+            "encoded_public_key",
+            ["MII", "MIG", "MFk", "AAAA", "LS0t"].iter().any(|start| value.starts_with(start)),
+        );
+        self.flag("non_ascii", !value.is_ascii());
+        self.words(&vocabulary::VALUE, &normalize(&value.as_bytes()[..value.len().min(CONTEXT)]));
+    }
+
+    fn add_name(&mut self, name: &[u8], value: &[u8]) {
+        let mut words = normalize(name);
+        // `password2` is a password too.
+        while words.len() > 4 && words[words.len() - 3].is_ascii_digit() {
+            words.remove(words.len() - 3);
+        }
+        words.dedup_by(|a, b| *a == b'_' && *b == b'_');
+        self.words(&vocabulary::NAME, &words);
+        self.count("name_length", name.len());
+        self.flag("name_upper_case", !name.iter().any(u8::is_ascii_lowercase));
+        self.flag("name_dotted", name.contains(&b'.'));
+        let (common, rare) = count_triples(name);
+        self.number("name_rare_triples", rare as f32 / (common + rare).max(1) as f32);
+        let value_words = normalize(&value[..value.len().min(CONTEXT)]);
+        let parts = value_words.split(|byte| *byte == b'_').filter(|word| word.len() > 2);
+        let is_in_name = |word: &&[u8]| words.windows(word.len()).any(|part| part == *word);
+        self.number(
+            "value_repeats_name",
+            parts.clone().filter(is_in_name).count() as f32 / parts.count().max(1) as f32,
+        );
+    }
+
+    fn add_context(&mut self, text: &[u8], candidate: &Assignment) {
+        let start = candidate.name.start.min(candidate.value.start);
+        let end = candidate.name.end.max(candidate.value.end);
+        let before = &text[start.saturating_sub(CONTEXT)..start];
+        let after = &text[end..text.len().min(end + CONTEXT)];
+        let line_before = before.rsplit(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_start();
+        let line_after = after.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_end();
+        let between = text.get(candidate.name.end..candidate.value.start).unwrap_or_default();
+        let next = line_after.get(usize::from(candidate.is_quoted)..).unwrap_or_default().trim_ascii_start();
+        self.count("line_before", line_before.len());
+        self.count("line_after", line_after.len());
+        self.flag("comment", [&b"#"[..], b"//", b"*", b"/*", b">>>"].iter().any(|mark| line_before.starts_with(mark)));
+        self.flag("in_query", line_before.ends_with(b"?") || line_before.ends_with(b"&"));
+        self.flag("name_quoted", line_before.ends_with(b"\"") || line_before.ends_with(b"'"));
+        self.flag("concatenated", next.first().is_some_and(|byte| b"+.%".contains(byte)));
+        self.flag("before_word", next.first().is_some_and(u8::is_ascii_alphabetic));
+        self.flag("before_key", next.first().is_some_and(|byte| b":=".contains(byte)));
+        self.flag("value_on_next_line", between.contains(&b'\n'));
+        self.words(&vocabulary::OPERATOR, &normalize(between));
+        let context = [before, b" ", after].concat();
+        self.flag("binary", context.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()));
+        self.flag("near_non_ascii", !context.is_ascii());
+        let is_long_hex = |word: &&[u8]| word.len() >= 16;
+        self.count("near_hex", context.split(|byte| !byte.is_ascii_hexdigit()).filter(is_long_hex).count());
+        let value = &text[candidate.value.clone()];
+        self.flag("value_in_context", memchr::memmem::find(&context, &value[..value.len().min(16)]).is_some());
+        self.words(&vocabulary::CONTEXT, &normalize(&context));
+    }
+}
+
+/// 0 for lower case, 1 for upper case, 2 for a digit, and 3 for anything else.
+fn class(byte: u8) -> usize {
+    match byte {
+        b'a'..=b'z' => 0,
+        b'A'..=b'Z' => 1,
+        b'0'..=b'9' => 2,
+        _ => 3,
+    }
+}
+
+/// The numbers of common and of rare letter triples. Those that span two words in camel case do not count.
+fn count_triples(text: &[u8]) -> (usize, usize) {
+    let common_triples = &*COMMON_TRIPLES;
+    let is_in_word = |triple: &&[u8]| {
+        triple.iter().all(u8::is_ascii_alphabetic) && !triple.windows(2).any(|pair| class(pair[0]) < class(pair[1]))
+    };
+    let triples = text.windows(3).filter(is_in_word);
+    let common = triples.clone().filter(|triple| common_triples[triple_index(triple)]).count();
+    (common, triples.count() - common)
+}
+
+/// Whether a value without digits is unlikely to consist of words.
+pub(super) fn looks_random(value: &str) -> bool {
+    let (common, rare) = count_triples(value.as_bytes());
+    value.len() >= 8 && (rare * 3 > common || common * 4 < value.len())
+}

@@ -1,0 +1,80 @@
+//! Evaluates the gradient-boosted decision trees of `model/trees.txt`.
+//!
+//! The file's first line names the features. Each further line is a tree in preorder: `FEATURE:THRESHOLD` is a split whose
+//! first subtree takes the values up to the threshold, and a single number is a leaf. The leaves add up to the log-odds.
+
+use super::Features;
+use std::sync::LazyLock;
+
+const SOURCE: &str = include_str!("../../model/trees.txt");
+
+static TREES: LazyLock<Vec<Vec<Node>>> = LazyLock::new(|| SOURCE.lines().skip(1).map(parse).collect());
+
+#[derive(Clone, Copy, Debug)]
+enum Node {
+    /// The first subtree follows directly, and the second starts at `second`.
+    Split {
+        feature: u16,
+        threshold: f32,
+        second: u16,
+    },
+    Leaf(f32),
+}
+
+fn parse(line: &str) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    let mut incomplete = Vec::new();
+    for word in line.split(' ') {
+        if let Some((feature, threshold)) = word.split_once(':') {
+            incomplete.push(nodes.len());
+            let feature = feature.parse().expect("the built-in model is valid");
+            nodes.push(Node::Split { feature, threshold: number(threshold), second: 0 });
+        } else {
+            nodes.push(Node::Leaf(number(word)));
+            let next = nodes.len() as u16;
+            if let Some(Node::Split { second, .. }) = incomplete.pop().map(|index| &mut nodes[index]) {
+                *second = next;
+            }
+        }
+    }
+    nodes
+}
+
+fn number(word: &str) -> f32 {
+    word.parse().expect("the built-in model is valid")
+}
+
+fn evaluate(tree: &[Node], features: &[f32]) -> f32 {
+    let mut index = 0;
+    loop {
+        match tree[index] {
+            Node::Leaf(value) => return value,
+            Node::Split { feature, threshold, .. } if features[usize::from(feature)] <= threshold => index += 1,
+            Node::Split { second, .. } => index = usize::from(second),
+        }
+    }
+}
+
+/// The probability in percent, rounded down.
+pub(super) fn score(features: &Features) -> u8 {
+    let log_odds: f32 = TREES.iter().map(|tree| evaluate(tree, &features.values)).sum();
+    (100.0 / (1.0 + (-f64::from(log_odds)).exp())) as u8
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_model_was_trained_on_the_current_features() {
+        let sample = crate::model::samples("", "password=value").pop().expect("a candidate");
+        assert_eq!(SOURCE.lines().next(), Some(sample.features.names.join(" ").as_str()), "retrain the model");
+    }
+
+    #[test]
+    fn a_tree_is_read_in_preorder() {
+        let tree = parse("0:1 1:5 10 20 1:7 30 40");
+        let leaves = [[1.0, 5.0], [0.0, 6.0], [2.0, 7.0], [2.0, 8.0]].map(|features| evaluate(&tree, &features));
+        assert_eq!(leaves, [10.0, 20.0, 30.0, 40.0]);
+    }
+}

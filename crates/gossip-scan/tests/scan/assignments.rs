@@ -1,0 +1,242 @@
+//! The built-in rules find a secret in every syntax, exactly once, whatever its spacing, quoting and order.
+
+use crate::sandbox::Sandbox;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use gossip_scan::engine::Engine;
+use gossip_scan::rules::{Place, Rules};
+use gossip_scan::text::Part;
+use proptest::prelude::*;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use std::sync::LazyLock;
+
+static ENGINE: LazyLock<Engine> =
+    LazyLock::new(|| Engine::new(Rules::builtin(false).expect("valid rules"), true).expect("an engine"));
+
+const ALPHANUMERIC: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+
+/// A path and a template. `§` is the name, `¤` the value, `~` optional blanks, `«` any quote, and `‹` an optional one.
+const SYNTAXES: &[(&str, &str)] = &[
+    (".env", "DEBUG=1\n§~=~‹¤‹\nPORT=80\n"),
+    (".env", "§=¤\r\n"),
+    ("run.sh", "export §=‹¤‹ # production\n"),
+    ("run.sh", "run --§ ~‹¤‹ --verbose\n"),
+    ("run.sh", "run \\\n  --§=‹¤‹ \\\n  --verbose\n"),
+    ("run.sh", "docker run -e ‹§=¤‹ image\n"),
+    ("run.sh", "echo \"${§:-¤}\"\n"),
+    ("run.sh", "curl -H «§: ~¤« https://api.internal\n"),
+    ("Dockerfile", "FROM debian\nENV § ~‹¤‹\n"),
+    ("app.yaml", "app:\n  §~: ~‹¤‹\n  port: 80\n"),
+    ("app.yaml", "§: >-\n  ¤\nport: 80\n"),
+    ("app.yaml", "§:\n  ‹¤‹\n"),
+    ("pod.yaml", "env:\n- name: A\n  value: b\n- name: ~‹§‹\n  value: ~‹¤‹\n- name: C\n  value: d\n"),
+    ("pod.yaml", "env:\n- value: b\n  name: A\n- value: ~‹¤‹\n  name: ~‹§‹\n- value: d\n  name: C\n"),
+    ("app.json", "{\"a\":1,~\"§\"~:~\"¤\"~}"),
+    ("app.json", "{\"inner\": \"{\\\"§\\\":~\\\"¤\\\"}\"}"),
+    ("task.json", "[{\"name\":\"A\",\"value\":\"b\"},{~\"name\"~:~\"§\",\n~\"value\"~:~\"¤\"}]"),
+    ("task.json", "[{\n~\"value\"~:~\"¤\",\n~\"name\"~:~\"§\"\n},{\"value\":\"b\",\"name\":\"A\"}]"),
+    ("app.toml", "[app]\n§~=~«¤«\n"),
+    ("app.ini", "[app]\n§~=~¤\n"),
+    ("app.properties", "app.§~=~¤\n"),
+    ("app.xml", "<a><§>~¤~</§></a>"),
+    ("app.xml", "<§>\n  <![CDATA[¤]]>\n</§>"),
+    ("app.xml", "<server §~=~«¤« port=\"80\"/>"),
+    ("web.config", "<add key=«§« ~value=«¤« />"),
+    ("web.config", "<add value=«¤« ~key=«§« />"),
+    ("site.xml", "<property><name>§</name>\n~<value>¤</value></property>"),
+    ("main.tf", "variable \"§\" {\n  type = string\n  default~=~\"¤\"\n}\n"),
+    ("db.txt", "Server=db;§=¤;Timeout=3"),
+    ("access.log", "GET /items?§=¤&page=2 200\n"),
+    ("app.py", "§: str~ = ~«¤«\n"),
+    ("app.py", "§ = (\n    b«¤«\n)\n"),
+    ("app.py", "value = os.getenv(«§«,~«¤«)\n"),
+    ("app.py", "settings[«§«]~=~«¤«\n"),
+    ("app.js", "const value = process.env.§~||~«¤«;\n"),
+    ("app.php", "return [«§«~=>~«¤«];\n"),
+    ("app.go", "§~:=~[]byte(\"¤\")\n"),
+    ("app.go", "var § string = `¤`\n"),
+    ("app.rs", "const §: &'static str =\n    \"¤\";\n"),
+    ("app.c", "char §[]~=~\"¤\";\n"),
+    ("app.c", "#define § ~\"¤\"\n"),
+    ("App.java", "builder.§(~\"¤\"~).build();\n"),
+];
+
+fn random_text(random: &mut ChaCha8Rng, alphabet: &[u8], length: usize) -> String {
+    (0..length).map(|_| char::from(*alphabet.choose(random).expect("an alphabet"))).collect()
+}
+
+/// The rule and the secret of each finding.
+fn find(path: &str, text: &str) -> Vec<(&'static str, String)> {
+    let hits = ENGINE.scanner().scan(Place::file(path), &Part::whole(text));
+    let id = |rule| ENGINE.rules().iter().nth(rule).expect("a rule").id.as_str();
+    hits.into_iter().map(|hit| (id(hit.rule), hit.secret)).collect()
+}
+
+fn render(random: &mut ChaCha8Rng, template: &str, name: &str, value: &str) -> String {
+    let quote = *["\"", "'"].choose(random).expect("a quote");
+    let optional_quote = if random.random() { quote } else { "" };
+    let text = template.replace('«', quote).replace('‹', optional_quote).replace('§', name).replace('¤', value);
+    let blanks = ["", "", " ", " ", "\t", "                         "];
+    text.split_inclusive('~').map(|piece| piece.replace('~', blanks.choose(random).expect("blanks"))).collect()
+}
+
+#[test]
+fn each_kind_of_secret_is_found_once_in_each_syntax() {
+    let mut random = ChaCha8Rng::seed_from_u64(1);
+    let mut wrong = Vec::new();
+    for (rule, names, prefix, alphabet, length) in [
+        ("aws-secret-access-key", ["AWS_SECRET_ACCESS_KEY", "secretAccessKey"], "", ALPHANUMERIC, 40),
+        ("aws-appsync-api-key", ["API_KEY", "authToken"], "da2-", &ALPHANUMERIC[26..], 26),
+        ("generic-password", ["DB_PASSWORD", "smtpPassword"], "7q", ALPHANUMERIC, 18),
+        ("generic-secret", ["API_TOKEN", "clientSecret"], "7q", ALPHANUMERIC, 38),
+        ("generic-secret", ["JWT_SECRET", "api_key"], "", &b"0123456789abcdef"[..], 64),
+    ] {
+        for (path, template) in SYNTAXES {
+            for name in names {
+                let value = format!("{prefix}{}", random_text(&mut random, alphabet, length));
+                let text = render(&mut random, template, name, &value);
+                let found = find(path, &text);
+                if found != [(rule, value)] {
+                    wrong.push(format!("{path}: {text:?}: {found:?}"));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn placeholders_and_references_are_not_found_in_any_syntax() {
+    let mut random = ChaCha8Rng::seed_from_u64(2);
+    for (path, template) in SYNTAXES {
+        for value in
+            ["${DB_PASSWORD}", "your-password-here", "xxxxxxxxxxxxxxxx", "/run/secrets/db", "settings.db_password"]
+        {
+            let text = render(&mut random, template, "DB_PASSWORD", value);
+            assert_eq!(find(path, &text), [], "{text}");
+        }
+    }
+}
+
+#[test]
+fn credentials_are_found_by_their_position() {
+    let value = random_text(&mut ChaCha8Rng::seed_from_u64(3), ALPHANUMERIC, 24);
+    for (path, template) in [
+        ("call.sh", "curl -H 'Authorization: Bearer ¤' https://api.internal"),
+        ("dump.sh", "mysqldump -u root -p¤ shop"),
+        ("copy.sh", "sshpass -p '¤' scp a host:b"),
+        ("users.sql", "CREATE USER app IDENTIFIED BY '¤';"),
+        ("users.sql", "CREATE USER app WITH PASSWORD '¤';"),
+        ("app.env", "BROKER=mqtt://app:¤@broker.internal:1883"),
+        ("redis.conf", "requirepass ¤\n"),
+        (".netrc", "machine git.internal login app password ¤\n"),
+        (".netrc", "machine git.internal\n            password ¤\n            login app\n"),
+    ] {
+        let secrets: Vec<_> =
+            find(path, &template.replace('¤', &value)).into_iter().map(|(_, secret)| secret).collect();
+        assert_eq!(secrets, [value.as_str()], "{template}");
+    }
+}
+
+#[test]
+fn every_value_of_a_kubernetes_secret_is_found_in_any_order() {
+    let mut random = ChaCha8Rng::seed_from_u64(4);
+    let values = [(); 2].map(|()| random_text(&mut random, ALPHANUMERIC, 24));
+    for template in [
+        "kind: Secret\nmetadata:\n  name: a\ndata:\n  username: YWRtaW5pc3RyYXRvcg==\n  one: ¤\n  # old\n  two:   \"§\"\n",
+        "apiVersion: v1\r\nstringData:\r\n    one: ¤\r\n    two: §\r\nkind:    'Secret'\r\n",
+        "items:\n- data:\n    one: ¤\n    two: §\n  kind: Secret\n- data:\n    three: x§\n  kind: ConfigMap\n",
+        "data:\n  three: x§\nkind: ConfigMap\n---\ndata: {one: ¤, two: §}\nkind: Secret\n",
+        r#"[{"data":{"one":"¤","two":"§"},"kind":"Secret"},{"kind":"ConfigMap","data":{"three":"x§"}}]"#,
+        "{\n  \"kind\": \"Secret\",\n  \"data\": {\n    \"one\": \"¤\",\n    \"two\": \"§\"\n  }\n}\n",
+    ] {
+        let text = template.replace('¤', &values[0]).replace('§', &values[1]);
+        assert_eq!(find("a.yaml", &text), values.clone().map(|value| ("kubernetes-secret", value)), "{template}");
+    }
+}
+
+#[test]
+fn a_private_key_is_found_once_in_any_wrapping() {
+    let mut random = ChaCha8Rng::seed_from_u64(5);
+    for (kind, lines) in [("RSA PRIVATE KEY", 25), ("PRIVATE KEY", 1), ("PGP PRIVATE KEY BLOCK", 9)] {
+        let mut key = vec![format!("-----BEGIN {kind}-----")];
+        key.extend((0..lines).map(|_| random_text(&mut random, ALPHANUMERIC, 64)));
+        key.push(format!("-----END {kind}-----"));
+        for line in [
+            "¤\n",
+            "                    ¤\r\n",
+            "# ¤\n",
+            " * ¤\n",
+            "// ¤\n",
+            "-- ¤\n",
+            "¤\\\\n",
+            "¤&#10;",
+            "            \"¤\\n\" +\n",
+            "    b'¤\\n'\n",
+            "    pem.append(\"¤\\n\");\n",
+            "echo \"¤\" >> id.pem\n",
+        ] {
+            let text: String = key.iter().map(|part| line.replace('¤', part)).collect();
+            let found = find("a.txt", &format!("private_key = {text}"));
+            assert!(
+                matches!(&found[..], [(rule, secret)] if rule.ends_with("private-key") && secret.contains(&key[1])),
+                "{text}"
+            );
+        }
+    }
+    let value = random_text(&mut random, ALPHANUMERIC, 43);
+    for template in [r#"{"d": "¤", "kty": "EC"}"#, r#""{\"kty\":\"OKP\",\"d\":\"¤\"}""#, "{ kty: 'oct', k: '¤' }"] {
+        assert_eq!(find("a.txt", &template.replace('¤', &value)), [("private-key-jwk", value.clone())]);
+    }
+}
+
+#[test]
+fn an_encoded_secret_is_one_finding() {
+    let sandbox = Sandbox::new();
+    let mut random = ChaCha8Rng::seed_from_u64(6);
+    let password = random_text(&mut random, ALPHANUMERIC, 24);
+    let key = format!("da2-{}", random_text(&mut random, &ALPHANUMERIC[26..], 26));
+    sandbox.write("in/a.env", format!("DB_PASSWORD={}\n", BASE64_STANDARD.encode(&password)));
+    sandbox.write("in/b.env", format!("API_KEY={}\n", BASE64_STANDARD.encode(&key)));
+    sandbox
+        .write("in/c.env", format!("FILE={}\n", BASE64_STANDARD.encode(format!("A={key}\nDB_PASSWORD={password}\n"))));
+    let found =
+        sandbox.expect("in", ". --rules builtin", 1, &["a.env:1", "b.env:1", "c.env:1", "c.env:1"]).json_lines();
+    assert_eq!(found[1]["RuleID"], "aws-appsync-api-key");
+}
+
+#[test]
+fn invalid_assignment_rules_are_rejected() {
+    for (keys, expected) in [
+        ("assigned_to = 'a'", "needs a regex for the value"),
+        ("assigned_to = '(a'\nregex = 'b'", "assigned_to: unclosed group"),
+        ("assigned_to = 'a'\nregex = 'b)(c'", "regex: unopened group"),
+        ("regex = 'a'\nalso = 'b'", "has also, but no assigned_to"),
+        ("extractor = 'password'\nmin_score = 100", "needs a min_score from 0 to 99"),
+        ("extractor = 'other'", "unknown variant"),
+    ] {
+        let error = Rules::parse("my.toml", &format!("[[rules]]\nid = 'a'\n{keys}")).expect_err(keys).to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+/// Fragments of all syntaxes.
+fn fragments() -> impl Strategy<Value = String> {
+    let words = "password|key|aws_secret|kind: Secret|\"kind\":\"Secret\"|data:|name|value|://|mysql |-p|curl |-u |Bearer |\
+                 identified by |- |</|<![CDATA[|x7Kq9Zr2Lm4Vb8|é|：|\r\n|\n|\n  | |\t|\\|\"|'|=|:|,|;|@|#|(|)|[|]|{|}|<|>";
+    prop::collection::vec(prop::sample::select(Vec::from_iter(words.split('|'))), 0..30)
+        .prop_map(|parts| parts.concat())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
+
+    #[test]
+    fn any_text_is_parsed_into_secrets_that_it_contains(text in fragments()) {
+        for (_, secret) in find("a.txt", &text) {
+            prop_assert!(!secret.is_empty() && text.contains(&secret));
+        }
+    }
+}
