@@ -1,10 +1,9 @@
 //! Membership changes and leadership transfers. Each command can be repeated after an interruption.
 
-use gossip_client::{Client, Consistency, Error, Member, OpId};
+use gossip_client::{Client, ClusterView, Consistency, Error, OpId};
 use serde_json::json;
 
 use super::args::ClusterCommand;
-use super::call::views;
 use super::outcome::{Failed, mutation, read, under};
 use super::show::{self, Report};
 
@@ -58,20 +57,18 @@ async fn remove(client: &Client, op: OpId, name: &str) -> Result<bool, Error> {
 async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     // A linearizable read brings the responding node's member list up to date.
     client.list_tenants(None, 1, Consistency::Linearizable).await?;
-    let current = client.members().await?.into_iter().find(|member| member.node == name);
-    let member = match &current {
-        Some(member) => Some(member.clone()),
-        None => former_member(client, name).await,
+    let view = client.view().await?;
+    let current = view.members.iter().find(|member| member.node == name);
+    let address = match current {
+        Some(member) => {
+            if client.pinned(&member.address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
+                return Err(bad_change(format!("{name} is running and has its data: stop it first")));
+            }
+            remove(client, client.op_id(), name).await?;
+            member.address.clone()
+        }
+        None => former_address(&view, name)?,
     };
-    let Some(Member { node_id, address, .. }) = member else {
-        return Err(bad_change(format!("{name} is not a member: add it with gossipctl add")));
-    };
-    if client.pinned(&address).status().await.is_ok_and(|running| running.node_id == node_id) {
-        return Err(bad_change(format!("{name} is running and has its data: stop it first")));
-    }
-    if current.is_some() {
-        remove(client, client.op_id(), name).await?;
-    }
     match client.add_node(name, &address).await.or_else(already_applied) {
         Ok(id) => Ok((id, address)),
         Err(error) => {
@@ -81,11 +78,12 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     }
 }
 
-/// Finds a node that an interrupted `replace` has already removed. The gossip remembers it for a day, but a node that has
-/// restarted may have forgotten it, so all endpoints are queried.
-async fn former_member(client: &Client, name: &str) -> Option<Member> {
-    let views = views(client).await.into_iter().filter_map(|(_, view)| view.ok());
-    views.flat_map(|view| view.others).filter(|member| member.node == name).max_by_key(|member| member.node_id)
+/// The address of a node that an interrupted `replace` has already removed. Older builds only have it in their gossip.
+fn former_address(view: &ClusterView, name: &str) -> Result<String, Error> {
+    let former = view.removed.iter().chain(&view.others).filter(|member| member.node == name);
+    let address = former.map(|member| (member.node_id, member.address.as_str())).max().map(|(_, address)| address);
+    let address = address.filter(|address| !address.is_empty()).map(str::to_owned);
+    address.ok_or_else(|| bad_change(format!("{name} is not a member: add it with gossipctl add")))
 }
 
 /// An error of this program's own checks, before anything was changed.

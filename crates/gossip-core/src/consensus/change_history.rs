@@ -9,7 +9,7 @@ use super::api::{Change, NodeId, Refusal};
 use crate::ids::OpId;
 
 /// The number of changes that are remembered.
-const KEPT: usize = 64;
+pub(super) const KEPT: usize = 64;
 
 /// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -120,7 +120,13 @@ mod tests {
         let leads = member(1, Health::Alive, &[("role", "leader"), ("leader", "1@4"), ("live-leases", "3")]);
         let dead = member(2, Health::Dead, &[("leader", "")]);
         let outsider = member(9, Health::Left, &[]);
-        let view = ClusterView { members: vec![leads, dead], node: "n1".into(), node_id: 1, others: vec![outsider] };
+        let view = ClusterView {
+            members: vec![leads, dead],
+            node: "n1".into(),
+            node_id: 1,
+            others: vec![outsider],
+            removed: vec![],
+        };
         let down = gossip_client::Client::lazy(vec![], gossip_client::Options::default()).unwrap_err();
         let report = views(&[("a:1".into(), Ok(view)), ("a:2".into(), Err(down.clone()))]);
         let lines: Vec<Vec<&str>> = report.text.lines().map(|line| line.split_whitespace().collect()).collect();

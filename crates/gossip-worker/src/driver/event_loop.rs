@@ -54,6 +54,7 @@ pub(super) enum Event {
     Status(oneshot::Sender<StatusPage>),
     LongestStall(oneshot::Sender<Option<u64>>),
     Inspect(Inspector),
+    RemovedNodes(oneshot::Sender<Vec<Member>>),
     Backup(String, oneshot::Sender<Result<Draft, String>>),
     Snapshots(oneshot::Sender<Snapshots>),
     Peer(Box<Message>, #[expect(dead_code, reason = "released when dropped")] PeerPermit),
@@ -259,11 +260,11 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 // The caller may have disconnected.
                 let totals = machine.totals();
                 let levels = self.group.levels();
-                let removed_nodes = self.group.removed_nodes();
-                let _ = reply.send(StatusPage { status, members, removed, totals, levels, removed_nodes });
+                let _ = reply.send(StatusPage { status, members, removed, totals, levels });
             }
             Event::LongestStall(reply) => drop(reply.send(self.group.machine().longest_stall())),
             Event::Inspect(Inspector(inspect)) => inspect(self.group.machine()),
+            Event::RemovedNodes(reply) => drop(reply.send(self.group.removed_nodes())),
             Event::Backup(cluster, reply) => drop(reply.send(Draft::take(&cluster, &self.group))),
             Event::Snapshots(reply) => drop(reply.send(self.snapshots.clone())),
             Event::Peer(message, _) => inputs.push(ServiceInput::Message(message)),

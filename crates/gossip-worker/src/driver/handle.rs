@@ -44,8 +44,6 @@ pub struct StatusPage {
     pub totals: Totals,
     /// The highest level that each member has announced.
     pub levels: BTreeMap<NodeId, Level>,
-    /// The names of recently removed nodes.
-    pub removed_nodes: BTreeMap<NodeId, String>,
 }
 
 /// A peer's rejection, after which this node must stop.
@@ -213,6 +211,13 @@ impl Handle {
         let (reply, result) = oneshot::channel();
         self.send(Event::Inspect(Inspector(Box::new(move |state| drop(reply.send(read(state)))))));
         result.await.ok()
+    }
+
+    /// Recently removed nodes, sorted by id. An address may be empty.
+    pub async fn removed_nodes(&self) -> Vec<Member> {
+        let (reply, response) = oneshot::channel();
+        self.send(Event::RemovedNodes(reply));
+        response.await.unwrap_or_default()
     }
 
     /// Delivers a peer's message. Waits while too many are queued.

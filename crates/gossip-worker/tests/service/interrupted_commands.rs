@@ -62,7 +62,8 @@ async fn interrupt(cluster: &mut Cluster, args: &[&str], victim: Victim, chunks:
 /// Returns the command's output.
 fn succeed(cluster: &Cluster, args: &[&str]) -> String {
     let output = gossipctl(cluster.client.endpoints(), &[args, &["--timeout", "60s"]].concat());
-    assert!(output.status.success(), "{args:?}: {output:?}");
+    let logs = || cluster.nodes.iter().map(Node::log).collect::<Vec<_>>().join("\n");
+    assert!(output.status.success(), "{args:?}: {output:?}\n{}", logs());
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -116,18 +117,10 @@ async fn add_and_remove_can_be_repeated_after_a_kill_at_each_step() {
 async fn replace_can_be_repeated_after_a_kill_at_each_step() {
     let (mut cluster, address) = start().await;
     succeed(&cluster, &["add", "n4", &address]);
-    // The first replacement is of a voter. The others are of the learner that it leaves, so that the leader can be killed.
+    // The first replacement is of a voter. The later ones are of the learner that it leaves, so the leader can be killed.
     drop(join_as_voter(&cluster, &address).await);
     for victim in [Victim::Command, Victim::Node] {
         for step in 1.. {
-            let before = succeed(&cluster, &["replace", "n4"]);
-            let is_known = async |index| {
-                let members = cluster.at(index).members().await.unwrap_or_default();
-                members
-                    .iter()
-                    .any(|m| before.contains(&format!("(number {})", m.node_id)) && !m.gossip_address.is_empty())
-            };
-            until("the gossip", async || is_known(0).await && is_known(1).await && is_known(2).await).await;
             let was_interrupted = interrupt(&mut cluster, &["replace", "n4"], victim, step).await;
             assert!(succeed(&cluster, &["replace", "n4"]).contains(&address));
             assert_eq!(names(&cluster).await, ["n1", "n2", "n3", "n4"], "{victim:?} at step {step}");
@@ -191,4 +184,5 @@ async fn a_finished_add_or_remove_succeeds_again_but_a_mistake_is_an_error() {
     assert_eq!(names(&cluster).await, ["n1", "n2", "n3"]);
     let error = cluster.client.remove_node("n4").await.unwrap_err();
     assert_eq!((&error.reason[..], &error.metadata["already-applied"][..]), ("BAD_CHANGE", "4"));
+    assert!(succeed(&cluster, &["replace", "n4"]).contains(&address));
 }
