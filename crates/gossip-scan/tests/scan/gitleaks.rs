@@ -31,6 +31,25 @@ fn gitleaks_rule_ids_work_in_every_file() {
     }
 }
 
+/// The file lists the rule ids in the default configuration of gitleaks 8.30.
+#[test]
+fn use_default_has_a_rule_for_every_gitleaks_id() {
+    let rules = Rules::parse("rules", "[extend]\nuseDefault = true").expect("valid rules");
+    let infos = rules.infos();
+    let ids: Vec<&str> = include_str!("gitleaks-ids.txt").lines().collect();
+    let unknown: Vec<_> = ids.iter().filter(|id| !infos.iter().any(|rule| rule.ids().any(|own| own == **id))).collect();
+    assert_eq!((ids.len(), unknown), (222, Vec::new()));
+}
+
+#[test]
+fn identifiers_are_reported_with_use_default_but_not_by_default() {
+    let sandbox = Sandbox::new();
+    sandbox.write("src/a.env", "DISCORD_CLIENT_ID=314159265358979323\n");
+    assert_eq!(sandbox.scan_with_own_rules("src", "").code, 0);
+    sandbox.write("rules.toml", "[extend]\nuseDefault = true");
+    sandbox.expect("src", "", 1, &["a.env:1"]);
+}
+
 #[test]
 fn disabling_an_alias_keeps_the_other_secrets_of_its_rule() {
     let sandbox = Sandbox::new();
