@@ -14,6 +14,7 @@ use nix::unistd::Pid;
 pub(crate) struct Server {
     command: Command,
     child: Child,
+    log: PathBuf,
     /// The address for clients.
     pub(crate) endpoint: String,
 }
@@ -29,7 +30,7 @@ impl Server {
             .stderr(output)
             .spawn()
             .with_context(|| format!("cannot start {}", program.display()))?;
-        Ok(Server { command, child, endpoint })
+        Ok(Server { command, child, log: log.into(), endpoint })
     }
 
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
@@ -56,6 +57,11 @@ impl Server {
         command.args(self.command.get_args()).args(flags).stdin(Stdio::null()).stderr(Stdio::null());
         self.child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
         Ok(())
+    }
+
+    /// The last line of its output, which says why it has exited.
+    pub(crate) fn last_log_line(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap_or_default().lines().last().unwrap_or_default().to_owned()
     }
 
     pub(crate) fn mib(&self, name: &str) -> Result<u64> {

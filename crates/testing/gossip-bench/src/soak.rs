@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use gossip_client::{Client, Consistency, Cursor};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -81,7 +81,8 @@ async fn sample(service: &Gossip<true>, duration: Duration) -> Result<Vec<Vec<u6
     for count in 1..=SAMPLES as usize {
         ticker.tick().await;
         for (server, samples) in service.servers().iter().zip(&mut samples) {
-            samples.push(server.mib("VmRSS").context("soak FAIL: a node has exited")?);
+            let resident = server.mib("VmRSS");
+            samples.push(resident.map_err(|_| anyhow!("soak FAIL: a node has exited: {}", server.last_log_line()))?);
         }
         if count % SAMPLES_PER_ROW == 0 {
             let row: String =
