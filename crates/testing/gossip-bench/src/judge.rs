@@ -12,7 +12,7 @@ use gossip_check::history::{Call, Op, calls, read_str, write};
 use gossip_check::judge::Validity;
 use gossip_check::model::generate::{self, Shape};
 use gossip_check::model::{Register, RegisterInput, RegisterOutput};
-use gossip_check::search::Parts;
+use gossip_check::search::Partitions;
 use gossip_check::wgl::{Entry, Limits, Outcome, check};
 use serde_json::{Value, json};
 
@@ -100,7 +100,7 @@ fn row(
 
 fn time_shards(ops: &[Op]) -> Result<(&'static str, Took)> {
     let begun = Instant::now();
-    let parts = Parts::new(ops)?;
+    let parts = Partitions::new(ops)?;
     let apart = begun.elapsed().as_secs_f64();
     let begun = Instant::now();
     let checked = parts.search(Limits::default());

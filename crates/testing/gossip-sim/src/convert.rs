@@ -1,6 +1,6 @@
 //! Converts the core's types to those of the judge's model.
 
-use gossip_check::service::{self, Ask, Grant, Held, Part, Request, Root, RunView, Shard, Status, Write};
+use gossip_check::service::{self, Grant, LeaseId, Mutation, NewShard, Request, Root, RunView, Shard, Status, Write};
 use gossip_core::coordination::answer::{ChildShard, LeaseView};
 use gossip_core::coordination::{Answer, Command, Cursor, Op, Range, ShardSpec, ShardView};
 
@@ -25,29 +25,29 @@ fn root(spec: &ShardSpec) -> Root {
     Root { shard: spec.shard.as_str().into(), range: range(&spec.range), metadata: spec.metadata[..].into() }
 }
 
-fn part(child: &ChildShard) -> Part {
-    Part { shard: child.shard.as_str().into(), range: range(&child.range) }
+fn part(child: &ChildShard) -> NewShard {
+    NewShard { shard: child.shard.as_str().into(), range: range(&child.range) }
 }
 
 /// Converts a command.
 pub fn request(command: &Command) -> Request {
-    let ask = match &command.op {
-        Op::CreateRun { metadata } => Ask::CreateRun { metadata: metadata[..].into() },
+    let mutation = match &command.op {
+        Op::CreateRun { metadata } => Mutation::CreateRun { metadata: metadata[..].into() },
         Op::RegisterShards { shards, start } => {
-            Ask::Register { shards: shards.iter().map(root).collect(), start: *start }
+            Mutation::Register { shards: shards.iter().map(root).collect(), start: *start }
         }
-        Op::StartRun => Ask::StartRun,
-        Op::CompleteRun => Ask::CompleteRun,
-        Op::FailRun { reason } => Ask::FailRun { reason: reason[..].into() },
-        Op::CancelRun { reason } => Ask::CancelRun { reason: reason[..].into() },
-        Op::DeleteRun => Ask::DeleteRun,
+        Op::StartRun => Mutation::StartRun,
+        Op::CompleteRun => Mutation::CompleteRun,
+        Op::FailRun { reason } => Mutation::FailRun { reason: reason[..].into() },
+        Op::CancelRun { reason } => Mutation::CancelRun { reason: reason[..].into() },
+        Op::DeleteRun => Mutation::DeleteRun,
         Op::Acquire { shard, worker, lease_ms } => {
-            Ask::Acquire { shard: shard.as_str().into(), worker: worker.as_str().into(), lease_ms: *lease_ms }
+            Mutation::Acquire { shard: shard.as_str().into(), worker: worker.as_str().into(), lease_ms: *lease_ms }
         }
-        Op::Claim { worker, lease_ms } => Ask::Claim { worker: worker.as_str().into(), lease_ms: *lease_ms },
-        Op::Unpark { shard } => Ask::Unpark { shard: shard.as_str().into() },
-        Op::Skip { shard } => Ask::Skip { shard: shard.as_str().into() },
-        Op::SetRunLimit { limit } => Ask::SetRunLimit { limit: limit.map(u64::from) },
+        Op::Claim { worker, lease_ms } => Mutation::Claim { worker: worker.as_str().into(), lease_ms: *lease_ms },
+        Op::Unpark { shard } => Mutation::Unpark { shard: shard.as_str().into() },
+        Op::Skip { shard } => Mutation::Skip { shard: shard.as_str().into() },
+        Op::SetRunLimit { limit } => Mutation::SetRunLimit { limit: limit.map(u64::from) },
         Op::Renew { lease_ms, .. } => write(command, Write::Renew { lease_ms: *lease_ms }),
         Op::Checkpoint { cursor: to, .. } => write(command, Write::Checkpoint(cursor(to))),
         Op::Release { .. } => write(command, Write::Release),
@@ -60,13 +60,13 @@ pub fn request(command: &Command) -> Request {
     };
     let run = command.run.as_str().into();
     let op_id = command.op_id.to_string().into();
-    Request { tenant: command.tenant.as_str().into(), run, op_id, ask }
+    Request { tenant: command.tenant.as_str().into(), run, op_id, mutation }
 }
 
-fn write(command: &Command, write: Write) -> Ask {
+fn write(command: &Command, write: Write) -> Mutation {
     let (shard, worker, fence) =
         command.op.lease().map_or(("", "", 0), |lease| (lease.shard.as_str(), lease.worker.as_str(), lease.fence.0));
-    Ask::Write(Held { shard: shard.into(), worker: worker.into(), fence }, write)
+    Mutation::Write(LeaseId { shard: shard.into(), worker: worker.into(), fence }, write)
 }
 
 /// Converts a response.

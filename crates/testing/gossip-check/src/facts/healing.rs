@@ -12,7 +12,7 @@ use crate::history::{Call, Name, Op, Process, Value, name};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Healing<'a> {
     /// The faults have ended on all nodes except these.
-    Over { unmended: BTreeSet<Name<'a>> },
+    Over { still_faulty: BTreeSet<Name<'a>> },
     /// Too many nodes may still have faults.
     Open,
     /// The recording ends before the run did.
@@ -26,23 +26,27 @@ impl<'a> Healing<'a> {
             Some(named) => {
                 // An unreadable list could name any node.
                 let Some(named) = named else { return Self::Open };
-                let unmended: BTreeSet<Name<'a>> = named.iter().map(name).collect();
-                let all = nodes.union(&unmended).count();
-                if unmended.is_empty() || 2 * unmended.len() < all { Self::Over { unmended } } else { Self::Open }
+                let still_faulty: BTreeSet<Name<'a>> = named.iter().map(name).collect();
+                let all = nodes.union(&still_faulty).count();
+                if still_faulty.is_empty() || 2 * still_faulty.len() < all {
+                    Self::Over { still_faulty }
+                } else {
+                    Self::Open
+                }
             }
             None if has_failed(heal) => Self::Open,
-            None => Self::Over { unmended: BTreeSet::new() },
+            None => Self::Over { still_faulty: BTreeSet::new() },
         }
     }
 
-    pub(crate) fn owes(&self, node: &str) -> bool {
-        self.unmended().is_some_and(|unmended| !unmended.contains(node))
+    pub(crate) fn must_serve(&self, node: &str) -> bool {
+        self.still_faulty().is_some_and(|still_faulty| !still_faulty.contains(node))
     }
 
     /// `None` if all nodes are excused.
-    pub(crate) fn unmended(&self) -> Option<&BTreeSet<Name<'a>>> {
+    pub(crate) fn still_faulty(&self) -> Option<&BTreeSet<Name<'a>>> {
         match self {
-            Self::Over { unmended } => Some(unmended),
+            Self::Over { still_faulty } => Some(still_faulty),
             Self::Open | Self::BrokenOff => None,
         }
     }
@@ -59,7 +63,7 @@ fn last_heal(ops: &[Op]) -> Option<&Op> {
 
 pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
     let nodes = calls.iter().filter_map(|call| call.input("node").map(name)).collect();
-    last_heal(ops).map_or(Healing::Over { unmended: BTreeSet::new() }, |heal| Healing::of(heal, &nodes))
+    last_heal(ops).map_or(Healing::Over { still_faulty: BTreeSet::new() }, |heal| Healing::of(heal, &nodes))
 }
 
 /// Describes what a failed heal leaves unjudged. Such a run cannot pass.
@@ -67,8 +71,8 @@ pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
         Healing::Open => Some("the faults were not ended, so progress was not checked".to_owned()),
         Healing::BrokenOff => Some("the recording breaks off early, so progress was not checked".to_owned()),
-        Healing::Over { unmended } if !unmended.is_empty() => {
-            let nodes: Vec<&str> = unmended.iter().map(AsRef::as_ref).collect();
+        Healing::Over { still_faulty } if !still_faulty.is_empty() => {
+            let nodes: Vec<&str> = still_faulty.iter().map(AsRef::as_ref).collect();
             Some(format!("the faults of {} were not ended, so progress was not checked there", nodes.join(", ")))
         }
         Healing::Over { .. } => last_heal(ops).filter(|heal| has_failed(heal)).map(|_| "the heal failed".to_owned()),
@@ -84,7 +88,7 @@ mod tests {
         let ops = history::read_str(&format!("{{:process :nemesis :type :info :f :heal :time 1 {heal}}}")).unwrap();
         let nodes = ["n1", "n2", "n3"].into_iter().map(Name::from).collect();
         let healing = Healing::of(&ops[0], &nodes);
-        healing.unmended().map(|unmended| unmended.iter().map(ToString::to_string).collect())
+        healing.still_faulty().map(|still_faulty| still_faulty.iter().map(ToString::to_string).collect())
     }
 
     fn but(nodes: &[&str]) -> Option<Vec<String>> {

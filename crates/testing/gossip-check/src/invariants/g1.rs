@@ -17,7 +17,7 @@ pub(super) type Versions<'a> = HashMap<(Name<'a>, Name<'a>), Option<i64>>;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
-    let Some(unmended) = facts.healing.unmended() else { return tally };
+    let Some(still_faulty) = facts.healing.still_faulty() else { return tally };
     let mut views: BTreeMap<Name<'_>, &Call<'_>> = BTreeMap::new();
     for call in facts.final_reads("read-view") {
         let node = call.input("node").map(name).unwrap_or_default();
@@ -27,12 +27,12 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         }
     }
     silent_nodes(facts, &views, &mut tally);
-    views.retain(|node, _| !unmended.contains(node));
+    views.retain(|node, _| !still_faulty.contains(node));
     for ((node_a, a), (node_b, b)) in views.iter().zip(views.iter().skip(1)) {
-        let different = if unmended.is_empty() {
+        let different = if still_faulty.is_empty() {
             a.output("view") != b.output("view")
         } else {
-            entries(a, unmended) != entries(b, unmended)
+            entries(a, still_faulty) != entries(b, still_faulty)
         };
         let message = || format!("nodes {node_a} and {node_b} end with different views");
         tally.add(different.then(|| facts.violation(message(), [a.end(), b.end()])));
@@ -54,7 +54,7 @@ fn silent_nodes(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally:
     let mut silent: BTreeMap<Name<'_>, Vec<usize>> = BTreeMap::new();
     for call in facts.calls.iter().filter(|c| c.f() == "read-view" && is_final(c)) {
         let node = call.input("node").map(name).unwrap_or_default();
-        if !views.contains_key(&node) && facts.healing.owes(&node) {
+        if !views.contains_key(&node) && facts.healing.must_serve(&node) {
             silent.entry(node).or_default().push(call.completed_at.unwrap_or(call.at));
         }
     }
@@ -80,7 +80,7 @@ fn missing(facts: &Facts<'_>, reader: &str, view: &Call<'_>, tally: &mut Tally) 
     let versions = versions(view);
     for publish in facts.calls.iter().filter(|c| c.f() == "publish" && c.ok() && c.end() < view.at) {
         let node = publish.output("node").map(name).unwrap_or_default();
-        if !facts.healing.owes(&node) {
+        if !facts.healing.must_serve(&node) {
             continue;
         }
         let key = publish.output("key").map(name).unwrap_or_default();

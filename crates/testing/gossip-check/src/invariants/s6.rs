@@ -23,7 +23,7 @@ use crate::history::{Call, Name, OPEN_END, Value, name};
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
-    if facts.healing.unmended().is_none() {
+    if facts.healing.still_faulty().is_none() {
         return tally;
     }
     nodes(facts, &mut tally);
@@ -65,7 +65,7 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
             asked.entry(name(node)).or_default().push(call);
         }
     }
-    for (node, calls) in asked.into_iter().filter(|(node, _)| facts.healing.owes(node)) {
+    for (node, calls) in asked.into_iter().filter(|(node, _)| facts.healing.must_serve(node)) {
         let silent = !calls.iter().any(|c| c.ok() || finds_nothing(c));
         let message = || format!("node {node} answered no final read");
         tally.add(silent.then(|| facts.violation(message(), calls.iter().map(|c| c.completed_at.unwrap_or(c.at)))));

@@ -19,7 +19,7 @@ const MAX_EXAMPLES: usize = 3;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
-    if facts.healing.unmended().is_none() {
+    if facts.healing.still_faulty().is_none() {
         return tally;
     }
     for planted in facts.calls.iter().filter(|call| call.f() == "plant" && call.ok()) {

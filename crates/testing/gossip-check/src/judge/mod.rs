@@ -9,7 +9,7 @@ use crate::findings::Tally;
 use crate::history::{self, FileError, HistoryError, Op};
 use crate::invariants::{Invariant, coverage, g2};
 use crate::replay::replay;
-use crate::search::Parts;
+use crate::search::Partitions;
 use crate::wgl::Limits;
 
 mod checkers;
@@ -165,7 +165,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let is_searched = replayed.is_none();
     let (found, checker, undecided_reason) = match replayed {
         Some(found) => (found, "replay", "undecided because of unanswered calls"),
-        None => (Parts::of(&facts)?.search(options.limits), "wgl", "gave up"),
+        None => (Partitions::of(&facts)?.search(options.limits), "wgl", "gave up"),
     };
     let mut checks: Vec<Check> = Vec::new();
     for &id in &options.invariants {

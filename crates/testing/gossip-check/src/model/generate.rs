@@ -6,7 +6,8 @@
 use super::{RegisterInput, RegisterOutput};
 use crate::history::{Op, OpType, Process, Value, number};
 use crate::service::{
-    Answer, Ask, Bytes, Cursor, Due, Held, Id, Logged, Moment, Range, Request, Root, Service, Write, record,
+    Answer, Bytes, Cursor, Expected, Id, LeaseId, Logged, Moment, Mutation, Range, Request, Root, Service, Write,
+    record,
 };
 use crate::wgl::Entry;
 
@@ -125,11 +126,11 @@ impl ModelService {
         let index = self.index;
         let now = op.time.unsigned_abs() / 1_000_000;
         let at = Moment { now, latest: now, assume_live: false };
-        let logged = Logged { index, at, request: &request, claimed: None, by_turns: None };
-        let (answer, effect) = match self.service.due(&logged) {
-            Due::Refused(why) => (Err(why[0]), 0),
-            Due::Repeated(answer, first) => (Ok(answer), first),
-            Due::New => (Ok(self.service.execute(&logged)), index),
+        let logged = Logged { index, at, request: &request, claimed: None, rotates_claims: None };
+        let (answer, effect) = match self.service.expected(&logged) {
+            Expected::Refused(why) => (Err(why[0]), 0),
+            Expected::Repeated(answer, first) => (Ok(answer), first),
+            Expected::New => (Ok(self.service.execute(&logged)), index),
         };
         let places = [("index", index), ("effect", effect), ("clock", now)];
         op.ext.set("log", Value::map(places.map(|(key, place)| (key, place as i64))));
@@ -163,9 +164,9 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);
     let root =
         |i| Root { shard: shard_name(i), range: Range { start: key(i, 0), end: key(i + 1, 0) }, metadata: [].into() };
-    let register = Ask::Register { shards: (0..shape.shards).map(root).collect(), start: true };
-    for ask in [Ask::CreateRun { metadata: [].into() }, register] {
-        let op = Op::new(Process::Client(0), OpType::Invoke, ask.name(), invocation(ask, ops.len()), 0);
+    let register = Mutation::Register { shards: (0..shape.shards).map(root).collect(), start: true };
+    for mutation in [Mutation::CreateRun { metadata: [].into() }, register] {
+        let op = Op::new(Process::Client(0), OpType::Invoke, mutation.name(), invocation(mutation, ops.len()), 0);
         ops.extend([op.clone(), service.complete(op).0]);
     }
     let all = shape.shards * shape.clients;
@@ -196,7 +197,7 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
             Phase::Invoked { call, .. } => {
                 let (output, answer) = service.complete(Op { time, ..ops[call].clone() });
                 if let Some(Answer::Granted(grant)) = answer {
-                    client.held = Some(Held { shard: grant.shard, worker: grant.worker, fence: grant.fence });
+                    client.held = Some(LeaseId { shard: grant.shard, worker: grant.worker, fence: grant.fence });
                 } else if output.typ == OpType::Fail || output.f == "release" {
                     client.held = None;
                 }
@@ -215,28 +216,28 @@ struct Client {
     process: i64,
     shard: usize,
     phase: Phase<(), Op>,
-    held: Option<Held>,
+    held: Option<LeaseId>,
 }
 
 impl Client {
     /// Its next call, at this position in the history.
     fn draw(&self, dice: &mut Dice, at: usize) -> (&'static str, Value) {
         let shard = shard_name(self.shard);
-        let ask = match (self.held.clone(), dice.below(20)) {
+        let mutation = match (self.held.clone(), dice.below(20)) {
             (_, 0..=3) | (None, 4..=18) => return ("read-shard", Value::map([("run", "r"), ("shard", &shard)])),
-            (None, _) => Ask::Acquire { shard, worker: format!("w{}", self.process).into(), lease_ms: LEASE_MS },
-            (Some(held), 4) => Ask::Write(held, Write::Release),
-            (Some(held), 5..=6) => Ask::Write(held, Write::Renew { lease_ms: LEASE_MS }),
+            (None, _) => Mutation::Acquire { shard, worker: format!("w{}", self.process).into(), lease_ms: LEASE_MS },
+            (Some(held), 4) => Mutation::Write(held, Write::Release),
+            (Some(held), 5..=6) => Mutation::Write(held, Write::Renew { lease_ms: LEASE_MS }),
             (Some(held), _) => {
-                Ask::Write(held, Write::Checkpoint(Cursor { key: key(self.shard, at), token: [].into() }))
+                Mutation::Write(held, Write::Checkpoint(Cursor { key: key(self.shard, at), token: [].into() }))
             }
         };
-        (ask.name(), invocation(ask, at))
+        (mutation.name(), invocation(mutation, at))
     }
 }
 
-fn invocation(ask: Ask, at: usize) -> Value {
-    Request { tenant: "".into(), run: "r".into(), op_id: format!("{at:x}").into(), ask }.to_value()
+fn invocation(mutation: Mutation, at: usize) -> Value {
+    Request { tenant: "".into(), run: "r".into(), op_id: format!("{at:x}").into(), mutation }.to_value()
 }
 
 fn key(shard: usize, within: usize) -> Bytes {

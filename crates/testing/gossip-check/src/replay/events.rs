@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::Found;
 use crate::history::{Call, Name, Op, Value};
-use crate::service::Wrong;
+use crate::service::Mismatch;
 
 /// A response or effect at a log index.
 #[derive(Clone, Copy, Debug)]
@@ -135,7 +135,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
         if let Some(before) = latest.filter(|before| event.to < before.from) {
             let id = if before.is_read() || event.is_read() { "S8" } else { "L" };
             let what = format!("entry {} was answered before entry {} was requested", event.index, before.index);
-            found.add(Wrong { id, what }, [before.call, event.call]);
+            found.add(Mismatch { id, what }, [before.call, event.call]);
         }
         if latest.is_none_or(|before| event.from > before.from) {
             latest = Some(event);
@@ -145,13 +145,13 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
         }
         if let Some(before) = mutation.filter(|before| before.index == event.index) {
             let what = format!("entry {} answered two calls", event.index);
-            found.add(Wrong { id: "L", what }, [before.call, event.call]);
+            found.add(Mismatch { id: "L", what }, [before.call, event.call]);
         }
         mutation = Some(event);
         let Some(clock) = event.clock else { continue };
         if let Some((_, before)) = newest.filter(|(newest, _)| clock < *newest) {
             let what = format!("the lease clock falls between entry {} and entry {}", before.index, event.index);
-            found.add(Wrong { id: "S1", what }, [before.call, event.call]);
+            found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
         }
         newest = newest.filter(|(newest, _)| *newest > clock).or(Some((clock, event)));
         if !rates_are_sane {
@@ -164,7 +164,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
                 "the lease clock runs ahead of real time between entry {} and entry {}",
                 before.index, event.index
             );
-            found.add(Wrong { id: "S1", what }, [before.call, event.call]);
+            found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
         }
         if slowest.is_none_or(|(slowest, _)| ahead(event.from) < slowest) {
             slowest = Some((ahead(event.from), event));

@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use super::events::{Event, Kind};
 use super::play::{Replayer, request};
 use crate::history::{Call, HistoryError};
-use crate::service::{Ask, Due, Logged, Moment, Request};
+use crate::service::{Expected, Logged, Moment, Mutation, Request};
 
 /// The maximum number of calls that are tried together.
 const DEPTH: usize = 3;
@@ -131,13 +131,14 @@ impl Lost {
                 continue;
             }
             let Open { request, clock, .. } = &self.open[open];
-            let grants = matches!(request.ask, Ask::Acquire { .. } | Ask::Claim { .. });
+            let grants = matches!(request.mutation, Mutation::Acquire { .. } | Mutation::Claim { .. });
             // Choose the most favourable time: the earliest for a write, which needs a live lease, and the latest for a
             // grant.
             let earliest = Moment { now: (*clock).min(play.now), latest: play.next, assume_live: !grants };
             let at = if grants { Moment { now: play.next, ..earliest } } else { earliest };
-            let mut logged = Logged { index: event.index, at, request, claimed: suspect.as_deref(), by_turns: None };
-            if !matches!(play.service.due(&logged), Due::New) {
+            let mut logged =
+                Logged { index: event.index, at, request, claimed: suspect.as_deref(), rotates_claims: None };
+            if !matches!(play.service.expected(&logged), Expected::New) {
                 continue;
             }
             self.trials -= 1;

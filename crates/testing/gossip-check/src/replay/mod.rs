@@ -12,7 +12,7 @@ mod play;
 use crate::facts::is_of_service;
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Op, calls};
-use crate::service::{Missing, Wrong};
+use crate::service::{Mismatch, Missing};
 use lost::Lost;
 use play::Replayer;
 
@@ -22,7 +22,7 @@ struct Found<'a> {
 }
 
 impl Found<'_> {
-    fn add(&mut self, Wrong { id, what: message }: Wrong, calls: impl IntoIterator<Item = usize>) {
+    fn add(&mut self, Mismatch { id, what: message }: Mismatch, calls: impl IntoIterator<Item = usize>) {
         self.broken.push(Broken::new(id, message, calls.into_iter().map(|call| &self.calls[call])));
     }
 }

@@ -8,7 +8,8 @@ use super::events::{Event, Kind};
 use super::lost::{Explained, Lost};
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
-    Checked, Id, Logged, Missing, Moment, Request, Response, Run, Service, Wrong, promises, record, same, wrong,
+    Checked, Id, Logged, Mismatch, Missing, Moment, Request, Response, Run, Service, record, same, tested_invariants,
+    wrong,
 };
 
 /// Longer than any lease, in milliseconds.
@@ -85,7 +86,7 @@ impl<'a> Replayer<'a> {
                     let before = known.iter().find_map(|of| self.changed.get(of)).copied();
                     // The report blames the last call in the list.
                     let before = before.filter(|&before| calls[before].completed_at < call.completed_at);
-                    found.add(Wrong { what, ..why }, before.into_iter().chain([event.call]));
+                    found.add(Mismatch { what, ..why }, before.into_iter().chain([event.call]));
                 }
             }
             self.left.insert(run);
@@ -97,7 +98,7 @@ impl<'a> Replayer<'a> {
         let repeats = matches!(event.kind, Kind::Answered(effect) if effect != event.index);
         let again = repeats || call.reason().as_deref() == Some("op-id-conflict");
         let f = if event.kind == Kind::Shards { "read-shard" } else { call.f() };
-        for id in promises(f).iter().chain(again.then_some(&"S5")) {
+        for id in tested_invariants(f).iter().chain(again.then_some(&"S5")) {
             *self.counts.entry(id).or_default() += 1;
         }
     }
@@ -144,7 +145,8 @@ impl<'a> Replayer<'a> {
         let now = event.clock.unwrap_or(self.now);
         let claimed = claimed(event, call);
         let at = Moment { now, latest: now, assume_live };
-        let logged = Logged { index: event.index, at, request: &request, claimed: claimed.as_deref(), by_turns: None };
+        let logged =
+            Logged { index: event.index, at, request: &request, claimed: claimed.as_deref(), rotates_claims: None };
         let response = match event.kind {
             Kind::Refused => Response::Refusal(&reason),
             _ if event.unheard.is_some() => Response::Nothing,
@@ -235,5 +237,5 @@ fn check_record(run: &mut Run, seen: &Value) -> Checked {
         let deadline = seen.get("deadline").and_then(Value::as_i64).and_then(|deadline| u64::try_from(deadline).ok());
         lease.learn_deadline(deadline.unwrap_or(lease.deadline));
     }
-    same(&record(&name, shard), seen).map_err(|why| Wrong { what: format!("{name}: {}", why.what), ..why })
+    same(&record(&name, shard), seen).map_err(|why| Mismatch { what: format!("{name}: {}", why.what), ..why })
 }

@@ -7,7 +7,7 @@ use super::operations::Recorded;
 use crate::facts::{Facts, finds_nothing, is_fresh, is_of_service, records};
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, Name, Value};
-use crate::service::{Ask, Range, Status, read_range};
+use crate::service::{Mutation, Range, Status, read_range};
 
 /// The successive maxima of a service-wide number that never decreases, each with the call that returned it.
 pub(super) struct Maxima<'a>(Vec<(u64, Call<'a>)>);
@@ -70,7 +70,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
     // Ranges from unanswered registrations. `None` if they disagree.
     let mut lost: HashMap<&str, Option<&Range>> = HashMap::new();
     for operation in operations {
-        let Ask::Register { shards, .. } = &operation.ask else { continue };
+        let Mutation::Register { shards, .. } = &operation.mutation else { continue };
         for root in shards {
             if operation.is_answered {
                 roots.insert(&root.shard, &root.range);

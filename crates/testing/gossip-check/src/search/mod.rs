@@ -30,14 +30,14 @@ const WORTH_THREADS: u64 = 4_096;
 
 /// A history, split into parts that are searched separately.
 #[derive(Debug)]
-pub struct Parts<'a> {
+pub struct Partitions<'a> {
     runs: Vec<Partition<'a, run::OneRun>>,
     shards: Vec<Partition<'a, shard::OneShard>>,
     /// Findings that needed no search.
     found: Findings,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> Partitions<'a> {
     /// # Errors
     /// The ops are not a valid history, or a call lacks a required key.
     pub fn new(ops: &'a [Op]) -> Result<Self, HistoryError> {
@@ -45,7 +45,7 @@ impl<'a> Parts<'a> {
     }
 
     pub(crate) fn of(facts: &Facts<'a>) -> Result<Self, HistoryError> {
-        let mut parts = Parts { runs: Vec::new(), shards: Vec::new(), found: Findings::default() };
+        let mut parts = Partitions { runs: Vec::new(), shards: Vec::new(), found: Findings::default() };
         let found = &mut parts.found;
         let clock = across::Maxima::new(facts, "granted");
         across::check_applied(facts, found);
@@ -109,7 +109,7 @@ mod tests {
             }
         }
         let ops = history::read_str(&text).unwrap();
-        let found = Parts::new(&ops).unwrap().search(Limits::default());
+        let found = Partitions::new(&ops).unwrap().search(Limits::default());
         found.broken.iter().map(|broken| broken.id).collect()
     }
 

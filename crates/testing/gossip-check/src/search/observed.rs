@@ -3,7 +3,7 @@
 
 use crate::facts::{is_grant, made};
 use crate::history::{Call, HistoryError, Value, name};
-use crate::service::{Ask, Bytes, Cursor, Id, Missing, Range, Status, Write, read_bytes, read_cursor, read_range};
+use crate::service::{Bytes, Cursor, Id, Missing, Mutation, Range, Status, Write, read_bytes, read_cursor, read_range};
 
 /// The shard's fields in a response. An outer `None` means that the field was not recorded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -68,16 +68,16 @@ fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
 }
 
 /// The call's mutation, or `None` for a read.
-pub(super) fn ask(call: &Call<'_>) -> Result<Option<Ask>, HistoryError> {
+pub(super) fn mutation(call: &Call<'_>) -> Result<Option<Mutation>, HistoryError> {
     let sent = &call.invoke.value;
-    let read = Ask::read(call.f(), sent).or_else(|Missing(_)| {
+    let read = Mutation::read(call.f(), sent).or_else(|Missing(_)| {
         // The response gives the lease's length. An empty name matches any worker.
         let worker = call.output("worker").cloned().unwrap_or_else(|| "".into());
-        Ask::read(call.f(), &sent.clone().with("lease-ms", 0).with("worker", worker))
+        Mutation::read(call.f(), &sent.clone().with("lease-ms", 0).with("worker", worker))
     });
-    let mut ask = read.map_err(|key| key.of(call))?;
-    if let Some(Ask::Write(_, Write::Checkpoint(cursor) | Write::Complete(Some(cursor)))) = &mut ask {
+    let mut mutation = read.map_err(|key| key.of(call))?;
+    if let Some(Mutation::Write(_, Write::Checkpoint(cursor) | Write::Complete(Some(cursor)))) = &mut mutation {
         *cursor = with_ids(cursor.clone(), sent);
     }
-    Ok(ask)
+    Ok(mutation)
 }

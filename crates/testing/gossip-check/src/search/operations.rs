@@ -6,16 +6,16 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 
-use super::observed::{Observed, ask};
+use super::observed::{Observed, mutation};
 use crate::facts::{Facts, is_of_service, made, refusal};
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Map, Name, name};
-use crate::service::{ANSWER_BYTES, ANSWERS, Ask, Write};
+use crate::service::{ANSWER_BYTES, ANSWERS, Mutation, Write};
 
 /// A mutation that took effect, or may have.
 #[derive(Debug)]
 pub(super) struct Operation<'a> {
-    pub(super) ask: Ask,
+    pub(super) mutation: Mutation,
     /// The position of the first attempt that was not rejected.
     pub(super) from: usize,
     /// The first successful attempt, if there is one.
@@ -34,7 +34,7 @@ pub(super) struct Recorded<'a> {
     pub(super) operations: Vec<Operation<'a>>,
 }
 
-type Attempt<'a> = (Call<'a>, Ask);
+type Attempt<'a> = (Call<'a>, Mutation);
 
 pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<Recorded<'a>>, HistoryError> {
     let mut calls: BTreeMap<Name<'a>, Vec<Call<'a>>> = BTreeMap::new();
@@ -57,24 +57,25 @@ pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<
 /// Groups attempts by op id. A call without an op id is its own group, unless it repeats a request about the run.
 fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Attempt<'a>>>, HistoryError> {
     let mut all: Vec<Vec<Attempt<'a>>> = Vec::new();
-    let (mut by_id, mut by_ask) = (HashMap::new(), HashMap::<Ask, (usize, bool)>::new());
+    let (mut by_id, mut by_mutation) = (HashMap::new(), HashMap::<Mutation, (usize, bool)>::new());
     for call in calls {
         let op_id = call.op_id().or_else(|| call.invoke.ext.get("op-id").filter(|id| !id.is_nil()).map(name));
-        let ask = match ask(call) {
-            Ok(Some(ask)) if op_id.is_some() || !call.failed() => ask,
+        let mutation = match mutation(call) {
+            Ok(Some(mutation)) if op_id.is_some() || !call.failed() => mutation,
             Err(missing) if !call.failed() => return Err(missing),
             _ => continue,
         };
-        let is_of_run = ask.shard().is_none() && !ask.can_be_forgotten() && !call.failed();
-        let twin = is_of_run.then(|| by_ask.get(&ask)).flatten().filter(|&&(_, has_id)| !has_id || op_id.is_none());
+        let is_of_run = mutation.shard().is_none() && !mutation.can_be_forgotten() && !call.failed();
+        let twin =
+            is_of_run.then(|| by_mutation.get(&mutation)).flatten().filter(|&&(_, has_id)| !has_id || op_id.is_none());
         let place = twin.map_or(all.len(), |&(place, _)| place);
         let place = op_id.clone().map_or(place, |op_id| *by_id.entry(op_id).or_insert(place));
         if is_of_run {
-            by_ask.insert(ask.clone(), (place, op_id.is_some()));
+            by_mutation.insert(mutation.clone(), (place, op_id.is_some()));
         }
         match all.get_mut(place) {
-            Some(attempts) => attempts.push((*call, ask)),
-            None => all.push(vec![(*call, ask)]),
+            Some(attempts) => attempts.push((*call, mutation)),
+            None => all.push(vec![(*call, mutation)]),
         }
     }
     Ok(all)
@@ -93,11 +94,12 @@ impl<'a> OpLog<'_, 'a> {
         let mut ended: Vec<&Attempt<'a>> = attempts.iter().collect();
         ended.sort_by_key(|(call, _)| call.end());
         let mut operations: Vec<Operation<'a>> = Vec::new();
-        for (call, ask) in ended {
-            let is_it = |known: &&Operation<'_>| known.ask == *ask && (!call.ok() || agree(&known.call, call));
+        for (call, mutation) in ended {
+            let is_it =
+                |known: &&Operation<'_>| known.mutation == *mutation && (!call.ok() || agree(&known.call, call));
             let known = operations.iter().find(is_it);
             if let Some(last) = operations.iter().rfind(|known| known.is_answered) {
-                self.check_again(last, call, ask, known.is_some(), found);
+                self.check_again(last, call, mutation, known.is_some(), found);
             }
             if call.failed() {
                 continue;
@@ -105,7 +107,7 @@ impl<'a> OpLog<'_, 'a> {
             check_echo(call, found);
             let (from, is_answered) = match known {
                 None => {
-                    let first = attempts.iter().find(|(other, same)| !other.failed() && same == ask);
+                    let first = attempts.iter().find(|(other, same)| !other.failed() && same == mutation);
                     (first.map_or(call.at, |(first, _)| first.at), call.ok())
                 }
                 // It may have taken effect again without any response showing it.
@@ -114,14 +116,21 @@ impl<'a> OpLog<'_, 'a> {
                 }
                 Some(_) => continue,
             };
-            operations.push(Operation { ask: ask.clone(), from, call: *call, is_answered });
+            operations.push(Operation { mutation: mutation.clone(), from, call: *call, is_answered });
         }
         operations
     }
 
     /// Compares a retry with the earlier response to its op id.
-    fn check_again(&self, first: &Operation<'a>, call: &Call<'a>, ask: &Ask, agrees: bool, found: &mut Findings) {
-        let is_same = first.ask == *ask;
+    fn check_again(
+        &self,
+        first: &Operation<'a>,
+        call: &Call<'a>,
+        mutation: &Mutation,
+        agrees: bool,
+        found: &mut Findings,
+    ) {
+        let is_same = first.mutation == *mutation;
         let wrong = match refusal(call) {
             None if !call.ok() => return,
             None if agrees => None,
@@ -131,7 +140,7 @@ impl<'a> OpLog<'_, 'a> {
             Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was refused as {reason}")),
         };
         found.checked(&["S5"]);
-        let is_gone = first.ask != Ask::DeleteRun && self.facts.may_be_deleted(self.run, call.end());
+        let is_gone = first.mutation != Mutation::DeleteRun && self.facts.may_be_deleted(self.run, call.end());
         if let Some(wrong) = wrong.filter(|_| !is_gone && !self.may_forget(first, call)) {
             let message = format!("op id {} was answered, and then {wrong}", call.op_id().unwrap_or_default());
             found.broken.push(Broken::new("S5", message, [&first.call, call]));
@@ -149,7 +158,7 @@ impl<'a> OpLog<'_, 'a> {
         };
         let is_full = |shard: &Option<Name<'a>>| between(shard) + shard.as_ref().map_or(0, |_| between(&None)) > *room;
         let is_lost_claim = call.open() && call.shard().is_none();
-        known.ask.can_be_forgotten()
+        known.mutation.can_be_forgotten()
             && if is_lost_claim { spans.keys().any(is_full) } else { is_full(&known.call.shard()) }
     }
 }
@@ -168,7 +177,7 @@ impl<'a> Rings<'a> {
         let mut spans: HashMap<_, [Vec<usize>; 2]> = HashMap::new();
         for attempts in op_ids {
             let mut own = BTreeMap::new();
-            for (call, _) in attempts.iter().filter(|(call, ask)| !call.failed() && ask.can_be_forgotten()) {
+            for (call, _) in attempts.iter().filter(|(call, mutation)| !call.failed() && mutation.can_be_forgotten()) {
                 let (_, end) = own.entry(call.shard()).or_insert((call.at, 0));
                 *end = call.end().max(*end);
             }
@@ -180,19 +189,19 @@ impl<'a> Rings<'a> {
         }
         spans.values_mut().flatten().for_each(|places| places.sort_unstable());
         // A response contains two bounds and a cursor.
-        let heaviest = 3 * op_ids.iter().flatten().filter_map(|(_, ask)| longest(ask)).max().unwrap_or(0);
+        let heaviest = 3 * op_ids.iter().flatten().filter_map(|(_, mutation)| longest(mutation)).max().unwrap_or(0);
         Rings { spans, room: (ANSWER_BYTES / heaviest.max(1)).min(ANSWERS) }
     }
 }
 
 /// The size of the longest bound or cursor in a request.
-fn longest(ask: &Ask) -> Option<usize> {
-    match ask {
-        Ask::Register { shards, .. } => {
+fn longest(mutation: &Mutation) -> Option<usize> {
+    match mutation {
+        Mutation::Register { shards, .. } => {
             shards.iter().map(|root| root.range.start.len().max(root.range.end.len())).max()
         }
-        Ask::Write(_, Write::Checkpoint(cursor)) => Some(cursor.key.len() + cursor.token.len()),
-        Ask::Write(_, write) => write.cuts().iter().map(|cut| cut.len()).max(),
+        Mutation::Write(_, Write::Checkpoint(cursor)) => Some(cursor.key.len() + cursor.token.len()),
+        Mutation::Write(_, write) => write.cuts().iter().map(|cut| cut.len()).max(),
         _ => None,
     }
 }

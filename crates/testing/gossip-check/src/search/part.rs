@@ -3,7 +3,7 @@
 use crate::facts::is_fresh;
 use crate::findings::{Broken, Findings};
 use crate::history::Call;
-use crate::service::Wrong;
+use crate::service::Mismatch;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 
 /// A violation names the last change before the wrong response, and this many more that overlap its call.
@@ -11,7 +11,7 @@ const MOST_CONCURRENT: usize = 3;
 
 /// A model that can say why it does not allow a step.
 pub(super) trait Explains: Model {
-    fn why_not(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Wrong>;
+    fn why_not(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Mismatch>;
 }
 
 #[derive(Debug)]
@@ -48,7 +48,8 @@ impl<'a, M: Explains> Partition<'a, M> {
         let culprit = self.calls[failure.stuck];
         let why =
             failure.states.iter().find_map(|state| self.model.why_not(state, &entry.input, entry.output.as_ref()));
-        let Wrong { id, what } = why.unwrap_or(Wrong { id: "L", what: "concurrent answers rule it out".to_owned() });
+        let Mismatch { id, what } =
+            why.unwrap_or(Mismatch { id: "L", what: "concurrent answers rule it out".to_owned() });
         let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { "S8" };
         let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
         let is_change =

@@ -8,7 +8,7 @@ use super::part::{Explains, Partition};
 use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
 use crate::history::Call;
-use crate::service::{Ask, Status, Wrong, promises};
+use crate::service::{Mismatch, Mutation, Status, tested_invariants};
 use crate::wgl::Model;
 
 /// The statuses that a run may have at one moment. `None`: it does not exist.
@@ -22,7 +22,7 @@ fn possible(fits: impl Fn(Option<Status>) -> bool) -> Possible {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Step {
     /// One of these mutations takes effect.
-    Change(Vec<Ask>),
+    Change(Vec<Mutation>),
     /// A response shows that the status is one of these.
     Is(Possible),
     /// An unrecorded client creates the run again, and may leave it in any status.
@@ -36,10 +36,13 @@ pub(super) struct OneRun {
 }
 
 /// The run's status after a mutation, unless that is refused.
-fn after(before: Option<Status>, ask: &Ask) -> Option<Option<Status>> {
+fn after(before: Option<Status>, mutation: &Mutation) -> Option<Option<Status>> {
     match before {
-        None => matches!(ask, Ask::CreateRun { .. }).then_some(Some(Status::Open)),
-        Some(status) => status.refuses(ask).is_none().then(|| (*ask != Ask::DeleteRun).then(|| status.after(ask))),
+        None => matches!(mutation, Mutation::CreateRun { .. }).then_some(Some(Status::Open)),
+        Some(status) => status
+            .refuses(mutation)
+            .is_none()
+            .then(|| (*mutation != Mutation::DeleteRun).then(|| status.after(mutation))),
     }
 }
 
@@ -56,7 +59,9 @@ impl Model for OneRun {
         let next = possible(|next| match step {
             Step::Recreate => state.contains(&None),
             Step::Is(observed) => state.contains(&next) && observed.contains(&next),
-            Step::Change(asks) => state.iter().any(|&before| asks.iter().any(|ask| after(before, ask) == Some(next))),
+            Step::Change(mutations) => {
+                state.iter().any(|&before| mutations.iter().any(|mutation| after(before, mutation) == Some(next)))
+            }
         });
         (!next.is_empty()).then_some(next)
     }
@@ -67,12 +72,12 @@ impl Model for OneRun {
 }
 
 impl Explains for OneRun {
-    fn why_not(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Wrong> {
+    fn why_not(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Mismatch> {
         let words: Vec<&str> = state.iter().map(|status| status.map_or("not there", Status::name)).collect();
         let id = if *step == Step::Is(vec![None]) { "S8" } else { "S3" };
         self.step(state, step, None)
             .is_none()
-            .then(|| Wrong { id, what: format!("the run was {}", words.join(" or ")) })
+            .then(|| Mismatch { id, what: format!("the run was {}", words.join(" or ")) })
     }
 }
 
@@ -86,11 +91,12 @@ struct Observations<'c, 'a> {
 pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partition<'a, OneRun> {
     let Recorded { run, calls, operations } = recorded;
     let makers = || operations.iter().filter(|operation| is_run_maker(operation.call.f()));
-    let is_older = makers().next().is_none() || operations.first().is_some_and(|first| first.ask == Ask::DeleteRun);
+    let is_older =
+        makers().next().is_none() || operations.first().is_some_and(|first| first.mutation == Mutation::DeleteRun);
     let mut part = Partition::new(format!("run {run}"), OneRun { is_older });
-    let create = || Step::Change(vec![Ask::CreateRun { metadata: [].into() }]);
+    let create = || Step::Change(vec![Mutation::CreateRun { metadata: [].into() }]);
     if makers().next().is_none() {
-        for deletion in operations.iter().filter(|operation| operation.ask == Ask::DeleteRun) {
+        for deletion in operations.iter().filter(|operation| operation.mutation == Mutation::DeleteRun) {
             part.add(deletion.from, None, Step::Recreate, None);
         }
     } else if makers().all(|maker| maker.call.f() == "register") {
@@ -110,14 +116,14 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         *first = std::cmp::min_by_key(*first, (from, call), |(_, call)| call.end());
         *last = std::cmp::max_by_key(*last, (from, call), |(from, _)| *from);
     };
-    for operation @ Operation { ask, from, call, is_answered } in operations {
-        if ask.shard().is_none() && !matches!(ask, Ask::Claim { .. }) {
+    for operation @ Operation { mutation, from, call, is_answered } in operations {
+        if mutation.shard().is_none() && !matches!(mutation, Mutation::Claim { .. }) {
             part.add(*from, Some(call), change(operation), is_answered.then_some(()));
             if *is_answered && !is_run_maker(call.f()) {
-                found.checked(promises(call.f()));
+                found.checked(tested_invariants(call.f()));
             }
         } else if *is_answered {
-            see("worked on", *from, call, &|status| after(status, ask).is_some());
+            see("worked on", *from, call, &|status| after(status, mutation).is_some());
         }
     }
     let known = calls.iter().filter(|call| call.ok()).map(Call::end).min();
@@ -136,7 +142,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
                 let observed = call.output("status").and_then(status);
                 see(observed.map_or("", Status::name), from, call, &|status| status.is_some() && status == observed);
                 if !operations.is_empty() {
-                    found.checked(promises(call.f()));
+                    found.checked(tested_invariants(call.f()));
                 }
             }
             _ => see("there", from, call, &|status| status.is_some()),
@@ -151,10 +157,10 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
 }
 
 fn change(operation: &Operation<'_>) -> Step {
-    let register = |start| Ask::Register { shards: Vec::new(), start };
-    Step::Change(match &operation.ask {
+    let register = |start| Mutation::Register { shards: Vec::new(), start };
+    Step::Change(match &operation.mutation {
         // Older recorders omit whether it starts the run.
-        Ask::Register { .. } if operation.call.input("start?").is_none() => vec![register(false), register(true)],
-        ask => vec![ask.clone()],
+        Mutation::Register { .. } if operation.call.input("start?").is_none() => vec![register(false), register(true)],
+        mutation => vec![mutation.clone()],
     })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::observed::Observed;
 use super::part::Explains;
-use crate::service::{Held, Id, Moment, Range, Refusal, Shard, Write, Wrong, broken_by, record};
+use crate::service::{Id, LeaseId, Mismatch, Moment, Range, Refusal, Shard, Write, broken_by, record};
 use crate::wgl::Model;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +31,7 @@ pub(super) enum Step {
     Grant(Id),
     Unpark,
     Skip,
-    Write(Held, Write),
+    Write(LeaseId, Write),
     /// Its run fails or is cancelled.
     Cancel,
     CompleteRun,
@@ -212,13 +212,13 @@ impl Model for OneShard {
 }
 
 impl Explains for OneShard {
-    fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Wrong> {
+    fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Mismatch> {
         let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
             StepError::Refused(why) => (broken_by(why), format!("it must be refused as {why}")),
             StepError::Breaks(id, what) => (id, what.to_owned()),
         };
         let was = state.as_ref().map_or_else(|| "not made".to_owned(), State::describe);
-        Some(Wrong { id, what: format!("{what}; the shard was {was}") })
+        Some(Mismatch { id, what: format!("{what}; the shard was {was}") })
     }
 }
 

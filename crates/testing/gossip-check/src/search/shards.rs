@@ -11,7 +11,7 @@ use super::shard::{OneShard, State, Step, Unknown};
 use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
 use crate::history::{Name, OPEN_END, Value};
-use crate::service::{Ask, Bytes, Cursor, Id, Moment, Range, Shard, Status, promises, read_range};
+use crate::service::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range, tested_invariants};
 use crate::wgl::Entry;
 
 type ShardPart<'a> = Partition<'a, OneShard>;
@@ -34,7 +34,7 @@ pub(super) fn parts<'a>(
             // A stale read may reflect any moment before its response.
             let from = if is_fresh(call) { call.at } else { 0 };
             part_of(&mut parts, shard).add(from, Some(call), Step::Read, Some(Observed::of_record(record)));
-            found.checked(promises("read-shard"));
+            found.checked(tested_invariants("read-shard"));
         }
     }
     // In reverse, so that the children's responses are known when their split is added.
@@ -46,7 +46,7 @@ pub(super) fn parts<'a>(
     add_missing_creations(&mut parts, recorded, facts);
     add_lost_grants(&mut parts, recorded, found);
     for end in recorded.operations.iter().filter(|operation| is_run_end(operation.call.f())) {
-        let step = if end.ask == Ask::CompleteRun { Step::CompleteRun } else { Step::Cancel };
+        let step = if end.mutation == Mutation::CompleteRun { Step::CompleteRun } else { Step::Cancel };
         for part in parts.values_mut() {
             part.add(end.from, Some(&end.call), step.clone(), end.is_answered.then(Observed::default));
         }
@@ -57,8 +57,8 @@ pub(super) fn parts<'a>(
 
 /// If the recorder omitted tokens from writes, tokens in responses cannot be checked.
 fn drop_unrecorded_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
-    let mut written = recorded.operations.iter().filter_map(|operation| match &operation.ask {
-        Ask::Write(_, write) => write.cursor(),
+    let mut written = recorded.operations.iter().filter_map(|operation| match &operation.mutation {
+        Mutation::Write(_, write) => write.cursor(),
         _ => None,
     });
     if written.all(|cursor| cursor.token.is_empty()) {
@@ -71,17 +71,19 @@ fn drop_unrecorded_tokens(parts: &mut ByName<'_>, recorded: &Recorded<'_>) {
 
 /// Adds an operation to the shard that it targeted or was granted.
 fn add_own<'a>(parts: &mut ByName<'a>, operation: &Operation<'a>, clock: &Maxima<'a>, found: &mut Findings) {
-    let Operation { ask, from, call, is_answered } = operation;
-    let step = match ask {
-        Ask::Acquire { worker, .. } | Ask::Claim { worker, .. } if *is_answered => Step::Grant(worker.clone()),
-        Ask::Unpark { .. } => Step::Unpark,
-        Ask::Skip { .. } => Step::Skip,
-        Ask::Write(held, write) => Step::Write(held.clone(), write.clone()),
+    let Operation { mutation, from, call, is_answered } = operation;
+    let step = match mutation {
+        Mutation::Acquire { worker, .. } | Mutation::Claim { worker, .. } if *is_answered => {
+            Step::Grant(worker.clone())
+        }
+        Mutation::Unpark { .. } => Step::Unpark,
+        Mutation::Skip { .. } => Step::Skip,
+        Mutation::Write(held, write) => Step::Write(held.clone(), write.clone()),
         _ => return,
     };
     let Some(shard) = call.shard() else { return };
     let answer = is_answered.then(|| {
-        found.checked(promises(call.f()));
+        found.checked(tested_invariants(call.f()));
         let mut observed = Observed::of_answer(call);
         observed.clock = clock.before(*from).map_or(0, |(clock, _)| clock);
         if call.f() == "split-replace" {
@@ -155,8 +157,8 @@ fn add_missing_creations<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, fa
 fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &mut Findings) {
     let mut lost: HashMap<Option<&str>, Vec<(&Operation<'a>, &Id)>> = HashMap::new();
     for operation in recorded.operations.iter().filter(|operation| !operation.is_answered) {
-        if let Ask::Acquire { worker, .. } | Ask::Claim { worker, .. } = &operation.ask {
-            lost.entry(operation.ask.shard().map(|shard| &shard[..])).or_default().push((operation, worker));
+        if let Mutation::Acquire { worker, .. } | Mutation::Claim { worker, .. } = &operation.mutation {
+            lost.entry(operation.mutation.shard().map(|shard| &shard[..])).or_default().push((operation, worker));
         }
     }
     let claims = lost.remove(&None).unwrap_or_default();

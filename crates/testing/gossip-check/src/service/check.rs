@@ -1,17 +1,17 @@
 //! Compares a response with the model's, and names the invariant that a difference violates.
 
-use super::{Due, Logged, Service};
+use super::{Expected, Logged, Service};
 use crate::history::Value;
 
 /// A response that differs from the model's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wrong {
+pub struct Mismatch {
     /// The invariant that it violates: `S1` to `S8`, or `L`.
     pub id: &'static str,
     pub what: String,
 }
 
-pub type Checked = Result<(), Wrong>;
+pub type Checked = Result<(), Mismatch>;
 
 /// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ const KEYS: [(&str, &str); 14] = [
 ];
 
 pub fn wrong(id: &'static str, what: impl Into<String>) -> Checked {
-    Err(Wrong { id, what: what.into() })
+    Err(Mismatch { id, what: what.into() })
 }
 
 /// Compares an actual value with the expected one.
@@ -67,17 +67,19 @@ impl Service {
     /// # Errors
     /// The difference from the model.
     pub fn check(&mut self, logged: &Logged<'_>, response: Response<'_>, undo: bool) -> Checked {
-        let due = self.due(logged);
+        let expected = self.expected(logged);
         let answer = match response {
-            Response::Refusal(reason) => return refused(reason, &due),
-            Response::Answer(value, effect) if effect != logged.index => return repeated(effect, &due, value),
+            Response::Refusal(reason) => return refused(reason, &expected),
+            Response::Answer(value, effect) if effect != logged.index => return repeated(effect, &expected, value),
             Response::Answer(value, _) => Some(value),
             Response::Nothing => None,
         };
-        match due {
-            Due::Refused(why) => wrong(broken_by(why[0]), format!("it succeeded, but must be refused as {}", why[0])),
-            Due::Repeated(_, first) => wrong("S5", format!("it took effect again, after entry {first}")),
-            Due::New => {
+        match expected {
+            Expected::Refused(why) => {
+                wrong(broken_by(why[0]), format!("it succeeded, but must be refused as {}", why[0]))
+            }
+            Expected::Repeated(_, first) => wrong("S5", format!("it took effect again, after entry {first}")),
+            Expected::New => {
                 let before = undo.then(|| self.before(logged));
                 let expected = self.execute(logged);
                 let checked = answer.map_or(Ok(()), |answer| same(&expected.to_value(Value::Nil), answer));
@@ -91,7 +93,7 @@ impl Service {
 }
 
 /// The invariants that a response to `f` tests. For `read-run` this covers only the run's status.
-pub(crate) fn promises(f: &str) -> &'static [&'static str] {
+pub(crate) fn tested_invariants(f: &str) -> &'static [&'static str] {
     match f {
         "read-run" => &["S3", "S8"],
         "read-shard" => &["S1", "S2", "S3", "S4", "S7", "S8"],
@@ -118,14 +120,16 @@ pub(crate) fn broken_by(refusal: &str) -> &'static str {
     }
 }
 
-fn refused(reason: &str, due: &Due) -> Checked {
-    match due {
-        Due::Refused(why) if why.contains(&reason) => Ok(()),
-        Due::Refused(why) => {
+fn refused(reason: &str, expected: &Expected) -> Checked {
+    match expected {
+        Expected::Refused(why) if why.contains(&reason) => Ok(()),
+        Expected::Refused(why) => {
             wrong(broken_by(why[0]), format!("it is refused as {reason}, but the reason must be {}", why[0]))
         }
-        Due::Repeated(_, first) => wrong("S5", format!("it is refused as {reason}, but it succeeded at entry {first}")),
-        Due::New => {
+        Expected::Repeated(_, first) => {
+            wrong("S5", format!("it is refused as {reason}, but it succeeded at entry {first}"))
+        }
+        Expected::New => {
             let absent = matches!(reason, "run-not-found" | "shard-not-found");
             let id = if absent { "S8" } else { "L" };
             wrong(id, format!("it is refused as {reason}, but must succeed"))
@@ -134,14 +138,16 @@ fn refused(reason: &str, due: &Due) -> Checked {
 }
 
 /// Checks a replayed response. `effect` is 0 if the service no longer knows the original entry.
-fn repeated(effect: u64, due: &Due, answer: &Value) -> Checked {
-    match due {
-        Due::Repeated(first, index) if effect == 0 || effect == *index => same(&first.to_value(Value::Nil), answer),
-        Due::Repeated(_, index) => {
+fn repeated(effect: u64, expected: &Expected, answer: &Value) -> Checked {
+    match expected {
+        Expected::Repeated(first, index) if effect == 0 || effect == *index => {
+            same(&first.to_value(Value::Nil), answer)
+        }
+        Expected::Repeated(_, index) => {
             wrong("S5", format!("it took effect at entry {index}, but the response names entry {effect}"))
         }
         // A retried deletion counts as successful if the run no longer exists.
-        Due::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),
+        Expected::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),
         _ => wrong("S5", format!("it replays entry {effect}, but the op log has no such answer")),
     }
 }

@@ -1,6 +1,8 @@
 //! Converts requests and responses to and from history values. All Rust recorders and the judge use it.
 
-use super::request::{Answer, Ask, Bytes, Cursor, Held, Id, Part, Range, Request, Root, RunView, Status, Write};
+use super::request::{
+    Answer, Bytes, Cursor, Id, LeaseId, Mutation, NewShard, Range, Request, Root, RunView, Status, Write,
+};
 use super::shard::Shard;
 use crate::history::{Call, HistoryError, Value};
 
@@ -47,7 +49,7 @@ fn ranged(shard: &str, range: &Range) -> Value {
     Value::map([("shard", Value::from(shard)), ("start", bytes(&range.start)), ("end", bytes(&range.end))])
 }
 
-fn part(part: &Part) -> Value {
+fn part(part: &NewShard) -> Value {
     ranged(&part.shard, &part.range)
 }
 
@@ -73,20 +75,20 @@ impl Request {
         let leased = |value: Value, worker: &Id, lease_ms: u64| {
             value.with("worker", &worker[..]).with("lease-ms", number(lease_ms))
         };
-        match &self.ask {
-            Ask::CreateRun { metadata } => with_metadata(value, metadata),
-            Ask::Register { shards, start } => {
+        match &self.mutation {
+            Mutation::CreateRun { metadata } => with_metadata(value, metadata),
+            Mutation::Register { shards, start } => {
                 let root = |root: &Root| with_metadata(ranged(&root.shard, &root.range), &root.metadata);
                 let shards: Vec<Value> = shards.iter().map(root).collect();
                 value.with("shards", shards).with("start?", *start)
             }
-            Ask::StartRun | Ask::CompleteRun | Ask::DeleteRun => value,
-            Ask::FailRun { reason } | Ask::CancelRun { reason } => value.with("reason", &reason[..]),
-            Ask::Acquire { shard, worker, lease_ms } => leased(value.with("shard", &shard[..]), worker, *lease_ms),
-            Ask::Claim { worker, lease_ms } => leased(value, worker, *lease_ms),
-            Ask::Unpark { shard } | Ask::Skip { shard } => value.with("shard", &shard[..]),
-            Ask::SetRunLimit { limit } => value.with("limit", limit.map(number)),
-            Ask::Write(held, write) => {
+            Mutation::StartRun | Mutation::CompleteRun | Mutation::DeleteRun => value,
+            Mutation::FailRun { reason } | Mutation::CancelRun { reason } => value.with("reason", &reason[..]),
+            Mutation::Acquire { shard, worker, lease_ms } => leased(value.with("shard", &shard[..]), worker, *lease_ms),
+            Mutation::Claim { worker, lease_ms } => leased(value, worker, *lease_ms),
+            Mutation::Unpark { shard } | Mutation::Skip { shard } => value.with("shard", &shard[..]),
+            Mutation::SetRunLimit { limit } => value.with("limit", limit.map(number)),
+            Mutation::Write(held, write) => {
                 let value = value.with("shard", &held.shard[..]).with("worker", &held.worker[..]);
                 let value = value.with("fence", number(held.fence));
                 match write {
@@ -109,41 +111,41 @@ impl Request {
     /// # Errors
     /// The key that is missing.
     pub fn read(f: &str, value: &Value) -> Read<Option<Request>> {
-        let Some(ask) = Ask::read(f, value)? else { return Ok(None) };
-        Ok(Some(Request { tenant: Id::from(""), run: text(value, "run")?, op_id: text(value, "op-id")?, ask }))
+        let Some(mutation) = Mutation::read(f, value)? else { return Ok(None) };
+        Ok(Some(Request { tenant: Id::from(""), run: text(value, "run")?, op_id: text(value, "op-id")?, mutation }))
     }
 }
 
-impl Ask {
+impl Mutation {
     /// As [`Request::read`], without run and op id.
-    pub(crate) fn read(f: &str, value: &Value) -> Read<Option<Ask>> {
+    pub(crate) fn read(f: &str, value: &Value) -> Read<Option<Mutation>> {
         let text = |key| text(value, key);
-        let held = || -> Read<Held> {
-            Ok(Held { shard: text("shard")?, worker: text("worker")?, fence: int(value, "fence")? })
+        let held = || -> Read<LeaseId> {
+            Ok(LeaseId { shard: text("shard")?, worker: text("worker")?, fence: int(value, "fence")? })
         };
         let reason = || Id::from(value.some("reason").and_then(Value::name).unwrap_or_default());
-        let write = |write| -> Read<Ask> { Ok(Ask::Write(held()?, write)) };
+        let write = |write| -> Read<Mutation> { Ok(Mutation::Write(held()?, write)) };
         let moved = || value.some("cursor").map(read_cursor);
-        let ask = match f {
-            "create-run" => Ask::CreateRun { metadata: read_bytes(value.get("metadata")) },
+        let mutation = match f {
+            "create-run" => Mutation::CreateRun { metadata: read_bytes(value.get("metadata")) },
             "register" => {
                 let listed = value.get("shards").and_then(Value::items).ok_or(Missing("shards"))?;
                 let shards = listed.iter().map(read_root).collect::<Read<_>>()?;
-                Ask::Register { shards, start: value.some("start?").is_some_and(Value::is_truthy) }
+                Mutation::Register { shards, start: value.some("start?").is_some_and(Value::is_truthy) }
             }
-            "start-run" => Ask::StartRun,
-            "complete-run" => Ask::CompleteRun,
-            "fail-run" => Ask::FailRun { reason: reason() },
-            "cancel-run" => Ask::CancelRun { reason: reason() },
-            "delete-run" => Ask::DeleteRun,
+            "start-run" => Mutation::StartRun,
+            "complete-run" => Mutation::CompleteRun,
+            "fail-run" => Mutation::FailRun { reason: reason() },
+            "cancel-run" => Mutation::CancelRun { reason: reason() },
+            "delete-run" => Mutation::DeleteRun,
             "acquire" => {
-                Ask::Acquire { shard: text("shard")?, worker: text("worker")?, lease_ms: int(value, "lease-ms")? }
+                Mutation::Acquire { shard: text("shard")?, worker: text("worker")?, lease_ms: int(value, "lease-ms")? }
             }
-            "claim" => Ask::Claim { worker: text("worker")?, lease_ms: int(value, "lease-ms")? },
-            "unpark" => Ask::Unpark { shard: text("shard")? },
-            "skip" => Ask::Skip { shard: text("shard")? },
+            "claim" => Mutation::Claim { worker: text("worker")?, lease_ms: int(value, "lease-ms")? },
+            "unpark" => Mutation::Unpark { shard: text("shard")? },
+            "skip" => Mutation::Skip { shard: text("shard")? },
             "set-run-limit" => {
-                Ask::SetRunLimit { limit: value.some("limit").map(|_| int(value, "limit")).transpose()? }
+                Mutation::SetRunLimit { limit: value.some("limit").map(|_| int(value, "limit")).transpose()? }
             }
             "renew" => write(Write::Renew { lease_ms: int(value, "lease-ms")? })?,
             "checkpoint" => write(Write::Checkpoint(moved().ok_or(Missing("cursor"))?))?,
@@ -159,7 +161,7 @@ impl Ask {
             }
             _ => return Ok(None),
         };
-        Ok(Some(ask))
+        Ok(Some(mutation))
     }
 }
 

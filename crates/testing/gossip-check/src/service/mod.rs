@@ -13,15 +13,16 @@ mod shard;
 
 use std::collections::{HashMap, VecDeque};
 
-pub use check::{Checked, Response, Wrong, same, wrong};
+pub use check::{Checked, Mismatch, Response, same, wrong};
 pub use encoding::{Missing, record};
 pub use request::{
-    Answer, Ask, Bytes, Cursor, Grant, Held, Id, Part, Range, Refusal, Request, Root, RunView, Status, Write,
+    Answer, Bytes, Cursor, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView, Status,
+    Write,
 };
-pub use run::{Due, Run};
+pub use run::{Expected, Run};
 pub use shard::{Lease, Moment, Shard};
 
-pub(crate) use check::{broken_by, promises};
+pub(crate) use check::{broken_by, tested_invariants};
 pub(crate) use encoding::{read_bytes, read_cursor, read_range};
 pub(crate) use run::{ANSWER_BYTES, ANSWERS};
 
@@ -68,7 +69,7 @@ pub struct Logged<'a> {
     /// The shard that a claim was granted, if a response reports it.
     pub claimed: Option<&'a str>,
     /// Whether claims rotate through the shards. If set, the model predicts which shard a claim gets.
-    pub by_turns: Option<bool>,
+    pub rotates_claims: Option<bool>,
 }
 
 /// The state needed to undo an entry.
@@ -100,7 +101,7 @@ impl Service {
     /// Saves the state that an entry is about to change.
     pub fn before(&self, logged: &Logged<'_>) -> Before {
         let run = self.run(&logged.request.tenant, &logged.request.run);
-        let named = logged.request.ask.shard().map(|shard| &shard[..]).or(logged.claimed);
+        let named = logged.request.mutation.shard().map(|shard| &shard[..]).or(logged.claimed);
         match run.zip(named).and_then(|(run, named)| Some((run, run.shards.get_key_value(named)?))) {
             Some((run, (name, shard))) => Before::Shard(name.clone(), shard.clone(), run.children()),
             None => Before::Run(run.cloned().map(Box::new)),
@@ -128,30 +129,30 @@ impl Service {
     }
 
     /// The outcome that the mutation must have.
-    pub fn due(&self, logged: &Logged<'_>) -> Due {
+    pub fn expected(&self, logged: &Logged<'_>) -> Expected {
         let request = logged.request;
-        let malformed = request.ask.malformed();
+        let malformed = request.mutation.malformed();
         if !malformed.is_empty() {
-            return Due::Refused(malformed);
+            return Expected::Refused(malformed);
         }
-        let Some(tenant) = self.tenants.get(&request.tenant) else { return due_without_run(request) };
-        if request.ask == Ask::DeleteRun {
-            return tenant.due_deletion(request);
+        let Some(tenant) = self.tenants.get(&request.tenant) else { return expected_without_run(request) };
+        if request.mutation == Mutation::DeleteRun {
+            return tenant.expected_deletion(request);
         }
-        match (tenant.runs.get(&request.run), &request.ask) {
-            (Some(run), _) => run.due(&tenant.entry(logged, self.quotas), request),
-            (None, Ask::CreateRun { .. }) if tenant.runs.len() >= self.quotas.runs => {
-                Due::Refused(vec!["limit-exceeded"])
+        match (tenant.runs.get(&request.run), &request.mutation) {
+            (Some(run), _) => run.expected(&tenant.entry(logged, self.quotas), request),
+            (None, Mutation::CreateRun { .. }) if tenant.runs.len() >= self.quotas.runs => {
+                Expected::Refused(vec!["limit-exceeded"])
             }
-            _ => due_without_run(request),
+            _ => expected_without_run(request),
         }
     }
 
-    /// Applies a mutation whose outcome is [`Due::New`].
+    /// Applies a mutation whose outcome is [`Expected::New`].
     pub fn execute(&mut self, logged: &Logged<'_>) -> Answer {
         let request = logged.request;
         let tenant = self.tenants.entry(request.tenant.clone()).or_default();
-        if request.ask == Ask::DeleteRun {
+        if request.mutation == Mutation::DeleteRun {
             tenant.delete(logged.index, request);
             return Answer::Deleted;
         }
@@ -177,28 +178,32 @@ impl Service {
     }
 }
 
-fn due_without_run(request: &Request) -> Due {
-    let creates = matches!(request.ask, Ask::CreateRun { .. });
+fn expected_without_run(request: &Request) -> Expected {
+    let creates = matches!(request.mutation, Mutation::CreateRun { .. });
     (!creates).then_some("run-not-found").into()
 }
 
 impl Tenant {
     fn entry<'a>(&self, logged: &Logged<'a>, quotas: Quotas) -> Entry<'a> {
-        let Logged { index, at, claimed, by_turns, .. } = *logged;
+        let Logged { index, at, claimed, rotates_claims, .. } = *logged;
         let room = quotas.shards.saturating_sub(self.shards);
-        Entry { index, at, claimed, by_turns, floor: self.floor, room }
+        Entry { index, at, claimed, rotates_claims, floor: self.floor, room }
     }
 
-    fn due_deletion(&self, request: &Request) -> Due {
+    fn expected_deletion(&self, request: &Request) -> Expected {
         // Check this first, because a run with the same name may have been created since.
         if let Some((first, at)) = self.deletions.iter().find(|(first, _)| first.op_id == request.op_id) {
             let same = first == request;
-            return if same { Due::Repeated(Answer::Deleted, *at) } else { Due::Refused(vec!["op-id-conflict"]) };
+            return if same {
+                Expected::Repeated(Answer::Deleted, *at)
+            } else {
+                Expected::Refused(vec!["op-id-conflict"])
+            };
         }
         match self.runs.get(&request.run) {
             None => Some("run-not-found"),
             Some(run) if run.knows(&request.op_id) => Some("op-id-conflict"),
-            Some(run) => run.status.refuses(&request.ask),
+            Some(run) => run.status.refuses(&request.mutation),
         }
         .into()
     }

@@ -24,7 +24,7 @@ pub struct Cursor {
 
 /// Identifies a lease. Every write under the lease includes it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Held {
+pub struct LeaseId {
     pub shard: Id,
     pub worker: Id,
     pub fence: u64,
@@ -44,12 +44,12 @@ pub struct Request {
     pub tenant: Id,
     pub run: Id,
     pub op_id: Id,
-    pub ask: Ask,
+    pub mutation: Mutation,
 }
 
 /// The operation of a request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Ask {
+pub enum Mutation {
     CreateRun { metadata: Bytes },
     Register { shards: Vec<Root>, start: bool },
     StartRun,
@@ -62,7 +62,7 @@ pub enum Ask {
     Unpark { shard: Id },
     SetRunLimit { limit: Option<u64> },
     Skip { shard: Id },
-    Write(Held, Write),
+    Write(LeaseId, Write),
 }
 
 /// An operation under a lease.
@@ -109,8 +109,8 @@ pub enum Answer {
     Unparked {
         fence: u64,
     },
-    Replaced(Vec<Part>),
-    Split(Part),
+    Replaced(Vec<NewShard>),
+    Split(NewShard),
 }
 
 /// A run's status, and its number of active, parked, done, split and cancelled shards.
@@ -136,7 +136,7 @@ pub struct Grant {
 
 /// A shard created by a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Part {
+pub struct NewShard {
     pub shard: Id,
     pub range: Range,
 }
@@ -180,23 +180,23 @@ impl Status {
     }
 }
 
-impl Ask {
+impl Mutation {
     /// Its name in histories.
     pub fn name(&self) -> &'static str {
         match self {
-            Ask::CreateRun { .. } => "create-run",
-            Ask::Register { .. } => "register",
-            Ask::StartRun => "start-run",
-            Ask::CompleteRun => "complete-run",
-            Ask::FailRun { .. } => "fail-run",
-            Ask::CancelRun { .. } => "cancel-run",
-            Ask::DeleteRun => "delete-run",
-            Ask::Acquire { .. } => "acquire",
-            Ask::Claim { .. } => "claim",
-            Ask::Unpark { .. } => "unpark",
-            Ask::SetRunLimit { .. } => "set-run-limit",
-            Ask::Skip { .. } => "skip",
-            Ask::Write(_, write) => match write {
+            Mutation::CreateRun { .. } => "create-run",
+            Mutation::Register { .. } => "register",
+            Mutation::StartRun => "start-run",
+            Mutation::CompleteRun => "complete-run",
+            Mutation::FailRun { .. } => "fail-run",
+            Mutation::CancelRun { .. } => "cancel-run",
+            Mutation::DeleteRun => "delete-run",
+            Mutation::Acquire { .. } => "acquire",
+            Mutation::Claim { .. } => "claim",
+            Mutation::Unpark { .. } => "unpark",
+            Mutation::SetRunLimit { .. } => "set-run-limit",
+            Mutation::Skip { .. } => "skip",
+            Mutation::Write(_, write) => match write {
                 Write::Renew { .. } => "renew",
                 Write::Checkpoint(_) => "checkpoint",
                 Write::Release => "release",
@@ -211,8 +211,8 @@ impl Ask {
     /// The target shard, if it has one.
     pub fn shard(&self) -> Option<&Id> {
         match self {
-            Ask::Acquire { shard, .. } | Ask::Unpark { shard } | Ask::Skip { shard } => Some(shard),
-            Ask::Write(held, _) => Some(&held.shard),
+            Mutation::Acquire { shard, .. } | Mutation::Unpark { shard } | Mutation::Skip { shard } => Some(shard),
+            Mutation::Write(held, _) => Some(&held.shard),
             _ => None,
         }
     }

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::request::{
-    Answer, Ask, Bytes, Cursor, Grant, Held, Id, Part, Range, Refusal, Request, Root, RunView, Status, Write,
+    Answer, Bytes, Cursor, Grant, Id, LeaseId, Mutation, NewShard, Range, Refusal, Request, Root, RunView, Status,
+    Write,
 };
 use super::shape::ROOTS;
 use super::shard::{Moment, Shard};
@@ -21,7 +22,7 @@ pub(super) struct Entry<'a> {
     /// level.
     pub(super) claimed: Option<&'a str>,
     /// Whether a claim takes the least recently granted shard instead of the first by range. `None`: unknown.
-    pub(super) by_turns: Option<bool>,
+    pub(super) rotates_claims: Option<bool>,
     /// The initial fence of new shards.
     pub(super) floor: u64,
     /// How many more shards the tenant may have.
@@ -60,7 +61,7 @@ pub struct Run {
 
 /// The outcome that a mutation must have.
 #[derive(Clone, Debug)]
-pub enum Due {
+pub enum Expected {
     /// It is rejected for one of these reasons. Their order is unspecified.
     Refused(Vec<Refusal>),
     /// It gets the original response from that entry.
@@ -69,21 +70,21 @@ pub enum Due {
     New,
 }
 
-impl From<Option<Refusal>> for Due {
+impl From<Option<Refusal>> for Expected {
     fn from(refused: Option<Refusal>) -> Self {
-        refused.map_or(Due::New, |why| Due::Refused(vec![why]))
+        refused.map_or(Expected::New, |why| Expected::Refused(vec![why]))
     }
 }
 
-impl From<Vec<Refusal>> for Due {
+impl From<Vec<Refusal>> for Expected {
     fn from(refused: Vec<Refusal>) -> Self {
-        if refused.is_empty() { Due::New } else { Due::Refused(refused) }
+        if refused.is_empty() { Expected::New } else { Expected::Refused(refused) }
     }
 }
 
 /// The reasons whose condition holds.
-fn due<const N: usize>(reasons: [(bool, Refusal); N]) -> Vec<Refusal> {
-    reasons.into_iter().filter(|(due, _)| *due).map(|(_, reason)| reason).collect()
+fn expected<const N: usize>(reasons: [(bool, Refusal); N]) -> Vec<Refusal> {
+    reasons.into_iter().filter(|(expected, _)| *expected).map(|(_, reason)| reason).collect()
 }
 
 impl Run {
@@ -143,55 +144,57 @@ impl Run {
     }
 
     /// Goes through the checks in the order of `docs/reference.md`.
-    pub(super) fn due(&self, entry: &Entry<'_>, request: &Request) -> Due {
-        let named = request.ask.shard().map(|name| self.shards.get(name));
+    pub(super) fn expected(&self, entry: &Entry<'_>, request: &Request) -> Expected {
+        let named = request.mutation.shard().map(|name| self.shards.get(name));
         if let Some(None) = named {
-            return Due::Refused(vec!["shard-not-found"]);
+            return Expected::Refused(vec!["shard-not-found"]);
         }
         if let Some(first) = self.known.get(&request.op_id) {
             let same = first.request == *request;
             return if same {
-                Due::Repeated(first.answer.clone(), first.index)
+                Expected::Repeated(first.answer.clone(), first.index)
             } else {
-                Due::Refused(vec!["op-id-conflict"])
+                Expected::Refused(vec!["op-id-conflict"])
             };
         }
-        match (&request.ask, named.flatten()) {
-            (Ask::Acquire { .. }, Some(shard)) => {
-                let refused = self.status.refuses(&request.ask).or_else(|| shard.refuses_grant(entry.at));
+        match (&request.mutation, named.flatten()) {
+            (Mutation::Acquire { .. }, Some(shard)) => {
+                let refused = self.status.refuses(&request.mutation).or_else(|| shard.refuses_grant(entry.at));
                 refused.or_else(|| self.is_at_limit(entry.at).then_some("lease-held")).into()
             }
-            (Ask::Claim { .. }, _) => self.status.refuses(&request.ask).or_else(|| self.refuses_claim(entry)).into(),
-            (Ask::Unpark { .. } | Ask::Skip { .. }, Some(shard)) => shard.refuses_unless_parked().into(),
-            (Ask::Write(held, write), Some(shard)) => match shard.refuses_write(entry.at, held) {
+            (Mutation::Claim { .. }, _) => {
+                self.status.refuses(&request.mutation).or_else(|| self.refuses_claim(entry)).into()
+            }
+            (Mutation::Unpark { .. } | Mutation::Skip { .. }, Some(shard)) => shard.refuses_unless_parked().into(),
+            (Mutation::Write(held, write), Some(shard)) => match shard.refuses_write(entry.at, held) {
                 None => refuses_own(entry, shard, write).into(),
                 refused => refused.into(),
             },
-            (ask, _) => match self.refuses_on_run(ask) {
-                None => self.refuses_roots(entry, ask).into(),
+            (mutation, _) => match self.refuses_on_run(mutation) {
+                None => self.refuses_roots(entry, mutation).into(),
                 refused => refused.into(),
             },
         }
     }
 
-    /// Applies a mutation whose outcome is [`Due::New`].
+    /// Applies a mutation whose outcome is [`Expected::New`].
     pub(super) fn execute(&mut self, entry: &Entry<'_>, request: &Request) -> Answer {
-        let answer = match &request.ask {
-            Ask::Acquire { shard, worker, lease_ms } => self.grant(entry, shard, worker, *lease_ms),
-            Ask::Claim { worker, lease_ms } => {
+        let answer = match &request.mutation {
+            Mutation::Acquire { shard, worker, lease_ms } => self.grant(entry, shard, worker, *lease_ms),
+            Mutation::Claim { worker, lease_ms } => {
                 let shard = self.claimed(entry).unwrap_or_default();
                 self.grant(entry, &shard, worker, *lease_ms)
             }
-            Ask::Unpark { shard } => {
+            Mutation::Unpark { shard } => {
                 let shard = self.shards.get_mut(shard);
                 Answer::Unparked { fence: shard.map_or(0, Shard::unpark) }
             }
-            Ask::Skip { shard } => {
+            Mutation::Skip { shard } => {
                 self.shards.get_mut(shard).into_iter().for_each(Shard::skip);
                 Answer::Done
             }
-            Ask::Write(held, write) => self.write(entry, held, write),
-            ask => self.on_run(entry, ask),
+            Mutation::Write(held, write) => self.write(entry, held, write),
+            mutation => self.on_run(entry, mutation),
         };
         self.remember(request, &answer, entry.index);
         answer
@@ -200,9 +203,9 @@ impl Run {
     fn remember(&mut self, request: &Request, answer: &Answer, index: u64) {
         let known = OpLogEntry { request: request.clone(), answer: answer.clone(), index };
         self.known.insert(request.op_id.clone(), known);
-        let owner = match (&request.ask, answer) {
+        let owner = match (&request.mutation, answer) {
             (_, Answer::Granted(grant)) => Some(&grant.shard),
-            (ask, _) => ask.shard().filter(|_| ask.can_be_forgotten()),
+            (mutation, _) => mutation.shard().filter(|_| mutation.can_be_forgotten()),
         };
         let Some(owner) = owner else { return };
         let ring = self.rings.entry(owner.clone()).or_default();
@@ -228,7 +231,7 @@ impl Run {
 
     fn claimed(&self, entry: &Entry<'_>) -> Option<Id> {
         let free = |(_, shard): &(&Id, &Shard)| shard.refuses_grant(entry.at).is_none();
-        if entry.by_turns.is_some() {
+        if entry.rotates_claims.is_some() {
             let turn = |(name, shard): &(&Id, &Shard)| (self.turns.get(*name).copied(), shard.range.start.clone());
             return self.shards.iter().filter(free).min_by_key(turn).map(|(name, _)| name.clone());
         }
@@ -238,7 +241,7 @@ impl Run {
 
     fn grant(&mut self, entry: &Entry<'_>, name: &Id, worker: &Id, lease_ms: u64) -> Answer {
         let Some(shard) = self.shards.get_mut(name) else { return Answer::Done };
-        if entry.by_turns == Some(true) {
+        if entry.rotates_claims == Some(true) {
             self.grants += 1;
             self.turns.insert(name.clone(), self.grants);
         }
@@ -255,7 +258,7 @@ impl Run {
         })
     }
 
-    fn write(&mut self, entry: &Entry<'_>, held: &Held, write: &Write) -> Answer {
+    fn write(&mut self, entry: &Entry<'_>, held: &LeaseId, write: &Write) -> Answer {
         let Some(shard) = self.shards.get_mut(&held.shard) else { return Answer::Done };
         let ranges = shard.write(entry.at, write);
         if let (Write::Renew { .. }, Some(lease)) = (write, &shard.lease) {
@@ -277,40 +280,42 @@ impl Run {
         range: Range,
         cursor: Option<Cursor>,
         metadata: &Bytes,
-    ) -> Part {
+    ) -> NewShard {
         let root = parent.split('~').next().unwrap_or_default();
         let name: Id = format!("{root}~{}", self.children).into();
         self.children += 1;
         let child = Shard { cursor, ..Shard::new(range.clone(), entry.floor, metadata.clone()) };
         self.shards.insert(name.clone(), child);
-        Part { shard: name, range }
+        NewShard { shard: name, range }
     }
 
-    fn refuses_on_run(&self, ask: &Ask) -> Option<Refusal> {
+    fn refuses_on_run(&self, mutation: &Mutation) -> Option<Refusal> {
         let unfinished = || self.shards.values().any(|shard| !shard.status.is_over());
-        self.status.refuses(ask).or_else(|| (*ask == Ask::CompleteRun && unfinished()).then_some("run-unfinished"))
+        self.status
+            .refuses(mutation)
+            .or_else(|| (*mutation == Mutation::CompleteRun && unfinished()).then_some("run-unfinished"))
     }
 
-    fn on_run(&mut self, entry: &Entry<'_>, ask: &Ask) -> Answer {
-        match ask {
-            Ask::Register { shards, .. } => {
+    fn on_run(&mut self, entry: &Entry<'_>, mutation: &Mutation) -> Answer {
+        match mutation {
+            Mutation::Register { shards, .. } => {
                 self.roots += shards.len() as u64;
                 let made = |root: &Root| {
                     (root.shard.clone(), Shard::new(root.range.clone(), entry.floor, root.metadata.clone()))
                 };
                 self.shards.extend(shards.iter().map(made));
             }
-            Ask::FailRun { .. } | Ask::CancelRun { .. } => self.shards.values_mut().for_each(Shard::cancel),
-            Ask::SetRunLimit { limit } => self.limit = *limit,
+            Mutation::FailRun { .. } | Mutation::CancelRun { .. } => self.shards.values_mut().for_each(Shard::cancel),
+            Mutation::SetRunLimit { limit } => self.limit = *limit,
             _ => {}
         }
-        self.status = self.status.after(ask);
+        self.status = self.status.after(mutation);
         Answer::Run(self.view())
     }
 
     /// Checks a registration. All shards of an open run are roots, and they must not overlap.
-    fn refuses_roots(&self, entry: &Entry<'_>, ask: &Ask) -> Vec<Refusal> {
-        let Ask::Register { shards: roots, .. } = ask else { return Vec::new() };
+    fn refuses_roots(&self, entry: &Entry<'_>, mutation: &Mutation) -> Vec<Refusal> {
+        let Mutation::Register { shards: roots, .. } = mutation else { return Vec::new() };
         let many = self.roots as usize + roots.len() > ROOTS || roots.len() as u64 > entry.room;
         let mut names = HashSet::new();
         let twice = roots.iter().any(|root| self.shards.contains_key(&root.shard) || !names.insert(&root.shard));
@@ -318,43 +323,43 @@ impl Run {
         let mut ranges: Vec<&Range> = there.chain(roots.iter().map(|root| &root.range)).collect();
         ranges.sort_by_key(|range| &range.start);
         let meet = |two: &[&Range]| two[0].end.is_empty() || two[1].start < two[0].end;
-        due([(many, "limit-exceeded"), (twice, "shard-exists"), (ranges.windows(2).any(meet), "shard-overlap")])
+        expected([(many, "limit-exceeded"), (twice, "shard-exists"), (ranges.windows(2).any(meet), "shard-overlap")])
     }
 }
 
 impl Status {
     /// The reason why a run with this status rejects a mutation, regardless of its shards.
-    pub(crate) fn refuses(self, ask: &Ask) -> Option<Refusal> {
-        match ask {
-            Ask::CreateRun { .. } => Some("run-exists"),
-            Ask::DeleteRun => (!self.is_over()).then_some("run-not-ended"),
+    pub(crate) fn refuses(self, mutation: &Mutation) -> Option<Refusal> {
+        match mutation {
+            Mutation::CreateRun { .. } => Some("run-exists"),
+            Mutation::DeleteRun => (!self.is_over()).then_some("run-not-ended"),
             _ if self.is_over() => Some("run-ended"),
-            Ask::Register { .. } | Ask::StartRun => (self != Status::Open).then_some("run-not-open"),
-            Ask::FailRun { .. } | Ask::CancelRun { .. } | Ask::SetRunLimit { .. } => None,
+            Mutation::Register { .. } | Mutation::StartRun => (self != Status::Open).then_some("run-not-open"),
+            Mutation::FailRun { .. } | Mutation::CancelRun { .. } | Mutation::SetRunLimit { .. } => None,
             _ => (self == Status::Open).then_some("run-not-started"),
         }
     }
 
     /// A run's status after a mutation.
-    pub(crate) fn after(self, ask: &Ask) -> Status {
-        match ask {
-            Ask::Register { start: true, .. } | Ask::StartRun => Status::Active,
-            Ask::CompleteRun => Status::Done,
-            Ask::FailRun { .. } => Status::Failed,
-            Ask::CancelRun { .. } => Status::Cancelled,
+    pub(crate) fn after(self, mutation: &Mutation) -> Status {
+        match mutation {
+            Mutation::Register { start: true, .. } | Mutation::StartRun => Status::Active,
+            Mutation::CompleteRun => Status::Done,
+            Mutation::FailRun { .. } => Status::Failed,
+            Mutation::CancelRun { .. } => Status::Cancelled,
             _ => self,
         }
     }
 }
 
-impl Ask {
+impl Mutation {
     /// Whether the op log can evict its response. Completions, skips and splits are never evicted.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         match self {
-            Ask::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
-            Ask::Skip { .. } => false,
-            Ask::Claim { .. } => true,
-            ask => ask.shard().is_some(),
+            Mutation::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,
+            Mutation::Skip { .. } => false,
+            Mutation::Claim { .. } => true,
+            mutation => mutation.shard().is_some(),
         }
     }
 }

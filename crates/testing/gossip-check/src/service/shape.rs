@@ -1,6 +1,6 @@
 //! Checks of a request that need no state. The limits are those of `docs/reference.md`.
 
-use super::request::{Ask, Cursor, Refusal, Root, Write};
+use super::request::{Cursor, Mutation, Refusal, Root, Write};
 
 const KEY: usize = 4_096;
 const TOKEN: usize = 65_536;
@@ -16,33 +16,37 @@ const LEASE: std::ops::RangeInclusive<u64> = 100..=86_400_000;
 const INVALID: Refusal = "invalid-argument";
 const TOO_LARGE: Refusal = "limit-exceeded";
 
-impl Ask {
+impl Mutation {
     /// All reasons why it is malformed. The service may report any of them. The syntax of names is not checked.
     pub fn malformed(&self) -> Vec<Refusal> {
         let mut faults = Faults::default();
         match self {
-            Ask::CreateRun { metadata } => faults.size(metadata.len(), METADATA),
-            Ask::Register { shards, .. } => {
+            Mutation::CreateRun { metadata } => faults.size(metadata.len(), METADATA),
+            Mutation::Register { shards, .. } => {
                 faults.bad(shards.is_empty());
                 faults.size(shards.len(), ROOTS);
                 shards.iter().for_each(|root| faults.root(root));
             }
-            Ask::FailRun { reason } | Ask::CancelRun { reason } | Ask::Write(_, Write::Park { reason }) => {
+            Mutation::FailRun { reason }
+            | Mutation::CancelRun { reason }
+            | Mutation::Write(_, Write::Park { reason }) => {
                 faults.size(reason.len(), REASON);
             }
-            Ask::Acquire { lease_ms, .. } | Ask::Claim { lease_ms, .. } | Ask::Write(_, Write::Renew { lease_ms }) => {
+            Mutation::Acquire { lease_ms, .. }
+            | Mutation::Claim { lease_ms, .. }
+            | Mutation::Write(_, Write::Renew { lease_ms }) => {
                 faults.bad(!LEASE.contains(lease_ms));
             }
-            Ask::Write(_, Write::Checkpoint(cursor) | Write::Complete(Some(cursor))) => faults.cursor(cursor),
-            Ask::Write(_, Write::SplitReplace { cuts }) => {
+            Mutation::Write(_, Write::Checkpoint(cursor) | Write::Complete(Some(cursor))) => faults.cursor(cursor),
+            Mutation::Write(_, Write::SplitReplace { cuts }) => {
                 faults.bad(cuts.is_empty());
                 faults.size(cuts.len(), CUTS);
                 cuts.iter().for_each(|cut| faults.key(cut));
             }
-            Ask::Write(_, Write::SplitResidual { at }) => faults.key(at),
-            Ask::StartRun | Ask::CompleteRun | Ask::DeleteRun | Ask::Unpark { .. } => {}
-            Ask::SetRunLimit { .. } | Ask::Skip { .. } => {}
-            Ask::Write(_, Write::Release | Write::Complete(None)) => {}
+            Mutation::Write(_, Write::SplitResidual { at }) => faults.key(at),
+            Mutation::StartRun | Mutation::CompleteRun | Mutation::DeleteRun | Mutation::Unpark { .. } => {}
+            Mutation::SetRunLimit { .. } | Mutation::Skip { .. } => {}
+            Mutation::Write(_, Write::Release | Write::Complete(None)) => {}
         }
         faults.0
     }

@@ -1,6 +1,6 @@
 //! The model of a shard: its lease, its cursor and the writes that it accepts.
 
-use super::request::{Bytes, Cursor, Held, Id, Range, Refusal, Status, Write};
+use super::request::{Bytes, Cursor, Id, LeaseId, Range, Refusal, Status, Write};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Shard {
@@ -65,7 +65,7 @@ impl Shard {
         }
     }
 
-    pub(crate) fn refuses_write(&self, at: Moment, held: &Held) -> Option<Refusal> {
+    pub(crate) fn refuses_write(&self, at: Moment, held: &LeaseId) -> Option<Refusal> {
         if let Some(why) = self.rejects_by_status() {
             return Some(why);
         }

@@ -6,13 +6,13 @@ use gossip_check::history::{Op, OpType, Value};
 use gossip_check::judge::{Findings, Options, Validity, judge};
 use gossip_check::model::generate::{self, Shape};
 use gossip_check::model::{Register, RegisterInput, RegisterOutput};
-use gossip_check::search::Parts;
+use gossip_check::search::Partitions;
 use gossip_check::wgl::{Limits, Outcome, check};
 
 const SHAPE: Shape = Shape { seed: 0, shards: 3, clients: 4, operations: 240, lost: 20 };
 
 fn checked(ops: &[Op]) -> Findings {
-    Parts::new(ops).unwrap().search(Limits::default())
+    Partitions::new(ops).unwrap().search(Limits::default())
 }
 
 /// The positions of the responses of one kind.

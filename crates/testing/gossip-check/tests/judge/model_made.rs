@@ -3,7 +3,7 @@
 use gossip_check::history::{Op, OpType, Process, Value, number};
 use gossip_check::judge::{Options, Validity, Verdict, judge};
 use gossip_check::model::generate::ModelService;
-use gossip_check::service::{Answer, Ask, Cursor, Grant, Held, Id, Range, Request, Root, Write};
+use gossip_check::service::{Answer, Cursor, Grant, Id, LeaseId, Mutation, Range, Request, Root, Write};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -36,31 +36,31 @@ fn history(seed: u64) -> Vec<Op> {
         range: Range { start: start.into(), end: end.into() },
         metadata: [].into(),
     };
-    load.call(Ask::CreateRun { metadata: [].into() });
-    load.call(Ask::Register { shards: vec![root("a", &[], &[0x80]), root("b", &[0x80], &[])], start: true });
-    load.call(Ask::DeleteRun);
+    load.call(Mutation::CreateRun { metadata: [].into() });
+    load.call(Mutation::Register { shards: vec![root("a", &[], &[0x80]), root("b", &[0x80], &[])], start: true });
+    load.call(Mutation::DeleteRun);
     load.sent.pop();
     for _ in 0..STEPS {
-        let ask = load.draw();
+        let mutation = load.draw();
         let again = load.sent.choose(&mut load.random).cloned();
         match again.filter(|_| load.random.random_range(0..20) == 0) {
             Some(request) => load.send(request),
-            None => load.call(ask),
+            None => load.call(mutation),
         }
         if load.random.random_range(0..10) == 0 {
             load.read();
         }
     }
-    load.call(Ask::CancelRun { reason: "enough".into() });
-    load.call(Ask::FailRun { reason: "too late".into() });
+    load.call(Mutation::CancelRun { reason: "enough".into() });
+    load.call(Mutation::FailRun { reason: "too late".into() });
     load.read();
-    load.call(Ask::DeleteRun);
+    load.call(Mutation::DeleteRun);
     number(&mut load.ops);
     load.ops
 }
 
 impl Load {
-    fn draw(&mut self) -> Ask {
+    fn draw(&mut self) -> Mutation {
         let worker: Id = format!("w{}", self.random.random_range(0..3)).into();
         let shards: Vec<Id> = self.model.service.run("", "r").unwrap().shards.keys().cloned().collect();
         let shard = shards.choose(&mut self.random).unwrap().clone();
@@ -69,11 +69,11 @@ impl Load {
         let token = [7].into();
         let Some(grant) = held.filter(|_| self.random.random_range(0..4) > 0) else {
             return match self.random.random_range(0..40) {
-                0..12 => Ask::Claim { worker, lease_ms: LEASE_MS },
-                12..15 => Ask::Unpark { shard },
-                15 => Ask::CompleteRun,
-                16 => Ask::StartRun,
-                _ => Ask::Acquire { shard, worker, lease_ms: LEASE_MS },
+                0..12 => Mutation::Claim { worker, lease_ms: LEASE_MS },
+                12..15 => Mutation::Unpark { shard },
+                15 => Mutation::CompleteRun,
+                16 => Mutation::StartRun,
+                _ => Mutation::Acquire { shard, worker, lease_ms: LEASE_MS },
             };
         };
         let write = match self.random.random_range(0..20) {
@@ -85,12 +85,12 @@ impl Load {
             17 => Write::SplitReplace { cuts: vec![key] },
             _ => Write::SplitResidual { at: key },
         };
-        Ask::Write(Held { shard: grant.shard, worker: grant.worker, fence: grant.fence }, write)
+        Mutation::Write(LeaseId { shard: grant.shard, worker: grant.worker, fence: grant.fence }, write)
     }
 
-    fn call(&mut self, ask: Ask) {
+    fn call(&mut self, mutation: Mutation) {
         let op_id = format!("{:032x}", self.ops.len()).into();
-        self.send(Request { tenant: "".into(), run: "r".into(), op_id, ask });
+        self.send(Request { tenant: "".into(), run: "r".into(), op_id, mutation });
     }
 
     fn exchange(&mut self, f: &str, value: Value) -> Option<Answer> {
@@ -102,7 +102,7 @@ impl Load {
     }
 
     fn send(&mut self, request: Request) {
-        if let Some(Answer::Granted(grant)) = self.exchange(request.ask.name(), request.to_value()) {
+        if let Some(Answer::Granted(grant)) = self.exchange(request.mutation.name(), request.to_value()) {
             self.grants.push(grant);
         }
         self.sent.push(request);

@@ -165,7 +165,7 @@ impl Caller {
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let (f, value, request) = (asked.ask.name(), asked.to_value(), Arc::new(request));
+        let (f, value, request) = (asked.mutation.name(), asked.to_value(), Arc::new(request));
         let call = self.begin(f, value.clone());
         let answer = with_place(request(self.client.clone()));
         if self.duplicates.wanted() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gossip_check::service::{Ask, Held, Id, Request, Root, Write};
+use gossip_check::service::{Id, LeaseId, Mutation, Request, Root, Write};
 use gossip_client::clock::Moment;
 use gossip_client::{Child, Client, Cursor, Grant, LeaseRef, OpId, ShardSpec, with_place};
 
@@ -25,13 +25,13 @@ macro_rules! request {
 /// Bytes of a cursor's token.
 const TOKEN: usize = 4;
 
-fn asked(run: &str, op: OpId, ask: Ask) -> Request {
-    Request { tenant: Id::default(), run: run.into(), op_id: op.to_string().into(), ask }
+fn asked(run: &str, op: OpId, mutation: Mutation) -> Request {
+    Request { tenant: Id::default(), run: run.into(), op_id: op.to_string().into(), mutation }
 }
 
 fn under(op: OpId, lease: &LeaseRef, write: Write) -> Request {
-    let held = Held { shard: lease.shard[..].into(), worker: lease.worker[..].into(), fence: lease.fence };
-    asked(run_of(&lease.shard), op, Ask::Write(held, write))
+    let held = LeaseId { shard: lease.shard[..].into(), worker: lease.worker[..].into(), fence: lease.fence };
+    asked(run_of(&lease.shard), op, Mutation::Write(held, write))
 }
 
 impl Caller {
@@ -41,8 +41,9 @@ impl Caller {
     /// The reason.
     pub async fn acquire(&mut self, op: OpId, shard: &str, wait: Duration) -> Outcome<Grant> {
         let (worker, lease, shard) = (self.worker.clone(), self.lease, shard.to_owned());
-        let ask = Ask::Acquire { shard: shard[..].into(), worker: worker[..].into(), lease_ms: millis(lease) };
-        let asked = asked(run_of(&shard), op, ask);
+        let mutation =
+            Mutation::Acquire { shard: shard[..].into(), worker: worker[..].into(), lease_ms: millis(lease) };
+        let asked = asked(run_of(&shard), op, mutation);
         let request = request!(shard, worker; client =>
             client.acquire(op, run_of(&shard), &shard, &worker, lease, wait));
         self.send(&asked, Late::Soon, request).await
@@ -54,7 +55,7 @@ impl Caller {
     /// The reason.
     pub async fn claim(&mut self, op: OpId, run: &str, wait: Duration) -> Outcome<Grant> {
         let (worker, lease, run) = (self.worker.clone(), self.lease, run.to_owned());
-        let asked = asked(&run, op, Ask::Claim { worker: worker[..].into(), lease_ms: millis(lease) });
+        let asked = asked(&run, op, Mutation::Claim { worker: worker[..].into(), lease_ms: millis(lease) });
         let request = request!(run, worker; client => client.claim(op, &run, &worker, lease, wait));
         self.send(&asked, Late::Soon, request).await
     }
@@ -122,7 +123,7 @@ impl Caller {
     /// The reason.
     pub async fn unpark(&mut self, shard: &str) -> Outcome<u64> {
         let (op, shard) = (self.op_id(), shard.to_owned());
-        let asked = asked(run_of(&shard), op, Ask::Unpark { shard: shard[..].into() });
+        let asked = asked(run_of(&shard), op, Mutation::Unpark { shard: shard[..].into() });
         let request = request!(shard; client => client.unpark(op, run_of(&shard), &shard));
         self.send(&asked, Late::Soon, request).await
     }
@@ -155,7 +156,7 @@ impl Caller {
     /// The reason of a refusal.
     pub async fn register(&mut self, run: &str, shards: Vec<ShardSpec>) -> Outcome<()> {
         let (create, name) = (self.op_id(), run.to_owned());
-        let asked = asked(run, create, Ask::CreateRun { metadata: [].into() });
+        let asked = asked(run, create, Mutation::CreateRun { metadata: [].into() });
         let request = request!(name; client => client.create_run(create, &name, Vec::new()));
         self.send(&asked, Late::Soon, request).await?;
         self.start(run, shards).await
@@ -167,7 +168,7 @@ impl Caller {
     /// The reason. The run may exist.
     pub(super) async fn create_once(&mut self, run: &str, nodes: &[NodeAddress]) -> Outcome<()> {
         let create = self.op_id();
-        let value = asked(run, create, Ask::CreateRun { metadata: [].into() }).to_value();
+        let value = asked(run, create, Mutation::CreateRun { metadata: [].into() }).to_value();
         let mut outcome = Err("UNREACHABLE".to_owned());
         for node in nodes {
             let call = self.begin("create-run", value.clone());
@@ -192,7 +193,7 @@ impl Caller {
             range: range(&spec.range),
             metadata: spec.metadata[..].into(),
         };
-        let asked = asked(&run, start, Ask::Register { shards: shards.iter().map(root).collect(), start: true });
+        let asked = asked(&run, start, Mutation::Register { shards: shards.iter().map(root).collect(), start: true });
         let request = request!(run, shards; client => client.register_shards(start, &run, shards, true));
         self.send(&asked, Late::Soon, request).await.map(drop)
     }
@@ -204,12 +205,12 @@ impl Caller {
     pub async fn end_run(&mut self, f: &'static str, run: &str) -> Outcome<()> {
         const REASON: &str = "the workload says so";
         let (op, run) = (self.op_id(), run.to_owned());
-        let ask = match f {
-            "complete-run" => Ask::CompleteRun,
-            "fail-run" => Ask::FailRun { reason: REASON.into() },
-            _ => Ask::CancelRun { reason: REASON.into() },
+        let mutation = match f {
+            "complete-run" => Mutation::CompleteRun,
+            "fail-run" => Mutation::FailRun { reason: REASON.into() },
+            _ => Mutation::CancelRun { reason: REASON.into() },
         };
-        let asked = asked(&run, op, ask);
+        let asked = asked(&run, op, mutation);
         let request = move |client: Client| {
             let run = run.clone();
             async move {
@@ -229,7 +230,7 @@ impl Caller {
     /// The reason.
     pub(super) async fn delete_run(&mut self, run: &str) -> Outcome<()> {
         let (op, run) = (self.op_id(), run.to_owned());
-        let asked = asked(&run, op, Ask::DeleteRun);
+        let asked = asked(&run, op, Mutation::DeleteRun);
         let request = request!(run; client => client.delete_run(op, &run));
         self.send(&asked, Late::Soon, request).await
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gossip_check::history::Value;
-use gossip_check::service::{self, Answer, Lease, Part, RunView, Shard, Status};
+use gossip_check::service::{self, Answer, Lease, NewShard, RunView, Shard, Status};
 use gossip_client::clock::Moment;
 use gossip_client::{Child, Cursor, Grant, LeaseRef, LogPlace, Member, Range, Renewal, RunInfo, ShardInfo};
 
@@ -29,8 +29,8 @@ fn status(name: &str) -> Status {
     Status::ALL.into_iter().find(|status| status.name() == name).unwrap_or(Status::Active)
 }
 
-fn part(child: &Child) -> Part {
-    Part { shard: child.shard[..].into(), range: range(&child.range) }
+fn part(child: &Child) -> NewShard {
+    NewShard { shard: child.shard[..].into(), range: range(&child.range) }
 }
 
 /// The history value of a section under this lease.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_check::history::Value;
-use gossip_check::service::{self, Id, Logged, Moment, Quotas, Response, Service, Wrong};
+use gossip_check::service::{self, Id, Logged, Mismatch, Moment, Quotas, Response, Service};
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::ShardView;
 use gossip_core::coordination::limits::{MAX_PAGE, OP_LOG_PER_SHARD};
@@ -18,7 +18,7 @@ use crate::convert;
 type Outcome = Result<Answer, Rejection>;
 
 /// A lease: the names of its tenant, run and shard, and its fence.
-pub type Held = ([Id; 3], u64);
+pub type LeaseId = ([Id; 3], u64);
 
 /// The expected state.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct Model {
     now: Stamp,
     level: u32,
     /// Leases that were taken over after their deadline.
-    taken_over: BTreeSet<Held>,
+    taken_over: BTreeSet<LeaseId>,
     /// The evictable op ids, each with its run, its shard and its position among that shard's responses.
     answered: BTreeMap<OpId, (RunId, Id, usize)>,
     answers: BTreeMap<Id, usize>,
@@ -46,7 +46,7 @@ fn rule(id: &str) -> Rule {
     }
 }
 
-fn broken(Wrong { id, what }: Wrong, about: impl std::fmt::Debug) -> Violation {
+fn broken(Mismatch { id, what }: Mismatch, about: impl std::fmt::Debug) -> Violation {
     Violation::new(rule(id), format!("{about:?}: {what}"))
 }
 
@@ -87,13 +87,13 @@ impl Model {
     }
 
     /// The leases that are live now.
-    pub fn live_leases(&self) -> Vec<Held> {
+    pub fn live_leases(&self) -> Vec<LeaseId> {
         let live = self.service.shards().filter(|(_, shard)| shard.live(self.moment()).is_some());
         live.map(|(names, shard)| (names.map(Id::clone), shard.fence)).collect()
     }
 
     /// Whether any of these leases has since expired without being released.
-    pub fn any_ran_out(&self, leases: &[Held]) -> bool {
+    pub fn any_ran_out(&self, leases: &[LeaseId]) -> bool {
         leases.iter().any(|held| {
             let ([tenant, run, name], fence) = held;
             let shard = self.service.run(tenant, run).and_then(|run| run.shards.get(name));
@@ -122,8 +122,8 @@ impl Model {
         self.note(index, command, answer, effect);
         let request = convert::request(command);
         let at = self.moment();
-        let by_turns = Some(self.level >= 1);
-        let logged = Logged { index, at, request: &request, claimed: None, by_turns };
+        let rotates_claims = Some(self.level >= 1);
+        let logged = Logged { index, at, request: &request, claimed: None, rotates_claims };
         let checked = match answer {
             Ok(success) => {
                 let success = convert::answer(success).to_value(Value::Nil);
@@ -261,8 +261,10 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
 ///
 /// # Errors
 /// Validation accepted a malformed request, rejected a valid one, or gave the wrong reason.
-pub fn at_the_edge(command: &Command, refused: Option<&Rejection>) -> Checked {
-    let due = convert::request(command).ask.malformed();
-    let right = refused.map_or(due.is_empty(), |why| due.contains(&&*convert::in_history(why.reason())));
-    ensure(right, Rule::State, || format!("validation of {command:?} gave {refused:?}, but the model expects {due:?}"))
+pub fn check_validation(command: &Command, refused: Option<&Rejection>) -> Checked {
+    let expected = convert::request(command).mutation.malformed();
+    let right = refused.map_or(expected.is_empty(), |why| expected.contains(&&*convert::in_history(why.reason())));
+    ensure(right, Rule::State, || {
+        format!("validation of {command:?} gave {refused:?}, but the model expects {expected:?}")
+    })
 }

@@ -40,7 +40,7 @@ use crate::faults::Fault;
 use crate::faults::options::{Options, rate_fault};
 use crate::faults::schedule::Planned;
 use crate::history::Recorder;
-use crate::invariants::model::Held;
+use crate::invariants::model::LeaseId;
 use crate::invariants::{Elections, Ledger, Logs, Rule, Violation};
 use crate::reach::{Event as Rare, Reach};
 use crate::rng::{Rng, Subject};
@@ -199,7 +199,7 @@ pub struct World {
     /// The machine that each scheduled fault was applied to.
     fault_targets: Vec<Option<usize>>,
     /// For each paused machine, the fault that paused it and the leases that were live at that time.
-    pauses: Vec<Option<(Fault, Vec<Held>)>>,
+    pauses: Vec<Option<(Fault, Vec<LeaseId>)>>,
     /// Two nodes whose gossip link is cut.
     muted: Option<(usize, usize)>,
     /// The attempt ids of leadership transfers.

@@ -10,7 +10,7 @@ use super::request::{Ask, Reply};
 use super::{Event, World};
 use crate::faults::Fault;
 use crate::invariants::Watched;
-use crate::invariants::model::at_the_edge;
+use crate::invariants::model::check_validation;
 use crate::reach::Event as Rare;
 use gossip_core::consensus::Consistency;
 use std::time::Duration;
@@ -288,7 +288,7 @@ impl World {
     fn edge(&mut self, command: &Command) -> Option<Rejection> {
         let refused = command.check_with(self.planted).err();
         if !self.blind
-            && let Err(violation) = at_the_edge(command, refused.as_ref())
+            && let Err(violation) = check_validation(command, refused.as_ref())
         {
             self.fail(violation);
         }

@@ -5,7 +5,7 @@ use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::Quotas;
 use gossip_core::coordination::*;
 use gossip_core::mutants::Planted;
-use gossip_sim::invariants::model::{Model, at_the_edge};
+use gossip_sim::invariants::model::{Model, check_validation};
 
 const ALLOWED: Allowed = Allowed { runs: 2, shards: 9 };
 const LEASE: u64 = 1_000;
@@ -271,9 +271,9 @@ fn the_model_checks_request_validation_on_both_sides_of_each_limit() {
         let good = command(good);
         let bad = command(bad);
         let refused = bad.check().expect_err("it is malformed");
-        assert_eq!(at_the_edge(&good, good.check().err().as_ref()), Ok(()));
-        assert_eq!(at_the_edge(&bad, Some(&refused)), Ok(()));
-        assert!(at_the_edge(&bad, None).is_err(), "an invalid request passed; expected {refused:?}");
-        assert!(at_the_edge(&good, Some(&refused)).is_err(), "{refused:?} was accepted for a valid request");
+        assert_eq!(check_validation(&good, good.check().err().as_ref()), Ok(()));
+        assert_eq!(check_validation(&bad, Some(&refused)), Ok(()));
+        assert!(check_validation(&bad, None).is_err(), "an invalid request passed; expected {refused:?}");
+        assert!(check_validation(&good, Some(&refused)).is_err(), "{refused:?} was accepted for a valid request");
     }
 }

@@ -83,7 +83,7 @@ impl<'a> Reach<'a> {
                 self.paused.clear();
                 self.cut.clear();
                 self.stopped = match Healing::of(op, &self.nodes) {
-                    Healing::Over { unmended } => unmended,
+                    Healing::Over { still_faulty } => still_faulty,
                     Healing::Open | Healing::BrokenOff => self.nodes.clone(),
                 };
             }
