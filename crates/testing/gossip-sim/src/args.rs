@@ -194,7 +194,7 @@ impl RunArgs {
         plan.scan = self.scan;
         plan.cut = Cut {
             kinds: FaultSet::of(&self.omit),
-            strikes: self.omit_strikes.clone(),
+            faults: self.omit_strikes.clone(),
             steps: self.steps,
             workers: self.workers.map(usize::from),
             operations: self.omit_operations.clone(),

@@ -46,7 +46,7 @@ pub struct Cut {
     /// The fault kinds to disable.
     pub kinds: FaultSet,
     /// The indices of the scheduled faults to omit.
-    pub strikes: Vec<usize>,
+    pub faults: Vec<usize>,
     /// The maximum number of steps per worker.
     pub steps: Option<u32>,
     /// The maximum number of workers.
@@ -90,10 +90,10 @@ impl Plan {
     pub fn stray_cut(&self) -> Option<String> {
         let faults = schedule::draw(&self.drawn()).len();
         let workers = self.drawn().workers;
-        let strike = self.cut.strikes.iter().find(|&&number| number >= faults);
-        let strike = strike.map(|number| format!("fault {number}: the schedule has {faults}, numbered from 0"));
+        let fault = self.cut.faults.iter().find(|&&number| number >= faults);
+        let fault = fault.map(|number| format!("fault {number}: the schedule has {faults}, numbered from 0"));
         let step = self.cut.operations.iter().find(|(worker, _)| *worker >= workers);
-        strike.or(step
+        fault.or(step
             .map(|(worker, step)| format!("operation {worker}.{step}: there are {workers} workers, numbered from 0")))
     }
 
@@ -101,12 +101,12 @@ impl Plan {
     pub fn world(&self) -> World {
         let mut planned = schedule::draw(&self.drawn());
         let kept = self.options();
-        for (number, strike) in planned.iter_mut().enumerate() {
-            if self.cut.strikes.contains(&number) || strike.is_among(self.cut.kinds) {
-                strike.omit();
+        for (number, fault) in planned.iter_mut().enumerate() {
+            if self.cut.faults.contains(&number) || fault.is_among(self.cut.kinds) {
+                fault.omit();
             }
         }
-        planned.iter_mut().filter(|strike| !strike.fits(&kept)).for_each(schedule::Planned::omit);
+        planned.iter_mut().filter(|fault| !fault.fits(&kept)).for_each(schedule::Planned::omit);
         World::new(WorldConfig {
             options: kept.without(self.cut.kinds),
             schedule: planned,
@@ -136,13 +136,13 @@ impl fmt::Display for Plan {
         if self.scan {
             f.write_str(" --scan")?;
         }
-        let Cut { kinds, strikes, steps, workers, operations } = &self.cut;
+        let Cut { kinds, faults, steps, workers, operations } = &self.cut;
         if kinds.iter().next().is_some() {
             let names: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
             write!(f, " --omit {}", names.join(","))?;
         }
-        if !strikes.is_empty() {
-            let numbers: Vec<String> = strikes.iter().map(usize::to_string).collect();
+        if !faults.is_empty() {
+            let numbers: Vec<String> = faults.iter().map(usize::to_string).collect();
             write!(f, " --omit-strikes {}", numbers.join(","))?;
         }
         if let Some(steps) = steps {

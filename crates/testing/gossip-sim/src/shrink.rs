@@ -57,7 +57,7 @@ impl Best {
         let drawn = schedule::draw(&Options::draw(seed, level, length, nodes));
         let kinds = self.plan.cut.kinds;
         let numbers: Vec<usize> = (0..drawn.len()).filter(|&number| !drawn[number].is_among(kinds)).collect();
-        self.omit(&numbers, |cut| &mut cut.strikes);
+        self.omit(&numbers, |cut| &mut cut.faults);
     }
 
     /// Omits worker operations until no single one can be omitted.

@@ -8,7 +8,7 @@ use gossip_core::coordination::{Op, Query, RunId, RunStatus, ShardStatus, View};
 use gossip_core::coordination::answer::RunSummary;
 
 use super::queue::{MILLI, Nanos, SECOND};
-use super::request::{Ask, Failure, Reply};
+use super::request::{Failure, Reply, Request};
 use super::workers::{Draft, ask_of, is_recorded_run};
 use super::{Event, World};
 use crate::faults::options::Builds;
@@ -138,7 +138,7 @@ impl World {
         if let Some(finish) = &mut self.finish {
             finish.stage = then;
         }
-        let ask = Ask::Query { query: ask_of(query), stale: false };
+        let ask = Request::Query { query: ask_of(query), stale: false };
         self.begin(self.options.workers, Draft::new(ask, at));
     }
 

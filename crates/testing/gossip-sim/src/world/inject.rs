@@ -3,7 +3,7 @@
 use gossip_core::consensus::Change;
 
 use super::queue::{MILLI, SECOND};
-use super::request::Ask;
+use super::request::Request;
 use super::{Event, World};
 use crate::faults::Fault;
 use crate::faults::schedule::{Action, Target};
@@ -197,7 +197,7 @@ impl World {
         let to = Some(self.machines[place].name.clone()).filter(|_| place != leader);
         let caller = self.next_attempt(self.options.workers);
         self.transfers.insert(caller.attempt);
-        self.send(leader, caller, Ask::Change(Change::TransferLeader { to }), 2 * SECOND, MILLI);
+        self.send(leader, caller, Request::Change(Change::TransferLeader { to }), 2 * SECOND, MILLI);
         true
     }
 }

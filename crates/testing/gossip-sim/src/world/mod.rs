@@ -51,7 +51,7 @@ use net::Net;
 use node::{ALLOWED, Caller, Machine, empty_state};
 use operator::Replacement;
 use queue::{MILLI, Nanos, Queue, SECOND};
-use request::{Ask, Reply};
+use request::{Reply, Request};
 use workers::Worker;
 
 /// After the heal, every shard must reach a terminal state within this time.
@@ -102,7 +102,7 @@ enum Event {
     Request {
         place: usize,
         caller: Caller,
-        ask: Box<Ask>,
+        ask: Box<Request>,
         timeout: Nanos,
     },
     /// The caller of this request has timed out.
@@ -430,7 +430,7 @@ impl World {
     }
 
     /// Sends a request, unless the network drops it.
-    fn send(&mut self, place: usize, caller: Caller, ask: Ask, timeout: Nanos, delay: Nanos) {
+    fn send(&mut self, place: usize, caller: Caller, ask: Request, timeout: Nanos, delay: Nanos) {
         if let Some(way) = self.net.call(caller.party, &mut self.reach) {
             self.queue.after(delay + way, Event::Request { place, caller, ask: Box::new(ask), timeout });
         }

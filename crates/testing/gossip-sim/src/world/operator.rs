@@ -6,7 +6,7 @@
 use gossip_core::consensus::{Change, Group, NodeId};
 
 use super::queue::{MILLI, Nanos, SECOND};
-use super::request::Ask;
+use super::request::Request;
 use super::{Event, World, address};
 use crate::faults::Fault;
 use crate::invariants::{Rule, Violation, Watched};
@@ -105,7 +105,7 @@ impl World {
 
     fn change(&mut self, leader: usize, change: Change) {
         let caller = self.next_attempt(self.options.workers);
-        self.send(leader, caller, Ask::Change(change), SECOND, 0);
+        self.send(leader, caller, Request::Change(change), SECOND, 0);
     }
 
     fn wipe(&mut self, place: usize) {

@@ -6,7 +6,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::node::Caller;
 use super::queue::{MILLI, Nanos};
-use super::request::{Ask, Reply};
+use super::request::{Reply, Request};
 use super::{Event, World};
 use crate::faults::Fault;
 use crate::invariants::Watched;
@@ -257,24 +257,24 @@ impl World {
     }
 
     /// A request reaches a machine.
-    pub(super) fn request(&mut self, place: usize, caller: Caller, ask: Ask, timeout: Nanos) {
+    pub(super) fn request(&mut self, place: usize, caller: Caller, ask: Request, timeout: Nanos) {
         self.tokens += 1;
         let token = Token(self.tokens);
         if self.machines[place].process.is_none() {
             return self.reply(caller, Reply::Unreachable);
         }
         let input = match ask {
-            Ask::Submit { command, wait, unchecked } => {
+            Request::Submit { command, wait, unchecked } => {
                 if let Some(rejection) = self.edge(&command).filter(|_| !unchecked) {
                     return self.reply(caller, Reply::Applied(Err(rejection), None));
                 }
                 Input::Submit { token, command, wait: Duration::from_nanos(wait) }
             }
-            Ask::Query { query, stale } => {
+            Request::Query { query, stale } => {
                 let consistency = if stale { Consistency::Stale } else { Consistency::Linearizable };
                 Input::Query { token, query, consistency }
             }
-            Ask::Change(change) => Input::Change { token, change, op_id: None },
+            Request::Change(change) => Input::Change { token, change, op_id: None },
         };
         let machine = &mut self.machines[place];
         if let Some(process) = &mut machine.process {

@@ -8,7 +8,7 @@ use crate::history::Position;
 
 /// A client's request.
 #[derive(Clone, Debug)]
-pub(super) enum Ask {
+pub(super) enum Request {
     /// A mutation that may queue for up to `wait`. `unchecked` bypasses request validation, as a different build might.
     Submit { command: Command, wait: Nanos, unchecked: bool },
     /// A read.

@@ -10,7 +10,7 @@ use super::{Draft, Lease, Sent, Worker, ask_of, script, throwaway};
 use crate::reach::Event as Rare;
 use crate::world::World;
 use crate::world::queue::{MILLI, Nanos};
-use crate::world::request::Ask;
+use crate::world::request::Request;
 
 /// The maximum number of leases that a worker holds.
 const MAX_LEASES: usize = 2;
@@ -65,7 +65,7 @@ impl World {
 
     fn maybe_unchecked(&mut self, place: usize, command: Command, wait: Nanos) -> Draft {
         let mut draft = Draft::submit(command, wait);
-        if let Ask::Submit { unchecked, .. } = &mut draft.ask {
+        if let Request::Submit { unchecked, .. } = &mut draft.ask {
             *unchecked = self.workers[place].rng.chance(300_000);
         }
         draft

@@ -26,7 +26,7 @@ use gossip_core::time::Time;
 use super::clock::Clock;
 use super::node::Caller;
 use super::queue::{MILLI, Nanos};
-use super::request::{Ask, Failure, Reply};
+use super::request::{Failure, Reply, Request};
 use super::{Event, World};
 use crate::faults::Fault;
 use crate::faults::options::Options;
@@ -112,7 +112,7 @@ struct Sent {
 /// An operation that is about to begin.
 #[derive(Debug)]
 pub(super) struct Draft {
-    ask: Ask,
+    ask: Request,
     /// The node to send it to, if that matters.
     at: Option<usize>,
     /// For a replay, when its op id was first sent.
@@ -123,16 +123,16 @@ pub(super) struct Draft {
 
 impl Draft {
     /// A read by the operator.
-    pub(super) fn new(ask: Ask, at: Option<usize>) -> Self {
+    pub(super) fn new(ask: Request, at: Option<usize>) -> Self {
         Draft { ask, at, first: None, unrecorded: true }
     }
 
     pub(super) fn submit(command: Command, wait: Nanos) -> Self {
-        Draft { ask: Ask::Submit { command, wait, unchecked: false }, at: None, first: None, unrecorded: false }
+        Draft { ask: Request::Submit { command, wait, unchecked: false }, at: None, first: None, unrecorded: false }
     }
 
     fn query(query: TenantQuery, stale: bool, at: usize) -> Self {
-        Draft { ask: Ask::Query { query, stale }, at: Some(at), first: None, unrecorded: false }
+        Draft { ask: Request::Query { query, stale }, at: Some(at), first: None, unrecorded: false }
     }
 }
 
@@ -140,7 +140,7 @@ impl Draft {
 #[derive(Debug)]
 struct Call {
     f: &'static str,
-    ask: Ask,
+    ask: Request,
     /// Its value in the history, if it is recorded.
     value: Option<Value>,
     /// Before the first attempt, on the worker's own clock.
@@ -323,12 +323,12 @@ impl World {
         let Some(call) = &mut worker.call else { return };
         call.attempt = caller.attempt;
         call.tries += 1;
-        let wait = if let Ask::Submit { wait, .. } = &call.ask { *wait } else { 0 };
+        let wait = if let Request::Submit { wait, .. } = &call.ask { *wait } else { 0 };
         // Some clients time out before their requested wait is over.
         let times_out_early = wait > 0 && worker.rng.chance(100_000);
         let timeout = if times_out_early { wait / 2 } else { wait + worker.rng.within(300, 900) * MILLI };
         let (asked, ask) = (call.asked, call.ask.clone());
-        let doubled = matches!(ask, Ask::Submit { .. }) && worker.rng.chance(20_000);
+        let doubled = matches!(ask, Request::Submit { .. }) && worker.rng.chance(20_000);
         if doubled {
             // No caller waits for the copy. It may arrive much later, and take effect if the original did not.
             call.indefinite = true;
@@ -405,7 +405,7 @@ impl World {
             self.reach.reason(failure.reason);
         }
         let worker = &mut self.workers[place];
-        if let Ask::Submit { command, .. } = &call.ask {
+        if let Request::Submit { command, .. } = &call.ask {
             if failure.reason == "RUN_NOT_ENDED" && call.value.is_some() {
                 self.reach.event(Rare::DeletionRefused);
             }
@@ -428,7 +428,7 @@ impl World {
         let now = self.queue.now();
         let Some(call) = self.workers[place].call.take() else { return };
         let Call { f, first, asked, tries, indefinite, .. } = call;
-        if let (Ask::Submit { wait: 1.., .. }, Reply::Applied(Ok(Answer::Granted(_)), _), 1) =
+        if let (Request::Submit { wait: 1.., .. }, Reply::Applied(Ok(Answer::Granted(_)), _), 1) =
             (&call.ask, &reply, tries)
             && self.workers[place].clock.read(now) - first > QUEUED_AFTER
         {
@@ -437,7 +437,7 @@ impl World {
         self.heard(place, Ok(&reply));
         let name = &self.workers[place].name;
         match (&call.ask, reply) {
-            (Ask::Submit { command, .. }, Reply::Applied(Ok(answer), at)) => {
+            (Request::Submit { command, .. }, Reply::Applied(Ok(answer), at)) => {
                 self.trace.line(now, || format!("{name} ok {f} {answer:?}"));
                 self.workers[place].abandon_if_uncertain(command, indefinite);
                 let believed = self.learn(place, command, &answer, first);
@@ -447,7 +447,7 @@ impl World {
                     self.history.at(at.map(history::Position::Write).map(history::log));
                 }
             }
-            (Ask::Query { .. }, Reply::Read { applied, view: Ok(view) }) => {
+            (Request::Query { .. }, Reply::Read { applied, view: Ok(view) }) => {
                 self.trace.line(now, || format!("{name} ok {f} at n{} applied {applied}", asked + 1));
                 return self.seen(place, call, applied, &view);
             }
@@ -471,11 +471,11 @@ impl World {
     }
 }
 
-fn describe(ask: &Ask) -> String {
+fn describe(ask: &Request) -> String {
     match ask {
-        Ask::Submit { command, wait, .. } => format!("{command:?} wait {} ms", wait / MILLI),
-        Ask::Query { query, stale } => format!("{:?}{}", query.query, if *stale { " stale" } else { "" }),
-        Ask::Change(change) => format!("{change:?}"),
+        Request::Submit { command, wait, .. } => format!("{command:?} wait {} ms", wait / MILLI),
+        Request::Query { query, stale } => format!("{:?}{}", query.query, if *stale { " stale" } else { "" }),
+        Request::Change(change) => format!("{change:?}"),
     }
 }
 

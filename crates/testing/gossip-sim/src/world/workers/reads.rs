@@ -10,12 +10,12 @@ use super::{Call, ask_of};
 use crate::history;
 use crate::reach::Event as Rare;
 use crate::world::World;
-use crate::world::request::Ask;
+use crate::world::request::Request;
 
 impl World {
     /// Handles the result of a read.
     pub(super) fn seen(&mut self, place: usize, call: Call, applied: u64, view: &View) {
-        let Ask::Query { query, stale } = &call.ask else { return };
+        let Request::Query { query, stale } = &call.ask else { return };
         let stale = *stale;
         if stale {
             self.workers[place].stale = Some((call.asked, applied));
@@ -37,7 +37,7 @@ impl World {
         if self.workers[place].stale.take().is_some_and(|(at, then)| at == call.asked && then < applied) {
             self.reach.event(Rare::StaleBehind);
         }
-        if let (Ask::Query { query, .. }, View::Shards { shards, .. }) = (&call.ask, view)
+        if let (Request::Query { query, .. }, View::Shards { shards, .. }) = (&call.ask, view)
             && let Query::Shards { run, .. } = &query.query
         {
             shards.iter().for_each(|shard| self.directory.add(run, &shard.shard));
@@ -47,7 +47,7 @@ impl World {
     /// Reads a run's shards after its status.
     fn read_run_shards(&mut self, place: usize, call: Call, run: RunId, stale: bool, status: (RunStatus, u64)) {
         let query = ask_of(Query::Shards { run, after: None, status: None, omit_metadata: false, limit: MAX_PAGE });
-        let ask = Ask::Query { query, stale };
+        let ask = Request::Query { query, stale };
         self.workers[place].call = Some(Call { ask, status: Some(status), tries: 0, ..call });
         self.attempt(place, 0);
     }

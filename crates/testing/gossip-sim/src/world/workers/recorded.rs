@@ -4,7 +4,7 @@ use gossip_check::history::Value;
 use gossip_core::coordination::{Query, RunId, TenantQuery};
 
 use crate::history;
-use crate::world::request::Ask;
+use crate::world::request::Request;
 
 /// Whether calls about this run are recorded. Those about side runs are not.
 pub(in crate::world) fn is_recorded_run(run: &RunId) -> bool {
@@ -12,10 +12,10 @@ pub(in crate::world) fn is_recorded_run(run: &RunId) -> bool {
 }
 
 /// The call's `:f` and `:value`.
-pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
+pub(super) fn recorded(ask: &Request) -> (&'static str, Option<Value>) {
     match ask {
-        Ask::Submit { command, .. } => (command.op.name(), Some(history::invocation(command))),
-        Ask::Query { query, stale } => {
+        Request::Submit { command, .. } => (command.op.name(), Some(history::invocation(command))),
+        Request::Query { query, stale } => {
             let with_staleness = |value: Value| Some(if *stale { value.with("stale", true) } else { value });
             match &query.query {
                 Query::Shard { run, shard } => {
@@ -25,15 +25,15 @@ pub(super) fn recorded(ask: &Ask) -> (&'static str, Option<Value>) {
                 _ => ("read", None),
             }
         }
-        Ask::Change(_) => ("change", None),
+        Request::Change(_) => ("change", None),
     }
 }
 
 /// Whether the call is recorded.
-pub(super) fn is_recorded(ask: &Ask) -> bool {
+pub(super) fn is_recorded(ask: &Request) -> bool {
     match ask {
-        Ask::Submit { command, .. } => is_recorded_run(&command.run),
-        Ask::Query { query: TenantQuery { query: Query::Shard { run, .. } | Query::Run { run }, .. }, .. } => {
+        Request::Submit { command, .. } => is_recorded_run(&command.run),
+        Request::Query { query: TenantQuery { query: Query::Shard { run, .. } | Query::Run { run }, .. }, .. } => {
             is_recorded_run(run)
         }
         _ => false,
