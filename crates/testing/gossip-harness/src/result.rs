@@ -94,7 +94,7 @@ impl RunResult {
 
 fn violated(verdict: &Verdict) -> Vec<String> {
     let mut ids: Vec<String> = verdict.violations().map(|(id, _)| id.to_owned()).collect();
-    if !verdict.troubles.system.is_empty() {
+    if !verdict.diagnostics.system.is_empty() {
         ids.push("node".into());
     }
     ids.sort_unstable();
@@ -112,7 +112,7 @@ fn reasons(verdict: &Verdict, violated: &[String]) -> Vec<String> {
     let undecided = verdict.checkers.iter().filter(|checker| checker.validity == Validity::Unknown);
     reasons.extend(undecided.map(|checker| format!("{} unknown: {}", checker.name, checker.detail)));
     reasons.extend(verdict.reason.clone());
-    reasons.extend(verdict.troubles.system.iter().take(1).cloned());
-    reasons.extend(verdict.troubles.harness.iter().take(1).map(|line| format!("harness: {line}")));
+    reasons.extend(verdict.diagnostics.system.iter().take(1).cloned());
+    reasons.extend(verdict.diagnostics.harness.iter().take(1).map(|line| format!("harness: {line}")));
     reasons
 }

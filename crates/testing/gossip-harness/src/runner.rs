@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use gossip_check::history::Recording;
-use gossip_check::judge::{Starvation, Troubles, Validity, Verdict};
+use gossip_check::judge::{Diagnostics, Starvation, Validity, Verdict};
 use gossip_client::{Client, Options, Tls};
 use tokio::sync::watch;
 
@@ -138,18 +138,18 @@ impl Run {
         let measured = stage.play(stop.clone(), progress).await;
         if *stop.borrow() {
             // An incomplete run cannot pass.
-            stage.troubles.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
+            stage.diagnostics.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
-        let Stage { mut cluster, recorder, mut troubles, steps, mut missed_deadlines, events, .. } = stage;
-        troubles.notes.push(format!("tuning: {}", Tuning::draw(spec.seed)));
+        let Stage { mut cluster, recorder, mut diagnostics, steps, mut missed_deadlines, events, .. } = stage;
+        diagnostics.notes.push(format!("tuning: {}", Tuning::draw(spec.seed)));
         let starved = monitor.finish();
         let starvation = starvation::in_history(&starved, starvation::unix_ms(wall));
         missed_deadlines.extend(cluster.stop_timeouts.drain(..).map(|missed| (recorder.now(), missed)));
         for (time, missed) in missed_deadlines {
             match starvation.explain(&missed, time, Starvation::RECOVERY_NS) {
-                Some(explained) => troubles.harness.push(explained),
-                None => troubles.system.push(missed),
+                Some(explained) => diagnostics.harness.push(explained),
+                None => diagnostics.system.push(missed),
             }
         }
         let ops = recorder.history();
@@ -161,32 +161,32 @@ impl Run {
             ));
         }
         store.conditions = Conditions { steps, starved, events: events.counts(), ..self.conditions() };
-        troubles.system.extend(cluster.deaths().iter().cloned());
-        check_logs(spec.nodes, &folder, &mut troubles);
+        diagnostics.system.extend(cluster.deaths().iter().cloned());
+        check_logs(spec.nodes, &folder, &mut diagnostics);
         if let Some(lack) = cluster.lack() {
-            excuse(&mut troubles, lack);
+            excuse(&mut diagnostics, lack);
         }
         let seconds = measured.unwrap_or_else(|error| {
-            troubles.harness.push(format!("{error:#}"));
+            diagnostics.harness.push(format!("{error:#}"));
             spec.time_limit as f64
         });
         let times = Times::new(seconds, wall);
-        store.end(self, &troubles, times);
-        store.judge(self, &Recording { ops, broken_off: None }, troubles, times)
+        store.end(self, &diagnostics, times);
+        store.judge(self, &Recording { ops, truncated: None }, diagnostics, times)
     }
 
     /// Reports a node that exited before the load as a failure of the service.
     fn never_served(&self, folder: &Folder, error: anyhow::Error) -> Result<Outcome> {
         let Some(ended) = error.downcast_ref::<NodeEnded>() else { return Err(error) };
-        let mut troubles = Troubles { system: vec![format!("{error:#}")], ..Troubles::default() };
-        check_logs(self.spec.nodes, folder, &mut troubles);
+        let mut diagnostics = Diagnostics { system: vec![format!("{error:#}")], ..Diagnostics::default() };
+        check_logs(self.spec.nodes, folder, &mut diagnostics);
         if let Some(lack) = &ended.lack {
-            excuse(&mut troubles, lack.clone());
+            excuse(&mut diagnostics, lack.clone());
         }
         let times = Times::new(0.0, std::time::SystemTime::now());
         let mut store = Store::begin(self, folder, &Recorder::start(), std::time::SystemTime::now());
-        store.end(self, &troubles, times);
-        store.judge(self, &Recording { ops: Vec::new(), broken_off: None }, troubles, times)
+        store.end(self, &diagnostics, times);
+        store.judge(self, &Recording { ops: Vec::new(), truncated: None }, diagnostics, times)
     }
 
     /// Creates a caller with its own connections, process numbers and random streams.
@@ -270,17 +270,17 @@ impl Run {
 /// The folder holds no run, or one that cannot be read.
 pub fn analyze(folder: &Path) -> Result<Outcome> {
     let folder = Folder::open(folder)?;
-    let StoredRun { run, mut troubles, times, conditions, ended } = results::read_stored_run(&folder)?;
+    let StoredRun { run, mut diagnostics, times, conditions, ended } = results::read_stored_run(&folder)?;
     let mut recording = results::read_history(&folder)?;
     if !ended {
-        check_logs(run.spec.nodes, &folder, &mut troubles);
+        check_logs(run.spec.nodes, &folder, &mut diagnostics);
         recording
-            .broken_off
+            .truncated
             .get_or_insert_with(|| "the harness was ended before the run was over, or its disk was full".into());
     }
     let mut store = Store::of(folder, conditions);
     store.keep_original_reports();
-    store.judge(&run, &recording, troubles, times)
+    store.judge(&run, &recording, diagnostics, times)
 }
 
 /// Whether this history belongs to a run that was interrupted or is still in progress.
@@ -302,27 +302,27 @@ struct Shared {
 }
 
 /// Collects the panics and errors in the nodes' logs. Exhausted resources count as harness errors.
-fn check_logs(nodes: usize, folder: &Folder, troubles: &mut Troubles) {
+fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) {
     for name in (0..nodes).map(schedule::node_name) {
         let (lines, count) = match logs::bad_lines(&folder.file(&format!("{name}.log"))) {
             Ok(found) => found,
             Err(error) => {
-                troubles.harness.push(format!("{error:#}"));
+                diagnostics.harness.push(format!("{error:#}"));
                 continue;
             }
         };
         let kept = lines.len();
         let (lacks, bad): (Vec<String>, Vec<String>) = lines.into_iter().partition(|line| is_resource_error(line));
-        troubles.harness.extend(lacks.iter().map(|line| format!("{name}.log:{line}")));
-        troubles.system.extend(bad.iter().map(|line| format!("{name}.log:{line}")));
+        diagnostics.harness.extend(lacks.iter().map(|line| format!("{name}.log:{line}")));
+        diagnostics.system.extend(bad.iter().map(|line| format!("{name}.log:{line}")));
         if count > kept && !bad.is_empty() {
-            troubles.system.push(format!("{name}.log: {} more", count - kept));
+            diagnostics.system.push(format!("{name}.log: {} more", count - kept));
         }
     }
 }
 
 /// If the machine ran out of a resource, other failures cannot be blamed on the service.
-fn excuse(troubles: &mut Troubles, lack: String) {
-    troubles.harness.push(format!("the machine ran out of resources: {lack}"));
-    troubles.harness.append(&mut troubles.system);
+fn excuse(diagnostics: &mut Diagnostics, lack: String) {
+    diagnostics.harness.push(format!("the machine ran out of resources: {lack}"));
+    diagnostics.harness.append(&mut diagnostics.system);
 }

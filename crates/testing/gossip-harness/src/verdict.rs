@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use gossip_check::history::{HistoryError, Op, Recording};
 use gossip_check::invariants::Invariant;
-use gossip_check::judge::{MustHappen, Options, Troubles, Verdict, judge};
+use gossip_check::judge::{Diagnostics, MustHappen, Options, Verdict, judge};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
@@ -82,38 +82,42 @@ pub struct Criteria<'a> {
 }
 
 impl Criteria<'_> {
-    /// Checks the history. Adds to `troubles` what the recording and the schedule lack; the caller merges them into the verdict.
+    /// Checks the history. Adds to `diagnostics` what the recording and the schedule lack; the caller merges them into the verdict.
     ///
     /// # Errors
     /// The ops are not a history.
-    pub fn judge(&self, recording: &Recording, troubles: &mut Troubles) -> Result<Verdict, HistoryError> {
-        let options = Options { broken_off: recording.broken_off.is_some(), ..self.options(&recording.ops) };
-        troubles.harness.extend(recording.trouble());
-        self.check_schedule(&recording.ops, troubles);
-        troubles.notes.extend(events::summary(&self.conditions.events));
-        troubles.notes.extend(starvation::summary(&self.conditions.starved));
+    pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Result<Verdict, HistoryError> {
+        let options = Options { truncated: recording.truncated.is_some(), ..self.options(&recording.ops) };
+        diagnostics.harness.extend(recording.warning());
+        self.check_schedule(&recording.ops, diagnostics);
+        diagnostics.notes.extend(events::summary(&self.conditions.events));
+        diagnostics.notes.extend(starvation::summary(&self.conditions.starved));
         judge(&recording.ops, &options)
     }
 
-    fn check_schedule(&self, ops: &[Op], troubles: &mut Troubles) {
+    fn check_schedule(&self, ops: &[Op], diagnostics: &mut Diagnostics) {
         let Some(Steps { planned, executed, ineffective }) = self.conditions.steps else { return };
         if planned == 0 {
             return;
         }
-        troubles.notes.push(format!("schedule: {executed} of {planned} steps executed, {ineffective} without effect"));
+        diagnostics
+            .notes
+            .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} without effect"));
         // Earlier releases dropped the last steps of most runs by design.
         let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
         if executed < required {
-            troubles.harness.push(format!("the run was cut short after {executed} of {planned} steps"));
+            diagnostics.harness.push(format!("the run was cut short after {executed} of {planned} steps"));
         }
         if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
-            troubles.harness.push("the workers sent no request while a fault was active".into());
+            diagnostics.harness.push("the workers sent no request while a fault was active".into());
         }
         let Overlap { node_faults, overlapping } = overlap(ops);
         if overlapping > 0 {
-            troubles.notes.push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
+            diagnostics
+                .notes
+                .push(format!("node faults: {overlapping} of {node_faults} overlapped one of another kind"));
         } else if self.conditions.must_overlap {
-            troubles.harness.push("no two node faults overlapped".into());
+            diagnostics.harness.push("no two node faults overlapped".into());
         }
     }
 
@@ -257,9 +261,9 @@ mod tests {
         let steps = Some(Steps { planned: 2, executed: 2, ineffective: 0 });
         let conditions = Conditions { rules: RULES, steps, ..Conditions::default() };
         for (f, problems) in [("acquire", 0), ("read-view", 1)] {
-            let mut troubles = Troubles::default();
-            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill(f), &mut troubles);
-            assert_eq!(troubles.harness.len(), problems, "{troubles:?}");
+            let mut diagnostics = Diagnostics::default();
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill(f), &mut diagnostics);
+            assert_eq!(diagnostics.harness.len(), problems, "{diagnostics:?}");
         }
     }
 
@@ -268,10 +272,10 @@ mod tests {
         let problems = |rules, executed, must_overlap| {
             let steps = Some(Steps { planned: 220, executed, ineffective: 0 });
             let conditions = Conditions { rules, steps, must_overlap, ..Conditions::default() };
-            let mut troubles = Troubles::default();
-            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut troubles);
-            assert!(troubles.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
-            troubles.harness
+            let mut diagnostics = Diagnostics::default();
+            criteria(Kind::FullLifecycle, &conditions).check_schedule(&during_a_kill("acquire"), &mut diagnostics);
+            assert!(diagnostics.notes[0].starts_with(&format!("schedule: {executed} of 220 steps executed")));
+            diagnostics.harness
         };
         assert_eq!(problems(RULES, 220, false), [""; 0]);
         assert_eq!(problems(RULES, 219, false), ["the run was cut short after 219 of 220 steps"]);

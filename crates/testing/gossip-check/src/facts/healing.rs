@@ -16,7 +16,7 @@ pub(crate) enum Healing<'a> {
     /// Too many nodes may still have faults.
     Open,
     /// The recording ends before the run did.
-    BrokenOff,
+    Truncated,
 }
 
 impl<'a> Healing<'a> {
@@ -47,7 +47,7 @@ impl<'a> Healing<'a> {
     pub(crate) fn still_faulty(&self) -> Option<&BTreeSet<Name<'a>>> {
         match self {
             Self::Over { still_faulty } => Some(still_faulty),
-            Self::Open | Self::BrokenOff => None,
+            Self::Open | Self::Truncated => None,
         }
     }
 }
@@ -70,7 +70,7 @@ pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
 pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
         Healing::Open => Some("the faults were not ended, so progress was not checked".to_owned()),
-        Healing::BrokenOff => Some("the recording breaks off early, so progress was not checked".to_owned()),
+        Healing::Truncated => Some("the history is truncated, so progress was not checked".to_owned()),
         Healing::Over { still_faulty } if !still_faulty.is_empty() => {
             let nodes: Vec<&str> = still_faulty.iter().map(AsRef::as_ref).collect();
             Some(format!("the faults of {} were not ended, so progress was not checked there", nodes.join(", ")))

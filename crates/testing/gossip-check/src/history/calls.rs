@@ -132,5 +132,5 @@ pub fn calls(ops: &[Op]) -> Result<Vec<Call<'_>>, HistoryError> {
 
 fn unpaired(op: &Op, message: String) -> HistoryError {
     let field = Some("process".to_owned());
-    HistoryError { line: op.index + 1, index: Some(op.index), field, message, breaks_off: false, source: None }
+    HistoryError { line: op.index + 1, index: Some(op.index), field, message, is_truncated: false, source: None }
 }

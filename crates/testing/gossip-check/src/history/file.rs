@@ -15,13 +15,13 @@ use super::{HistoryError, Op, Reader, read};
 pub struct Recording {
     pub ops: Vec<Op>,
     /// Where and how the file is truncated, as happens when the recorder is killed or its disk is full.
-    pub broken_off: Option<String>,
+    pub truncated: Option<String>,
 }
 
 impl Recording {
     /// The warning for a truncated recording.
-    pub fn trouble(&self) -> Option<String> {
-        let how = self.broken_off.as_ref()?;
+    pub fn warning(&self) -> Option<String> {
+        let how = self.truncated.as_ref()?;
         Some(format!("the history is truncated, and was checked up to that point: {how}"))
     }
 }
@@ -41,12 +41,12 @@ pub enum FileError {
 ///
 /// The file is missing, is not a history, or is truncated within the first op.
 pub fn load(path: &Path) -> Result<Recording, FileError> {
-    let mut recording = Recording { ops: Vec::new(), broken_off: None };
+    let mut recording = Recording { ops: Vec::new(), truncated: None };
     for op in open(path)? {
         match op {
             Ok(op) => recording.ops.push(op),
-            Err(error) if error.breaks_off && !recording.ops.is_empty() => {
-                recording.broken_off = Some(error.to_string());
+            Err(error) if error.is_truncated && !recording.ops.is_empty() => {
+                recording.truncated = Some(error.to_string());
             }
             Err(source) => return Err(FileError::History { path: path.to_owned(), source }),
         }

@@ -137,7 +137,7 @@ pub struct HistoryError {
     pub field: Option<String>,
     pub message: String,
     /// The text ends within an op. The ops before it are usable.
-    pub breaks_off: bool,
+    pub is_truncated: bool,
     /// Set when the history could not be read at all.
     #[source]
     pub source: Option<std::io::Error>,

@@ -83,7 +83,7 @@ impl<R: BufRead> Reader<R> {
             if self.at == self.buffer.len() && !self.read_line()? {
                 return match self.closing_bracket {
                     None => Ok(None),
-                    Some(_) => Err(self.broken_off("ends within the list of all ops")),
+                    Some(_) => Err(self.truncated("ends within the list of all ops")),
                 };
             }
             match self.parse_op() {
@@ -102,7 +102,7 @@ impl<R: BufRead> Reader<R> {
                     let start = start - (before - self.at);
                     let offset = if syntax.incomplete { start } else { syntax.at };
                     let found = fault(self.line_of(offset), field, syntax.message);
-                    return Err(HistoryError { breaks_off: self.breaks_off(start)?, ..found });
+                    return Err(HistoryError { is_truncated: self.is_truncated(start)?, ..found });
                 }
             }
         }
@@ -151,20 +151,20 @@ impl<R: BufRead> Reader<R> {
             }
             Err(source) => {
                 // A gzip stream ends early if its writer was killed.
-                let breaks_off = source.kind() == ErrorKind::UnexpectedEof;
+                let is_truncated = source.kind() == ErrorKind::UnexpectedEof;
                 let line = self.line_of(self.buffer.len());
                 let message = format!("cannot be read: {source}");
-                Err(HistoryError { line, index: None, field: None, message, breaks_off, source: Some(source) })
+                Err(HistoryError { line, index: None, field: None, message, is_truncated, source: Some(source) })
             }
         }
     }
 
-    fn broken_off(&self, message: &str) -> HistoryError {
-        HistoryError { breaks_off: true, ..fault(self.line, None, message.to_owned()) }
+    fn truncated(&self, message: &str) -> HistoryError {
+        HistoryError { is_truncated: true, ..fault(self.line, None, message.to_owned()) }
     }
 
     /// Whether the op at `start` is incomplete and ends the file. A power loss may leave zeros after it.
-    fn breaks_off(&mut self, start: usize) -> Result<bool, HistoryError> {
+    fn is_truncated(&mut self, start: usize) -> Result<bool, HistoryError> {
         self.advance(start);
         let is_blank = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0;
         let written = self.buffer[start..].iter().rposition(|byte| !is_blank(byte)).map_or(0, |last| last + 1);
@@ -267,7 +267,7 @@ fn count_lines(text: &[u8]) -> u64 {
 }
 
 fn fault(line: u64, field: Option<String>, message: String) -> HistoryError {
-    HistoryError { line, index: None, field, message, breaks_off: false, source: None }
+    HistoryError { line, index: None, field, message, is_truncated: false, source: None }
 }
 
 /// The fields of an op parsed so far.

@@ -13,17 +13,17 @@ use crate::search::Partitions;
 use crate::wgl::Limits;
 
 mod checkers;
+mod diagnostics;
 mod reason;
 mod starvation;
 #[cfg(test)]
 mod tests;
-mod troubles;
 
 pub use crate::findings::{Broken, Findings, Linearizability, Validity, Violation};
 pub use crate::invariants::coverage::MustHappen;
 pub use checkers::Checker;
+pub use diagnostics::Diagnostics;
 pub use starvation::Starvation;
-pub use troubles::Troubles;
 
 /// The result for one invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub struct Options {
     /// The time and memory limits of the linearizability search.
     pub limits: Limits,
     /// The history is truncated, so final reads are not required.
-    pub broken_off: bool,
+    pub truncated: bool,
     /// Whether to replay a recording that has log indexes. Turn it off for an excerpt, which cannot be replayed.
     pub replay: bool,
 }
@@ -76,7 +76,7 @@ impl Default for Options {
             gossip_degraded_bound_ns: None,
             starvation: Starvation::default(),
             limits: Limits::default(),
-            broken_off: false,
+            truncated: false,
             replay: true,
         }
     }
@@ -101,8 +101,8 @@ pub struct Verdict {
     pub checkers: Vec<Checker>,
     /// If nothing could be checked, the reason.
     pub reason: Option<String>,
-    /// Set by [`Verdict::with_troubles`].
-    pub troubles: Troubles,
+    /// Set by [`Verdict::with_diagnostics`].
+    pub diagnostics: Diagnostics,
 }
 
 impl Verdict {
@@ -130,7 +130,7 @@ impl Verdict {
 
     /// The number of violations and node failures. A failed run has at least one.
     pub fn anomalies(&self) -> usize {
-        let found = self.violations().count() + self.troubles.system.len();
+        let found = self.violations().count() + self.diagnostics.system.len();
         found.max(usize::from(self.validity == Validity::False))
     }
 
@@ -158,8 +158,8 @@ impl Verdict {
 /// The history is ill-formed, for example because a process has two concurrent calls.
 pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let mut facts = Facts::new(ops, options.rates_are_sane)?;
-    if options.broken_off {
-        facts.healing = Healing::BrokenOff;
+    if options.truncated {
+        facts.healing = Healing::Truncated;
     }
     let replayed = if options.replay { replay(ops, facts.rates_are_sane)? } else { None };
     let is_searched = replayed.is_none();
@@ -200,10 +200,10 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let counted = checks.iter().filter(|c| c.validity != Validity::Unknown || c.required);
     let validity = Validity::merge(counted.map(|c| c.validity));
     let rates_are_sane = facts.rates_are_sane;
-    let troubles = Troubles::default();
+    let diagnostics = Diagnostics::default();
     let checkers = Vec::new();
     let mut verdict =
-        Verdict { validity, checks, rates_are_sane, linearizability: None, checkers, reason: None, troubles };
+        Verdict { validity, checks, rates_are_sane, linearizability: None, checkers, reason: None, diagnostics };
     verdict = verdict.with_linearizability(found.linearizability(checker, undecided_reason));
     if verdict.validity == Validity::Unknown && !verdict.explains_unknown() {
         verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));
@@ -221,24 +221,24 @@ pub fn check_file(path: &Path, options: &Options) -> Result<(Vec<Op>, Verdict), 
         Ok(recording) => recording,
         Err(damage) => return violation_before(path, options, damage),
     };
-    let harness = recording.trouble().into_iter().collect();
-    let options = Options { broken_off: options.broken_off || recording.broken_off.is_some(), ..options.clone() };
+    let harness = recording.warning().into_iter().collect();
+    let options = Options { truncated: options.truncated || recording.truncated.is_some(), ..options.clone() };
     let ops = recording.ops;
     let verdict = judge(&ops, &options).map_err(|error| {
         let source = HistoryError { line: line_of(path, &error), ..error };
         FileError::History { path: path.to_owned(), source }
     })?;
-    Ok((ops, verdict.with_troubles(Troubles { harness, ..Troubles::default() })))
+    Ok((ops, verdict.with_diagnostics(Diagnostics { harness, ..Diagnostics::default() })))
 }
 
 /// Corruption in the middle of a file must not hide an earlier violation. If there is none, the file is rejected.
 fn violation_before(path: &Path, options: &Options, damage: FileError) -> Result<(Vec<Op>, Verdict), FileError> {
     let Ok(ops) = history::open(path) else { return Err(damage) };
     let ops: Vec<Op> = ops.map_while(Result::ok).collect();
-    match judge(&ops, &Options { broken_off: true, ..options.clone() }) {
+    match judge(&ops, &Options { truncated: true, ..options.clone() }) {
         Ok(verdict) if verdict.validity == Validity::False => {
             let harness = vec![format!("only the ops before the corruption were checked: {damage}")];
-            Ok((ops, verdict.with_troubles(Troubles { harness, ..Troubles::default() })))
+            Ok((ops, verdict.with_diagnostics(Diagnostics { harness, ..Diagnostics::default() })))
         }
         _ => Err(damage),
     }

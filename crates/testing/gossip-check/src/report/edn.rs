@@ -17,11 +17,11 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
         (":schedule", Value::from(run.schedule_digest.as_str()).to_string()),
         (":reproduction", Value::from(run.repro.as_str()).to_string()),
     ];
-    let troubles = &verdict.troubles;
+    let diagnostics = &verdict.diagnostics;
     let messages = [
-        (":trouble-of-nodes", &troubles.system),
-        (":trouble-of-harness", &troubles.harness),
-        (":measured", &troubles.notes),
+        (":trouble-of-nodes", &diagnostics.system),
+        (":trouble-of-harness", &diagnostics.harness),
+        (":measured", &diagnostics.notes),
     ];
     lines.extend(verdict.reason.iter().map(|reason| (":reason", Value::from(reason.as_str()).to_string())));
     lines.extend(messages.into_iter().map(|(key, messages)| (key, Value::from(messages.clone()).to_string())));

@@ -2,7 +2,7 @@ use super::*;
 use crate::history::{Op, OpType, Value, read_str};
 use crate::invariants::Invariant;
 use crate::invariants::build::*;
-use crate::judge::{Checker, Linearizability, MustHappen, Options, Troubles, Validity, Verdict, judge};
+use crate::judge::{Checker, Diagnostics, Linearizability, MustHappen, Options, Validity, Verdict, judge};
 
 pub(super) fn run() -> RunInfo {
     RunInfo {
@@ -120,7 +120,7 @@ fn trace_includes_the_calls_needed_to_reproduce_the_violation() {
 }
 
 #[test]
-fn a_trace_that_does_not_fail_alone_says_so() {
+fn trace_that_does_not_fail_alone_is_marked_as_an_excerpt() {
     // Only a call on another shard shows that the lease had expired.
     let calls = [acquire("a", 1), acquire("b", 5).input("shard", "t"), checkpoint("a", 1, "20")];
     let ops = history(&calls.map(TestStep::from));
@@ -191,8 +191,8 @@ fn a_failed_run_never_reports_zero_anomalies() {
     let ops = history(&[acquire("a", 1).into()]);
     let verdict = judge(&ops, &Options::default()).unwrap();
     assert!(text(&run(), &verdict, &ops).contains("Anomalies: 0"));
-    let troubles = Troubles { system: vec!["n1 crashed".into(), "n2 crashed".into()], ..Troubles::default() };
-    assert!(text(&run(), &verdict.clone().with_troubles(troubles), &ops).contains("Anomalies: 2"));
+    let diagnostics = Diagnostics { system: vec!["n1 crashed".into(), "n2 crashed".into()], ..Diagnostics::default() };
+    assert!(text(&run(), &verdict.clone().with_diagnostics(diagnostics), &ops).contains("Anomalies: 2"));
     let knossos = Checker { name: "Knossos".into(), validity: Validity::False, detail: "3 <shards>".into() };
     let verdict = verdict.with_checkers(vec![knossos]);
     let report = text(&run(), &verdict, &ops);

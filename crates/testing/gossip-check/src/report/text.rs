@@ -27,7 +27,7 @@ pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     lines.extend(notes(verdict));
     lines.push("Reproduction:".to_owned());
     lines.push(format!("  {}", run.repro));
-    for (title, messages) in verdict.troubles.sections() {
+    for (title, messages) in verdict.diagnostics.sections() {
         lines.extend([String::new(), format!("{title}:")]);
         lines.extend(messages.iter().map(|line| format!("  {line}")));
     }

@@ -18,7 +18,7 @@ impl Missing {
             index: Some(call.invoke.index),
             field: Some(self.0.to_owned()),
             message: format!("is missing in a call of :{}", call.f()),
-            breaks_off: false,
+            is_truncated: false,
             source: None,
         }
     }

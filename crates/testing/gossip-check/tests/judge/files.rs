@@ -102,7 +102,7 @@ fn truncated_history_is_checked_up_to_its_end() {
             let (ops, verdict) = checked(&bytes).unwrap();
             let content = String::from_utf8_lossy(&bytes).into_owned();
             assert_eq!((ops.len(), verdict.validity), (4, expected), "{content}");
-            assert!(verdict.troubles.harness[0].contains("is truncated"), "{content}");
+            assert!(verdict.diagnostics.harness[0].contains("is truncated"), "{content}");
         }
     }
     let many = grants(1).into_iter().chain((30..9000).map(|i| {
@@ -157,6 +157,6 @@ fn corruption_does_not_hide_an_earlier_violation() {
     let damaged = |lines: Vec<String>| [lines.join("\n"), "Killed".into(), good().join("\n")].join("\n");
     let (_, verdict) = checked(damaged(bad()).as_bytes()).unwrap();
     assert_eq!(verdict.validity, Validity::False);
-    assert!(verdict.troubles.harness[0].contains("line 5"), "{:?}", verdict.troubles);
+    assert!(verdict.diagnostics.harness[0].contains("line 5"), "{:?}", verdict.diagnostics);
     assert!(checked(damaged(good()).as_bytes()).unwrap_err().contains("line 5"));
 }

@@ -116,7 +116,7 @@ fn parallel_search_is_deterministic() {
 }
 
 #[test]
-fn out_of_time_is_unknown_and_says_so() {
+fn search_timeout_is_unknown_with_a_note() {
     let shape = Shape { shards: 1, clients: 10, operations: 4000, ..SHAPE };
     let limits = Limits { time: Duration::ZERO, ..Limits::default() };
     let verdict = judge(&generate::shards(&shape), &Options { limits, replay: false, ..Options::default() }).unwrap();

@@ -7,7 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, bail};
 use gossip_check::history::{self, Op, Recording, Value};
-use gossip_check::judge::{Checker, Starvation, Troubles, Validity, Verdict, Violation};
+use gossip_check::judge::{Checker, Diagnostics, Starvation, Validity, Verdict, Violation};
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, stdout, text};
 use gossip_proto::errors::{Again, REASONS, Reason};
 
@@ -159,7 +159,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     let crash = note.text("crash").ok();
     let history = folder.file("history.edn");
     let recording = match &crash {
-        Some(_) if !history.exists() => Recording { ops: Vec::new(), broken_off: None },
+        Some(_) if !history.exists() => Recording { ops: Vec::new(), truncated: None },
         _ => history::load(&history)?,
     };
     let ops = &recording.ops;
@@ -171,9 +171,9 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         conditions: &note.conditions(starved(&folder)?)?,
         zero_ms: note.number("zero-ms").unwrap_or(0),
     };
-    let mut troubles =
-        Troubles { system: note.texts("violations"), harness: note.texts("doubts"), notes: note.texts("notes") };
-    let mut found = criteria.judge(&recording, &mut troubles)?;
+    let mut diagnostics =
+        Diagnostics { system: note.texts("violations"), harness: note.texts("doubts"), notes: note.texts("notes") };
+    let mut found = criteria.judge(&recording, &mut diagnostics)?;
     let mut checkers = note.checkers()?;
     if !checkers.is_empty() {
         checkers.extend(found.own_checker());
@@ -183,12 +183,12 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     for other in note.items("found") {
         let (id, violation) = finding(other, ops);
         match starvation.explain(&violation.message, violation.time, Starvation::RECOVERY_NS).filter(|_| id == "S6") {
-            Some(explained) => troubles.harness.push(explained),
-            None => troubles.system.extend(take_in(&mut found, id, violation)),
+            Some(explained) => diagnostics.harness.push(explained),
+            None => diagnostics.system.extend(take_in(&mut found, id, violation)),
         }
     }
-    troubles.harness.splice(..0, crash.map(|crash| format!("the run crashed: {crash}")));
-    let verdict = found.with_checkers(checkers).with_troubles(troubles);
+    diagnostics.harness.splice(..0, crash.map(|crash| format!("the run crashed: {crash}")));
+    let verdict = found.with_checkers(checkers).with_diagnostics(diagnostics);
     let info = RunInfo {
         title: "JEPSEN REPORT".into(),
         workload,

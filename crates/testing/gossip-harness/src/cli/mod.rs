@@ -201,8 +201,8 @@ async fn one(spec: Spec, stop: watch::Receiver<bool>, progress: &Progress) -> an
 
 fn check(file: &Path, gossip_bound: Option<u32>) -> u8 {
     let gossip_bound_ns = gossip_bound.map(|seconds| i64::from(seconds) * 1_000_000_000);
-    let broken_off = runner::is_unfinished(file);
-    match check_file(file, &Options { gossip_bound_ns, broken_off, ..Options::default() }) {
+    let truncated = runner::is_unfinished(file);
+    match check_file(file, &Options { gossip_bound_ns, truncated, ..Options::default() }) {
         Ok((ops, verdict)) => {
             let span = ops.last().map_or(0, |op| op.time).saturating_sub(ops.first().map_or(0, |op| op.time));
             let info = RunInfo {

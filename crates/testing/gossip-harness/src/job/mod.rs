@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use gossip_check::history::Value;
-use gossip_check::judge::Troubles;
+use gossip_check::judge::Diagnostics;
 use gossip_client::Error;
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -154,14 +154,14 @@ impl Jobs {
     ///
     /// # Errors
     /// No job was started, a log could not be read, or a process could not be started.
-    pub async fn finish(mut self, limit: Duration, troubles: &mut Troubles) -> Result<()> {
+    pub async fn finish(mut self, limit: Duration, diagnostics: &mut Diagnostics) -> Result<()> {
         ensure!(!self.started.is_empty(), "no job could be created");
         let deadline = Instant::now() + limit;
         while self.running.is_some() && Instant::now() < deadline {
             self.poll().await?;
         }
         self.stop().await;
-        troubles.system.append(&mut self.panics);
+        diagnostics.system.append(&mut self.panics);
         let output = processes::output(&self.settings)?;
         for job in &self.started {
             self.record(job, &output).await;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use gossip_check::judge::Troubles;
+use gossip_check::judge::Diagnostics;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -45,9 +45,9 @@ impl JobTask {
     }
 
     /// Stops starting jobs, gives the last one `limit` to finish, and records all outcomes.
-    pub(super) async fn finish(mut self, limit: Duration, troubles: &mut Troubles) -> Result<()> {
+    pub(super) async fn finish(mut self, limit: Duration, diagnostics: &mut Diagnostics) -> Result<()> {
         self.over.send_replace(true);
         let jobs = self.task.join_next().await.context("the task is missing")???;
-        jobs.finish(limit, troubles).await
+        jobs.finish(limit, diagnostics).await
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use gossip_check::history::{self, Recording};
-use gossip_check::judge::Troubles;
+use gossip_check::judge::Diagnostics;
 use gossip_check::report::{NodeLog, RunInfo, html, results_edn, text};
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +74,7 @@ fn yes() -> bool {
     true
 }
 
-fn note(run: &Run, conditions: &Conditions, troubles: &Troubles, times: Times, ended: bool) -> Result<String> {
+fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Times, ended: bool) -> Result<String> {
     let spec = &run.spec;
     let note = Note {
         workload: spec.workload.name().into(),
@@ -94,9 +94,9 @@ fn note(run: &Run, conditions: &Conditions, troubles: &Troubles, times: Times, e
         schedule_digest: run.digest.clone(),
         load_seconds: times.seconds,
         wall_ms: unix_ms(times.wall),
-        trouble_of_nodes: troubles.system.clone(),
-        trouble_of_harness: troubles.harness.clone(),
-        measured: troubles.notes.clone(),
+        trouble_of_nodes: diagnostics.system.clone(),
+        trouble_of_harness: diagnostics.harness.clone(),
+        measured: diagnostics.notes.clone(),
         ended,
     };
     Ok(serde_json::to_string_pretty(&note)? + "\n")
@@ -105,7 +105,7 @@ fn note(run: &Run, conditions: &Conditions, troubles: &Troubles, times: Times, e
 /// A stored run.
 pub(super) struct StoredRun {
     pub(super) run: Run,
-    pub(super) troubles: Troubles,
+    pub(super) diagnostics: Diagnostics,
     pub(super) times: Times,
     pub(super) conditions: Conditions,
     /// Whether the run was completed.
@@ -141,9 +141,10 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
     let command = note.reproduction.unwrap_or_else(|| spec.command());
     let run = Run { digest: note.schedule_digest, command, ..Run::new(spec) };
     let wall = UNIX_EPOCH + Duration::from_millis(note.wall_ms);
-    let troubles = Troubles { system: note.trouble_of_nodes, harness: note.trouble_of_harness, notes: note.measured };
+    let diagnostics =
+        Diagnostics { system: note.trouble_of_nodes, harness: note.trouble_of_harness, notes: note.measured };
     let times = Times { seconds: note.load_seconds, wall };
-    Ok(StoredRun { run, troubles, times, conditions: note.conditions, ended: note.ended })
+    Ok(StoredRun { run, diagnostics, times, conditions: note.conditions, ended: note.ended })
 }
 
 /// Whether this history belongs to a run that was interrupted or is still in progress.
@@ -181,7 +182,7 @@ impl Store {
     pub(super) fn begin(run: &Run, folder: &Folder, recorder: &Recorder, wall: SystemTime) -> Store {
         let history = HistoryFile::start(recorder.clone(), folder.file(HISTORY));
         let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
-        store.put("run.json", note(run, &store.conditions, &Troubles::default(), Times::new(0.0, wall), false));
+        store.put("run.json", note(run, &store.conditions, &Diagnostics::default(), Times::new(0.0, wall), false));
         store.folder.point_latest();
         // It is written once more at the end.
         store.unwritten.clear();
@@ -189,9 +190,9 @@ impl Store {
     }
 
     /// Writes the rest of the history and the final `run.json`.
-    pub(super) fn end(&mut self, run: &Run, troubles: &Troubles, times: Times) {
+    pub(super) fn end(&mut self, run: &Run, diagnostics: &Diagnostics, times: Times) {
         let kept = self.history.take().map_or(Ok(()), HistoryFile::finish);
-        self.put("run.json", note(run, &self.conditions, troubles, times, kept.is_ok()));
+        self.put("run.json", note(run, &self.conditions, diagnostics, times, kept.is_ok()));
         self.unwritten.extend(kept.err().map(|error| format!("{error:#}")));
     }
 
@@ -210,14 +211,14 @@ impl Store {
         mut self,
         run: &Run,
         recording: &Recording,
-        mut troubles: Troubles,
+        mut diagnostics: Diagnostics,
         times: Times,
     ) -> Result<Outcome> {
         let ops = &recording.ops;
         let Spec { workload, nemesis, nodes, .. } = run.spec;
         let criteria =
             Criteria { workload, nemesis, nodes, conditions: &self.conditions, zero_ms: unix_ms(times.wall) };
-        let verdict = criteria.judge(recording, &mut troubles)?.with_troubles(troubles);
+        let verdict = criteria.judge(recording, &mut diagnostics)?.with_diagnostics(diagnostics);
         // An interrupted run has no recorded duration.
         let last = ops.last().map_or(0.0, |op| op.time as f64 / 1e9);
         let info = info(run, if times.seconds > 0.0 { times.seconds } else { last });
@@ -293,11 +294,11 @@ mod tests {
             std::thread::yield_now();
         }
         std::fs::remove_dir_all(folder.path()).unwrap();
-        let troubles = Troubles { system: vec!["n1 ended by itself".into()], ..Troubles::default() };
+        let diagnostics = Diagnostics { system: vec!["n1 ended by itself".into()], ..Diagnostics::default() };
         let times = Times::new(1.0, SystemTime::now());
-        store.end(&run, &troubles, times);
-        let recording = Recording { ops: recorder.history(), broken_off: None };
-        let outcome = store.judge(&run, &recording, troubles, times).unwrap();
+        store.end(&run, &diagnostics, times);
+        let recording = Recording { ops: recorder.history(), truncated: None };
+        let outcome = store.judge(&run, &recording, diagnostics, times).unwrap();
         assert_eq!(outcome.validity, Validity::False);
         assert!(outcome.report.contains("n1 ended by itself"), "{}", outcome.report);
         for name in ["run.json", "report.txt", "results.edn", "report.html"] {

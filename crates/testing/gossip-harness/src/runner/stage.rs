@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use gossip_check::history::{Op, OpType};
-use gossip_check::judge::Troubles;
+use gossip_check::judge::Diagnostics;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -38,7 +38,7 @@ pub(super) struct Stage<'a> {
     run: &'a Run,
     pub(super) cluster: Cluster,
     pub(super) recorder: Recorder,
-    pub(super) troubles: Troubles,
+    pub(super) diagnostics: Diagnostics,
     /// Missed deadlines with their times. They are failures of the service, unless the machine was starved of CPU.
     pub(super) missed_deadlines: Vec<(i64, String)>,
     pub(super) steps: Option<Steps>,
@@ -49,12 +49,12 @@ pub(super) struct Stage<'a> {
 
 impl<'a> Stage<'a> {
     pub(super) fn new(run: &'a Run, cluster: Cluster, recorder: Recorder, folder: &Path) -> Self {
-        let troubles = Troubles::default();
+        let diagnostics = Diagnostics::default();
         Stage {
             run,
             cluster,
             recorder,
-            troubles,
+            diagnostics,
             missed_deadlines: Vec::new(),
             steps: None,
             events: Events::default(),
@@ -115,14 +115,14 @@ impl<'a> Stage<'a> {
         let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
         let mut timeout = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &unended {
-            self.troubles.harness.push(format!("faults could not be ended: {why}"));
+            self.diagnostics.harness.push(format!("faults could not be ended: {why}"));
         } else if let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await {
             let problem = format!("after the faults healed: {error:#}");
             progress.print(&problem);
             if error.is::<NodeEnded>() {
                 // The run has failed, and the node will not return.
                 timeout = timeout.min(AFTER_A_CRASH);
-                self.troubles.system.push(problem);
+                self.diagnostics.system.push(problem);
             } else {
                 self.missed_deadlines.push((self.recorder.now(), problem));
             }
@@ -134,28 +134,28 @@ impl<'a> Stage<'a> {
         }
         nemesis.healed(unended.as_deref());
         shared.over.send_replace(true);
-        let watcher = load.end(&mut self.troubles).await;
+        let watcher = load.end(&mut self.diagnostics).await;
         // A duplicate may be delayed by one and a half leases, and is then retried.
-        self.troubles.harness.extend(shared.duplicates.end(timeout).await);
+        self.diagnostics.harness.extend(shared.duplicates.end(timeout).await);
         progress.print("finishing all shards and reading every node");
         let closing = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
         closing.drive(&mut closers).await;
         closing.final_reads(&mut closers[0]).await;
         if let Some(jobs) = jobs {
             progress.print("finishing the last job and reading all outcomes");
-            let finished = jobs.finish(LIVENESS, &mut self.troubles).await;
-            self.troubles.harness.extend(finished.err().map(|error| format!("the jobs: {error:#}")));
+            let finished = jobs.finish(LIVENESS, &mut self.diagnostics).await;
+            self.diagnostics.harness.extend(finished.err().map(|error| format!("the jobs: {error:#}")));
         }
-        if let Some(scanning) = load.scanning(&mut self.troubles).await {
+        if let Some(scanning) = load.scanning(&mut self.diagnostics).await {
             progress.print("finishing the last scan and reading all reports");
             let (panics, problem) = scanning.settle(LIVENESS).await;
-            self.troubles.system.extend(panics);
-            self.troubles.harness.extend(problem);
+            self.diagnostics.system.extend(panics);
+            self.diagnostics.harness.extend(problem);
         }
-        let serves = self.troubles.system.is_empty() && self.missed_deadlines.is_empty() && unended.is_none();
+        let serves = self.diagnostics.system.is_empty() && self.missed_deadlines.is_empty() && unended.is_none();
         let (violations, errors) = side_load.finish(Some(closers[0].client()).filter(|_| serves)).await;
-        self.troubles.system.extend(violations);
-        self.troubles.harness.extend(errors);
+        self.diagnostics.system.extend(violations);
+        self.diagnostics.harness.extend(errors);
         if serves && spec.workload.restores() && !*stop.borrow() {
             progress.print("restoring a second cluster from a backup");
             self.restore().await;
@@ -171,12 +171,12 @@ impl<'a> Stage<'a> {
         match restore::check(&self.cluster, &self.folder).await {
             Ok(violations) => {
                 self.events.add(Event::BackupRestored);
-                self.troubles.system.extend(violations);
+                self.diagnostics.system.extend(violations);
             }
             Err(error) => {
                 let problem = format!("restoring a backup: {error:#}");
                 if is_resource_error(&problem) {
-                    self.troubles.harness.push(problem);
+                    self.diagnostics.harness.push(problem);
                 } else {
                     self.missed_deadlines.push((self.recorder.now(), problem));
                 }
@@ -221,8 +221,8 @@ impl<'a> Stage<'a> {
     /// Reads the final gossip views.
     async fn settle(&mut self, mut watcher: Watcher, timeout: Duration) {
         let (took, doubles) = watcher.settle(timeout).await;
-        self.troubles.system.extend(doubles);
-        self.troubles.notes.push(match took {
+        self.diagnostics.system.extend(doubles);
+        self.diagnostics.notes.push(match took {
             Some(took) => {
                 let (seconds, rounds) = (took.as_secs_f64(), took.as_nanos() as f64 / GOSSIP_ROUND_NS as f64);
                 format!("gossip: after the last change, all views converged within {seconds:.1} s ({rounds:.0} rounds)")
@@ -256,20 +256,20 @@ impl Load {
     }
 
     /// The scans, once faults against their scanners have ended.
-    async fn scanning(&mut self, troubles: &mut Troubles) -> Option<Scanning> {
+    async fn scanning(&mut self, diagnostics: &mut Diagnostics) -> Option<Scanning> {
         let ended = self.scanning.take()?.await;
-        ended.map_err(|error| troubles.harness.push(format!("the scans: {error}"))).ok()
+        ended.map_err(|error| diagnostics.harness.push(format!("the scans: {error}"))).ok()
     }
 
     /// Waits for the last operations. If a task panicked, the run cannot pass.
-    async fn end(&mut self, troubles: &mut Troubles) -> Option<Watcher> {
+    async fn end(&mut self, diagnostics: &mut Diagnostics) -> Option<Watcher> {
         while let Some(ended) = self.workers.join_next().await {
-            troubles.harness.extend(ended.err().map(|error| format!("a worker task: {error}")));
+            diagnostics.harness.extend(ended.err().map(|error| format!("a worker task: {error}")));
         }
         match self.watcher.take()?.await {
             Ok(watcher) => Some(watcher),
             Err(error) => {
-                troubles.harness.push(format!("the watcher task: {error}"));
+                diagnostics.harness.push(format!("the watcher task: {error}"));
                 None
             }
         }
@@ -286,9 +286,10 @@ mod tests {
         workers.spawn(async {});
         workers.spawn(async { panic!("planted") });
         let watcher: JoinHandle<Watcher> = tokio::spawn(async { panic!("planted") });
-        let (mut load, mut troubles) = (Load { workers, watcher: Some(watcher), scanning: None }, Troubles::default());
-        assert!(load.end(&mut troubles).await.is_none());
-        assert_eq!(troubles.harness.len(), 2, "{troubles:?}");
-        assert!(troubles.harness[0].contains("a worker") && troubles.harness[1].contains("the watcher"));
+        let (mut load, mut diagnostics) =
+            (Load { workers, watcher: Some(watcher), scanning: None }, Diagnostics::default());
+        assert!(load.end(&mut diagnostics).await.is_none());
+        assert_eq!(diagnostics.harness.len(), 2, "{diagnostics:?}");
+        assert!(diagnostics.harness[0].contains("a worker") && diagnostics.harness[1].contains("the watcher"));
     }
 }

@@ -84,7 +84,7 @@ impl<'a> Reach<'a> {
                 self.cut.clear();
                 self.stopped = match Healing::of(op, &self.nodes) {
                     Healing::Over { still_faulty } => still_faulty,
-                    Healing::Open | Healing::BrokenOff => self.nodes.clone(),
+                    Healing::Open | Healing::Truncated => self.nodes.clone(),
                 };
             }
             "skew" | "reset-clock" | "slow-sync" | "reset-sync" => return,

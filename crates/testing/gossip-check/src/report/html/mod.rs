@@ -128,7 +128,7 @@ fn checks(verdict: &Verdict, violations: &Found<'_>) -> String {
 /// The verdict's reason, problems and measurements.
 fn remarks(verdict: &Verdict) -> String {
     let mut out = verdict.reason.iter().fold(String::new(), |out, reason| out + "<p>" + &escape(reason) + "</p>\n");
-    for (title, lines) in verdict.troubles.sections() {
+    for (title, lines) in verdict.diagnostics.sections() {
         let lines: String = lines.iter().map(|line| format!("<li>{}\n", escape(line))).collect();
         let _ = writeln!(out, "<h2>{title}</h2>\n<ul>\n{lines}</ul>");
     }

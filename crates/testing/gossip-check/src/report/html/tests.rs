@@ -2,7 +2,7 @@ use super::faults::faults;
 use super::*;
 use crate::history::{Value, read_str};
 use crate::invariants::build::*;
-use crate::judge::{Options, Troubles, judge};
+use crate::judge::{Diagnostics, Options, judge};
 use crate::report::tests::run;
 
 fn page(steps: &[TestStep], logs: &[NodeLog]) -> String {
@@ -69,8 +69,8 @@ fn page_has_a_mobile_viewport_and_shows_leases_of_a_passing_run() {
 #[test]
 fn page_lists_node_failures() {
     let ops = history(&[acquire("a", 1).into()]);
-    let troubles = Troubles { system: vec!["n3 <ended>".to_owned()], ..Troubles::default() };
-    let verdict = judge(&ops, &Options::default()).unwrap().with_troubles(troubles);
+    let diagnostics = Diagnostics { system: vec!["n3 <ended>".to_owned()], ..Diagnostics::default() };
+    let verdict = judge(&ops, &Options::default()).unwrap().with_diagnostics(diagnostics);
     let page = html(&run(), &verdict, &ops, &[]).unwrap();
     assert!(page.contains("<title>FAIL") && page.contains("<h2>Node failures</h2>"), "{page}");
     assert!(page.contains("<li>n3 &lt;ended&gt;"), "{page}");

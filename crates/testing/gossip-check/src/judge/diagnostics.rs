@@ -4,7 +4,7 @@ use super::{Validity, Verdict};
 
 /// Problems and measurements that the history does not record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Troubles {
+pub struct Diagnostics {
     /// Failures of the nodes: an unexpected exit, a panic, an error in a log. They fail the run.
     pub system: Vec<String>,
     /// Problems of the harness or its machine. The run cannot pass.
@@ -13,7 +13,7 @@ pub struct Troubles {
     pub notes: Vec<String>,
 }
 
-impl Troubles {
+impl Diagnostics {
     /// The non-empty lists, with their report headings.
     pub(crate) fn sections(&self) -> impl Iterator<Item = (&'static str, &[String])> {
         let all = [("Node failures", &self.system[..]), ("Harness problems", &self.harness), ("Measured", &self.notes)];
@@ -24,12 +24,12 @@ impl Troubles {
 impl Verdict {
     /// A node failure makes the verdict invalid. A harness problem makes it unknown at best.
     #[must_use]
-    pub fn with_troubles(self, troubles: Troubles) -> Self {
-        let validity = match &troubles {
-            Troubles { system, .. } if !system.is_empty() => Validity::False,
-            Troubles { harness, .. } if !harness.is_empty() => self.validity.max(Validity::Unknown),
+    pub fn with_diagnostics(self, diagnostics: Diagnostics) -> Self {
+        let validity = match &diagnostics {
+            Diagnostics { system, .. } if !system.is_empty() => Validity::False,
+            Diagnostics { harness, .. } if !harness.is_empty() => self.validity.max(Validity::Unknown),
             _ => self.validity,
         };
-        Self { validity, troubles, ..self }
+        Self { validity, diagnostics, ..self }
     }
 }
