@@ -5,7 +5,7 @@ ARGS  ?=
 BIN   := target/release
 
 .DEFAULT_GOAL := help
-.PHONY: help build verify test sim maelstrom jepsen jepsen-doctor jepsen-mutants mutants nightly signoff bench check lint fix hooks
+.PHONY: help build verify test sim maelstrom jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
 
 help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
@@ -54,11 +54,20 @@ nightly: ## The long tests of every tier, from one printed master seed (ARGS= ti
 signoff: ## Before a release: every tier and make test, one document with each seed and verdict (VERSION=...)
 	tools/signoff "$(VERSION)" $(ARGS)
 
+dist: ## Archives, .deb packages, wheels and the image, in target/packages (ARGS= x86_64, aarch64, --no-image)
+	tools/dist $(ARGS)
+
+test-dist: ## Install the packages of `make dist` in clean containers, and use them (ARGS= names of steps)
+	packaging/test $(ARGS)
+
+test-deploy: ## Test the Compose example, the Helm chart and the alerts with the image of `make dist` (ARGS= names of steps)
+	deploy/test/run $(ARGS)
+
 check: ## Format and lint, changing nothing
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --release --locked --workspace --all-targets --features peers -- -D warnings
 
-lint: ## Lint shell scripts, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo
+lint: ## Lint shell scripts, Python, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo
 	tools/lint
 
 fix: ## Format and apply what the linter can fix

@@ -2,7 +2,7 @@
 # The steps of a long test. Each is timed and listed at the end, and a failure does not stop the following steps.
 
 # Each item is result|seconds|name|detail.
-steps=() passed=0 failed=0 skipped=0 strict=no result_file='' blocked=''
+steps=() begun=0 passed=0 failed=0 skipped=0 strict=no result_file='' blocked=''
 
 # read_options ARGUMENTS...: --strict and --result-file FILE.
 read_options() {
@@ -19,17 +19,42 @@ read_options() {
 
 # step NAME COMMAND...
 step() {
-    local name=$1 begun=$SECONDS code=0
+    local name=$1 code=0
     shift
     [[ -z $blocked ]] || { skip "$name" "$blocked" && return 1; }
     printf '\n== %s: %s\n' "$name" "$*"
+    begun=$SECONDS
     "$@" || code=$?
-    if [[ $code == 0 ]]; then
-        passed=$((passed + 1)) && steps+=("passed|$((SECONDS - begun))|$name|")
-    else
-        failed=$((failed + 1)) && steps+=("failed|$((SECONDS - begun))|$name|exit $code")
-    fi
+    record "$name" "$code"
     return "$code"
+}
+
+# record NAME CODE: the result of the step that started at $begun.
+record() {
+    if [[ $2 == 0 ]]; then
+        passed=$((passed + 1)) && steps+=("passed|$((SECONDS - begun))|$1|")
+    else
+        failed=$((failed + 1)) && steps+=("failed|$((SECONDS - begun))|$1|exit $2")
+    fi
+}
+
+# run_steps ALL [NAME...]: runs the function check_NAME as a step for each name, by default for each word of ALL. Then exits.
+run_steps() {
+    local all=$1 name
+    shift
+    # shellcheck disable=SC2086 # a list of words
+    [[ $# -gt 0 ]] || set -- $all
+    for name in "$@"; do
+        [[ " $all " == *" $name "* ]] || { echo "$0: $name: the steps are $all" >&2 && exit 254; }
+    done
+    for name in "$@"; do
+        printf '\n== %s\n' "$name"
+        begun=$SECONDS
+        # `set -e` has no effect inside a condition such as the one in `step`, so the function runs outside of it.
+        (set -eE; trap 'echo "failed at line $LINENO: $BASH_COMMAND" >&2' ERR; "check_${name//-/_}")
+        record "$name" "$?"
+    done
+    finish
 }
 
 # skip NAME WHY

@@ -1,0 +1,19 @@
+- id: gossip-scan
+  name: gossip-scan
+  description: Rejects a commit that adds a secret. Compiles the scanner on first use, which needs Rust and a C compiler.
+  entry: gossip-scan --staged
+  language: python
+  pass_filenames: false
+  always_run: true
+  stages: [pre-commit]
+  minimum_pre_commit_version: 3.2.0
+
+- id: gossip-scan-system
+  name: gossip-scan
+  description: Rejects a commit that adds a secret. Uses the gossip-scan on PATH.
+  entry: gossip-scan --staged
+  language: system
+  pass_filenames: false
+  always_run: true
+  stages: [pre-commit]
+  minimum_pre_commit_version: 3.2.0

@@ -1,0 +1,22 @@
+# The product's image. The build context is an unpacked archive from `make dist`.
+ARG BASE=debian:bookworm-slim
+FROM ${BASE}
+
+RUN apt-get update \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates git tini \
+ && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb \
+ && groupadd --gid 10001 gossip \
+ && useradd --uid 10001 --gid 10001 --create-home --no-log-init gossip \
+ && install -d -o gossip -g gossip /var/lib/gossip
+
+COPY bin/ /usr/local/bin/
+COPY share/doc/ /usr/local/share/doc/
+
+LABEL org.opencontainers.image.title=gossip-rs org.opencontainers.image.licenses=Apache-2.0
+# Numeric, so that Kubernetes can verify runAsNonRoot.
+USER 10001:10001
+WORKDIR /home/gossip
+EXPOSE 7001
+# tini reaps the orphans that a job's commands leave.
+ENTRYPOINT ["tini", "-s", "--"]
+CMD ["gossip-worker"]

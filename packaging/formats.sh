@@ -1,0 +1,77 @@
+# shellcheck shell=bash
+# The package formats of tools/dist. Each function packs a tree with bin/ and share/, so all formats contain the same binaries.
+# They read $version, $glibc and $work, and write to $out.
+
+# pack_archive TREE
+pack_archive() {
+    local name=${1##*/}
+    tar --create --directory "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$name" |
+        gzip --no-name >"$out/$name.tar.gz"
+}
+
+# pack_deb TREE ARCHITECTURE
+pack_deb() {
+    local root=$work/deb-$2 architecture=amd64
+    local doc=$root/usr/share/doc/gossip-rs
+    [[ $2 == x86_64 ]] || architecture=arm64
+    mkdir -p "$root/DEBIAN"
+    cp -r "$1" "$root/usr"
+    mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
+    cat "$doc/LICENSE" "$doc/THIRD-PARTY-LICENSES" >"$doc/copyright"
+    rm "$doc/LICENSE" "$doc/THIRD-PARTY-LICENSES"
+    mv "$doc/CHANGELOG.md" "$doc/changelog"
+    gzip -9 --no-name "$doc/changelog" "$root"/usr/share/man/man1/*
+    install -D --mode=644 packaging/deb/gossip-worker.service "$root/lib/systemd/system/gossip-worker.service"
+    install -D --mode=644 packaging/deb/node.env "$root/etc/gossip/node.env"
+    install packaging/deb/{postinst,prerm,postrm} "$root/DEBIAN/"
+    echo /etc/gossip/node.env >"$root/DEBIAN/conffiles"
+    (cd "$root" && find lib usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
+    cat >"$root/DEBIAN/control" <<CONTROL
+Package: gossip-rs
+Version: $version
+Architecture: $architecture
+Maintainer: ${DEB_MAINTAINER:-gossip-rs maintainers <root@localhost>}
+Installed-Size: $(du -sk --apparent-size "$root" | cut -f 1)
+Depends: libc6 (>= $glibc), passwd
+Recommends: ca-certificates, git
+Section: net
+Priority: optional
+Description: shard-lease service, job runner and secret scanner
+ gossip-rs decides which worker processes which shard of a long job.
+ This package has the server, gossipctl, gossip-scan and gossip-verify.
+CONTROL
+    # Older versions of dpkg cannot read zstd, which is the default on Ubuntu.
+    dpkg-deb --root-owner-group -Zxz -z3 --build "$root" "$out/gossip-rs_${version}_$architecture.deb"
+}
+
+# pack_wheel TREE ARCHITECTURE
+pack_wheel() {
+    local root=$work/wheel-$2
+    local info=$root/gossip_scan-$version.dist-info
+    install -D "$1/bin/gossip-scan" "$root/gossip_scan-$version.data/scripts/gossip-scan"
+    install -D --mode=644 --target-directory="$info/licenses" "$1"/share/doc/gossip-rs/{LICENSE,THIRD-PARTY-LICENSES}
+    cat >"$info/METADATA" <<METADATA
+Metadata-Version: 2.4
+Name: gossip-scan
+Version: $version
+Summary: Finds leaked secrets in files, buckets and git history
+License-Expression: Apache-2.0
+License-File: LICENSE
+License-File: THIRD-PARTY-LICENSES
+METADATA
+    cat >"$info/WHEEL" <<WHEEL
+Wheel-Version: 1.0
+Generator: gossip-rs
+Root-Is-Purelib: false
+Tag: py3-none-manylinux_${glibc/./_}_$2
+Tag: py3-none-manylinux2014_$2
+WHEEL
+    wheel pack --dest-dir "$out" "$root"
+}
+
+# pack_image TREE ARCHITECTURE
+pack_image() {
+    docker build --file packaging/Dockerfile --build-arg "BASE=${GOSSIP_IMAGE_BASE:-debian:bookworm-slim}" \
+        --label "org.opencontainers.image.version=$version" --tag "gossip-rs:$version" "$1"
+    docker save "gossip-rs:$version" | gzip --fast --no-name >"$out/gossip-rs-$version-$2-image.tar.gz"
+}
