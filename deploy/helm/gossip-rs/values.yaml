@@ -1,0 +1,59 @@
+# 1, 3 or 5. It cannot change after the installation.
+replicas: 3
+
+image:
+  # No image is published. Push the one from `make dist` to your registry, and name it here.
+  repository: gossip-rs
+  # By default the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+storage:
+  size: 10Gi
+  # By default the cluster's default class.
+  className: ""
+
+resources:
+  requests: { cpu: 500m, memory: 512Mi }
+
+# "required" gives each node its own machine. "preferred" also fits a cluster with fewer machines than nodes.
+antiAffinity: required
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+
+# More variables for the nodes, such as GOSSIP_ELECTION_TIMEOUT_MS.
+env: {}
+
+# Keeps the pods and their volumes without running the nodes, for `gossip-worker export` and `restore`.
+maintenance: false
+
+tls:
+  # A Secret with ca.crt, tls.crt and tls.key, for the role node/*. Without it, every caller has full access.
+  secretName: ""
+  # Without tokens, the chart's jobs need a Secret with the same keys, for the role operator.
+  clientSecretName: ""
+
+tokens:
+  # The output of `kubectl get --raw /openid/v1/jwks`. With it, nodes accept service account tokens. Needs TLS.
+  keys: ""
+  audience: gossip
+  # Roles by subject, such as "system:serviceaccount:search:crawler": [worker/search]. The chart adds its own jobs.
+  grants: {}
+
+backup:
+  enabled: true
+  schedule: "0 3 * * *"
+  # The number of backups to keep.
+  keep: 7
+  # An existing claim. By default the chart creates one, which stays after `helm uninstall`.
+  claimName: ""
+  size: 10Gi
+
+# A run of numbered items, and a Job whose pods share it.
+example:
+  enabled: false
+  ids: 0..1000
+  pods: 3
+  command: [echo, "{}"]
