@@ -20,6 +20,10 @@ on:
         required: false
         default: "120"
         type: string
+      packages:
+        description: An artifact from `make dist`. The tiers local and jepsen then test the binaries of its archive
+        required: false
+        type: string
 
 permissions:
   contents: read
@@ -49,13 +53,42 @@ jobs:
       - run: tools/ci-install cargo-deny
       - run: tools/lint advisories
 
+  # A sign-off does not include these tiers.
+  extra:
+    needs: seed
+    if: ${{ !inputs.packages }}
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.minutes }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: cargo-mutants, minutes: 360, install: cargo-mutants }
+          - { name: soak, minutes: 120 }
+    env:
+      NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
+      NIGHTLY_OUT: target/nightly/${{ matrix.name }}
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
+      - if: matrix.install
+        run: tools/ci-install ${{ matrix.install }}
+      - run: make nightly ARGS=${{ matrix.name }}
+      - if: always()
+        uses: actions/upload-artifact@v4
+        with:
+          name: extra-${{ matrix.name }}
+          path: ${{ env.NIGHTLY_OUT }}
+          if-no-files-found: error
+
   tier:
     needs: seed
     name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.minutes }}
     strategy:
-      # What one tier finds says nothing about the others.
+      # The tiers are independent.
       fail-fast: false
       matrix:
         # Jepsen's runs are split by number, so a new workload or nemesis needs no change here.
@@ -66,15 +99,15 @@ jobs:
             install: lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
           - { name: compatibility, args: compatibility, minutes: 60, install: cargo-semver-checks }
           - { name: simulation, args: simulation, minutes: 120 }
-          - { name: local, args: local, minutes: 240 }
+          - { name: local, args: local, minutes: 240, packaged: true }
           - { name: mutants, args: mutants, minutes: 120 }
           - { name: maelstrom, args: maelstrom, minutes: 120, install: maelstrom }
-          - { name: jepsen-1-of-6, args: jepsen --part 1/6, minutes: 150 }
-          - { name: jepsen-2-of-6, args: jepsen --part 2/6, minutes: 150 }
-          - { name: jepsen-3-of-6, args: jepsen --part 3/6, minutes: 150 }
-          - { name: jepsen-4-of-6, args: jepsen --part 4/6, minutes: 150 }
-          - { name: jepsen-5-of-6, args: jepsen --part 5/6, minutes: 150 }
-          - { name: jepsen-6-of-6, args: jepsen --part 6/6, minutes: 150 }
+          - { name: jepsen-1-of-6, args: jepsen --part 1/6, minutes: 150, packaged: true }
+          - { name: jepsen-2-of-6, args: jepsen --part 2/6, minutes: 150, packaged: true }
+          - { name: jepsen-3-of-6, args: jepsen --part 3/6, minutes: 150, packaged: true }
+          - { name: jepsen-4-of-6, args: jepsen --part 4/6, minutes: 150, packaged: true }
+          - { name: jepsen-5-of-6, args: jepsen --part 5/6, minutes: 150, packaged: true }
+          - { name: jepsen-6-of-6, args: jepsen --part 6/6, minutes: 150, packaged: true }
           - { name: jepsen-mutants, args: jepsen-mutants, minutes: 240 }
     env:
       NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
@@ -96,8 +129,17 @@ jobs:
       - name: Install what the tier needs
         if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
+      - uses: actions/download-artifact@v4
+        if: inputs.packages && matrix.packaged
+        with:
+          name: ${{ inputs.packages }}
+          path: target/packages
       # The tier is named, so a skipped step fails the job.
+      - name: Run the tier on the packaged binaries
+        if: inputs.packages && matrix.packaged
+        run: tools/nightly-dist target/packages/gossip-rs-*-x86_64-linux.tar.gz ${{ matrix.args }}
       - name: Run the tier
+        if: ${{ !(inputs.packages && matrix.packaged) }}
         run: make nightly ARGS='${{ matrix.args }}'
       - name: Show the summary
         if: always()

@@ -6,15 +6,42 @@ on:
 permissions:
   contents: read
 jobs:
+  # Each architecture has its own machine, which builds its image and tests its packages without emulation.
+  packages:
+    strategy:
+      matrix:
+        include:
+          - { architecture: x86_64, runner: ubuntu-24.04 }
+          - { architecture: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - name: Require that the tag matches the version
+        run: test "v$(cargo pkgid --package gossip-worker | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
+      - run: make dist ARGS=${{ matrix.architecture }}
+      - run: make test-dist
+      - if: matrix.architecture == 'x86_64'
+        run: tools/ci-install micromamba prometheus
+      - if: matrix.architecture == 'x86_64'
+        run: make test-deploy
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages-${{ matrix.architecture }}
+          path: target/packages
+          if-no-files-found: error
+
   tiers:
+    needs: packages
     uses: ./.github/workflows/nightly.yml
     with:
       long_limit: "300"
+      packages: packages-x86_64
 
   signoff:
     needs: tiers
     # Write the document even if a tier failed.
-    if: ${{ !cancelled() }}
+    if: ${{ !cancelled() && needs.tiers.result != 'skipped' }}
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
@@ -40,6 +67,18 @@ jobs:
             echo "a job of nightly.yml ended with: $TIERS" | tee -a "$GITHUB_STEP_SUMMARY" >&2
             exit 1
           fi
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: packages-*
+          path: target/artifacts
+      - name: Verify and merge the checksums
+        run: |
+          mkdir target/assets
+          for folder in target/artifacts/*; do
+            (cd "$folder" && sha256sum --check --strict SHA256SUMS)
+            cat "$folder/SHA256SUMS" >> target/assets/SHA256SUMS
+            mv "$folder"/gossip* target/assets/
+          done
       - name: Release with its sign-off
         env:
           GH_TOKEN: ${{ github.token }}
@@ -47,8 +86,7 @@ jobs:
         run: |
           document=signoff-${GITHUB_REF_NAME#v}.md
           sed '/^<!-- rows -->$/,$d' "$document" > notes.md
-          gh release create "$GITHUB_REF_NAME" --title "$GITHUB_REF_NAME" --notes-file notes.md \
-            target/release/gossip-worker target/release/gossipctl target/release/gossip-scan target/release/gossip-verify "$document"
+          gh release create "$GITHUB_REF_NAME" --title "$GITHUB_REF_NAME" --notes-file notes.md target/assets/* "$document"
       - name: Keep the results
         if: always()
         uses: actions/upload-artifact@v4
