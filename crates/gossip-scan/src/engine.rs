@@ -381,7 +381,7 @@ impl Scanner<'_> {
 /// Searches the match on its own, as gitleaks does: a group can differ without the surrounding text.
 fn secret_in(rule: &Rule, pattern: &Pattern, matched: &str, cache: &mut Cache, captures: &mut Captures) -> Span {
     let all = Span { start: 0, end: matched.len() };
-    if pattern.expression.groups == 0 {
+    if pattern.expression.groups() == 0 {
         return all;
     }
     pattern.expression.regex().search_captures_with(cache, &Input::new(matched), captures);

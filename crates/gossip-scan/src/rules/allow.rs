@@ -1,7 +1,7 @@
 //! Allowlists: the secrets, paths and commits that a rules file excludes.
 
 use super::file;
-use super::pattern::Expression;
+use super::pattern::{Expression, Validation};
 use aho_corasick::AhoCorasick;
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -88,7 +88,7 @@ impl Line<'_> {
 }
 
 impl Allowlist {
-    pub(super) fn new(list: &file::Allowlist) -> Result<Self, String> {
+    pub(super) fn new(list: &file::Allowlist, validation: Validation) -> Result<Self, String> {
         let all = match list.condition.to_uppercase().as_str() {
             "AND" | "&&" => true,
             "" | "OR" | "||" => false,
@@ -110,9 +110,9 @@ impl Allowlist {
         Ok(Self {
             all,
             commits: list.commits.iter().map(|commit| commit.trim().to_lowercase()).collect(),
-            paths: any_of(&list.paths).map_err(|error| format!("paths: {error}"))?,
+            paths: any_of(&list.paths, validation).map_err(|error| format!("paths: {error}"))?,
             target,
-            regexes: any_of(&list.regexes).map_err(|error| format!("regexes: {error}"))?,
+            regexes: any_of(&list.regexes, validation).map_err(|error| format!("regexes: {error}"))?,
             stopwords,
         })
     }
@@ -161,12 +161,12 @@ impl Allowlist {
 }
 
 /// Joins expressions as text, as gitleaks does, so a flag such as `(?i)` also applies to the later ones.
-fn any_of(sources: &[String]) -> Result<Option<Expression>, String> {
+fn any_of(sources: &[String], validation: Validation) -> Result<Option<Expression>, String> {
     if sources.is_empty() {
         return Ok(None);
     }
     for source in sources {
-        Expression::new(source)?;
+        Expression::new(source, validation)?;
     }
-    Expression::new(&format!("(?:{})", sources.join("|"))).map(Some)
+    Expression::new(&format!("(?:{})", sources.join("|")), validation).map(Some)
 }

@@ -39,7 +39,8 @@ impl Assigned {
         // The first group is the whole value. Punctuation may follow it, as at the end of a sentence.
         let value = || {
             let regex = rule.regex.as_ref().ok_or("needs a regex for the value")?;
-            let value = Expression::new(regex).and_then(|_| Expression::new(&format!(r"^({regex})(?:[^\w+/=-]|$)")));
+            let value = Expression::new(regex, rule.validation)
+                .and_then(|_| Expression::new(&format!(r"^({regex})(?:[^\w+/=-]|$)"), rule.validation));
             value.map_err(|error| format!("regex: {error}"))
         };
         Ok(Some(match (&rule.assigned_to, rule.extractor) {
@@ -47,7 +48,8 @@ impl Assigned {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => return Err("has both assigned_to and extractor: keep one".into()),
             (Some(name), None) => {
-                let name = Pattern::new(&format!("(?i){name}")).map_err(|error| format!("assigned_to: {error}"))?;
+                let name = Pattern::new(&format!("(?i){name}"), rule.validation)
+                    .map_err(|error| format!("assigned_to: {error}"))?;
                 Self::Named { name, value: value()? }
             }
             (None, Some(Extractor::KubernetesSecret)) => Self::KubernetesSecret { value: value()? },

@@ -1,6 +1,8 @@
 //! Parses a `gitleaks.toml`: keys in any case, both forms of allowlists, and `[extend]`.
 
 use super::assigned::Extractor;
+use super::keys::lower_case_keys;
+use super::pattern::Validation;
 use super::{ReadFile, RulesError, builtin};
 use crate::confidence::{Checksum, Confidence};
 use crate::text;
@@ -70,6 +72,8 @@ pub(super) struct Rule {
     alias_secrets: BTreeMap<String, String>,
     #[serde(default)]
     pub(super) builtin: bool,
+    #[serde(skip)]
+    pub(super) validation: Validation,
     #[serde(default)]
     pub(super) description: String,
     /// Where the provider describes this kind of secret.
@@ -166,11 +170,13 @@ impl Merged {
     pub(super) fn builtin(set: Builtin) -> Result<Self, RulesError> {
         let mut all = Self::default();
         for (name, source) in builtin::FILES.iter().filter(|(name, _)| Builtin::of_file(name) <= set) {
-            let mut one = Self::parse(Path::new(name), source, &|_| Err(std::io::ErrorKind::NotFound.into()), 1)?;
+            let invalid = |error: serde_json::Error| RulesError::File { path: name.into(), reason: error.to_string() };
+            let config = serde_json::from_str(source).map_err(invalid)?;
+            let mut one = Self::from_config(Path::new(name), config, &|_| Err(std::io::ErrorKind::NotFound.into()), 1)?;
             for rule in one.rules.drain(..) {
                 match all.rules.iter_mut().find(|earlier| !rule.is_complete() && earlier.id == rule.id) {
                     Some(earlier) => earlier.change(rule),
-                    None => all.rules.push(Rule { builtin: true, ..rule }),
+                    None => all.rules.push(Rule { builtin: true, validation: Validation::InTests, ..rule }),
                 }
             }
             all.absorb(one);
@@ -198,7 +204,11 @@ impl Merged {
         let invalid = |reason: String| RulesError::File { path: path.to_owned(), reason };
         let table: toml::Table = source.parse().map_err(|error| invalid(describe(&error, source)))?;
         let config = lower_case_keys(toml::Value::Table(table));
-        let mut config: Config = config.try_into().map_err(|error| invalid(describe(&error, source)))?;
+        Self::from_config(path, config.try_into().map_err(|error| invalid(describe(&error, source)))?, read, depth)
+    }
+
+    fn from_config(path: &Path, mut config: Config, read: ReadFile<'_>, depth: usize) -> Result<Self, RulesError> {
+        let invalid = |reason: String| RulesError::File { path: path.to_owned(), reason };
         let mut merged = Self::default();
         if config.allowlist.is_some() && !config.allowlists.is_empty() {
             return Err(invalid("has both [allowlist], the old form, and [[allowlists]]: keep one".into()));
@@ -304,6 +314,7 @@ impl Rule {
 
     /// Applies an extending file's definition: single values replace, and lists are appended.
     fn change(&mut self, new: Rule) {
+        self.validation = Validation::Now;
         if !new.description.is_empty() {
             self.description = new.description;
         }
@@ -347,15 +358,4 @@ fn describe(error: &toml::de::Error, source: &str) -> String {
     // An error without a position names the key.
     let what = if line.is_empty() { error.to_string() } else { error.message().to_owned() };
     format!("{line}{}", what.trim().replace('\n', ", "))
-}
-
-/// The reader that gitleaks uses does not distinguish `secretGroup` from `secretgroup`.
-fn lower_case_keys(value: toml::Value) -> toml::Value {
-    match value {
-        toml::Value::Table(table) => toml::Value::Table(
-            table.into_iter().map(|(key, value)| (key.to_lowercase(), lower_case_keys(value))).collect(),
-        ),
-        toml::Value::Array(array) => toml::Value::Array(array.into_iter().map(lower_case_keys).collect()),
-        other => other,
-    }
 }

@@ -4,6 +4,7 @@ mod allow;
 mod assigned;
 mod builtin;
 mod file;
+mod keys;
 mod pattern;
 mod syntax;
 
@@ -15,6 +16,7 @@ pub(crate) use pattern::{Expression, Pattern};
 use crate::confidence::{Checksum, Confidence};
 use crate::item::RuleInfo;
 use file::{Builtin, Merged};
+use pattern::Validation;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -177,12 +179,12 @@ impl Rules {
                 reason: format!("allowlist {} {reason}", number + 1),
             };
             if list.target_rules.is_empty() {
-                this.allowlists.push(Allowlist::new(list).map_err(invalid)?);
+                this.allowlists.push(Allowlist::new(list, Validation::Now).map_err(invalid)?);
             }
             for id in &list.target_rules {
                 let mut is_known = false;
                 for (rule, _) in this.rules.iter_mut().zip(&merged.rules).filter(|(_, rule)| rule.has_id(id)) {
-                    rule.allowlists.push(Allowlist::new(list).map_err(invalid)?);
+                    rule.allowlists.push(Allowlist::new(list, Validation::Now).map_err(invalid)?);
                     is_known = true;
                 }
                 unknown_ids.extend((!is_known).then(|| id.clone()));
@@ -239,15 +241,15 @@ impl Rule {
         let assigned = Assigned::new(rule)?;
         let given = |source: &Option<String>| source.clone().filter(|source| !source.is_empty());
         let (key, regex) = if assigned.is_some() { ("also", &rule.also) } else { ("regex", &rule.regex) };
-        let pattern = given(regex).map(|regex| Pattern::new(&regex)).transpose();
+        let pattern = given(regex).map(|regex| Pattern::new(&regex, rule.validation)).transpose();
         let pattern = pattern.map_err(|error| format!("{key}: {error}"))?;
-        let path = given(&rule.path).map(|path| Expression::new(&path)).transpose();
+        let path = given(&rule.path).map(|path| Expression::new(&path, rule.validation)).transpose();
         let path = path.map_err(|error| format!("path: {error}"))?;
         if pattern.is_none() && assigned.is_none() && path.is_none() {
             return Err("has neither regex nor path".into());
         }
-        let groups = pattern.as_ref().map_or(usize::MAX, |pattern| pattern.expression.groups);
-        if rule.secret_group > groups {
+        let groups = pattern.as_ref().filter(|_| rule.secret_group > 0).map(|pattern| pattern.expression.groups());
+        if let Some(groups) = groups.filter(|groups| rule.secret_group > *groups) {
             return Err(format!("secretGroup is {}, but the regex has {groups} groups", rule.secret_group));
         }
         let required = rule.required.iter().map(|required| {
@@ -280,7 +282,7 @@ impl Rule {
             allowlists: rule
                 .allowlists
                 .iter()
-                .map(|list| Allowlist::new(list).map_err(|reason| format!("allowlist: {reason}")))
+                .map(|list| Allowlist::new(list, rule.validation).map_err(|reason| format!("allowlist: {reason}")))
                 .collect::<Result<_, _>>()?,
             id: rule.id.clone(),
             aliases: rule.aliases.clone(),

@@ -13,32 +13,44 @@ use std::sync::OnceLock;
 #[derive(Debug)]
 pub(crate) struct Expression {
     source: String,
-    /// The number of explicit capture groups.
-    pub(crate) groups: usize,
+    groups: OnceLock<usize>,
     regex: OnceLock<Regex>,
 }
 
 /// The limit on an expression's size. The largest in gitleaks has 30,000 states.
 const MAX_STATES: u64 = 3_000_000;
 
+/// When an expression's syntax and size are checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Validation {
+    #[default]
+    Now,
+    /// For unmodified built-in rules. Parsing all of them would dominate the time of a small scan.
+    InTests,
+}
+
 impl Expression {
-    pub(crate) fn new(go: &str) -> Result<Self, String> {
-        let hir = parse(go).map_err(|error| describe(&error))?;
-        if states(&hir) > MAX_STATES {
+    pub(crate) fn new(go: &str, validation: Validation) -> Result<Self, String> {
+        if validation == Validation::Now && states(&parse(go).map_err(|error| describe(&error))?) > MAX_STATES {
             return Err("is too large: reduce its repetition counts".into());
         }
-        Ok(Self { source: go.to_owned(), groups: hir.properties().explicit_captures_len(), regex: OnceLock::new() })
+        Ok(Self { source: go.to_owned(), groups: OnceLock::new(), regex: OnceLock::new() })
+    }
+
+    /// The number of explicit capture groups.
+    pub(crate) fn groups(&self) -> usize {
+        *self.groups.get_or_init(|| self.hir().properties().explicit_captures_len())
     }
 
     fn hir(&self) -> Hir {
-        parse(&self.source).expect("validated by the constructor")
+        parse(&self.source).expect("it was validated")
     }
 
     pub(crate) fn regex(&self) -> &Regex {
         self.regex.get_or_init(|| {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
             let builder = Regex::builder().configure(config.hybrid_cache_capacity(8 << 20)).build_from_hir(&self.hir());
-            builder.expect("the constructor checked its size")
+            builder.expect("its size was validated")
         })
     }
 
@@ -81,8 +93,8 @@ pub(crate) struct Pattern {
 }
 
 impl Pattern {
-    pub(crate) fn new(go: &str) -> Result<Self, String> {
-        Ok(Self { expression: Expression::new(go)?, reach: OnceLock::new(), core: OnceLock::new() })
+    pub(crate) fn new(go: &str, validation: Validation) -> Result<Self, String> {
+        Ok(Self { expression: Expression::new(go, validation)?, reach: OnceLock::new(), core: OnceLock::new() })
     }
 
     /// The expression without its optional prefix, if it has one. It matches the same texts, and is much faster: most
@@ -166,13 +178,13 @@ mod tests {
 
     #[test]
     fn oversized_expressions_are_rejected() {
-        assert!(Expression::new("((a{1000}){1000}){1000}").is_err());
-        assert!(Expression::new(r"[\w./+-]{20,2000}={0,2}").is_ok());
+        assert!(Expression::new("((a{1000}){1000}){1000}", Validation::Now).is_err());
+        assert!(Expression::new(r"[\w./+-]{20,2000}={0,2}", Validation::Now).is_ok());
     }
 
     #[test]
     fn syntax_errors_take_one_line() {
-        let wrong = |go| Expression::new(go).err();
+        let wrong = |go| Expression::new(go, Validation::Now).err();
         assert_eq!(wrong("(ghp_"), Some("unclosed group".into()));
         assert_eq!(
             wrong(r"a(?=b)"),
@@ -186,13 +198,13 @@ mod tests {
             (r"(?i)[\w.-]{0,50}?(?:api|key)\s{0,3}=\s*(\w{4,8})\b", ["my.api = abcd", "KEY=abcdefghi", "x=abcd"]),
             (r"a*\bb", ["aab", "a b", "ab"]),
         ] {
-            let pattern = Pattern::new(go).expect(go);
+            let pattern = Pattern::new(go, Validation::Now).expect(go);
             let core = pattern.core().expect("it has an optional prefix");
             for text in texts {
                 assert_eq!(core.is_match(text), pattern.expression.is_match(text), "{go} in {text}");
             }
         }
-        assert!(Pattern::new(r"\b(ghp_[0-9a-z]{36})\b").expect("good").core().is_none());
+        assert!(Pattern::new(r"\b(ghp_[0-9a-z]{36})\b", Validation::Now).expect("good").core().is_none());
     }
 
     #[test]
