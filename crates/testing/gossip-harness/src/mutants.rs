@@ -93,7 +93,7 @@ pub const ALL: &[Planted] = &[
     of_scanner("scan-resumes-one-key-late"),
     of_scanner("scan-walks-by-names"),
     of_scanner("scan-keeps-refused-page"),
-    row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S6"]),
+    row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
 ];
 
 /// The nemeses that no bug above needs, each with its purpose.

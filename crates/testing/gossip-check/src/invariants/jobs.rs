@@ -1,4 +1,7 @@
-//! The part of S6 about jobs: every good item is processed, and exactly the bad ones are reported as failed.
+//! Jobs: every good item is processed, and exactly the bad ones are reported as failed.
+//!
+//! A lost item or a wrong report violates S4. A job that does not finish, or that gives up on a good item, violates S6,
+//! because a machine that is starved of CPU can cause that too.
 //!
 //! A `:read-job` invocation lists a job's `:items`, and the `:bad` ones that no worker can process. Its completion adds
 //! `:processed`, `:failed`, the `:exit-code` that reported the outcome, and optionally `:exit-code-after-skip`. An item
@@ -6,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use super::Invariant::{self, S4, S6};
 use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
@@ -13,44 +17,47 @@ use crate::history::{Call, Name, Value, name};
 /// The number of items that a message lists.
 const MAX_EXAMPLES: usize = 3;
 
-pub(super) fn check(facts: &Facts<'_>, tally: &mut Tally) {
+/// Returns `tally` with the violations of `invariant` added.
+pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, mut tally: Tally) -> Tally {
     for call in facts.calls.iter().filter(|call| call.f() == "read-job") {
         let job = call.input("job").map(name).unwrap_or_default();
         let position = call.completed_at.unwrap_or(call.at);
         tally.count += 1;
-        let violation = |problem| facts.violation(format!("{job}: {problem}"), [position]);
-        tally.violations.extend(problems(call).into_iter().map(violation));
+        for (_, problem) in problems(call).into_iter().filter(|(violated, _)| *violated == invariant) {
+            tally.violations.push(facts.violation(format!("{job}: {problem}"), [position]));
+        }
     }
+    tally
 }
 
-fn problems(call: &Call<'_>) -> Vec<String> {
+fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
     if !call.ok() {
         let error = call.completion.and_then(|op| op.error.as_ref());
-        return vec![format!("its outcome could not be read: {}", error.unwrap_or(&Value::Nil))];
+        return vec![(S6, format!("its outcome could not be read: {}", error.unwrap_or(&Value::Nil)))];
     }
     let list = |key| call.output(key).and_then(Value::items).unwrap_or_default();
     let set = |key| list(key).iter().map(name).collect::<BTreeSet<Name<'_>>>();
     let [items, bad, processed, failed] = ["items", "bad", "processed", "failed"].map(set);
     let good = &items - &bad;
     let differences = [
-        (&good - &processed, "good items were not processed"),
-        (&processed - &good, "items were processed that are bad or not in the list"),
-        (&bad - &failed, "bad items are not reported as failed"),
-        (&failed - &bad, "items are wrongly reported as failed"),
+        (S4, &(&good - &processed) - &failed, "items were neither processed nor reported as failed"),
+        (S4, &processed - &good, "items were processed that are bad or not in the list"),
+        (S4, &bad - &failed, "bad items are not reported as failed"),
+        (S6, &failed - &bad, "items are wrongly reported as failed"),
     ];
     let mut problems = Vec::new();
-    for (items, description) in differences.into_iter().filter(|(items, _)| !items.is_empty()) {
+    for (invariant, items, description) in differences.into_iter().filter(|(_, items, _)| !items.is_empty()) {
         let examples: Vec<&str> = items.iter().take(MAX_EXAMPLES).map(AsRef::as_ref).collect();
-        problems.push(format!("{} {description}, such as {}", items.len(), examples.join(", ")));
+        problems.push((invariant, format!("{} {description}, such as {}", items.len(), examples.join(", "))));
     }
     if failed.len() < list("failed").len() {
-        problems.push("an item is reported as failed more than once".to_owned());
+        problems.push((S4, "an item is reported as failed more than once".to_owned()));
     }
     if (call.output_int("exit-code") == Some(0)) != bad.is_empty() {
-        problems.push(format!("the exit code is wrong for a job with {} bad items", bad.len()));
+        problems.push((S4, format!("the exit code is wrong for a job with {} bad items", bad.len())));
     }
     if let Some(code) = call.output_int("exit-code-after-skip").filter(|code| *code != 0) {
-        problems.push(format!("the exit code is {code} after the failed items were skipped"));
+        problems.push((S4, format!("the exit code is {code} after the failed items were skipped")));
     }
     problems
 }
@@ -68,8 +75,13 @@ mod tests {
              {{:process 0 :type :{kind} :f :read-job :time 2 :value {{{job} {outcome}}}}}"
         );
         let ops = history::read_str(&text).unwrap();
-        let tally = Invariant::S6.check(&Facts::new(&ops, None).unwrap());
-        tally.violations.into_iter().map(|violation| violation.message).collect()
+        let facts = Facts::new(&ops, None).unwrap();
+        let mut messages = Vec::new();
+        for invariant in [Invariant::S4, Invariant::S6] {
+            let violations = invariant.check(&facts).violations;
+            messages.extend(violations.iter().map(|violation| format!("{invariant} {}", violation.message)));
+        }
+        messages
     }
 
     #[test]
@@ -78,10 +90,10 @@ mod tests {
         assert_eq!(violations("ok", right), [""; 0]);
         assert!(violations("fail", "")[0].contains("could not be read"));
         for (correct, wrong, message) in [
-            (r#""c" "#, "", "1 good items were not processed, such as c"),
+            (r#""c" "#, "", "S4 j: 1 items were neither processed nor reported as failed, such as c"),
             (r#""c" "#, r#""c" "z" "#, "not in the list, such as z"),
             (r#"["b"]"#, "[]", "bad items are not reported as failed, such as b"),
-            (r#"["b"]"#, r#"["a" "b"]"#, "wrongly reported as failed, such as a"),
+            (r#"["b"]"#, r#"["a" "b"]"#, "S6 j: 1 items are wrongly reported as failed, such as a"),
             (r#"["b"]"#, r#"["b" "b"]"#, "more than once"),
             (":exit-code 5", ":exit-code 0", "the exit code is wrong"),
             ("skip 0", "skip 5", "the exit code is 5 after"),

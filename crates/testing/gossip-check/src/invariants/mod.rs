@@ -86,6 +86,7 @@ impl Invariant {
     pub(crate) fn check(self, facts: &Facts<'_>) -> Tally {
         match self {
             Self::S1 => s1::check(facts),
+            Self::S4 => jobs::check(facts, self, Tally::default()),
             Self::S6 => s6::check(facts),
             Self::S9 => s9::check(facts),
             Self::G1 => g1::check(facts),

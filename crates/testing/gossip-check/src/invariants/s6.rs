@@ -8,7 +8,7 @@
 //! - Every shard in a final read must be terminal.
 //! - Every shard that a response mentioned before the last final read must be in a final read.
 //! - Every scan must finish.
-//! - Every job must have the right outcome ([`super::jobs`]).
+//! - Every job must finish, and must not give up on a good item ([`super::jobs`]).
 //!
 //! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
 //! S8).
@@ -27,7 +27,6 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         return tally;
     }
     nodes(facts, &mut tally);
-    super::jobs::check(facts, &mut tally);
     let mut seen = HashSet::new();
     for call in facts.final_reads("read-shard").chain(facts.final_reads("read-run")) {
         for (shard, record) in records(call) {
@@ -45,7 +44,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
             facts.violation(format!("{scan} did not finish in time"), [call.completed_at.unwrap_or(call.at)]),
         ));
     }
-    tally
+    super::jobs::check(facts, super::Invariant::S6, tally)
 }
 
 /// Whether the harness gave up waiting for a scan, and so could not read its report.
