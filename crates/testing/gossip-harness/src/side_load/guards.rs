@@ -34,13 +34,15 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// The history's process of the first worker. The workload's own processes stay below it.
 const FIRST_PROCESS: i64 = 900_000_000;
 
+/// The run and key of all processed work.
+type Processed = BTreeSet<(String, [u8; 2])>;
+
 /// The state that the workers share.
 #[derive(Clone, Debug)]
 pub(super) struct Guards {
     context: Context,
     violations: Violations,
-    /// The run and key of all processed work.
-    processed: Arc<Mutex<BTreeSet<(String, [u8; 2])>>>,
+    processed: Arc<Mutex<Processed>>,
 }
 
 /// One use of the client library by one worker.

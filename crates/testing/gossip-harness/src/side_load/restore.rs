@@ -23,6 +23,9 @@ const SHARD: &str = "all";
 /// Outlasts the check.
 const LEASE: Duration = Duration::from_secs(300);
 
+/// Grants after the backup. They put the original further ahead than the restored cluster gets by its own first entries.
+const LATER_GRANTS: usize = 16;
+
 /// A description of each run and shard, by its path.
 type Contents = BTreeMap<String, String>;
 
@@ -39,6 +42,10 @@ pub async fn check(original: &Cluster, results: &Path) -> Result<Vec<String>> {
         .await?;
     let (expected, backup) = consistent_backup(&client).await?;
     client.release(client.op_id(), RUN, &before.lease).await?;
+    for _ in 0..LATER_GRANTS {
+        let grant = acquire(&client).await?;
+        client.release(client.op_id(), RUN, &grant.lease).await?;
+    }
     let (after, last_write) = with_place(acquire(&client)).await;
     let after = after?;
 
