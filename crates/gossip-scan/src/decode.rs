@@ -5,6 +5,7 @@
 mod escapes;
 mod runs;
 
+use crate::confidence::Reason;
 use crate::engine::{Hit, Lines, Scanner};
 use crate::rules::Place;
 use crate::text::Part;
@@ -149,15 +150,18 @@ fn scan_layer(
         }
         // Unescaping changes the text of a secret that was already found, so any overlap is a repeat.
         let earlier = Coverage::new(found.iter().chain(plain).filter(|_| kind == Kind::Escapes));
-        let mut known = HashMap::<_, Vec<String>>::new();
-        found.iter().for_each(|hit| known.entry((hit.start, hit.rule)).or_default().push(hit.secret.clone()));
+        let mut known = HashMap::<_, Vec<(usize, String)>>::new();
+        found.iter().for_each(|hit| known.entry(hit.start).or_default().push((hit.rule, hit.secret.clone())));
         let relocate = |hit: Hit| {
             // In a doubly escaped text such as `%253D`, the rest of the inner escape precedes the hit.
             let margin = if hit.is_decoded { escapes::MAX_LENGTH } else { 1 };
             let range = decoded.source_range(&(hit.start..hit.end), margin).filter(|range| !earlier.overlaps(range))?;
             // One line of a wrapped block yields only the start of a secret that continues on the next line.
-            let secrets = known.get(&(range.start, hit.rule));
-            let is_repeat = secrets.is_some_and(|all| all.iter().any(|secret| secret.starts_with(&hit.secret)));
+            // The model can accept such a fragment of any rule's secret.
+            let is_scored = matches!(hit.evidence.reason, Reason::Score(_));
+            let mut secrets = known.get(&range.start).into_iter().flatten();
+            let is_repeat =
+                secrets.any(|(rule, secret)| (is_scored || *rule == hit.rule) && secret.starts_with(&hit.secret));
             (!is_repeat).then_some(Hit { start: range.start, end: range.end, is_decoded: true, ..hit })
         };
         found.extend(hits.into_iter().filter_map(relocate));

@@ -202,8 +202,11 @@ fn an_encoded_secret_is_one_finding() {
     sandbox.write("in/b.env", format!("API_KEY={}\n", BASE64_STANDARD.encode(&key)));
     sandbox
         .write("in/c.env", format!("FILE={}\n", BASE64_STANDARD.encode(format!("A={key}\nDB_PASSWORD={password}\n"))));
-    let found =
-        sandbox.expect("in", ". --rules builtin", 1, &["a.env:1", "b.env:1", "c.env:1", "c.env:1"]).json_lines();
+    // The first line ends in the middle of the key.
+    let wrapped = BASE64_STANDARD.encode(format!("url = https://a.internal\napi_key = {key}\nport = 80\n"));
+    sandbox.write("in/d.txt", format!("{}\n{}\n", &wrapped[..76], &wrapped[76..]));
+    let expected = ["a.env:1", "b.env:1", "c.env:1", "c.env:1", "d.txt:1"];
+    let found = sandbox.expect("in", ". --rules builtin", 1, &expected).json_lines();
     assert_eq!(found[1]["RuleID"], "aws-appsync-api-key");
 }
 
