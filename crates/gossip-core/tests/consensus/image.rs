@@ -1,6 +1,7 @@
 //! Exporting a group's state as one record, and restoring a group from it.
 
 use gossip_core::consensus::{Config, Group, Member, Members, Recovered};
+use gossip_core::level::Level;
 
 use crate::net::{List, Net, Reply};
 use crate::{NO_WAIT, SECOND, items};
@@ -61,7 +62,7 @@ fn an_export_includes_uncommitted_entries() {
     assert_eq!(read.machine().items.iter().map(|(item, _)| *item).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(read.image().unwrap().index, read.status().applied);
     let nothing = Group::read_through(Recovered::default(), List::default()).expect_err("there is a state");
-    assert!(nothing.to_string().contains("no state yet"), "{nothing}");
+    assert!(nothing.to_string().contains("no snapshot yet"), "{nothing}");
 }
 
 #[test]
@@ -74,7 +75,7 @@ fn an_image_of_a_newer_build_is_rejected_with_a_message() {
         Group::successor_record(&founders(&["x"]), &image, List::default(), 1).unwrap_err()
     };
     // The format with a level, and an unsupported level.
-    assert!(refused(2, 9).contains("it has level 9, and this build supports levels up to 1"));
+    assert!(refused(2, 9).contains(&format!("it has level 9, and this build supports levels up to {}", Level::NEWEST)));
     assert!(refused(7, 9).contains("format 7"));
 }
 
