@@ -181,7 +181,7 @@ async fn a_missing_or_foreign_database_is_not_replaced() {
     let other = tempfile::tempdir().unwrap();
     let free = &free_addresses(1)[0];
     let mut node = Node::new(other.path(), "n1", free, &["--peers", &format!("n1={free}")]);
-    until("the other's database", async || other.path().join("n1/witness").exists()).await;
+    until("the other's database", async || node.log().contains("starting")).await;
     node.signal(Signal::SIGTERM);
     node.ended();
     fs::rename(other.path().join("n1/db"), folder.join("db")).unwrap();
