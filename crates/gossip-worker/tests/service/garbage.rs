@@ -49,7 +49,7 @@ async fn garbage_on_the_ports() {
         halves.push(half);
         open.extend((0..idle / 3).map(|_| TcpStream::connect(&node.address).unwrap()));
     }
-    let leader = cluster.at(cluster.leader().await);
+    let leader = cluster.client_with_long_attempts().pinned(&cluster.nodes[cluster.leader().await].address);
     let huge = leader.create_run(OpId::random(), "huge", vec![0; 100 << 20]).await.unwrap_err();
     assert!(huge.definite, "{huge:?}");
     assert_eq!((huge.reason.as_str(), huge.metadata["field"].as_str()), ("LIMIT_EXCEEDED", "request"));

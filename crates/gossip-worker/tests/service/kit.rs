@@ -229,6 +229,12 @@ impl Cluster {
         cluster
     }
 
+    /// A plaintext client whose attempts do not time out on a busy machine.
+    pub(crate) fn client_with_long_attempts(&self) -> Client {
+        let options = Options { deadline: PATIENCE, attempt: PATIENCE, ..Options::default() };
+        Client::lazy(self.client.endpoints().to_vec(), options).unwrap()
+    }
+
     pub(crate) fn at(&self, index: usize) -> Client {
         self.client.pinned(&self.nodes[index].address)
     }

@@ -26,8 +26,9 @@ async fn each_worker_of_a_busy_client_gets_its_own_responses_and_errors() {
     let metrics = free_addresses(1).remove(0);
     let cluster = Cluster::start(1, &["--metrics-listen", &metrics]).await;
     cluster.prepare(WORKERS).await;
+    let client = cluster.client_with_long_attempts();
     let work = |shard: usize| {
-        let client = cluster.client.clone();
+        let client = client.clone();
         async move {
             let lease = acquire(&client, shard).await.unwrap();
             for token in [0, LARGEST_CALL - shard % 200, 1] {
