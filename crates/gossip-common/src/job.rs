@@ -110,6 +110,8 @@ pub struct FailedOn {
     pub process: u64,
     /// How many commands had succeeded in that process.
     pub successes: u64,
+    /// How many commands that process had started.
+    pub started: u64,
 }
 
 impl ShardState {

@@ -36,7 +36,7 @@ impl Entry {
     }
 
     fn is_named(&self, name: &str) -> bool {
-        name == self.name() || name == printable(self.name()) || name == self.shard.shard
+        name == self.name() || name == printable(self.name()).trim() || name == self.shard.shard
     }
 
     fn row(&self) -> Vec<String> {

@@ -14,6 +14,9 @@ pub(super) const MAX_ITEM_BYTES: usize = 16_000;
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
+/// The first bytes of gzip, zip, xz and zstd files.
+const COMPRESSED: [&[u8]; 4] = [b"\x1f\x8b", b"PK\x03\x04", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
+
 /// Reads the file, or stdin for `-`. Returns the items, each followed by a NUL.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
     let is_stdin = path == Path::new("-");
@@ -28,6 +31,9 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    if COMPRESSED.iter().any(|magic| bytes.starts_with(magic)) {
+        return Err("it is compressed; unpack it first".into());
+    }
     let bytes = from_utf16(bytes)?;
     let separator = separator(&bytes)?;
     let mut items = Vec::with_capacity(bytes.len() + 1);
@@ -67,11 +73,14 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
         return Ok(if bytes.contains(&b'\n') { b'\n' } else { b'\r' });
     };
     let has_nuls_from = |start: usize| bytes.iter().skip(start).step_by(2).take(1_000).all(|byte| *byte == 0);
-    if bytes.contains(&b'\n') && (has_nuls_from(0) || has_nuls_from(1)) {
-        return Err("it looks like UTF-16 without a byte order mark; save it as UTF-8".into());
+    let contains = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
+    if contains(b"\0\n\0") || (bytes.contains(&b'\n') && (has_nuls_from(0) || has_nuls_from(1))) {
+        return Err("it looks like UTF-16 without a byte order mark, or like mixed encodings; save it as UTF-8".into());
     }
     let last = &bytes[last_nul + 1..];
-    if item(last, 0).is_some() && bytes.contains(&b'\n') {
+    let count = |wanted: u8| bytes.iter().filter(|byte| **byte == wanted).count();
+    let has_stray_nul = contains(b"\n\0") && count(b'\n') > count(0);
+    if has_stray_nul || (item(last, 0).is_some() && bytes.contains(&b'\n')) {
         return Err("it has both line breaks and NULs; end every item with one of the two".into());
     }
     Ok(0)
@@ -85,7 +94,9 @@ fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     };
     let (pairs, rest) = bytes[2..].as_chunks();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    let text = text.ok().filter(|_| rest.is_empty() && pairs.first() != Some(&[0, 0]));
+    // A leading NUL means UTF-32. An 8-bit CRLF means that text in another encoding was appended.
+    let is_utf16 = rest.is_empty() && pairs.first() != Some(&[0, 0]) && !bytes.ends_with(b"\r\n");
+    let text = text.ok().filter(|_| is_utf16);
     text.map(String::into_bytes).ok_or_else(|| "it is not valid UTF-16; save it as UTF-8".into())
 }
 
@@ -122,6 +133,10 @@ mod tests {
             (b"a\0\n\0b\0\n\0", "UTF-16"),
             (b"\xff\xfe\0\0a\0\0\0", "UTF-16"),
             (b"one\ntw\0o\nthree\n", "both"),
+            (b"a\nb\nc\n\0", "both"),
+            (b"aa\r\nc\0\r\0\n\0", "mixed"),
+            (b"\xff\xfea\0\n\0bb\r\n", "UTF-16"),
+            (b"\x1f\x8b\x08\0", "compressed"),
             (&long, "line 2"),
         ] {
             assert!(parse(bytes.to_vec()).unwrap_err().contains(cause), "{cause}");

@@ -78,6 +78,9 @@ impl Progress {
             parts.extend((number > 0).then(|| format!("{} {label}", grouped(number))));
         }
         match (run.status, self.load.limit) {
+            (RunStatus::Open, _) if self.is_job => {
+                parts.push("not started; repeat `run create` if it was interrupted".into())
+            }
             (RunStatus::Open, _) => parts.push("not started".into()),
             (RunStatus::Active, Some(0)) => parts.push("paused".into()),
             (RunStatus::Active, _) if self.left == 0 => {}

@@ -97,7 +97,7 @@ impl BatchRun<'_, '_> {
         if let Some(failure) = history.failure.as_ref().filter(|_| was_deferred_here && tries >= cx.tries) {
             return Ok(BatchResult::Failed(position, failure.clone()));
         }
-        let mut successes_at_failure = None;
+        let mut started_at_failure = None;
         loop {
             tries += 1;
             let failure = match self.attempt(&item).await? {
@@ -105,13 +105,13 @@ impl BatchRun<'_, '_> {
                 Attempt::Interrupted => return Ok(BatchResult::Interrupted(position)),
                 Attempt::Failed(cause, stderr) => self.failure(&item, tries, cause, stderr),
             };
-            let successes = cx.health.successes();
+            let started = *started_at_failure.get_or_insert(cx.health.started());
             let has_evidence = match &history.failure {
-                _ if was_deferred_here || successes > *successes_at_failure.get_or_insert(successes) => true,
+                _ if was_deferred_here || cx.health.has_success_after(started) => true,
                 // It was set aside before, and `run retry` has brought it back.
                 Some(earlier) if history.failed_on.is_empty() => is_same_failure(earlier, &failure),
                 // It has failed on another machine too.
-                Some(_) => successes > 0,
+                Some(_) => cx.health.successes() > 0,
                 None => false,
             };
             if has_evidence && tries >= cx.tries {
@@ -151,6 +151,7 @@ impl BatchRun<'_, '_> {
         if cx.worker.shutdown.is_stopping() || self.lease.guard.check().is_err() {
             return Ok(Attempt::Interrupted);
         }
+        let command = cx.health.record_start();
         let (finished, saved) = self.run_and_checkpoint(part).await;
         drop(shared);
         let Finished { status, stdout, mut stderr } =
@@ -173,7 +174,7 @@ impl BatchRun<'_, '_> {
             return Err(output_failed(error));
         }
         if has_succeeded {
-            cx.health.record_success();
+            cx.health.record_success(command);
         }
         saved.map(|()| attempt)
     }

@@ -1,7 +1,9 @@
 //! Tells a bad item from a broken machine.
 //!
-//! A worker sets an item aside only with evidence that its machine works: a command has succeeded here since the item first
-//! failed. Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it. Too many
+//! A worker sets an item aside only with evidence that its machine works: a command that started here after the item first
+//! failed has succeeded. Commands that were already running prove nothing, because the machine may have broken since.
+//!
+//! Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it. Too many
 //! deferred items in a row stop this worker. If no other worker is active, nobody can give evidence, and the item is set aside.
 
 use std::cell::{Cell, RefCell};
@@ -21,9 +23,13 @@ const OFFER_TIME: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Health {
     successes: Cell<u64>,
+    /// Commands are numbered from 1 as they start.
+    started: Cell<u64>,
+    /// The highest number of a command that succeeded.
+    latest_success: Cell<u64>,
     /// Items that were deferred since the last success.
     streak: Cell<u32>,
-    /// The shards of deferred items, oldest first, each with the number of successes at that time.
+    /// The shards of deferred items, oldest first, each with the number of commands started by then.
     deferred: RefCell<VecDeque<(String, u64)>>,
     /// Since when each deferred shard has been offered to other workers.
     offered: RefCell<BTreeMap<String, Instant>>,
@@ -38,14 +44,30 @@ impl Health {
         self.streak.get()
     }
 
-    pub(super) fn record_success(&self) {
+    pub(super) fn started(&self) -> u64 {
+        self.started.get()
+    }
+
+    /// Returns the command's number.
+    pub(super) fn record_start(&self) -> u64 {
+        self.started.set(self.started() + 1);
+        self.started()
+    }
+
+    /// Whether a command has succeeded that was not among the first `started`.
+    pub(super) fn has_success_after(&self, started: u64) -> bool {
+        self.latest_success.get() > started
+    }
+
+    pub(super) fn record_success(&self, command: u64) {
+        self.latest_success.set(self.latest_success.get().max(command));
         self.successes.set(self.successes.get() + 1);
         self.streak.set(0);
     }
 
     pub(super) fn record_deferral(&self, shard: &str) {
         self.streak.set(self.streak.get().saturating_add(1));
-        self.deferred.borrow_mut().push_back((shard.into(), self.successes()));
+        self.deferred.borrow_mut().push_back((shard.into(), self.started()));
         self.restart_offer(shard);
     }
 
@@ -64,7 +86,7 @@ impl Health {
     /// Takes a deferred shard that can be decided now, because a command has succeeded since.
     pub(super) fn take_ready(&self) -> Option<String> {
         let mut deferred = self.deferred.borrow_mut();
-        deferred.front().filter(|(_, successes)| *successes < self.successes())?;
+        deferred.front().filter(|(_, started)| self.has_success_after(*started))?;
         let (shard, _) = deferred.pop_front()?;
         self.offered.borrow_mut().remove(&shard);
         Some(shard)

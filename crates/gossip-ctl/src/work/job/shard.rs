@@ -96,7 +96,7 @@ async fn offer_time(cx: &Context<'_>, guard: &LeaseGuard, history: &ShardState) 
     history
         .failed_on
         .iter()
-        .find(|failed| failed.process == cx.process && failed.successes == cx.health.successes())?;
+        .find(|failed| failed.process == cx.process && !cx.health.has_success_after(failed.started))?;
     if cx.health.offer_left(shard).is_zero() && claim::has_untried_peer(cx, history).await {
         // While this shard is not free, busy workers may split theirs, which gives this worker other items.
         cx.worker.shutdown.sleep(SPLIT_TIME).await;
@@ -145,6 +145,7 @@ async fn defer(cx: &Context<'_>, lease: &ShardLease<'_>, position: u64, failure:
         worker: cx.worker.name.clone(),
         process: cx.process,
         successes: cx.health.successes(),
+        started: cx.health.started(),
     });
     lease.isolate(&(position..position + 1), &state).await?;
     cx.health.record_deferral(&lease.guard.lease().shard);

@@ -30,6 +30,20 @@ pub(super) fn script_index(command: &[OsString]) -> Option<usize> {
     None
 }
 
+/// Whether a `{}` comes after a here-document, `eval` or another shell. No quoting keeps an item intact there.
+pub(super) fn has_unsafe_placeholder(script: &OsStr) -> bool {
+    let script = script.to_string_lossy();
+    let Some((before, _)) = script.rsplit_once("{}") else { return false };
+    let words: Vec<_> =
+        before.split([' ', '\t', '\n', ';', '|', '&', '(', '`']).filter(|word| !word.is_empty()).collect();
+    let is_nested = |at: usize| {
+        SHELLS.iter().any(|shell| words[at].rsplit('/').next() == Some(shell)) && {
+            words.get(at + 1).is_some_and(|option| option.starts_with('-') && option.contains('c'))
+        }
+    };
+    before.replace("<<<", "").contains("<<") || words.contains(&"eval") || (0..words.len()).any(is_nested)
+}
+
 /// The text that stands for `item` at the end of `script`.
 pub(super) fn reference<'a>(script: &[u8], item: &'a OsStr) -> &'a [u8] {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-./:@%+".contains(byte);
@@ -76,6 +90,16 @@ mod tests {
         assert_eq!(index("sh -c S x"), Some(2));
         assert_eq!(index("timeout 5 /bin/bash --norc -euo pipefail -c S"), Some(7));
         assert_eq!([index("sh script.sh -c x"), index("psql -c S"), index("sh -c")], [None; 3]);
+    }
+
+    #[test]
+    fn a_placeholder_that_would_be_parsed_again_is_detected() {
+        for script in ["cat <<E\n{}\nE", "x;eval echo {}", "/bin/bash -ec 'echo {}'"] {
+            assert!(has_unsafe_placeholder(script.as_ref()), "{script}");
+        }
+        for script in ["wc -c {}", "cat <<< {}", "./evaluate {}", "sh run.sh {}", "f={}; cat <<E\n$f\nE"] {
+            assert!(!has_unsafe_placeholder(script.as_ref()), "{script}");
+        }
     }
 
     #[test]

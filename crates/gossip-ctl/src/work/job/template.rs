@@ -52,6 +52,9 @@ impl Template {
             _ if is_range && !has_item && !has_range => "with --batch, the command needs {from} and {to}, or {}",
             _ if batch > 1 && is_embedded => "with --batch, {} becomes several arguments, so it must stand alone",
             _ if batch > MAX_ARGUMENTS && has_item => "with {}, --batch can be at most 100000",
+            Kind::Lines if template.script.is_some_and(|index| shell::has_unsafe_placeholder(&command[index])) => {
+                "{} in a here-document, eval or a nested shell would change or execute items; use \"$GOSSIP_ITEM\""
+            }
             _ if template.drops_first_item(command) => {
                 "the shell would take the item as $0. Put a name before it: sh -c 'SCRIPT' sh {}"
             }
@@ -106,6 +109,13 @@ impl Template {
     }
 }
 
+/// Finds one of GNU parallel's other placeholders, which are not replaced here.
+pub(super) fn unsupported_placeholder(command: &[OsString]) -> Option<&'static str> {
+    let is_used =
+        |placeholder: &&str| command.iter().any(|word| word.to_string_lossy().replace("${", "").contains(placeholder));
+    ["{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"].into_iter().find(is_used)
+}
+
 fn tokens(mut word: &[u8]) -> Vec<Token> {
     let mut tokens = Vec::new();
     let mut previous = 0;
@@ -149,6 +159,7 @@ mod tests {
         assert_eq!(expand("convert {} {}.png", 1), "convert 10 10.png");
         assert_eq!(expand("echo  {.}", 1), "echo  {.} 10", "an empty argument stays, and the item is appended");
         assert_eq!(expand("fill --range={from}..{to} ${from}", 5), "fill --range=10..15 ${from}");
+        assert_eq!(unsupported_placeholder(&["${#}".into(), "{/.}.png".into()]), Some("{/.}"));
         assert_eq!(expand("rm {} -v", 3), "rm 10 11 12 -v");
     }
 

@@ -116,3 +116,20 @@ fn an_item_that_kills_its_worker_is_set_aside_but_not_its_neighbours() {
     seen.dedup();
     assert_eq!(seen, [0, 1, 2, 4, 5]);
 }
+
+#[test]
+fn a_command_from_before_a_machine_broke_is_no_evidence_against_an_item() {
+    let fixture = Fixture::with_job("--ids 0..4");
+    let script = "touch started; until [ -e go ]; do sleep 0.05; done";
+    let good = fixture.worker("--worker good", script).spawn().unwrap();
+    until("the good worker is busy", || fixture.folder.path().join("started").exists());
+    // Its first command succeeds, but only after a later one has failed.
+    let script =
+        "if mkdir once; then until [ -s failed ]; do sleep 0.05; done; sleep 0.2; else echo >> failed; exit 1; fi";
+    let breaking = fixture.worker("--worker breaking -j 2 --tries 2", script).spawn().unwrap();
+    until("an item has had its tries", || fixture.file("failed").lines().count() >= 2);
+    std::thread::sleep(std::time::Duration::from_secs(1));
+    fixture.write("go", "");
+    expect_exit(0, good.wait_with_output());
+    expect_exit(0, breaking.wait_with_output());
+}
