@@ -1,6 +1,7 @@
 //! An ordered map whose clones share their nodes: a B+ tree that copies the path to each change.
 //!
 //! The op logs are most of a large state. So a node allocates room only for the items that it has, and a few more.
+//! `imbl::OrdMap` is about as fast, but needs 35 to 40 % more memory for a million entries.
 //!
 //! `imbl::OrdMap` 7.0 is about as fast, but needs 35 to 40 % more memory for a million entries, and op logs are most of the state.
 
