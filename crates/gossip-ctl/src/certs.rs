@@ -242,7 +242,8 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
             let day = humantime::format_rfc3339_seconds(until).to_string();
             let left = until.duration_since(SystemTime::now()).map(|left| left.as_secs() / DAY as u64);
             let when = left.as_ref().map_or_else(|_| "expired".into(), |days| format!("{days} days"));
-            let (file, issuer) = (file.display().to_string(), cert.issuer().to_string());
+            let file = file.display().to_string();
+            let issuer = cert.issuer().to_string();
             rows.push(vec![file.clone(), allows.clone(), day[..10].to_owned(), when, issuer.clone()]);
             all.push(json!({
                 "file": file, "names": uris, "allows": allows, "not_after": day, "expired": left.is_err(), "issuer": issuer,

@@ -124,7 +124,9 @@ fn starts_character(byte: u8) -> bool {
 /// Detects UTF-16 without a BOM: in Latin text, every other byte is zero.
 fn utf16_without_bom(head: &[u8]) -> Option<&'static Encoding> {
     let zeros = |from: usize| head.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
-    let (even, odd, pairs) = (zeros(0), zeros(1), head.len() / 2);
+    let even = zeros(0);
+    let odd = zeros(1);
+    let pairs = head.len() / 2;
     match (even, odd) {
         _ if pairs < 4 => None,
         (0, odd) if odd * 10 >= pairs * 7 => Some(UTF_16LE),

@@ -210,7 +210,8 @@ fn for_callers(files: usize) -> usize {
 /// Yields connections that speak HTTP/2, using at most `files` descriptors. It stops when the receiver is dropped.
 pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mpsc::Receiver<io::Result<Connection>> {
     let (connections, incoming) = mpsc::channel(64);
-    let (open_count, callers) = (Arc::new(OpenCount::default()), for_callers(files));
+    let open_count = Arc::new(OpenCount::default());
+    let callers = for_callers(files);
     let (mut last_warning, mut on_probation) = (None::<Instant>, VecDeque::new());
     for tls in ["no", "yes"] {
         // Export the gauge even while it is zero.

@@ -38,8 +38,8 @@ use crate::load::{Loaded, load};
 use crate::memory::{MemoryBudget, SMALL};
 use crate::moves;
 use crate::server::{
-    Cluster, Forwarder, Front, Gate, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, Shards, Startup,
-    finished,
+    AuthMiddleware, Cluster, Forwarder, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, ServiceState,
+    Shards, Startup, finished,
 };
 use crate::signals::Signals;
 use crate::status;
@@ -142,12 +142,12 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&identity_file));
     let inbound = Inbound::new(roster, packets, addresses.clone(), shutdown.closing.subscribe());
     tokio::spawn(report_health(health, core.ready(), shutdown.draining.subscribe(), local.auth.expired()));
-    let gate = Gate::new(core.clone(), gossip_view, shutdown.draining.subscribe());
+    let gate = ServiceState::new(core.clone(), gossip_view, shutdown.draining.subscribe());
     let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
     let routes = add_services(health_routes, inbound, gate, cluster);
     let dialer = settings.auth.dialer();
     let forwarder = Forwarder::new(core.clone(), addresses.clone(), dialer, shutdown.draining.subscribe());
-    startup.finish(Front::new(routes, forwarder.clone()));
+    startup.finish(AuthMiddleware::new(routes, forwarder.clone()));
     started(serving);
     let outcome = tokio::select! {
         outcome = wait(&core, &identity_file, &mut driver_task, &mut signals) => outcome,
@@ -286,7 +286,7 @@ async fn drain(core: &Handle, forwarder: &Forwarder, shutdown: &Shutdown) {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
-fn add_services(routes: Routes, inbound: Inbound, gate: Gate, cluster: Cluster) -> Routes {
+fn add_services(routes: Routes, inbound: Inbound, gate: ServiceState, cluster: Cluster) -> Routes {
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)

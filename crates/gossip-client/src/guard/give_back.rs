@@ -49,7 +49,9 @@ impl Drop for GiveBack {
         let begun = Instant::now();
         // The old connections were closed with the runtime.
         let client = self.client.afresh(Options { deadline: left, ..self.client.options().clone() });
-        let (op, run, lease) = (self.op, std::mem::take(&mut self.run), self.lease.clone());
+        let op = self.op;
+        let run = std::mem::take(&mut self.run);
+        let lease = self.lease.clone();
         let (answered, answer) = mpsc::channel();
         let thread = thread::Builder::new().name("gossip-release".into()).spawn(move || {
             if let Ok(runtime) = Builder::new_current_thread().enable_all().build() {

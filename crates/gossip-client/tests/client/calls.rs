@@ -90,7 +90,8 @@ async fn a_leadership_transfer_is_not_retried_after_a_lost_response() {
 
 #[tokio::test]
 async fn a_membership_change_is_sent_to_a_responsive_node() {
-    let (hung, node) = (Node::start(vec![Reply::Never]).await, Node::start(vec![]).await);
+    let hung = Node::start(vec![Reply::Never]).await;
+    let node = Node::start(vec![]).await;
     let client = client(&[&hung.address, &node.address]);
     assert_eq!(client.add_node("n4", "h:1").await, Ok(4));
     assert_eq!((hung.methods(), node.methods()), (vec!["status"], vec!["status", "add_node"]));

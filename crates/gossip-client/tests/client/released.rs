@@ -78,7 +78,8 @@ async fn shards(client: &Client, op: OpId) -> Result<(), Error> {
     if let Some(LeaseRecord { worker, granted_ms, deadline_ms }) = record.clone() {
         let _ = LeaseRecord { worker, granted_ms, deadline_ms };
     }
-    let (also, meta) = (cursor.clone(), metadata.clone());
+    let also = cursor.clone();
+    let meta = metadata.clone();
     let _ = ShardInfo {
         shard,
         parent,

@@ -117,7 +117,9 @@ mod tests {
 
     #[test]
     fn it_encodes_as_a_vector_and_clones_keep_their_contents() {
-        let (mut paged, mut plain, mut clones) = (PagedVec::default(), Vec::new(), Vec::new());
+        let mut paged = PagedVec::default();
+        let mut plain = Vec::new();
+        let mut clones = Vec::new();
         for step in 0..5 * PAGE {
             clones.push((paged.clone(), to_stdvec(&plain).unwrap()));
             paged.push(step);

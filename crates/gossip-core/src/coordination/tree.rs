@@ -234,7 +234,9 @@ mod tests {
     #[test]
     fn it_acts_and_encodes_as_the_standard_map_and_clones_keep_their_contents() {
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(7);
-        let (mut tree, mut plain, mut clones) = (Tree::default(), BTreeMap::new(), Vec::new());
+        let mut tree = Tree::default();
+        let mut plain = BTreeMap::new();
+        let mut clones = Vec::new();
         for step in 0..60_000_u32 {
             let key = [random.random_range(0..2_000), step % 2_000, 2_000 - step % 2_000][step as usize / 4_000 % 3];
             // The map fills and empties by turns, so that nodes split and merge.

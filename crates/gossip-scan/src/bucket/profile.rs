@@ -96,7 +96,8 @@ fn section(file: &str, headings: &[String]) -> Option<BTreeMap<String, String>> 
         let (Some(settings), Some((name, value))) = (found.as_mut().filter(|_| inside), bare.split_once('=')) else {
             continue;
         };
-        let (name, value) = (name.trim().to_lowercase(), value.trim().to_owned());
+        let name = name.trim().to_lowercase();
+        let value = value.trim().to_owned();
         if line.starts_with([' ', '\t']) && !outer.is_empty() {
             settings.insert(format!("{outer}.{name}"), value);
         } else {

@@ -188,7 +188,8 @@ impl Report {
         if file.0.starts_with(b"/") || is_url(&file.0) {
             return file.clone();
         }
-        let (mut root, mut file) = (self.root.as_slice(), file.0.as_slice());
+        let mut root = self.root.as_slice();
+        let mut file = file.0.as_slice();
         while let Some(rest) = file.strip_prefix(b"../") {
             file = rest;
             root = &root[..root.iter().rposition(|byte| *byte == b'/').unwrap_or(0)];

@@ -119,7 +119,8 @@ impl Allowlist {
 
     /// Whether nothing in this file can be a finding, whatever it contains.
     pub(crate) fn allows_file(&self, place: Place<'_>) -> bool {
-        let (path, commit) = (self.allows_path(place), self.allows_commit(place));
+        let path = self.allows_path(place);
+        let commit = self.allows_commit(place);
         if self.all {
             let none_left = self.regexes.is_none() && self.stopwords.is_none();
             none_left && path != Some(false) && commit != Some(false)

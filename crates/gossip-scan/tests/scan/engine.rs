@@ -147,7 +147,8 @@ fn a_file_in_parts_has_the_findings_of_the_whole() {
         (0..600_000).map(|number| format!("tok_{number:09}{}", if number % 7 == 0 { "\n" } else { "é" })).collect();
     let whole = engine.scanner().scan(Place::default(), &Part::whole(&text));
     let mut parts = Parts::new(text.as_bytes(), text.len() as u64).expect("memory");
-    let (mut found, mut count) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut count = 0;
     let mut scanner = engine.scanner();
     while let Some(part) = parts.next_part().expect("memory") {
         found.extend(scanner.scan(Place::default(), &part));

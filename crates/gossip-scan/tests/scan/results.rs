@@ -42,7 +42,8 @@ fn a_killed_scan_resumes_and_gives_the_same_report() {
     let folder = corpus.path();
     let (code, expected, _) = report(folder, &["--format", "jsonl"]);
     assert!(code == 1 && expected.lines().count() == 120);
-    let (mut resumes, mut is_open) = (0, false);
+    let mut resumes = 0;
+    let mut is_open = false;
     for wait in [20, 300, 600, 2_500].map(Duration::from_millis) {
         let mut scan = scan(folder, &["--results", "audit", "-j", "1"]);
         let mut child = scan.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it runs");

@@ -149,15 +149,15 @@ fn never_connected(error: &tonic::transport::Error) -> bool {
 
 /// Middleware that authenticates each request, enforces the connection limit, and forwards to the leader on request.
 #[derive(Clone, Debug)]
-pub struct Front<S> {
+pub struct AuthMiddleware<S> {
     services: S,
     forwarder: Forwarder,
 }
 
-impl<S> Front<S> {
+impl<S> AuthMiddleware<S> {
     /// Wraps `services`.
     pub fn new(services: S, forwarder: Forwarder) -> Self {
-        Front { services, forwarder }
+        AuthMiddleware { services, forwarder }
     }
 
     fn admit(&self, request: &mut Request<Body>) -> Result<ConnectionInfo, Status> {
@@ -176,7 +176,7 @@ impl<S> Front<S> {
     }
 }
 
-impl<S> Service<Request<Body>> for Front<S>
+impl<S> Service<Request<Body>> for AuthMiddleware<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send,

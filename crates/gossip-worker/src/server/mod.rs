@@ -21,7 +21,7 @@ mod shards;
 mod startup;
 
 pub use cluster::Cluster;
-pub use forward::{Forwarder, Front, MAX_HEADERS_WITH_TOKEN};
+pub use forward::{AuthMiddleware, Forwarder, MAX_HEADERS_WITH_TOKEN};
 pub use request_memory::{LARGEST_REQUEST, RequestMemory};
 pub use runs::Runs;
 pub use shards::Shards;
@@ -50,7 +50,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// The state that the run and shard services share.
 #[derive(Clone, Debug)]
-pub struct Gate {
+pub struct ServiceState {
     core: Handle,
     known: GossipView,
     draining: watch::Receiver<bool>,
@@ -68,10 +68,10 @@ struct Target<'a> {
 /// A mutation's result and its position in the log.
 type MutationResult = (Answer, Option<v1::WriteInfo>);
 
-impl Gate {
+impl ServiceState {
     /// Rejects mutations once `draining` is set. `known` supplies leader hints.
     pub fn new(core: Handle, known: GossipView, draining: watch::Receiver<bool>) -> Self {
-        Gate { core, known, draining }
+        ServiceState { core, known, draining }
     }
 
     async fn mutate(

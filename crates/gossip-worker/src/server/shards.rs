@@ -7,13 +7,13 @@ use gossip_proto::v1::shard_service_server::ShardService;
 use tonic::{Request, Response, Status};
 
 use super::convert::{self, cursor, lease, wire_child, wire_cursor, wire_grant, wire_shard};
-use super::{Gate, Target, read_response, split_request, surprise, surprised_view};
+use super::{ServiceState, Target, read_response, split_request, surprise, surprised_view};
 
 type Reply<T> = Result<Response<T>, Status>;
 
 /// Implements `ShardService`.
 #[derive(Clone, Debug)]
-pub struct Shards(pub Gate);
+pub struct Shards(pub ServiceState);
 
 macro_rules! target {
     ($auth:ident, $request:ident) => {

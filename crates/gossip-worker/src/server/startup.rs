@@ -21,7 +21,7 @@ use tonic::service::Routes;
 use tonic_prost::ProstCodec;
 use tower::{Service, service_fn};
 
-use super::Front;
+use super::AuthMiddleware;
 use crate::accept::ConnectionInfo;
 use crate::auth::authenticate;
 use crate::memory::SMALL;
@@ -36,7 +36,7 @@ pub struct Startup(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    services: SetOnce<Front<Routes>>,
+    services: SetOnce<AuthMiddleware<Routes>>,
     health: Routes,
     /// The fields that are known without the log.
     status: v1::StatusResponse,
@@ -58,7 +58,7 @@ impl Startup {
     }
 
     /// Passes all further requests to `services`, also on connections that are already open.
-    pub fn finish(&self, services: Front<Routes>) {
+    pub fn finish(&self, services: AuthMiddleware<Routes>) {
         assert!(self.0.services.set(services).is_ok(), "a node loads only once");
     }
 }

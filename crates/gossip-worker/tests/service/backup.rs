@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options, ShardSpec};
 
-use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, gossipctl, run_to_end, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, until};
 use crate::membership::Load;
 
 const LEASE: Duration = Duration::from_secs(600);
@@ -38,7 +38,7 @@ async fn restored(file: &Path, folder: tempfile::TempDir, count: usize, more: &[
         Node::new(folder.path(), &name, address, &["--peers", &peers])
     };
     let nodes: Vec<_> = (1..).zip(&addresses).map(start).collect();
-    let client = Client::lazy(addresses, Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+    let client = Client::lazy(addresses, Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
     let cluster = Cluster { nodes, client, folder };
     cluster.ready().await;
     cluster
@@ -234,7 +234,7 @@ async fn a_restore_from_stdin_can_be_killed_and_repeated_until_the_node_has_serv
         assert_eq!(names, ["LOCK", "db", "identity", "starts", "witness"]);
     }
     let nodes = vec![Node::new(folder.path(), "n1", &address, &["--peers", &peers])];
-    let client = Client::lazy(vec![address], Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+    let client = Client::lazy(vec![address], Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
     let mut cluster = Cluster { nodes, client, folder };
     cluster.client.acquire(OpId::random(), RUN, "s499", "w", LEASE, Duration::ZERO).await.unwrap();
     cluster.nodes[0].kill();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_client::{Client, Consistency, Cursor, OpId, Options};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
 
 const LEASE: Duration = Duration::from_secs(600);
 const NOW: Duration = Duration::ZERO;
@@ -39,7 +39,7 @@ async fn founders_with_different_flags_reject_each_other() {
         })
         .await;
     }
-    let options = Options { deadline: PATIENCE, ..Options::default() };
+    let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
     let client = Client::lazy(addresses.clone(), options).unwrap();
     for address in &addresses {
         until("an answer", async || client.pinned(address).status().await.is_ok()).await;

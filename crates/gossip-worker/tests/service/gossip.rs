@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
 
 /// The members in one node's view, by name.
 async fn view(node: &Client) -> BTreeMap<String, Member> {
@@ -178,7 +178,7 @@ async fn a_node_partitioned_from_the_leader_still_redirects_to_it() {
         if leads && hint.as_deref() == Some(&nodes[1].address) {
             break;
         }
-        assert!(start.elapsed() < PATIENCE, "n2 leads: {leads}; n1 names {hint:?}\n{}", nodes[0].log());
+        assert!(start.elapsed() < TEST_TIMEOUT, "n2 leads: {leads}; n1 names {hint:?}\n{}", nodes[0].log());
         if !leads {
             // Transfer through n3, which both can reach. A transfer may fail while another is in progress.
             let _ = client.transfer_leader(Some("n3")).await;

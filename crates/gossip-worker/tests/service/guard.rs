@@ -9,7 +9,7 @@ use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Lost, Options, Sha
 use nix::sys::signal::Signal;
 use tokio::time::{sleep, timeout};
 
-use crate::kit::{Cluster, PATIENCE};
+use crate::kit::{Cluster, TEST_TIMEOUT};
 
 const LEASE: Duration = Duration::from_secs(5);
 
@@ -107,7 +107,7 @@ async fn calls_cancelled_while_a_node_is_paused_do_not_affect_others_on_the_conn
     // A single node, because peers would elect another leader during a long pause.
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0];
-    let options = Options { deadline: PATIENCE, attempt: PATIENCE, ..Options::default() };
+    let options = Options { deadline: TEST_TIMEOUT, attempt: TEST_TIMEOUT, ..Options::default() };
     let client = Client::connect(vec![node.address.clone()], options).await.unwrap();
     client.create_run(client.op_id(), "r", vec![]).await.unwrap();
     client.register_shards(client.op_id(), "r", vec![ShardSpec::new("s", "", "")], true).await.unwrap();

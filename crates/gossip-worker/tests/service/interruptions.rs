@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
 use crate::kit::{
-    Cluster, Node, PATIENCE, RUN, free_addresses, gossipctl, gossipctl_command, restartable_addresses, until,
+    Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, gossipctl_command, restartable_addresses, until,
 };
 use crate::membership::Load;
 
@@ -93,7 +93,7 @@ async fn the_level_change_survives_a_kill_at_each_file_that_it_writes() {
         let has_segment = || std::fs::read_dir(data.join("journal")).is_ok_and(|mut files| files.next().is_some());
         let started = Instant::now();
         while !data.join(created).exists() && !has_segment() {
-            assert!(started.elapsed() < PATIENCE, "no {created}: {}", node.log());
+            assert!(started.elapsed() < TEST_TIMEOUT, "no {created}: {}", node.log());
             std::thread::yield_now();
         }
         node.kill();

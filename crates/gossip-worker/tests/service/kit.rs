@@ -15,7 +15,7 @@ use tempfile::TempDir;
 pub(crate) const RUN: &str = "r";
 
 /// A timeout that suffices even on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The server binary. Tests of planted bugs override it with a build that has them.
 pub(crate) fn program() -> Command {
@@ -134,7 +134,7 @@ impl Node {
             if let Some(status) = child.try_wait().unwrap() {
                 return status;
             }
-            if start.elapsed() > PATIENCE {
+            if start.elapsed() > TEST_TIMEOUT {
                 self.child = Some(child);
                 panic!("{} has not exited\n{}", self.name, self.log());
             }
@@ -212,7 +212,7 @@ impl Cluster {
             Node::new(folder.path(), &name, address, &how)
         };
         let nodes: Vec<_> = (1..).zip(&addresses).map(start).collect();
-        let options = Options { deadline: PATIENCE, ..Options::default() };
+        let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
         let client = Client::lazy_tls(addresses, options, tls).unwrap();
         Cluster { nodes, client, folder }
     }
@@ -231,7 +231,7 @@ impl Cluster {
 
     /// A plaintext client whose attempts do not time out on a busy machine.
     pub(crate) fn client_with_long_attempts(&self) -> Client {
-        let options = Options { deadline: PATIENCE, attempt: PATIENCE, ..Options::default() };
+        let options = Options { deadline: TEST_TIMEOUT, attempt: TEST_TIMEOUT, ..Options::default() };
         Client::lazy(self.client.endpoints().to_vec(), options).unwrap()
     }
 
@@ -268,7 +268,7 @@ impl Cluster {
                     return index;
                 }
             }
-            assert!(start.elapsed() < PATIENCE, "no leader");
+            assert!(start.elapsed() < TEST_TIMEOUT, "no leader");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -286,7 +286,7 @@ impl Cluster {
 pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let start = Instant::now();
     while !holds().await {
-        assert!(start.elapsed() < PATIENCE, "{what}: not within {PATIENCE:?}");
+        assert!(start.elapsed() < TEST_TIMEOUT, "{what}: not within {TEST_TIMEOUT:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -11,7 +11,7 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 use gossip_proto::v1::peer_service_client::PeerServiceClient;
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, Node, PATIENCE, RUN, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, until};
 
 const HELD: [&str; 2] = ["--hold-level", "0"];
 
@@ -132,11 +132,11 @@ async fn a_limit_holds_workers_back_and_survives_a_restart_with_the_skipped_shar
     cluster.prepare(3).await;
     let client = cluster.client.clone();
     client.set_run_limit(OpId::random(), RUN, Some(1)).await.unwrap();
-    let first = client.claim(OpId::random(), RUN, "w1", 10 * PATIENCE, Duration::ZERO).await.unwrap();
-    let error = client.claim(OpId::random(), RUN, "w2", PATIENCE, Duration::ZERO).await.unwrap_err();
+    let first = client.claim(OpId::random(), RUN, "w1", 10 * TEST_TIMEOUT, Duration::ZERO).await.unwrap();
+    let error = client.claim(OpId::random(), RUN, "w2", TEST_TIMEOUT, Duration::ZERO).await.unwrap_err();
     assert_eq!((error.kind(), &error.metadata["limit"][..]), (Reason::NoShardFree, "1"));
 
-    let mut next = Box::pin(LeaseGuard::next(&client, RUN, "w2", LeaseOptions::lease(PATIENCE)));
+    let mut next = Box::pin(LeaseGuard::next(&client, RUN, "w2", LeaseOptions::lease(TEST_TIMEOUT)));
     assert!(tokio::time::timeout(Duration::from_millis(200), &mut next).await.is_err(), "the limit was exceeded");
     client.park(OpId::random(), RUN, &first.lease, "bad input").await.unwrap();
     let _second = next.await.unwrap().unwrap();

@@ -7,7 +7,7 @@ use fs4::fs_std::FileExt;
 use gossip_client::{Consistency, Cursor, OpId, RunStatus, ShardStatus};
 use nix::sys::signal::Signal;
 
-use crate::kit::{Cluster, PATIENCE, RUN, free_addresses, scrape};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, scrape};
 
 const LEASE: Duration = Duration::from_secs(30);
 const NOW: Duration = Duration::ZERO;
@@ -114,7 +114,7 @@ async fn a_watch_on_a_partitioned_node_ends() {
     assert!(watch.next().await.unwrap().is_ok());
     let others: Vec<usize> = (0..3).filter(|&node| node != alone).collect();
     others.iter().for_each(|&node| cluster.nodes[node].signal(Signal::SIGSTOP));
-    let ended = tokio::time::timeout(PATIENCE, watch.next()).await.expect("the watch is still open");
+    let ended = tokio::time::timeout(TEST_TIMEOUT, watch.next()).await.expect("the watch is still open");
     let error = ended.unwrap().unwrap_err();
     assert_eq!((error.reason.as_str(), error.definite), ("READ_UNCONFIRMED", true));
     others.iter().for_each(|&node| cluster.nodes[node].signal(Signal::SIGCONT));
@@ -189,7 +189,7 @@ async fn a_node_closes_its_store_before_it_logs_that_it_stopped() {
         cluster.nodes[0].signal(Signal::SIGTERM);
         let asked = Instant::now();
         while cluster.nodes[0].log().matches(" stopped ").count() == before {
-            assert!(asked.elapsed() < PATIENCE, "{}", cluster.nodes[0].log());
+            assert!(asked.elapsed() < TEST_TIMEOUT, "{}", cluster.nodes[0].log());
             std::thread::sleep(Duration::from_millis(1));
         }
         let lock = File::options().write(true).open(cluster.folder.path().join("n1/LOCK")).unwrap();

@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tempfile::TempDir;
 
-use crate::kit::{PATIENCE, free_addresses, program, scrape, until};
+use crate::kit::{TEST_TIMEOUT, free_addresses, program, scrape, until};
 
 /// A single node with a custom stderr.
 struct Alone {
@@ -28,7 +28,7 @@ impl Alone {
         command.args(["--id", "n1", "--listen", &address, "--peers", &format!("n1={address}")]);
         command.args(["--data", folder.path().join("n1").to_str().unwrap(), "--metrics-listen", &metrics]).args(flags);
         let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().unwrap();
-        let client = Client::lazy(vec![address], Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+        let client = Client::lazy(vec![address], Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
         let node = Alone { child, client, metrics, _folder: folder };
         until("a node that serves", async || node.client.status().await.is_ok_and(|status| status.ready)).await;
         node
@@ -53,7 +53,7 @@ impl Alone {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
             }
-            assert!(asked.elapsed() < PATIENCE, "it does not stop");
+            assert!(asked.elapsed() < TEST_TIMEOUT, "it does not stop");
             std::thread::sleep(Duration::from_millis(10));
         }
     }

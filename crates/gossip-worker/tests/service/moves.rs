@@ -11,7 +11,7 @@ use nix::sys::signal::Signal;
 use tonic::transport::Endpoint;
 use tonic::{Request, Status};
 
-use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, until};
 
 fn peers(addresses: &[String]) -> String {
     (1..).zip(addresses).map(|(n, address)| format!("n{n}={address}")).collect::<Vec<_>>().join(",")
@@ -69,7 +69,7 @@ async fn a_founder_can_advertise_another_address_at_its_first_start() {
         Node::new(folder.path(), "n2", &entries[1], &["--peers", &peers]),
         Node::new(folder.path(), "n3", &third, &["--peers", &peers, "--advertise", &third]),
     ];
-    let options = Options { deadline: PATIENCE, ..Options::default() };
+    let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
     let client = Client::lazy(entries[..2].to_vec(), options).unwrap();
     let cluster = Cluster { nodes, client, folder };
     cluster.ready().await;
@@ -96,7 +96,7 @@ async fn all_addresses_may_change_at_once() {
             let how = if node < 3 { ["--peers", &peers] } else { ["--join", &seeds] };
             cluster.nodes[node] = Node::new(cluster.folder.path(), &format!("n{}", node + 1), address, &how);
         }
-        let options = Options { deadline: PATIENCE, ..Options::default() };
+        let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
         cluster.client = Client::lazy(now.clone(), options).unwrap();
         cluster.ready().await;
         assert_eq!(cluster.client.get_run(RUN, Consistency::Linearizable).await.unwrap().value.roots, 1);

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use tokio::task::JoinSet;
 use tokio_stream::StreamExt;
 
-use crate::kit::{Cluster, PATIENCE, RUN, free_addresses, scrape};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, scrape};
 
 async fn acquire(client: &Client, shard: usize) -> Result<LeaseRef, Error> {
     let shard = format!("s{shard}");
@@ -74,5 +74,5 @@ async fn a_node_ends_a_stream_that_its_caller_keeps_open() {
     let Some(Answer::Error(error)) = first.answer else { panic!("{first:?}") };
     let detail = ErrorDetail::from_status(&error.into());
     assert_eq!((first.id, &detail.metadata["field"][..], detail.definite), (9, "call", true));
-    assert_eq!(tokio::time::timeout(PATIENCE, answers.message()).await.unwrap().unwrap(), None);
+    assert_eq!(tokio::time::timeout(TEST_TIMEOUT, answers.message()).await.unwrap().unwrap(), None);
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options};
 
-use crate::kit::{Cluster, Node, PATIENCE, free_addresses};
+use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses};
 
 /// Starts three nodes on the data of `version`, at new addresses.
 async fn opened(version: &str) -> Cluster {
@@ -21,7 +21,7 @@ async fn opened(version: &str) -> Cluster {
     let how = ["--peers", &peers.join(",")];
     let nodes = (1..).zip(&addresses).map(|(n, address)| Node::new(folder.path(), &format!("n{n}"), address, &how));
     let nodes: Vec<_> = nodes.collect();
-    let client = Client::lazy(addresses, Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+    let client = Client::lazy(addresses, Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
     let cluster = Cluster { nodes, client, folder };
     cluster.ready().await;
     cluster

@@ -4,7 +4,7 @@ use std::fs;
 
 use gossip_client::{Client, Options};
 
-use crate::kit::{Cluster, Node, PATIENCE, free_addresses, gossipctl, until};
+use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, gossipctl, until};
 
 /// Three founders as in a StatefulSet, with the same `--peers` and `--join`.
 async fn pods() -> Cluster {
@@ -16,7 +16,7 @@ async fn pods() -> Cluster {
     let how = ["--peers", &peers, "--join", &seeds];
     let nodes = (1..).zip(&addresses).map(|(n, address)| Node::new(folder.path(), &format!("n{n}"), address, &how));
     let nodes: Vec<_> = nodes.collect();
-    let client = Client::lazy(addresses, Options { deadline: PATIENCE, ..Options::default() }).unwrap();
+    let client = Client::lazy(addresses, Options { deadline: TEST_TIMEOUT, ..Options::default() }).unwrap();
     let cluster = Cluster { nodes, client, folder };
     cluster.ready().await;
     cluster

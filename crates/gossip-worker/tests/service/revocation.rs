@@ -16,7 +16,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, PATIENCE, RUN, free_addresses, scrape, until};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, scrape, until};
 use crate::tls::connect;
 use crate::tokens::{CRAWLER, Issuer, client, keys};
 
@@ -60,7 +60,7 @@ impl Setup {
     }
 
     fn certificate_client(&self, certs: &Certs, name: &str) -> Client {
-        let options = Options { deadline: PATIENCE, ..Options::default() };
+        let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
         Client::lazy_tls(self.cluster.client.endpoints().into(), options, certs.tls(name)).unwrap()
     }
 
@@ -75,7 +75,7 @@ async fn watch_ends_after(client: &Client, revoke: impl FnOnce()) -> String {
     let mut watch = client.watch_run(RUN);
     watch.next().await.unwrap().unwrap();
     revoke();
-    let error = timeout(PATIENCE, watch.next()).await.expect("the watch is still open").unwrap().unwrap_err();
+    let error = timeout(TEST_TIMEOUT, watch.next()).await.expect("the watch is still open").unwrap().unwrap_err();
     assert_eq!(error.reason, "UNAUTHENTICATED", "{error}");
     assert_eq!(client.get_run(RUN, Consistency::Stale).await.unwrap_err().reason, "UNAUTHENTICATED");
     error.message
@@ -107,7 +107,7 @@ async fn a_removed_grant_ends_streams_and_queued_requests_although_the_key_file_
     let by_certificate = setup.certificate_client(&setup.certs, "spiffe");
     let message = watch_ends_after(&by_certificate, || setup.write("grants", "# nobody")).await;
     assert!(message.contains("names no role"), "{message}");
-    let error = timeout(PATIENCE / 2, queued).await.expect("the claim is still queued").unwrap().unwrap_err();
+    let error = timeout(TEST_TIMEOUT / 2, queued).await.expect("the claim is still queued").unwrap().unwrap_err();
     assert!(error.message.contains("has no role"), "{error}");
     setup.until_reload_failed("token-keys", 1).await;
     setup.until_reload_failed("grants", 0).await;
@@ -205,7 +205,7 @@ async fn a_worker_retries_while_its_token_is_being_renewed() {
     setup.write_token(-10);
     until("the expired token", async || worker.status().await.is_err()).await;
     let stranger = setup.token_client();
-    let first_claim = timeout(PATIENCE, LeaseGuard::next(&stranger, RUN, "w", LeaseOptions::lease(LEASE))).await;
+    let first_claim = timeout(TEST_TIMEOUT, LeaseGuard::next(&stranger, RUN, "w", LeaseOptions::lease(LEASE))).await;
     assert_eq!(first_claim.expect("credentials that never worked fail at once").unwrap_err().reason, "UNAUTHENTICATED");
 
     let work = async {

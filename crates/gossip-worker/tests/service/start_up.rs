@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::kit::{Cluster, Node, PATIENCE, free_addresses, program, run_to_end, until};
+use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, program, run_to_end, until};
 
 fn refused(args: &[&str], code: i32, says: &str) {
     let output = run_to_end(args);
@@ -78,7 +78,7 @@ fn only_one_of_two_nodes_gets_a_port() {
             let ended = started.iter_mut().position(|child| child.try_wait().unwrap().is_some());
             match ended {
                 Some(loser) => break loser,
-                None => assert!(began.elapsed() < PATIENCE, "both go on"),
+                None => assert!(began.elapsed() < TEST_TIMEOUT, "both go on"),
             }
             std::thread::sleep(Duration::from_millis(5));
         };
@@ -90,7 +90,7 @@ fn only_one_of_two_nodes_gets_a_port() {
         assert!(!data.exists(), "the second process created its folder");
         let winner = started.remove(0);
         while !nodes[0].join("witness").exists() {
-            assert!(began.elapsed() < PATIENCE, "the winner has no store");
+            assert!(began.elapsed() < TEST_TIMEOUT, "the winner has no store");
             std::thread::sleep(Duration::from_millis(5));
         }
         kill(Pid::from_raw(i32::try_from(winner.id()).unwrap()), Signal::SIGTERM).unwrap();
@@ -253,7 +253,7 @@ async fn empty_variables_count_as_unset() {
     let began = Instant::now();
     while !client.status().await.is_ok_and(|status| status.ready) {
         let ended = child.try_wait().unwrap().is_some();
-        if ended || began.elapsed() > PATIENCE {
+        if ended || began.elapsed() > TEST_TIMEOUT {
             child.kill().unwrap();
             panic!("{}", String::from_utf8_lossy(&child.wait_with_output().unwrap().stderr));
         }

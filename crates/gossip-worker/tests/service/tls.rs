@@ -14,12 +14,12 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, Node, PATIENCE, RUN, free_addresses, gossipctl, run_to_end, scrape, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, run_to_end, scrape, until};
 use crate::membership::Load;
 
 /// A client of the same nodes with other certificates.
 fn client(cluster: &Cluster, tls: impl Into<Option<Tls>>) -> Client {
-    let options = Options { deadline: PATIENCE, ..Options::default() };
+    let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
     Client::lazy_tls(cluster.client.endpoints().to_vec(), options, tls).unwrap()
 }
 

@@ -12,7 +12,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, PATIENCE, RUN, gossipctl, run_to_end, until};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, gossipctl, run_to_end, until};
 
 pub(crate) const CRAWLER: &str = "system:serviceaccount:search:crawler";
 
@@ -50,7 +50,7 @@ pub(crate) fn keys(of: &[&Issuer]) -> String {
 /// A client without a certificate, which uses the token in this file.
 pub(crate) fn client(cluster: &Cluster, certs: &Certs, token: &str) -> Client {
     let tls = Tls::open(certs.file("ca.crt"), None::<(PathBuf, PathBuf)>).unwrap().with_token(certs.file(token));
-    let options = Options { deadline: PATIENCE, ..Options::default() };
+    let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
     Client::lazy_tls(cluster.client.endpoints().to_vec(), options, tls.unwrap()).unwrap()
 }
 
@@ -70,7 +70,10 @@ async fn a_token_has_the_roles_that_its_subject_was_granted() {
 
     token("good", issuer.token(CRAWLER, "gossip", -10, 3600));
     let worker = client(&cluster, &certs, "good");
-    worker.acquire(OpId::random(), RUN, "s0", "w", PATIENCE, Duration::ZERO).await.expect("it works in this tenant");
+    worker
+        .acquire(OpId::random(), RUN, "s0", "w", TEST_TIMEOUT, Duration::ZERO)
+        .await
+        .expect("it works in this tenant");
     for refused in [
         worker.cancel_run(OpId::random(), RUN, "").await.unwrap_err(),
         worker.for_tenant("other").get_run(RUN, Consistency::Stale).await.unwrap_err(),

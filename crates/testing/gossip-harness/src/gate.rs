@@ -7,19 +7,19 @@ use tokio::sync::watch;
 
 /// The set of paused workers. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Gate {
+pub struct PauseBarrier {
     stopped: watch::Sender<BTreeSet<usize>>,
     /// The workers that waited here since the gate was last opened.
     stood: Arc<Mutex<BTreeSet<usize>>>,
 }
 
-impl Default for Gate {
+impl Default for PauseBarrier {
     fn default() -> Self {
-        Gate { stopped: watch::channel(BTreeSet::new()).0, stood: Arc::default() }
+        PauseBarrier { stopped: watch::channel(BTreeSet::new()).0, stood: Arc::default() }
     }
 }
 
-impl Gate {
+impl PauseBarrier {
     /// Pauses these workers at their next step, in addition to those already paused.
     pub fn stop(&self, workers: &[usize]) {
         self.stopped.send_modify(|stopped| stopped.extend(workers));
@@ -52,7 +52,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_paused_worker_waits_until_the_gate_opens_and_others_pass() {
-        let gate = Gate::default();
+        let gate = PauseBarrier::default();
         gate.stop(&[1]);
         assert!(!gate.pass(0).await);
         let standing = tokio::spawn({

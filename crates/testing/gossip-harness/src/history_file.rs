@@ -29,7 +29,8 @@ impl HistoryFile {
     /// Creates the file. [`HistoryFile::finish`] reports any write error.
     pub fn start(recorder: Recorder, path: PathBuf) -> HistoryFile {
         let (end, ended) = mpsc::channel();
-        let (from, to) = (recorder.clone(), path.clone());
+        let from = recorder.clone();
+        let to = path.clone();
         let thread = thread::Builder::new().name("history".into()).spawn(move || follow(&from, &to, &ended));
         HistoryFile { recorder, path, end, thread }
     }

@@ -16,7 +16,8 @@ const KEPT: usize = 5;
 /// When the file cannot be read.
 pub fn bad_lines(path: &Path) -> Result<(Vec<String>, usize)> {
     let file = File::open(path).with_context(|| format!("opening {}", path.display()))?;
-    let (mut kept, mut count) = (Vec::new(), 0);
+    let mut kept = Vec::new();
+    let mut count = 0;
     for (number, line) in BufReader::new(file).split(b'\n').enumerate() {
         let line = line.with_context(|| format!("reading {}", path.display()))?;
         let line = String::from_utf8_lossy(&line);
@@ -71,7 +72,8 @@ fn is_bad(line: &str) -> bool {
 pub fn timed_lines(path: &Path, origin: SystemTime) -> Result<Vec<(i64, String)>> {
     let file = File::open(path).with_context(|| format!("opening {}", path.display()))?;
     let zero = origin.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos() as i64;
-    let (mut lines, mut at) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut at = 0;
     for line in BufReader::new(file).split(b'\n') {
         let line = String::from_utf8_lossy(&line.with_context(|| format!("reading {}", path.display()))?).into_owned();
         if let Some(nanos) = timestamp(&line) {
@@ -87,13 +89,16 @@ fn timestamp(line: &str) -> Option<i64> {
     let text = line.split_once("\"timestamp\":\"")?.1.split_once('Z')?.0;
     let (date, time) = text.split_once('T')?;
     let mut date = date.splitn(3, '-').map(|part| part.parse::<i64>().ok());
-    let (year, month, day) = (date.next()??, date.next()??, date.next()??);
+    let year = date.next()??;
+    let month = date.next()??;
+    let day = date.next()??;
     let mut time = time.splitn(3, ':');
     let (hours, minutes): (i64, i64) = (time.next()?.parse().ok()?, time.next()?.parse().ok()?);
     let seconds: f64 = time.next()?.parse().ok()?;
     // Days from civil, by Howard Hinnant's algorithm.
     let year = if month <= 2 { year - 1 } else { year };
-    let (era, of_era) = (year.div_euclid(400), year.rem_euclid(400));
+    let era = year.div_euclid(400);
+    let of_era = year.rem_euclid(400);
     let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
     let days = era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468;
     Some((days * 86_400 + hours * 3600 + minutes * 60) * 1_000_000_000 + (seconds * 1e9) as i64)

@@ -8,10 +8,10 @@ use gossip_check::history::Value;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cluster::Cluster;
-use crate::gate::Gate;
-use crate::proxy::{Rule, Way};
+use crate::gate::PauseBarrier;
+use crate::proxy::{LinkState, Rule};
 use crate::recorder::Recorder;
-use crate::schedule::{Action, ClientFault, Cut, How, Schedule, Skew, SlowNodes, Step, Who, node_name};
+use crate::schedule::{Action, ClientFault, How, PartitionShape, Schedule, Skew, SlowNodes, Step, Who, node_name};
 use crate::verdict::Steps;
 use crate::workload::Duplicates;
 
@@ -43,7 +43,7 @@ enum Hit {
 #[derive(Debug)]
 pub struct Nemesis {
     recorder: Recorder,
-    gate: Gate,
+    gate: PauseBarrier,
     duplicates: Duplicates,
     partition: Option<OnLinks>,
     client_fault: Option<OnLinks>,
@@ -75,7 +75,7 @@ fn edn(text: &str) -> Value {
 
 impl Nemesis {
     /// A nemesis that stops workers at `gate` and turns `duplicates` on and off.
-    pub fn new(recorder: Recorder, gate: Gate, duplicates: Duplicates) -> Self {
+    pub fn new(recorder: Recorder, gate: PauseBarrier, duplicates: Duplicates) -> Self {
         let steps = Steps::default();
         Nemesis {
             recorder,
@@ -338,26 +338,26 @@ impl Nemesis {
         }
     }
 
-    async fn start_partition(&mut self, cut: &Cut, how: How, cluster: &mut Cluster) -> Value {
+    async fn start_partition(&mut self, cut: &PartitionShape, how: How, cluster: &mut Cluster) -> Value {
         let all = cluster.nodes.len();
         let (shape, cuts): (String, Box<dyn Fn(usize, usize) -> bool>) = match cut {
-            Cut::Halves(side) => {
+            PartitionShape::Halves(side) => {
                 let side = side.clone();
                 (":halves".into(), Box::new(move |from, to| side.contains(&from) != side.contains(&to)))
             }
-            Cut::Isolate(who) => {
+            PartitionShape::Isolate(who) => {
                 let node = self.resolve(*who, cluster).await;
                 (format!("[:isolate {:?}]", node_name(node)), Box::new(move |from, to| from == node || to == node))
             }
-            Cut::Deaf(who) => {
+            PartitionShape::Deaf(who) => {
                 let node = self.resolve(*who, cluster).await;
                 (format!("[:deaf {:?}]", node_name(node)), Box::new(move |_, to| to == node))
             }
-            Cut::Mute(who) => {
+            PartitionShape::Mute(who) => {
                 let node = self.resolve(*who, cluster).await;
                 (format!("[:mute {:?}]", node_name(node)), Box::new(move |from, _| from == node))
             }
-            Cut::Bridge(who) => {
+            PartitionShape::Bridge(who) => {
                 let node = self.resolve(*who, cluster).await;
                 // The other nodes alternate between the two sides.
                 let side = move |n: usize| (n + usize::from(n > node)) % 2;
@@ -378,10 +378,10 @@ impl Nemesis {
     async fn start_client_fault(&mut self, who: Who, fault: ClientFault, cluster: &mut Cluster) -> Value {
         let node = self.resolve(who, cluster).await;
         let (forward, backward) = match fault {
-            ClientFault::LoseAnswers => (Way::Pass, Way::Drop),
-            ClientFault::DelayAnswers { millis } => (Way::Pass, Way::Delay(Duration::from_millis(millis))),
-            ClientFault::Hang => (Way::Drop, Way::Drop),
-            ClientFault::Duplicate => (Way::Pass, Way::Pass),
+            ClientFault::LoseAnswers => (LinkState::Pass, LinkState::Drop),
+            ClientFault::DelayAnswers { millis } => (LinkState::Pass, LinkState::Delay(Duration::from_millis(millis))),
+            ClientFault::Hang => (LinkState::Drop, LinkState::Drop),
+            ClientFault::Duplicate => (LinkState::Pass, LinkState::Pass),
         };
         let value = edn(&format!("{{:node {:?} :how {}}}", node_name(node), fault.edn()));
         let hit = if fault == ClientFault::Duplicate { Hit::Duplicates } else { Hit::Clients(node) };

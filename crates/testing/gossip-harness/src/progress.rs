@@ -63,7 +63,8 @@ impl Progress {
                     bar.set_message(line);
                 }
                 None if elapsed >= next => {
-                    let (now, all) = (elapsed.as_secs_f64(), limit.as_secs());
+                    let now = elapsed.as_secs_f64();
+                    let all = limit.as_secs();
                     stderr::line(format_args!("  {now:3.0} s of {all} s: {line}"));
                     next += PLAIN;
                 }

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use self::results::{Store, StoredRun, Times};
 use self::stage::Stage;
 use crate::cluster::{Cluster, NodeEnded, Plan, Tuning};
-use crate::gate::Gate;
+use crate::gate::PauseBarrier;
 use crate::machine::is_resource_error;
 use crate::progress::Progress;
 use crate::recorder::Recorder;
@@ -295,7 +295,7 @@ struct Shared {
     nodes: Vec<NodeAddress>,
     tls: Option<Tls>,
     shared_client: Client,
-    gate: Gate,
+    gate: PauseBarrier,
     duplicates: Duplicates,
     rotation: Rotation,
     over: watch::Sender<bool>,

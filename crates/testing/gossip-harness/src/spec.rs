@@ -138,7 +138,8 @@ impl Spec {
     /// # Errors
     /// A one-line message that names the invalid option.
     pub fn check(&self) -> Result<(), String> {
-        let (workload, nemesis) = (self.workload.name(), self.nemesis.name());
+        let workload = self.workload.name();
+        let nemesis = self.nemesis.name();
         if !matches!(self.nodes, 1 | 3 | 5) {
             return Err(format!("--nodes {}: a cluster has 1, 3 or 5 nodes", self.nodes));
         }

@@ -83,7 +83,8 @@ impl Folder {
     pub fn keep_original_reports(&self) -> Result<()> {
         let original = self.file("original");
         for name in ["report.txt", "report.html", "results.edn"] {
-            let (from, to) = (self.file(name), original.join(name));
+            let from = self.file(name);
+            let to = original.join(name);
             if from.exists() && !to.exists() {
                 let copied = fs::create_dir_all(&original).and_then(|()| fs::copy(&from, &to));
                 copied.with_context(|| format!("copying {} to {}", from.display(), to.display()))?;
@@ -109,7 +110,8 @@ impl Folder {
 
 /// `20261123T101530.250Z`. Civil date from days by Howard Hinnant's algorithm.
 fn utc(seconds: u64, millis: u32) -> String {
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let rest = seconds % 86_400;
     let z = days + 719_468;
     let era = z / 146_097;
     let doe = z % 146_097;

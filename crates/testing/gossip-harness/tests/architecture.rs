@@ -102,7 +102,8 @@ fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
 fn first_names(text: &str) -> Vec<String> {
     let name = |path: &str| path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect::<String>();
     let Some(group) = text.strip_prefix('{') else { return vec![name(text)] };
-    let (mut depth, mut paths) = (0, vec![String::new()]);
+    let mut depth = 0;
+    let mut paths = vec![String::new()];
     for c in group.chars() {
         match c {
             '{' => depth += 1,
@@ -119,7 +120,8 @@ fn first_names(text: &str) -> Vec<String> {
 /// The groups of modules that import each other.
 fn cycles(modules: &BTreeMap<String, BTreeSet<String>>) -> BTreeSet<Vec<String>> {
     let reach = |from: &String| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
+        let mut seen = BTreeSet::new();
+        let mut next = vec![from];
         while let Some((_, names)) = next.pop().and_then(|name| modules.get_key_value(name)) {
             next.extend(names.iter().filter(|name| modules.contains_key(*name) && seen.insert((*name).clone())));
         }

@@ -69,16 +69,16 @@ impl Tier {
 
 /// The `number`-th of `count` parts, counted from 1.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Part {
+pub(crate) struct Slice {
     pub(crate) number: usize,
     pub(crate) count: usize,
 }
 
-impl Part {
-    fn parse(text: &str) -> Result<Part, String> {
+impl Slice {
+    fn parse(text: &str) -> Result<Slice, String> {
         let numbers = text.split_once('/').and_then(|(k, n)| Some((k.parse().ok()?, n.parse().ok()?)));
         match numbers {
-            Some((number, count)) if (1..=count).contains(&number) => Ok(Part { number, count }),
+            Some((number, count)) if (1..=count).contains(&number) => Ok(Slice { number, count }),
             _ => Err("must be K/N, with K from 1 to N".into()),
         }
     }
@@ -95,8 +95,8 @@ pub(crate) struct Selection {
     #[arg(long, value_delimiter = ',', value_parser = |name: &str| one_of("nemesis", name, &plan::nemeses()))]
     pub(crate) nemesis: Vec<String>,
     /// Only the K-th of N parts of the tier jepsen
-    #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Part::parse)]
-    pub(crate) part: Part,
+    #[arg(long, value_name = "K/N", default_value = "1/1", value_parser = Slice::parse)]
+    pub(crate) part: Slice,
     /// The tiers to run
     #[arg(value_parser = Tier::parse)]
     pub(crate) tiers: Vec<Tier>,

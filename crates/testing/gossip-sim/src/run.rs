@@ -210,7 +210,8 @@ pub fn run(plan: &Plan) -> Outcome {
     let stats = world.stats();
     let World { reach, trace, history, begun, .. } = world;
     let history = history.into_lines();
-    let (mut undecided, mut counts) = (None, [0; JUDGED.len()]);
+    let mut undecided = None;
+    let mut counts = [0; JUDGED.len()];
     if violation.is_none() && plan.judged {
         (violation, undecided, counts) = judged(&history);
     }

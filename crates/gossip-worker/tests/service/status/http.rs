@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::certs::Certs;
-use crate::kit::PATIENCE;
+use crate::kit::TEST_TIMEOUT;
 
 trait Stream: Read + Write {}
 
@@ -32,7 +32,7 @@ pub(super) fn get(address: &str, path: &str) -> Response {
 
 fn connect(address: &str) -> TcpStream {
     let tcp = TcpStream::connect(address).unwrap();
-    tcp.set_read_timeout(Some(PATIENCE)).unwrap();
+    tcp.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     tcp
 }
 

@@ -18,7 +18,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use self::reach::Reach;
+use self::reach::Reachability;
 use super::g1::{Versions, versions};
 use crate::facts::Facts;
 use crate::facts::healing::has_failed;
@@ -53,7 +53,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
     let published = published(facts);
     let readers = facts.calls.iter().filter(|c| c.f() == "read-view").filter_map(|c| c.input("node").map(name));
     let nodes = readers.chain(published.keys().map(|(owner, _)| owner.clone())).collect();
-    let mut reach = Reach::new(nodes, bounds);
+    let mut reach = Reachability::new(nodes, bounds);
     let mut nemesis = nemesis_ops(facts).peekable();
     let mut last: BTreeMap<Name<'_>, (&Call<'_>, Versions<'_>)> = BTreeMap::new();
     let mut last_restart = None;
@@ -107,7 +107,7 @@ fn late<'a>(
     reader: &Name<'a>,
     current: &Versions<'a>,
     published: &Published<'a>,
-    reach: &Reach<'a>,
+    reach: &Reachability<'a>,
     tally: &mut Tally,
 ) {
     let asked = view.time();

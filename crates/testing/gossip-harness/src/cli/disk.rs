@@ -56,7 +56,8 @@ pub(super) fn run(command: DiskCommand) -> Result<Value> {
         DiskCommand::Delay { root, millis } => Disk::at(root).delay_syncs(millis).map(|()| Value::Nil)?,
         DiskCommand::LosePower { root } => Disk::at(root).lose_power().map(|()| Value::Nil)?,
         DiskCommand::Damage { data, at, cut } => {
-            let Damaged { what, is_live } = damage(&data, if cut { Damage::Cut { at } } else { Damage::Flip { at } })?;
+            let Damaged { what, is_live } =
+                damage(&data, if cut { Damage::PartitionShape { at } } else { Damage::Flip { at } })?;
             Value::map([("what", what)]).with("live?", is_live)
         }
     })

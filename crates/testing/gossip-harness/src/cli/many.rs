@@ -160,11 +160,14 @@ pub(super) async fn all(args: &AllArgs) -> anyhow::Result<u8> {
 
 /// Updates the summary after each run, so that an interrupted command keeps its results.
 async fn run_all(specs: Vec<Spec>, jobs: usize, stop: watch::Receiver<bool>, summary: &Summary) -> Rows {
-    let (permits, total) = (Arc::new(Semaphore::new(jobs)), specs.len());
+    let permits = Arc::new(Semaphore::new(jobs));
+    let total = specs.len();
     let mut tasks = JoinSet::new();
     let mut planned = HashMap::new();
     for (number, spec) in specs.into_iter().enumerate() {
-        let (permits, stop, executed) = (Arc::clone(&permits), stop.clone(), spec.clone());
+        let permits = Arc::clone(&permits);
+        let stop = stop.clone();
+        let executed = spec.clone();
         let task = tasks.spawn(async move {
             let _permit = permits.acquire().await;
             let begun = Instant::now();

@@ -193,7 +193,9 @@ fn print_outcome(outcome: &Outcome) {
 }
 
 async fn one(spec: Spec, stop: watch::Receiver<bool>, progress: &Progress) -> anyhow::Result<Outcome> {
-    let (workload, nemesis, seed) = (spec.workload.name(), spec.nemesis.name(), spec.seed);
+    let workload = spec.workload.name();
+    let nemesis = spec.nemesis.name();
+    let seed = spec.seed;
     let run = Run::new(spec);
     progress.print(&format!("{workload} under {nemesis}, seed {seed}, schedule {}", run.digest()));
     run.execute(stop, progress).await

@@ -13,7 +13,8 @@ const SAME: Duration = Duration::from_millis(300);
 /// Turns true at the first Ctrl-C or SIGTERM, or when the terminal is closed. A second Ctrl-C or SIGTERM ends the process at once.
 pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
     let (stop, stopped) = watch::channel(false);
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = if ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
     tokio::spawn(async move {
         let mut first: Option<Instant> = None;

@@ -23,7 +23,7 @@ pub struct Damaged {
 /// # Errors
 /// There is no file, or it cannot be written.
 pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
-    let (Damage::Flip { at } | Damage::Cut { at }) = damage;
+    let (Damage::Flip { at } | Damage::PartitionShape { at }) = damage;
     let candidates = candidates(folder)?;
     let chosen = candidates.iter().cycle().nth(at as usize);
     let (kind, (written, path)) = chosen.ok_or_else(|| io::Error::other("it holds no file"))?;
@@ -37,7 +37,7 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
             file.write_all_at(&[byte[0] ^ 1], offset)?;
             format!("a bit flipped in byte {offset} of {name}")
         }
-        Damage::Cut { .. } => {
+        Damage::PartitionShape { .. } => {
             file.set_len(offset)?;
             format!("{name} was cut from {written} to {offset} bytes")
         }
@@ -122,7 +122,9 @@ mod tests {
             let mut flipped = whole();
             flipped[at] = 6;
             let cut = whole()[..at].to_vec();
-            for (how, expected) in [(Damage::Flip { at: at as u64 }, flipped), (Damage::Cut { at: at as u64 }, cut)] {
+            for (how, expected) in
+                [(Damage::Flip { at: at as u64 }, flipped), (Damage::PartitionShape { at: at as u64 }, cut)]
+            {
                 let (Damaged { what, is_live }, mut contents) = damaged(how);
                 assert!(what.contains(name), "{what}");
                 assert_eq!(is_live, matches!(name, "identity" | "journal/1"), "{what}");
@@ -135,7 +137,7 @@ mod tests {
     #[test]
     fn a_folder_without_files_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
-        assert!(damage(folder.path(), Damage::Cut { at: 1 }).is_err());
-        assert!(damage(&folder.path().join("nothing"), Damage::Cut { at: 1 }).is_err());
+        assert!(damage(folder.path(), Damage::PartitionShape { at: 1 }).is_err());
+        assert!(damage(&folder.path().join("nothing"), Damage::PartitionShape { at: 1 }).is_err());
     }
 }

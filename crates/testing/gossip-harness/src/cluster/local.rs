@@ -142,7 +142,8 @@ impl Cluster {
         let names: Vec<&str> = nodes.iter().map(|node| &node.name[..]).collect();
         let certs = plan.tls.then(|| Certs::make(folder.path().join("certs"), &names)).transpose()?;
         let tls = certs.as_ref().map(Certs::client).transpose()?;
-        let (attempt, deadline) = (Duration::from_secs(1), Duration::from_secs(5));
+        let attempt = Duration::from_secs(1);
+        let deadline = Duration::from_secs(5);
         let options = Options { attempt, deadline, ..Options::default() };
         let client = Client::lazy_tls(addresses, options, tls.clone())?;
         let deaths = Vec::new();

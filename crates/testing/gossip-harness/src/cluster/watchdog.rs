@@ -94,7 +94,9 @@ mod tests {
 
     #[test]
     fn closing_the_pipe_kills_those_that_are_left_and_only_those() {
-        let (mut gone, mut left, mut other) = (sleeper(), sleeper(), sleeper());
+        let mut gone = sleeper();
+        let mut left = sleeper();
+        let mut other = sleeper();
         let watchdog = Watchdog::start().unwrap();
         for child in [&left, &gone, &other] {
             watchdog.add(child.id());

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::proxy::{Link, Rule, Way};
+use crate::proxy::{Link, LinkState, Rule};
 use crate::schedule::How;
 
 /// A proxy for each directed pair of nodes: `(from, to)` carries what `from` dials.
@@ -52,15 +52,15 @@ impl Wiring {
 
     /// Applies a fault to the connections that `from` opens to `to` wherever `cut(from, to)` says so, and repairs all others. A node
     /// sends its messages only over connections that it opened, so a one-way cut leaves the other direction working.
-    pub fn set_peers(&self, way: Way, cut: impl Fn(usize, usize) -> bool) {
+    pub fn set_peers(&self, way: LinkState, cut: impl Fn(usize, usize) -> bool) {
         for (&(from, to), link) in &self.peers {
-            link.set(Rule::both(if cut(from, to) { way } else { Way::Pass }));
+            link.set(Rule::both(if cut(from, to) { way } else { LinkState::Pass }));
         }
     }
 
     /// Repairs every peer link.
     pub fn repair(&self) {
-        self.set_peers(Way::Pass, |_, _| false);
+        self.set_peers(LinkState::Pass, |_, _| false);
     }
 
     /// Sets what happens between clients and `node`.
@@ -89,13 +89,13 @@ impl Wiring {
     }
 }
 
-impl From<How> for Way {
-    fn from(how: How) -> Way {
+impl From<How> for LinkState {
+    fn from(how: How) -> LinkState {
         match how {
-            How::Drop => Way::Drop,
-            How::Tear { after } => Way::Tear { after },
-            How::Delay { millis } => Way::Delay(Duration::from_millis(millis)),
-            How::Throttle { bytes_per_second } => Way::Throttle(bytes_per_second),
+            How::Drop => LinkState::Drop,
+            How::Tear { after } => LinkState::Tear { after },
+            How::Delay { millis } => LinkState::Delay(Duration::from_millis(millis)),
+            How::Throttle { bytes_per_second } => LinkState::Throttle(bytes_per_second),
         }
     }
 }
@@ -112,7 +112,7 @@ mod tests {
         let nodes = [TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap()];
         let wiring = Wiring::open(&nodes.each_ref().map(|node| node.local_addr().unwrap()), true, false).await.unwrap();
         let cut = |from, _| from == 0;
-        wiring.set_peers(Way::Drop, cut);
+        wiring.set_peers(LinkState::Drop, cut);
 
         let mut opened = TcpStream::connect(wiring.via(1, 0).unwrap()).await.unwrap();
         let (mut accepted, _) = nodes[0].accept().await.unwrap();

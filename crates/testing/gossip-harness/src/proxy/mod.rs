@@ -21,7 +21,7 @@ use self::pump::{DataLoss, Ended, pump, swallow};
 
 /// The fault in one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Way {
+pub enum LinkState {
     /// They arrive.
     #[default]
     Pass,
@@ -38,10 +38,10 @@ pub enum Way {
     Throttle(u64),
 }
 
-impl Way {
+impl LinkState {
     /// Whether a new connection is accepted and never answered.
     fn blocks(self) -> bool {
-        matches!(self, Way::Drop | Way::Tear { .. })
+        matches!(self, LinkState::Drop | LinkState::Tear { .. })
     }
 }
 
@@ -49,14 +49,14 @@ impl Way {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
     /// From the side that dials to the side that listens.
-    pub forward: Way,
+    pub forward: LinkState,
     /// Back.
-    pub backward: Way,
+    pub backward: LinkState,
 }
 
 impl Rule {
     /// The same both ways.
-    pub fn both(way: Way) -> Self {
+    pub fn both(way: LinkState) -> Self {
         Rule { forward: way, backward: way }
     }
 }

@@ -10,7 +10,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Duration, Instant, sleep, sleep_until};
 
-use super::{Counters, Rule, Way};
+use super::{Counters, LinkState, Rule};
 
 const CHUNK: usize = 16 * 1024;
 /// The number of chunks that a slow direction buffers before it applies backpressure.
@@ -58,12 +58,13 @@ pub(super) async fn pump(
     mut from: OwnedReadHalf,
     to: OwnedWriteHalf,
     rule: watch::Receiver<Rule>,
-    way: impl Fn(Rule) -> Way,
+    way: impl Fn(Rule) -> LinkState,
     data_loss: &DataLoss,
     counters: &Counters,
 ) -> Ended {
     let (queue, arriving) = mpsc::channel(QUEUE);
-    let (mut ruled, way) = (rule.clone(), &way);
+    let mut ruled = rule.clone();
+    let way = &way;
     let reading = async move {
         let mut buffer = vec![0; CHUNK];
         // The bytes before a cut are counted from the start of the fault.
@@ -72,28 +73,28 @@ pub(super) async fn pump(
             let n = match from.read(&mut buffer).await {
                 Ok(0) => {
                     // A cut link also delays the close until it heals. Then the queue is delivered and the writer ends.
-                    let _ = ruled.wait_for(|rule| way(*rule) != Way::Drop).await;
+                    let _ = ruled.wait_for(|rule| way(*rule) != LinkState::Drop).await;
                     return Ended::Closed;
                 }
                 Err(_) => return Ended::Broken,
                 Ok(n) => n,
             };
             let now = way(*ruled.borrow());
-            if !matches!(now, Way::Tear { .. }) {
+            if !matches!(now, LinkState::Tear { .. }) {
                 budget = None;
             }
             let (due, n, torn) = match now {
-                Way::Pass | Way::Throttle(_) => (Instant::now(), n, false),
-                Way::Delay(by) => {
+                LinkState::Pass | LinkState::Throttle(_) => (Instant::now(), n, false),
+                LinkState::Delay(by) => {
                     Counters::add(&counters.slowed, n);
                     (Instant::now() + by, n, false)
                 }
-                Way::Drop => {
+                LinkState::Drop => {
                     Counters::add(&counters.dropped, n);
                     data_loss.set();
                     continue;
                 }
-                Way::Tear { after } => {
+                LinkState::Tear { after } => {
                     let left = budget.get_or_insert(after);
                     let pass = (*left).min(n as u64);
                     *left -= pass;
@@ -111,7 +112,8 @@ pub(super) async fn pump(
             }
         }
     };
-    let (reading, writing) = (pin!(reading), pin!(writing(arriving, to, &rule, way, counters)));
+    let reading = pin!(reading);
+    let writing = pin!(writing(arriving, to, &rule, way, counters));
     match select(reading, writing).await {
         Either::Left((Ended::Closed, writing)) => writing.await,
         Either::Left((Ended::Broken, _)) => Ended::Broken,
@@ -123,7 +125,7 @@ async fn writing(
     mut arriving: mpsc::Receiver<Chunk>,
     mut to: OwnedWriteHalf,
     rule: &watch::Receiver<Rule>,
-    way: impl Fn(Rule) -> Way,
+    way: impl Fn(Rule) -> LinkState,
     counters: &Counters,
 ) -> Ended {
     while let Some(Chunk { due, bytes }) = arriving.recv().await {
@@ -134,7 +136,7 @@ async fn writing(
         while !rest.is_empty() {
             let now = way(*rule.borrow());
             let part = match now {
-                Way::Throttle(rate) => {
+                LinkState::Throttle(rate) => {
                     // Fiftieths of a second.
                     let part = rest.len().min((rate / 50).max(1) as usize);
                     Counters::add(&counters.slowed, part);

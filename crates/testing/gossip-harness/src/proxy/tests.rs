@@ -54,7 +54,7 @@ async fn a_healthy_link_passes_everything_in_order() {
 async fn dropped_bytes_are_counted_and_the_connection_is_reset_after_healing() {
     let (link, mut stream) = link_and_stream().await;
     round_trip(&mut stream, b"before").await.unwrap();
-    link.set(Rule::both(Way::Drop));
+    link.set(Rule::both(LinkState::Drop));
     stream.write_all(b"lost").await.unwrap();
     assert!(is_silent(&mut stream).await);
     assert_eq!(link.counters().dropped.load(Ordering::Relaxed), 4);
@@ -68,7 +68,7 @@ async fn dropped_bytes_are_counted_and_the_connection_is_reset_after_healing() {
 async fn an_idle_connection_survives_a_partition() {
     let (link, mut stream) = link_and_stream().await;
     round_trip(&mut stream, b"before").await.unwrap();
-    link.set(Rule::both(Way::Drop));
+    link.set(Rule::both(LinkState::Drop));
     tokio::task::yield_now().await;
     link.set(Rule::default());
     round_trip(&mut stream, b"after").await.unwrap();
@@ -77,7 +77,7 @@ async fn an_idle_connection_survives_a_partition() {
 #[tokio::test]
 async fn one_way_loss_lets_the_other_way_pass() {
     let (link, mut stream) = link_and_stream().await;
-    link.set(Rule { forward: Way::Pass, backward: Way::Drop });
+    link.set(Rule { forward: LinkState::Pass, backward: LinkState::Drop });
     stream.write_all(b"x").await.unwrap();
     assert!(is_silent(&mut stream).await);
     // The request arrived, and its response was dropped.
@@ -88,7 +88,7 @@ async fn one_way_loss_lets_the_other_way_pass() {
 #[tokio::test]
 async fn new_connections_hang_while_the_forward_direction_is_cut() {
     let link = Link::open(echo().await).await.unwrap();
-    link.set(Rule::both(Way::Drop));
+    link.set(Rule::both(LinkState::Drop));
     let mut stream = TcpStream::connect(link.address()).await.unwrap();
     stream.write_all(b"hello").await.unwrap();
     assert!(is_silent(&mut stream).await);
@@ -99,7 +99,7 @@ async fn new_connections_hang_while_the_forward_direction_is_cut() {
 async fn a_tear_cuts_in_the_middle() {
     let (link, mut stream) = link_and_stream().await;
     round_trip(&mut stream, b"before").await.unwrap();
-    link.set(Rule { forward: Way::Tear { after: 3 }, backward: Way::Pass });
+    link.set(Rule { forward: LinkState::Tear { after: 3 }, backward: LinkState::Pass });
     stream.write_all(b"message").await.unwrap();
     let mut back = Vec::new();
     stream.read_to_end(&mut back).await.ok();
@@ -110,11 +110,11 @@ async fn a_tear_cuts_in_the_middle() {
 #[tokio::test]
 async fn delay_and_throttle_slow_down_and_lose_nothing() {
     let (link, mut stream) = link_and_stream().await;
-    link.set(Rule { forward: Way::Delay(Duration::from_millis(80)), backward: Way::Pass });
+    link.set(Rule { forward: LinkState::Delay(Duration::from_millis(80)), backward: LinkState::Pass });
     let begun = Instant::now();
     round_trip(&mut stream, b"late").await.unwrap();
     assert!(begun.elapsed() >= Duration::from_millis(80));
-    link.set(Rule { forward: Way::Throttle(10_000), backward: Way::Pass });
+    link.set(Rule { forward: LinkState::Throttle(10_000), backward: LinkState::Pass });
     let begun = Instant::now();
     round_trip(&mut stream, &[7; 1000]).await.unwrap();
     assert!(begun.elapsed() >= Duration::from_millis(80), "{:?}", begun.elapsed());
@@ -137,8 +137,8 @@ async fn late_echo() -> SocketAddr {
 
 #[tokio::test]
 async fn a_half_closed_connection_still_gets_its_response() {
-    let slow = Way::Throttle(4_000_000);
-    for rule in [Rule::default(), Rule::both(Way::Delay(Duration::from_millis(40))), Rule::both(slow)] {
+    let slow = LinkState::Throttle(4_000_000);
+    for rule in [Rule::default(), Rule::both(LinkState::Delay(Duration::from_millis(40))), Rule::both(slow)] {
         let link = Link::open(late_echo().await).await.unwrap();
         link.set(rule);
         let mut stream = TcpStream::connect(link.address()).await.unwrap();

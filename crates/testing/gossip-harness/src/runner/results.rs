@@ -229,7 +229,8 @@ impl Store {
         self.put("report.html", html(&info, &verdict, ops, &logs).map_err(anyhow::Error::from));
         let result = RunResult { events: self.conditions.events.clone(), ..RunResult::new(&info, &verdict) };
         self.put(result::FILE, result.to_json().map_err(anyhow::Error::from));
-        let (validity, folder) = (verdict.validity, self.folder.path().to_owned());
+        let validity = verdict.validity;
+        let folder = self.folder.path().to_owned();
         Ok(Outcome { validity, verdict, result, folder, unwritten: self.unwritten, report })
     }
 
@@ -287,7 +288,8 @@ mod tests {
     #[test]
     fn an_unwritable_store_does_not_hide_the_verdict() {
         let root = tempfile::tempdir().unwrap();
-        let (run, recorder) = (run(root.path()), Recorder::start());
+        let run = run(root.path());
+        let recorder = Recorder::start();
         let folder = Folder::create(root.path(), "w-n").unwrap();
         let mut store = Store::begin(&run, &folder, &recorder, SystemTime::now());
         while !folder.file(HISTORY).exists() {

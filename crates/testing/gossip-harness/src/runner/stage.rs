@@ -14,7 +14,7 @@ use super::jobs::JobTask;
 use super::{CLOSERS, Run, Shared, finish};
 use crate::cluster::{Cluster, Node, NodeEnded};
 use crate::events::{Event, Events};
-use crate::gate::Gate;
+use crate::gate::PauseBarrier;
 use crate::machine::is_resource_error;
 use crate::nemesis::Nemesis;
 use crate::progress::Progress;
@@ -72,7 +72,7 @@ impl<'a> Stage<'a> {
             shared_client: self.run.shared_client(&nodes, self.cluster.tls.clone())?,
             nodes,
             tls: self.cluster.tls.clone(),
-            gate: Gate::default(),
+            gate: PauseBarrier::default(),
             duplicates: Duplicates::default(),
             rotation: Rotation::new(&self.run.mix),
             over: watch::channel(false).0,
@@ -211,7 +211,8 @@ impl<'a> Stage<'a> {
     /// Waits for a grant after the faults. The judge checks that there was one.
     async fn until_a_grant(&self) {
         let lease = Duration::from_millis(self.run.spec.workload.lease_ms());
-        let (before, until) = (self.recorder.len(), Instant::now() + lease * 5);
+        let before = self.recorder.len();
+        let until = Instant::now() + lease * 5;
         let granted = |op: &Op| matches!(&op.f[..], "acquire" | "claim") && op.typ == OpType::Ok;
         while Instant::now() < until && !self.recorder.any_since(before, granted) {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -224,7 +225,8 @@ impl<'a> Stage<'a> {
         self.diagnostics.system.extend(doubles);
         self.diagnostics.notes.push(match took {
             Some(took) => {
-                let (seconds, rounds) = (took.as_secs_f64(), took.as_nanos() as f64 / GOSSIP_ROUND_NS as f64);
+                let seconds = took.as_secs_f64();
+                let rounds = took.as_nanos() as f64 / GOSSIP_ROUND_NS as f64;
                 format!("gossip: after the last change, all views converged within {seconds:.1} s ({rounds:.0} rounds)")
             }
             None => format!("gossip: after the last change, the views did not converge within {timeout:?}"),

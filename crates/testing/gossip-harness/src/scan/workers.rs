@@ -9,7 +9,7 @@ use gossip_check::history::Value;
 
 use crate::cluster::{Environment, Process, Watchdog};
 use crate::power_loss::Disk;
-use crate::proxy::{Link, Rule, Way};
+use crate::proxy::{Link, LinkState, Rule};
 use crate::recorder::Recorder;
 use crate::rng::Stream;
 
@@ -158,7 +158,7 @@ impl Workers {
             self.past_a_lease()
         };
         if kind == 4 {
-            self.links.iter().for_each(|link| link.set(Rule::both(Way::Drop)));
+            self.links.iter().for_each(|link| link.set(Rule::both(LinkState::Drop)));
             self.recorder.nemesis("cut-scanners", Value::Nil, None);
             self.cut = Some(now + duration);
         } else {

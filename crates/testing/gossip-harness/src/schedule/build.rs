@@ -2,7 +2,7 @@
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
-use super::{Action, ClientFault, Cut, Damage, How, Nemesis, Skew, SlowNodes, Step, Who};
+use super::{Action, ClientFault, Damage, How, Nemesis, PartitionShape, Skew, SlowNodes, Step, Who};
 use crate::rng::Stream;
 
 /// The parameters that a schedule depends on.
@@ -123,8 +123,9 @@ impl Plan {
         }
     }
 
-    fn partition(&mut self, at: u64, cut: Cut) -> u64 {
-        let (how, length) = (self.how(), self.past_a_lease());
+    fn partition(&mut self, at: u64, cut: PartitionShape) -> u64 {
+        let how = self.how();
+        let length = self.past_a_lease();
         self.during(at, length, Action::StartPartition(cut, how), Action::StopPartition)
     }
 
@@ -136,22 +137,22 @@ impl Plan {
             minority.push(nodes[0]);
         }
         minority.sort_unstable();
-        self.partition(at, Cut::Halves(minority))
+        self.partition(at, PartitionShape::Halves(minority))
     }
 
     fn isolate(&mut self, at: u64) -> u64 {
         let who = self.who();
-        self.partition(at, Cut::Isolate(who))
+        self.partition(at, PartitionShape::Isolate(who))
     }
 
     fn asymmetric(&mut self, at: u64) -> u64 {
         let who = self.who();
         // The shapes alternate, so that even a short run has each.
         let cut = match (self.round + self.rng.below(2)) % 3 {
-            0 => Cut::Deaf(who),
-            1 => Cut::Mute(who),
-            _ if self.shape.nodes > 2 => Cut::Bridge(who),
-            _ => Cut::Deaf(who),
+            0 => PartitionShape::Deaf(who),
+            1 => PartitionShape::Mute(who),
+            _ if self.shape.nodes > 2 => PartitionShape::Bridge(who),
+            _ => PartitionShape::Deaf(who),
         };
         self.partition(at, cut)
     }
@@ -232,7 +233,8 @@ impl Plan {
             let magnitude = *self.rng.pick(&[2_000, 20_000, 90_000, 600_000]);
             let wall = self.rng.between(magnitude / 2, magnitude) as i64;
             let off = self.rng.between(ppm / 2, ppm) as u32;
-            let (ahead, fast) = (self.rng.chance(50), self.rng.chance(50));
+            let ahead = self.rng.chance(50);
+            let fast = self.rng.chance(50);
             let rate_ppm = if fast { 1_000_000 + off } else { 1_000_000 - off };
             skews.push((Who::Node(node), Skew { wall_ms: if ahead { wall } else { -wall }, rate_ppm }));
         }
@@ -241,7 +243,8 @@ impl Plan {
     }
 
     fn membership(&mut self, at: u64) -> u64 {
-        let (who, length) = (self.who(), self.length(1_000));
+        let who = self.who();
+        let length = self.length(1_000);
         self.during(at, length, Action::Shrink(who), Action::Grow)
     }
 
@@ -259,9 +262,11 @@ impl Plan {
 
     /// The offset is within the written bytes, so that acknowledged data is damaged.
     fn damage(&mut self, at: u64) -> u64 {
-        let (who, length) = (self.who(), self.length(1_000));
+        let who = self.who();
+        let length = self.length(1_000);
         let place = self.rng.between(50, 900);
-        let damage = if self.rng.chance(50) { Damage::Flip { at: place } } else { Damage::Cut { at: place } };
+        let damage =
+            if self.rng.chance(50) { Damage::Flip { at: place } } else { Damage::PartitionShape { at: place } };
         self.during(at, length, Action::DamageDisk(who, damage), Action::Grow)
     }
 
@@ -276,7 +281,9 @@ impl Plan {
     }
 
     fn flaky(&mut self, at: u64) -> u64 {
-        let (who, fault, length) = (self.who(), self.client_fault(), self.past_a_lease());
+        let who = self.who();
+        let fault = self.client_fault();
+        let length = self.past_a_lease();
         self.during(at, length, Action::StartClientFault(who, fault), Action::StopClientFault);
         if self.rng.chance(50) {
             let how = match self.rng.below(2) {
@@ -284,7 +291,7 @@ impl Plan {
                 _ => How::Throttle { bytes_per_second: self.rng.between(4_000, 40_000) },
             };
             let who = self.who();
-            self.during(at, length, Action::StartPartition(Cut::Isolate(who), how), Action::StopPartition);
+            self.during(at, length, Action::StartPartition(PartitionShape::Isolate(who), how), Action::StopPartition);
         }
         length
     }
@@ -304,7 +311,9 @@ impl Plan {
     }
 
     pub(super) fn client_only(&mut self, at: u64) -> u64 {
-        let (who, fault, length) = (self.who(), self.client_fault(), self.past_a_lease());
+        let who = self.who();
+        let fault = self.client_fault();
+        let length = self.past_a_lease();
         self.during(at, length, Action::StartClientFault(who, fault), Action::StopClientFault)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Action, ClientFault, Cut, Damage, How, Schedule, Skew, SlowNodes, Who};
+use super::{Action, ClientFault, Damage, How, PartitionShape, Schedule, Skew, SlowNodes, Who};
 
 /// `n1` for node 0.
 pub fn node_name(index: usize) -> String {
@@ -104,14 +104,16 @@ impl SlowNodes {
     }
 }
 
-impl Cut {
+impl PartitionShape {
     fn edn(&self) -> String {
         match self {
-            Cut::Halves(nodes) => format!("[:halves {}]", list(nodes.iter().map(|n| format!("{:?}", node_name(*n))))),
-            Cut::Isolate(who) => format!("[:isolate {}]", who.edn()),
-            Cut::Deaf(who) => format!("[:deaf {}]", who.edn()),
-            Cut::Mute(who) => format!("[:mute {}]", who.edn()),
-            Cut::Bridge(who) => format!("[:bridge {}]", who.edn()),
+            PartitionShape::Halves(nodes) => {
+                format!("[:halves {}]", list(nodes.iter().map(|n| format!("{:?}", node_name(*n)))))
+            }
+            PartitionShape::Isolate(who) => format!("[:isolate {}]", who.edn()),
+            PartitionShape::Deaf(who) => format!("[:deaf {}]", who.edn()),
+            PartitionShape::Mute(who) => format!("[:mute {}]", who.edn()),
+            PartitionShape::Bridge(who) => format!("[:bridge {}]", who.edn()),
         }
     }
 }
@@ -145,7 +147,7 @@ impl Damage {
     pub fn edn(self) -> String {
         match self {
             Damage::Flip { at } => format!("[:flip {at}]"),
-            Damage::Cut { at } => format!("[:cut {at}]"),
+            Damage::PartitionShape { at } => format!("[:cut {at}]"),
         }
     }
 }

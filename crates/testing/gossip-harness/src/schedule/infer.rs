@@ -2,7 +2,7 @@
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
-use super::{Action, Cut, How, Nemesis, Schedule};
+use super::{Action, How, Nemesis, PartitionShape, Schedule};
 
 impl Action {
     /// The nemesis that begins this kind of fault.
@@ -12,8 +12,8 @@ impl Action {
             Action::StartClientFault(..) | Action::StartPartition(_, How::Delay { .. } | How::Throttle { .. }) => {
                 N::FlakyLinks
             }
-            Action::StartPartition(Cut::Halves(_), _) => N::PartitionRandomHalves,
-            Action::StartPartition(Cut::Isolate(_), _) => N::PartitionRandomNode,
+            Action::StartPartition(PartitionShape::Halves(_), _) => N::PartitionRandomHalves,
+            Action::StartPartition(PartitionShape::Isolate(_), _) => N::PartitionRandomNode,
             Action::StartPartition(..) => N::PartitionAsymmetric,
             Action::Kill(_) => N::KillRandomNode,
             Action::PowerLoss(_) => N::PowerLoss,

@@ -177,7 +177,7 @@ pub enum Who {
 
 /// Which links a partition cuts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Cut {
+pub enum PartitionShape {
     /// These nodes against all others.
     Halves(Vec<usize>),
     /// One node against all others.
@@ -237,7 +237,7 @@ pub enum Damage {
         at: u64,
     },
     /// The file is truncated.
-    Cut {
+    PartitionShape {
         /// The new length, in thousandths of the written bytes.
         at: u64,
     },
@@ -267,7 +267,7 @@ pub struct Skew {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Cuts peer links.
-    StartPartition(Cut, How),
+    StartPartition(PartitionShape, How),
     /// Repairs all peer links.
     StopPartition,
     /// SIGKILL.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::build::{LONG_FAULT_MS, Plan, Shape};
-use super::{Action, Cut, Nemesis, Schedule, Step};
+use super::{Action, Nemesis, PartitionShape, Schedule, Step};
 use crate::rng::Stream;
 
 /// A `combined` run of this length gets a long fault without being asked.
@@ -213,8 +213,8 @@ fn outages(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
         let begin = &schedule.steps[begin?];
         let count = match &begin.action {
             Action::Kill(victims) | Action::PowerLoss(victims) | Action::Pause(victims) => victims.len(),
-            Action::StartPartition(Cut::Halves(minority), _) => minority.len(),
-            Action::StartPartition(Cut::Bridge(_), _) => nodes / 2,
+            Action::StartPartition(PartitionShape::Halves(minority), _) => minority.len(),
+            Action::StartPartition(PartitionShape::Bridge(_), _) => nodes / 2,
             Action::StartPartition(..) => 1,
             _ => return None,
         };

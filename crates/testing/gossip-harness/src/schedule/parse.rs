@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gossip_check::history::{self, Value};
 
-use super::{Action, ClientFault, Cut, Damage, How, Schedule, Skew, SlowNodes, Step, Who};
+use super::{Action, ClientFault, Damage, How, PartitionShape, Schedule, Skew, SlowNodes, Step, Who};
 
 /// Far more than the schedule of a week's run.
 const MAX_BYTES: u64 = 256 << 20;
@@ -141,13 +141,15 @@ impl Parser<'_> {
         })
     }
 
-    fn cut(&self, value: &Value) -> Result<Cut> {
+    fn cut(&self, value: &Value) -> Result<PartitionShape> {
         Ok(match tagged(value)? {
-            ("halves", side) => Cut::Halves(list(side)?.iter().map(|node| self.node(node)).collect::<Result<_>>()?),
-            ("isolate", who) => Cut::Isolate(self.who(who)?),
-            ("deaf", who) => Cut::Deaf(self.who(who)?),
-            ("mute", who) => Cut::Mute(self.who(who)?),
-            ("bridge", who) => Cut::Bridge(self.who(who)?),
+            ("halves", side) => {
+                PartitionShape::Halves(list(side)?.iter().map(|node| self.node(node)).collect::<Result<_>>()?)
+            }
+            ("isolate", who) => PartitionShape::Isolate(self.who(who)?),
+            ("deaf", who) => PartitionShape::Deaf(self.who(who)?),
+            ("mute", who) => PartitionShape::Mute(self.who(who)?),
+            ("bridge", who) => PartitionShape::Bridge(self.who(who)?),
             _ => bail!("unknown cut {value}"),
         })
     }
@@ -176,7 +178,7 @@ fn how(value: &Value) -> Result<How> {
 fn damage(value: &Value) -> Result<Damage> {
     Ok(match tagged(value)? {
         ("flip", at) => Damage::Flip { at: unsigned(at, 0, 999)? },
-        ("cut", at) => Damage::Cut { at: unsigned(at, 0, 999)? },
+        ("cut", at) => Damage::PartitionShape { at: unsigned(at, 0, 999)? },
         _ => bail!("unknown damage {value}"),
     })
 }

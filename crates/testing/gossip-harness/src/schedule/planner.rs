@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn several_come_by_turns_whatever_their_order_and_each_has_one_in_a_cycle() {
-        let (kill, cut) = (Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves);
+        let kill = Nemesis::KillRandomNode;
+        let cut = Nemesis::PartitionRandomHalves;
         let both = Nemesis::turns(&[kill, Nemesis::None, cut, kill]);
         assert_eq!(both, Nemesis::turns(&[cut, kill]));
         assert_eq!(both.name(), "partition-random-halves,kill-random-node");
@@ -167,7 +168,9 @@ mod tests {
 
     #[test]
     fn pauses_outlast_a_lease_and_aim_at_nodes_leader_and_workers() {
-        let (mut nodes, mut leader, mut workers) = (0, 0, 0);
+        let mut nodes = 0;
+        let mut leader = 0;
+        let mut workers = 0;
         for seed in 0..20 {
             let steps = build(Nemesis::PauseRandomNode, seed, SHAPE).steps;
             for (i, step) in steps.iter().enumerate() {

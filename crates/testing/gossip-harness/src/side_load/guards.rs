@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Context, RETRY_DELAY, Violations, ensure_run};
 use crate::events::Event;
-use crate::proxy::{Link, Rule, Way};
+use crate::proxy::{Link, LinkState, Rule};
 use crate::recorder::Call;
 use crate::rng::Stream;
 
@@ -84,7 +84,10 @@ impl Guards {
             }
             let lease = Duration::from_millis(rng.between(600, 1_500));
             let uses_work = rng.chance(50);
-            let fault = Rule { forward: *rng.pick(&[Way::Drop, Way::Drop, Way::Pass]), backward: Way::Drop };
+            let fault = Rule {
+                forward: *rng.pick(&[LinkState::Drop, LinkState::Drop, LinkState::Pass]),
+                backward: LinkState::Drop,
+            };
             // A client that follows redirects would bypass the link, so this one is pinned to the leader.
             let leader = if rng.chance(40) { client.status().await.ok().map(|status| status.leader) } else { None };
             let link = links.iter().find(|(node, _)| Some(*node) == leader.as_ref()).map(|(_, link)| link);

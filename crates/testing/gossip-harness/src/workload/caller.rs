@@ -165,7 +165,9 @@ impl Caller {
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let (f, value, request) = (asked.mutation.name(), asked.to_value(), Arc::new(request));
+        let f = asked.mutation.name();
+        let value = asked.to_value();
+        let request = Arc::new(request);
         let call = self.begin(f, value.clone());
         let answer = with_place(request(self.client.clone()));
         if self.duplicates.wanted() {
@@ -184,7 +186,9 @@ impl Caller {
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let (client, recorder, duplicates) = (self.duplicate.clone(), self.recorder.clone(), self.duplicates.clone());
+        let client = self.duplicate.clone();
+        let recorder = self.recorder.clone();
+        let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             for _ in 0..MAX_RETRIES {
                 let call = recorder.invoke(duplicates.process(), f, value.clone());
@@ -209,7 +213,9 @@ impl Caller {
         let delay = self.duplicate_delay(late);
         let elsewhere: &String = self.dice.pick(&self.endpoints);
         let elsewhere = self.duplicate.pinned(elsewhere);
-        let (client, recorder, duplicates) = (self.duplicate.clone(), self.recorder.clone(), self.duplicates.clone());
+        let client = self.duplicate.clone();
+        let recorder = self.recorder.clone();
+        let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             tokio::time::sleep(delay).await;
             let call = recorder.invoke(duplicates.process(), f, value);

@@ -40,7 +40,9 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub async fn acquire(&mut self, op: OpId, shard: &str, wait: Duration) -> Outcome<Grant> {
-        let (worker, lease, shard) = (self.worker.clone(), self.lease, shard.to_owned());
+        let worker = self.worker.clone();
+        let lease = self.lease;
+        let shard = shard.to_owned();
         let mutation =
             Mutation::Acquire { shard: shard[..].into(), worker: worker[..].into(), lease_ms: millis(lease) };
         let asked = asked(run_of(&shard), op, mutation);
@@ -54,7 +56,9 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub async fn claim(&mut self, op: OpId, run: &str, wait: Duration) -> Outcome<Grant> {
-        let (worker, lease, run) = (self.worker.clone(), self.lease, run.to_owned());
+        let worker = self.worker.clone();
+        let lease = self.lease;
+        let run = run.to_owned();
         let asked = asked(&run, op, Mutation::Claim { worker: worker[..].into(), lease_ms: millis(lease) });
         let request = request!(run, worker; client => client.claim(op, &run, &worker, lease, wait));
         self.send(&asked, Late::Soon, request).await
@@ -78,7 +82,8 @@ impl Caller {
     /// The reason.
     pub async fn checkpoint(&mut self, op: OpId, lease: &LeaseRef, at: &[u8]) -> Outcome<()> {
         let id = op.to_string().into_bytes();
-        let (lease, to) = (lease.clone(), Cursor { key: at.to_vec(), token: id[id.len() - TOKEN..].to_vec() });
+        let lease = lease.clone();
+        let to = Cursor { key: at.to_vec(), token: id[id.len() - TOKEN..].to_vec() };
         let asked = under(op, &lease, Write::Checkpoint(cursor(&to)));
         let request = request!(lease, to; client => client.checkpoint(op, run_of(&lease.shard), &lease, to));
         self.send(&asked, Late::PastTheLease, request).await.map(drop)
@@ -89,7 +94,8 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub async fn release(&mut self, lease: &LeaseRef) -> Outcome<()> {
-        let (op, lease) = (self.op_id(), lease.clone());
+        let op = self.op_id();
+        let lease = lease.clone();
         let asked = under(op, &lease, Write::Release);
         let request = request!(lease; client => client.release(op, run_of(&lease.shard), &lease));
         self.send(&asked, Late::PastTheLease, request).await
@@ -111,7 +117,8 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub async fn park(&mut self, lease: &LeaseRef) -> Outcome<()> {
-        let (op, lease) = (self.op_id(), lease.clone());
+        let op = self.op_id();
+        let lease = lease.clone();
         let asked = under(op, &lease, Write::Park { reason: "looks odd".into() });
         let request = request!(lease; client => client.park(op, run_of(&lease.shard), &lease, "looks odd"));
         self.send(&asked, Late::PastTheLease, request).await
@@ -122,7 +129,8 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub async fn unpark(&mut self, shard: &str) -> Outcome<u64> {
-        let (op, shard) = (self.op_id(), shard.to_owned());
+        let op = self.op_id();
+        let shard = shard.to_owned();
         let asked = asked(run_of(&shard), op, Mutation::Unpark { shard: shard[..].into() });
         let request = request!(shard; client => client.unpark(op, run_of(&shard), &shard));
         self.send(&asked, Late::Soon, request).await
@@ -155,7 +163,8 @@ impl Caller {
     /// # Errors
     /// The reason of a refusal.
     pub async fn register(&mut self, run: &str, shards: Vec<ShardSpec>) -> Outcome<()> {
-        let (create, name) = (self.op_id(), run.to_owned());
+        let create = self.op_id();
+        let name = run.to_owned();
         let asked = asked(run, create, Mutation::CreateRun { metadata: [].into() });
         let request = request!(name; client => client.create_run(create, &name, Vec::new()));
         self.send(&asked, Late::Soon, request).await?;
@@ -187,7 +196,8 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub(super) async fn start(&mut self, run: &str, shards: Vec<ShardSpec>) -> Outcome<()> {
-        let (start, run) = (self.op_id(), run.to_owned());
+        let start = self.op_id();
+        let run = run.to_owned();
         let root = |spec: &ShardSpec| Root {
             shard: spec.shard[..].into(),
             range: range(&spec.range),
@@ -204,7 +214,8 @@ impl Caller {
     /// The reason.
     pub async fn end_run(&mut self, f: &'static str, run: &str) -> Outcome<()> {
         const REASON: &str = "the workload says so";
-        let (op, run) = (self.op_id(), run.to_owned());
+        let op = self.op_id();
+        let run = run.to_owned();
         let mutation = match f {
             "complete-run" => Mutation::CompleteRun,
             "fail-run" => Mutation::FailRun { reason: REASON.into() },
@@ -229,7 +240,8 @@ impl Caller {
     /// # Errors
     /// The reason.
     pub(super) async fn delete_run(&mut self, run: &str) -> Outcome<()> {
-        let (op, run) = (self.op_id(), run.to_owned());
+        let op = self.op_id();
+        let run = run.to_owned();
         let asked = asked(&run, op, Mutation::DeleteRun);
         let request = request!(run; client => client.delete_run(op, &run));
         self.send(&asked, Late::Soon, request).await

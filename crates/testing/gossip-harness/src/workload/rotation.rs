@@ -120,7 +120,9 @@ impl Rotation {
     pub fn new(mix: &Mix) -> Self {
         let side = (mix.side_roots > 0).then(|| Line::new(SIDE, mix.side_roots, mix.side_sessions));
         let main = Line::new(MAIN, mix.roots, mix.sessions);
-        let (shards, parked, throwaway) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let shards = BTreeSet::new();
+        let parked = BTreeSet::new();
+        let throwaway = BTreeSet::new();
         Rotation(Arc::new(Mutex::new(State { main, side, shards, parked, throwaway, deleted: VecDeque::new() })))
     }
 

@@ -12,7 +12,7 @@ use super::keys::Rest;
 use super::reads::NodeAddress;
 use super::rotation::{Rotate, Rotation, root_name, roots};
 use super::session::{Extra, Finish, Mix, Session};
-use crate::gate::Gate;
+use crate::gate::PauseBarrier;
 use crate::rate_limiter::RateLimiter;
 use crate::rng::Stream;
 
@@ -32,7 +32,7 @@ pub struct Worker {
     /// Shared with the other workers.
     pub rotation: Rotation,
     /// Blocks the worker while it is paused.
-    pub gate: Gate,
+    pub gate: PauseBarrier,
     /// Turns true when the load is over.
     pub over: watch::Receiver<bool>,
     /// The length of its longest leases.
@@ -259,7 +259,8 @@ impl Worker {
             }
         }
         // Checks again if the worker stalled between the check and the timestamp.
-        let (mut believed, mut out) = (!holding.left().is_zero(), clock.now().cast_signed());
+        let mut believed = !holding.left().is_zero();
+        let mut out = clock.now().cast_signed();
         while believed {
             let looked = clock.now().cast_signed();
             believed = !holding.left().is_zero();
@@ -276,7 +277,8 @@ impl Worker {
     }
 
     async fn finish(&mut self, session: &mut Session, holding: &mut Holding, pace: &RateLimiter) -> Outcome<()> {
-        let (rest, dice) = (holding.rest.left(), &mut session.dice);
+        let rest = holding.rest.left();
+        let dice = &mut session.dice;
         if session.finish == Finish::Zombie {
             sleep(holding.left() + self.lease / 4).await;
         }

@@ -30,7 +30,7 @@ const FIRST_PROCESS: i64 = 1 << 32;
 
 /// The gossip state of one process.
 #[derive(Debug)]
-pub(super) struct Talk {
+pub(super) struct GossipNode {
     node: Node,
     /// Measured on the process's own clock.
     next_publish: Time,
@@ -77,7 +77,7 @@ impl World {
         let mut config = Config::new(machine.id, address(&machine.name), incarnation, seed);
         config.membership = settings();
         let node = Node::with_bug(config, time, self.planted).expect("node addresses are valid");
-        let talk = Talk {
+        let talk = GossipNode {
             node,
             next_publish: time,
             published: 0,

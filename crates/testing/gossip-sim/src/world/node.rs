@@ -18,7 +18,7 @@ use raft::eraftpb::Message;
 
 use super::clock::Clock;
 use super::disk::Disk;
-use super::gossip::Talk;
+use super::gossip::GossipNode;
 use super::queue::Nanos;
 use super::set_back::Copies;
 use crate::faults::Fault;
@@ -60,7 +60,7 @@ pub(super) struct Process {
     pub(super) wake: Nanos,
     /// The core's deadline for which that wake-up was scheduled.
     pub(super) planned: Time,
-    pub(super) talk: Option<Talk>,
+    pub(super) talk: Option<GossipNode>,
     /// The build that each peer last announced.
     pub(super) peer_builds: BTreeMap<NodeId, Known>,
 }

@@ -11,7 +11,7 @@ use crate::history::{Name, Op, Value, name};
 
 type Pair<'a> = (Name<'a>, Name<'a>);
 
-pub(super) struct Reach<'a> {
+pub(super) struct Reachability<'a> {
     nodes: BTreeSet<Name<'a>>,
     bounds: Bounds,
     cut: BTreeSet<Pair<'a>>,
@@ -29,9 +29,9 @@ pub(super) struct Reach<'a> {
     healthy_since: Option<i64>,
 }
 
-impl<'a> Reach<'a> {
+impl<'a> Reachability<'a> {
     pub(super) fn new(nodes: BTreeSet<Name<'a>>, bounds: Bounds) -> Self {
-        let mut reach = Reach {
+        let mut reach = Reachability {
             nodes,
             bounds,
             cut: BTreeSet::new(),

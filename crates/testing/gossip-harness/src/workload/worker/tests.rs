@@ -9,7 +9,7 @@ use crate::recorder::Recorder;
 use crate::workload::duplicates::FIRST_PROCESS;
 use crate::workload::{Duplicates, Kind, Start};
 
-fn worker(address: &str, recorder: &Recorder, gate: &Gate, over: &watch::Sender<bool>) -> Worker {
+fn worker(address: &str, recorder: &Recorder, gate: &PauseBarrier, over: &watch::Sender<bool>) -> Worker {
     let lease = Duration::from_millis(40);
     let options = Options { deadline: lease, attempt: lease / 2, retries: 0, ..Options::default() };
     let caller = Caller::new(Start {
@@ -48,8 +48,9 @@ fn asked(history: &[Op]) -> Vec<Option<u64>> {
 }
 
 async fn sessions_at(address: &str, wanted: usize) -> (Vec<Option<u64>>, Vec<Op>) {
-    let (recorder, over) = (Recorder::start(), watch::channel(false).0);
-    let worker = worker(address, &recorder, &Gate::default(), &over);
+    let recorder = Recorder::start();
+    let over = watch::channel(false).0;
+    let worker = worker(address, &recorder, &PauseBarrier::default(), &over);
     let pace = Arc::new(RateLimiter::new(10_000.0));
     let working = tokio::spawn(async move { worker.run(&pace).await });
     while asked(&recorder.history()).len() < wanted {
@@ -84,9 +85,10 @@ async fn sessions_follow_the_plan_whatever_their_results() {
 
 #[tokio::test]
 async fn the_end_of_the_load_does_not_wait_for_the_rate_limiter() {
-    let (recorder, over) = (Recorder::start(), watch::channel(false).0);
+    let recorder = Recorder::start();
+    let over = watch::channel(false).0;
     let pace = Arc::new(RateLimiter::new(0.01));
-    let working = (0..3).map(|_| worker("127.0.0.1:1", &recorder, &Gate::default(), &over)).map(|worker| {
+    let working = (0..3).map(|_| worker("127.0.0.1:1", &recorder, &PauseBarrier::default(), &over)).map(|worker| {
         let pace = Arc::clone(&pace);
         tokio::spawn(async move { worker.run(&pace).await })
     });
@@ -105,7 +107,9 @@ fn holding(believed: Duration) -> Holding {
 
 #[tokio::test]
 async fn a_section_has_its_true_times_and_fails_if_it_outlasts_the_belief() {
-    let (recorder, gate, over) = (Recorder::start(), Gate::default(), watch::channel(false).0);
+    let recorder = Recorder::start();
+    let gate = PauseBarrier::default();
+    let over = watch::channel(false).0;
     let mut worker = worker("127.0.0.1:1", &recorder, &gate, &over);
     worker.section(&holding(Duration::from_secs(5))).await;
     let last = || recorder.history().pop().unwrap();

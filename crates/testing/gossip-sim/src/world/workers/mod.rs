@@ -311,7 +311,9 @@ impl World {
         let first = draft.first.unwrap_or(worker.clock.read(now));
         let asked = draft.at.unwrap_or(worker.guess);
         let pinned = draft.at.is_some();
-        let (ask, indefinite, status) = (draft.ask, false, None);
+        let ask = draft.ask;
+        let indefinite = false;
+        let status = None;
         worker.call = Some(Call { f, ask, value, first, asked, pinned, attempt: 0, tries: 0, indefinite, status });
         self.attempt(place, 0);
     }
@@ -327,7 +329,8 @@ impl World {
         // Some clients time out before their requested wait is over.
         let times_out_early = wait > 0 && worker.rng.chance(100_000);
         let timeout = if times_out_early { wait / 2 } else { wait + worker.rng.within(300, 900) * MILLI };
-        let (asked, ask) = (call.asked, call.ask.clone());
+        let asked = call.asked;
+        let ask = call.ask.clone();
         let doubled = matches!(ask, Request::Submit { .. }) && worker.rng.chance(20_000);
         if doubled {
             // No caller waits for the copy. It may arrive much later, and take effect if the original did not.
