@@ -23,7 +23,7 @@ pub struct Backlog {
 #[derive(Debug)]
 struct Unstarted {
     items: Range<u64>,
-    /// A split from this item onwards may or may not have taken effect.
+    /// The item at which a split was attempted whose outcome is unknown.
     undecided: Option<u64>,
 }
 
@@ -88,7 +88,7 @@ impl Backlog {
         Ok(is_split)
     }
 
-    /// The holder is busy with a batch, so the other worker gets the larger half. The holder always keeps its first batch.
+    /// The holder is busy with a batch, so the idle worker gets the larger half. The holder always keeps its first batch.
     fn split_point(&self, items: &Range<u64>) -> Option<u64> {
         let batches = items.end.saturating_sub(items.start).div_ceil(self.batch);
         let cut = items.start + batches / 2 * self.batch;

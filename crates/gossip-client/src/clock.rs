@@ -33,13 +33,13 @@ impl Moment {
         self.0
     }
 
-    /// The moment `by` later.
+    /// Returns this moment plus `by`.
     #[must_use]
     pub fn after(self, by: Duration) -> Self {
         Moment(self.0.saturating_add(nanos(by)))
     }
 
-    /// The moment `by` earlier, but not before the clock's zero.
+    /// Returns this moment minus `by`, saturating at the clock's zero.
     #[must_use]
     pub fn before(self, by: Duration) -> Self {
         Moment(self.0.saturating_sub(nanos(by)))

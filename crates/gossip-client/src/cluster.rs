@@ -33,7 +33,7 @@ impl Backup {
     /// The connection broke. Start a new backup.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let piece = self.0.message().await.map_err(|status| Error {
-            // It has no side effects.
+            // A backup has no side effects, so the error is definite.
             definite: true,
             ..Error::from_status(&status, "backup")
         })?;
@@ -107,7 +107,7 @@ impl Client {
     /// Adds a node as a learner and returns its Raft id. The node becomes a voter once it has caught up.
     ///
     /// # Errors
-    /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`. After an indefinite failure, look at [`Client::members`].
+    /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`. After an indefinite failure, check the outcome with [`Client::members`].
     pub async fn add_node(&self, node: &str, address: &str) -> Result<u64, Error> {
         self.add_node_under(self.op_id(), node, address).await
     }
@@ -125,7 +125,7 @@ impl Client {
     /// Removes a node. If it is the leader, it transfers leadership first.
     ///
     /// # Errors
-    /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`. After an indefinite failure, look at [`Client::members`].
+    /// `BAD_CHANGE`, `CHANGE_IN_PROGRESS`. After an indefinite failure, check the outcome with [`Client::members`].
     pub async fn remove_node(&self, node: &str) -> Result<(), Error> {
         self.remove_node_under(self.op_id(), node).await
     }
@@ -161,7 +161,7 @@ impl Client {
     /// Returns the Raft id and the peers of a node that was added to the cluster.
     ///
     /// # Errors
-    /// `BAD_CHANGE` if it was not added.
+    /// `BAD_CHANGE` if the node was not added.
     pub async fn join(&self, node: &str, address: &str) -> Result<JoinResponse, Error> {
         // This is only a query. A node reports its real level when it joins.
         let request = v1::JoinRequest { node: node.into(), address: address.into(), level: u32::MAX };

@@ -76,7 +76,7 @@ impl Error {
         self.metadata.get("leader-address").map(String::as_str).filter(|address| !address.is_empty())
     }
 
-    /// The reason, to match on.
+    /// The reason as an enum, for use in `match`.
     pub fn kind(&self) -> Reason {
         Reason::of(&self.reason)
     }
@@ -95,7 +95,7 @@ impl Error {
     /// Where the same request, with the same op id, should be retried.
     pub(crate) fn again(&self) -> Again {
         match errors::reason(&self.reason) {
-            // The op id makes a retry safe, because it gets the original response.
+            // The op id makes a retry safe, because the retry gets the original response.
             _ if !self.definite => Again::Elsewhere,
             None if matches!(&self.reason[..], UNREACHABLE | DEADLINE | TRANSPORT) => Again::Elsewhere,
             row => row.map_or(Again::No, |row| row.again),

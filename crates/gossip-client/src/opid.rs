@@ -21,9 +21,10 @@ impl OpId {
         OpId::fresh(rand::random(), Moment::now())
     }
 
-    /// 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so rising ids touch far less of their memory.
+    /// Creates an id from 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so increasing ids touch far
+    /// less of their memory.
     pub(crate) fn rising(now: Moment) -> Self {
-        // In steps of 16 ms. The count wraps every two years, which does no harm.
+        // The time in units of 16 ms. It wraps every two years, which is harmless.
         let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / 16;
         OpId::fresh(time << 96 | rand::random::<u128>() >> 32, now)
     }

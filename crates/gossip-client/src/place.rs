@@ -55,7 +55,7 @@ pub(crate) fn note(place: Option<LogPlace>) {
 }
 
 impl LogPlace {
-    /// The position of a rejection by the state machine.
+    /// Extracts the log position from a rejection by the state machine.
     pub(crate) fn of_refusal(error: &Error) -> Option<LogPlace> {
         let number = |name: &str| error.metadata.get(name)?.parse().ok();
         let [index, lease_clock_ms] = [number("index")?, number("lease-clock-ms")?];

@@ -1,4 +1,4 @@
-//! Which node to ask, and the connections.
+//! Node selection and the connection pool.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,39 +12,39 @@ use tonic::transport::{Channel, Endpoint};
 use crate::error::Error;
 use crate::pipeline::Pipeline;
 
-/// The way to one node.
+/// The connection to one node.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) channel: Channel,
     pub(crate) pipeline: Pipeline,
 }
 
-/// Where an attempt goes.
+/// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
-    /// To whom the last answer or hint pointed.
+    /// The node that the last response or leader hint pointed to.
     Stay,
-    /// To the leader, which is at this address according to the node at `from`.
+    /// The leader, whose address was reported by the node at `from`.
     To { leader: String, from: String },
-    /// Away from the address that just failed.
+    /// A node other than this address, which just failed.
     Away(String),
 }
 
-/// The node to ask.
+/// The node selected for an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) address: String,
-    /// The leader's own address does not answer from here: the node that is asked should pass the request on.
+    /// The leader is unreachable from this client, so the selected node should forward the request.
     pub(crate) forward: bool,
-    /// Addresses that did not answer before. Somebody should look on the side whether they do again.
+    /// Unresponsive addresses that should be probed in the background to see whether they have recovered.
     pub(crate) look_at: Vec<String>,
 }
 
-/// The known addresses, the one in favour, and a connection to each that was asked. Shared by all clones of a client.
+/// The known addresses, the preferred one, and a connection to each address used so far. Shared by all clones of a client.
 ///
-/// A node knows the leader by the address that the nodes use. Behind published ports or NAT a client cannot reach that address, but
-/// may reach the same node by one of its own endpoints. So an address that did not answer is passed over until it answers again, and
-/// calls go round the endpoints meanwhile.
+/// A leader hint contains the address that nodes use among themselves. Behind published ports or NAT, a client cannot reach that
+/// address, but may reach the same node through one of its own endpoints. So an unresponsive address is skipped until it responds
+/// again, and calls rotate through the endpoints meanwhile.
 #[derive(Debug)]
 pub(crate) struct Pool {
     endpoints: Vec<String>,
@@ -60,38 +60,38 @@ struct State {
     favourite: String,
     channels: HashMap<String, Arc<Connection>>,
     silent: HashMap<String, Silence>,
-    /// Counts the turns away from an address.
+    /// How many times the client has switched away from an address.
     turns: u64,
-    /// The turn in which each endpoint was last left.
+    /// For each endpoint, the number of the last switch away from it.
     left: HashMap<String, u64>,
-    /// What is left of the time that the ends of runtimes may take.
+    /// The remaining time budget for releasing leases at runtime shutdown.
     last_wait: Duration,
 }
 
-/// An address that did not answer.
+/// The state of an unresponsive address.
 #[derive(Clone, Copy, Debug)]
 struct Silence {
     look_at: Instant,
     pause: Duration,
 }
 
-/// How long the end of a runtime may wait until the leases of dropped guards are given back, for all guards of a client together.
+/// How long a runtime shutdown may wait for the leases of dropped guards to be released, in total for all guards of a client.
 pub const LAST_WAIT: Duration = Duration::from_secs(1);
 
-/// Hints of leaders that are no endpoints of ours add connections; past this many, those go.
+/// Leader hints add connections to addresses outside the configured endpoints. Beyond this many connections, those are dropped.
 const MOST_CHANNELS: usize = 64;
 
-/// So many calls that were given up are remembered, so that their late answers are known for what they are.
+/// How many cancelled calls are remembered, so that their late responses are recognized.
 const GIVEN_UP: usize = 1_024;
 
-/// From the moment that an address did not answer to the next look at it; the pause doubles up to [`LONGEST_PAUSE`].
+/// The delay before an unresponsive address is first probed. It doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl Pool {
-    /// Of these addresses, each `host:port` or `http://host:port`, or several with commas between them. Connects to none yet.
+    /// Creates a pool without connecting. Each endpoint is `host:port` or `http://host:port`, or a comma-separated list of these.
     pub(crate) fn new(endpoints: Vec<String>, connect: Duration, dialer: Dialer) -> Result<Pool, Error> {
-        // One text may name several, as `GOSSIP_ENDPOINTS` does.
+        // One string may list several endpoints, as `GOSSIP_ENDPOINTS` does.
         let each = endpoints.iter().flat_map(|several| several.split(',')).map(bare);
         let endpoints: Vec<String> = each.filter(|address| !address.is_empty()).map(str::to_string).collect();
         let Some(first) = endpoints.first() else {
@@ -111,7 +111,7 @@ impl Pool {
         Ok(Pool { endpoints, connect, dialer, has_succeeded: AtomicBool::new(false), state })
     }
 
-    /// With what is known of the nodes, but without connections: those belong to the runtime that made them.
+    /// A copy that keeps the node state but not the connections, which belong to the runtime that created them.
     pub(crate) fn afresh(&self) -> Pool {
         let state = self.lock();
         let state = State {
@@ -130,12 +130,12 @@ impl Pool {
         }
     }
 
-    /// How long the end of a runtime may still wait for a lease to be given back.
+    /// How long a runtime shutdown may still wait for a lease to be released.
     pub(crate) fn last_wait(&self) -> Duration {
         self.lock().last_wait
     }
 
-    /// It has waited for so long.
+    /// Deducts `time` from the shutdown wait budget.
     pub(crate) fn waited(&self, time: Duration) {
         let mut state = self.lock();
         state.last_wait = state.last_wait.saturating_sub(time);
@@ -154,7 +154,8 @@ impl Pool {
         &self.endpoints
     }
 
-    /// The address to ask. Many calls may fail at one address at once: only the first of them turns all away from it.
+    /// Selects the address to call. If many calls fail at one address at once, only the first of them makes the pool switch
+    /// addresses.
     pub(crate) fn choose(&self, direction: Direction) -> Choice {
         let mut state = self.lock();
         let mut forward = false;
@@ -180,18 +181,18 @@ impl Pool {
         Choice { address: state.favourite.clone(), forward, look_at: state.due() }
     }
 
-    /// This address did not answer. Others are asked until [`Pool::answers`].
+    /// Marks this address as unresponsive. Other addresses are used until [`Pool::answers`] is called.
     pub(crate) fn is_silent(&self, address: &str) {
         let silence = Silence { look_at: Instant::now() + FIRST_PAUSE, pause: FIRST_PAUSE };
         self.lock().silent.entry(address.to_string()).or_insert(silence);
     }
 
-    /// This address answered.
+    /// Marks this address as responsive.
     pub(crate) fn answers(&self, address: &str) {
         self.lock().silent.remove(address);
     }
 
-    /// Adds to a failure that the leader could not be asked, where that is so.
+    /// Adds a note to the error if the leader was unreachable.
     pub(crate) fn explain(&self, mut error: Error) -> Error {
         if let Some(leader) = error.leader_address()
             && self.lock().silent.contains_key(bare(leader))
@@ -201,7 +202,7 @@ impl Pool {
         error
     }
 
-    /// The connection to this address; it comes about with its first use and again by itself after it broke.
+    /// The connection to this address. It connects on first use and reconnects automatically.
     pub(crate) fn connection(&self, address: &str) -> Result<Arc<Connection>, Error> {
         let mut state = self.lock();
         if let Some(channel) = state.channels.get(address) {
@@ -228,7 +229,7 @@ impl Pool {
 }
 
 impl State {
-    /// Turns to the endpoint that was left longest ago, those that do not answer last.
+    /// Switches to the least recently used endpoint. Unresponsive endpoints are chosen last.
     fn leave(&mut self, address: &str, endpoints: &[String]) {
         self.turns += 1;
         if endpoints.iter().any(|endpoint| endpoint == address) {
@@ -244,7 +245,7 @@ impl State {
         }
     }
 
-    /// The silent addresses that nobody has looked at for a while.
+    /// The unresponsive addresses that are due for a probe.
     fn due(&mut self) -> Vec<String> {
         let now = Instant::now();
         let due = self.silent.iter_mut().filter(|(_, silence)| silence.look_at <= now);
@@ -262,7 +263,7 @@ fn bare(address: &str) -> &str {
 }
 
 fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
-    // A pinged connection notices a peer that vanished without a word; the answers in flight then fail instead of waiting.
+    // Keepalive pings detect a peer that disappeared without closing the connection, so in-flight calls fail instead of hanging.
     const PING: Duration = Duration::from_secs(5);
     let bad = |why: String| Error::own("INVALID_ARGUMENT", true, format!("endpoint `{address}`: {why}"));
     let in_brackets = address.starts_with('[');
@@ -275,8 +276,8 @@ fn endpoint(address: &str, connect: Duration) -> Result<Endpoint, Error> {
     }
     let endpoint = endpoint.connect_timeout(connect).tcp_nodelay(true);
     let endpoint = endpoint.http2_keep_alive_interval(PING).keep_alive_timeout(PING);
-    // A call that is given up leaves an answer that comes too late. By default the connection, with all renewals on it, ends after
-    // 1,024 of those in its life.
+    // A cancelled call can still get a late response. By default, the connection, which carries all renewals, closes after a
+    // total of 1,024 such responses.
     Ok(endpoint.http2_max_concurrent_reset_streams(GIVEN_UP).http2_max_local_error_reset_streams(None::<usize>))
 }
 

@@ -28,7 +28,7 @@ pub(crate) trait DynRpc: Sync {
         None
     }
 
-    /// The response to a pipelined call. `None` if it is another RPC's.
+    /// Extracts the response to a pipelined call. `None` if it belongs to another RPC.
     fn pipelined_response(&self, _: PipelineAnswer) -> Option<AnyResponse> {
         None
     }

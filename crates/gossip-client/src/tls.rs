@@ -25,10 +25,10 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Trusts nodes signed by the CA in the file `ca`. `own` names the client's certificate file and key file, in that order.
+    /// Trusts nodes signed by the CA in the file `ca`. `own` holds the paths of the client's certificate and key, in that order.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT`: a file cannot be used. The message names it.
+    /// `INVALID_ARGUMENT` if a file cannot be used. The message says which file.
     pub fn open(ca: impl Into<PathBuf>, own: Option<(impl Into<PathBuf>, impl Into<PathBuf>)>) -> Result<Tls, Error> {
         let own = own.map(|(cert, key)| (cert.into(), key.into()));
         let credentials = Credentials::client(Files { ca: ca.into(), own }).map_err(|problem| unusable(&problem))?;

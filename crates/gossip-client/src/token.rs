@@ -67,7 +67,7 @@ fn read(file: &Path) -> Result<MetadataValue<Ascii>, Error> {
     Ok(value)
 }
 
-/// Finds the token in a file's text. Tools save it with quotes, a `Bearer` prefix or wrapped lines.
+/// Extracts the token from a file's text. Tools may save it with quotes, a `Bearer` prefix or wrapped lines.
 fn extract(text: &str) -> Result<String, String> {
     let text = text.trim().trim_matches(['"', '\'']);
     let text =

@@ -7,9 +7,9 @@ use crate::clock::Moment;
 /// Half-open range of byte strings, `[start, end)`. An empty `start` is minus infinity, an empty `end` plus infinity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Range {
-    /// The first key inside.
+    /// The inclusive lower bound.
     pub start: Vec<u8>,
-    /// The first key past it.
+    /// The exclusive upper bound.
     pub end: Vec<u8>,
 }
 
@@ -71,7 +71,7 @@ pub struct LeaseRef {
 pub struct Grant {
     /// Pass this to every write.
     pub lease: LeaseRef,
-    /// The lease clock at the grant.
+    /// When the lease was granted, in ms on the lease clock.
     pub granted_ms: u64,
     /// The lease ends when the lease clock reaches this.
     pub deadline_ms: u64,
@@ -89,7 +89,7 @@ pub struct Grant {
 /// A renewed lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewal {
-    /// The lease clock at the renewal.
+    /// When the lease was renewed, in ms on the lease clock.
     pub granted_ms: u64,
     /// The lease ends when the lease clock reaches this.
     pub deadline_ms: u64,
@@ -179,18 +179,18 @@ impl fmt::Display for ShardStatus {
     }
 }
 
-/// A run with its counts.
+/// A run with its shard counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunInfo {
     /// Its name.
     pub run: String,
     /// The status of a run.
     pub status: RunStatus,
-    /// As given at its creation.
+    /// The metadata that the run was created with.
     pub metadata: Vec<u8>,
     /// Why it failed or was cancelled; empty otherwise.
     pub reason: String,
-    /// Root shards registered.
+    /// The number of registered root shards.
     pub roots: u64,
     /// The number of shards in each status.
     pub counts: Counts,
@@ -215,7 +215,7 @@ pub struct RunLoad {
 /// Shards of a run by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Active, leased or not.
+    /// The number of active shards, leased or not.
     pub active: u64,
     /// Parked.
     pub parked: u64,
@@ -242,7 +242,7 @@ pub struct ShardInfo {
     pub fence: u64,
     /// The recorded lease, which may have expired.
     pub lease: Option<LeaseRecord>,
-    /// How far it is processed.
+    /// How far the shard has been processed.
     pub cursor: Option<Cursor>,
     /// As registered.
     pub metadata: Vec<u8>,
@@ -255,7 +255,8 @@ pub struct ShardInfo {
 pub struct ShardProgress {
     /// The shard.
     pub shard: ShardInfo,
-    /// The lease clock when the cursor last moved, in milliseconds. `None` if it has not moved since the cluster reached level 1.
+    /// When the cursor last moved, in milliseconds on the lease clock. `None` if it has not moved since the upgrade to cluster
+    /// level 1.
     pub moved_ms: Option<u64>,
 }
 
@@ -282,9 +283,9 @@ pub struct ShardSummary {
 pub struct LeaseRecord {
     /// The holder.
     pub worker: String,
-    /// The lease clock at the grant or the last renewal, in milliseconds.
+    /// When the lease was granted or last renewed, in milliseconds on the lease clock.
     pub granted_ms: u64,
-    /// In milliseconds of the lease clock.
+    /// When the lease expires, in milliseconds on the lease clock.
     pub deadline_ms: u64,
 }
 

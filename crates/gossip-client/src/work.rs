@@ -1,4 +1,4 @@
-//! A whole worker in one call.
+//! Runs a complete worker loop in one call.
 
 use std::any::Any;
 use std::future::{Future, pending, poll_fn};
@@ -32,11 +32,11 @@ pub struct Shard {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Worked {
-    /// Processed to their end.
+    /// Shards that were processed completely.
     pub completed: u64,
-    /// Set aside because of an error.
+    /// Shards that were parked because of an error.
     pub parked: u64,
-    /// Released or lost. Another worker resumes from the last checkpoint.
+    /// Shards that were released or lost. Another worker resumes from the last checkpoint.
     pub left: u64,
 }
 
@@ -108,7 +108,7 @@ impl Shard {
         &self.guard.lease().shard
     }
 
-    /// The keys that it owns.
+    /// The shard's key range.
     pub fn range(&self) -> &Range {
         self.guard.range()
     }

@@ -9,7 +9,7 @@ use proc_macro::TokenStream;
 
 /// Expands to the abbreviated commit, or to `""` if git is missing or the sources are not a checkout.
 ///
-/// A new commit recompiles the calling crate, except in debug builds. Those keep the commit until their code changes.
+/// A new commit recompiles the calling crate, except in debug builds, which keep the old commit hash until their code changes.
 #[proc_macro]
 pub fn checked_out(_input: TokenStream) -> TokenStream {
     let code = match head() {

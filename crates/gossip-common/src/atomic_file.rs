@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use fs4::fs_std::FileExt;
 use tempfile::NamedTempFile;
 
-/// The start of a temporary file's name. Its writer holds a lock on it, so an unlocked one was left by a killed
-/// process.
+/// The name prefix of temporary files. A writer locks its file, so an unlocked file was left behind by a killed process.
 const PREFIX: &str = ".gossip-partial-";
 
 /// A file that appears under its name only when it is complete.
@@ -49,7 +48,7 @@ impl AtomicFile {
     /// Changes the permissions that the file will have.
     ///
     /// # Errors
-    /// The file system refused.
+    /// The file system rejected the change.
     pub fn set_permissions(&self, permissions: fs::Permissions) -> io::Result<()> {
         self.file.as_file().set_permissions(permissions)
     }

@@ -77,7 +77,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// Takes the next bytes.
+    /// Processes the next chunk of the backup.
     pub fn feed(&mut self, piece: &[u8]) {
         let room = LONGEST_HEAD.saturating_sub(self.head.len()).min(piece.len());
         self.head.extend_from_slice(&piece[..room]);

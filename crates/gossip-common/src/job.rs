@@ -72,7 +72,7 @@ impl Job {
     }
 
     /// The positions of the items that a shard has not processed. Pass no cursor to get all of its items. Returns `None` if a key
-    /// is not one of this job, which can happen after a manual split or checkpoint.
+    /// does not belong to this job, which can happen after a manual split or checkpoint.
     pub fn remaining(&self, start: &[u8], end: &[u8], cursor: Option<&[u8]>) -> Option<Range<u64>> {
         Some(self.position(cursor.unwrap_or(start))?..self.position(end)?)
     }
@@ -90,7 +90,7 @@ pub struct ShardState {
     /// The last failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<ItemFailure>,
-    /// The worker processes on which the item failed, without proof that their machines work.
+    /// The worker processes on which the item failed and whose machines are not yet known to be healthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failed_on: Vec<FailedOn>,
 }
@@ -115,7 +115,7 @@ pub struct FailedOn {
 }
 
 impl ShardState {
-    /// Keeps the state within the size of a token.
+    /// Keeps the encoded state within the size limit of a cursor token.
     pub const MAX_FAILED_ON: usize = 32;
 
     pub fn add_failed_on(&mut self, entry: FailedOn) {
@@ -124,7 +124,7 @@ impl ShardState {
         self.failed_on.drain(..self.failed_on.len().saturating_sub(Self::MAX_FAILED_ON));
     }
 
-    /// Decodes a cursor's token. Any other token is an empty state.
+    /// Decodes a cursor's token. A token in any other format yields an empty state.
     pub fn decode(token: &[u8]) -> ShardState {
         serde_json::from_slice(token).unwrap_or_default()
     }
@@ -146,14 +146,14 @@ pub struct ItemFailure {
     pub stderr: Vec<String>,
 }
 
-/// How the last try ended.
+/// How the last attempt ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Cause {
     ExitCode(i32),
     /// The signal's name.
     Signal(String),
-    /// It ran longer than `--stall`.
+    /// The command ran longer than `--stall`.
     Stalled,
     /// The worker died or lost its lease.
     WorkerDied,

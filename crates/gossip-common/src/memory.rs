@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Messages up to this size are not charged. The limit on streams already bounds their memory.
+/// Messages up to this size do not count against the budget. The limit on streams already bounds their memory.
 pub const SMALL: usize = 4 << 10;
 
 /// A budget of bytes. Clones share it.

@@ -1,4 +1,4 @@
-//! Roles, as certificates and the grants file name them.
+//! Roles, as they are written in certificates and the grants file.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub enum RoleKind {
 }
 
 impl RoleKind {
-    /// The name in a URI.
+    /// The name of this kind in a role URI.
     pub const fn name(self) -> &'static str {
         match self {
             RoleKind::Node => "node",
@@ -48,7 +48,7 @@ impl Role {
     /// Parses a client's role, such as `worker/search`.
     ///
     /// # Errors
-    /// The role is malformed, or is a node's.
+    /// The role is malformed, or is a node role.
     pub fn parse_client(text: &str) -> Result<Role, String> {
         let role = Role::parse(text)?;
         if role.kind == RoleKind::Node {

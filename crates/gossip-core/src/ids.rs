@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{field}: {problem}")]
 pub struct Invalid {
-    /// The field as the request names it, for example `shards[3].start`.
+    /// The field's path in the request, for example `shards[3].start`.
     pub field: String,
     /// A description of the problem.
     pub problem: String,
@@ -191,7 +191,7 @@ impl fmt::Display for Fence {
 pub struct Stamp(pub u64);
 
 impl Stamp {
-    /// The stamp `millis` later.
+    /// Returns this timestamp plus `millis`.
     pub fn after(self, millis: u64) -> Stamp {
         Stamp(self.0.saturating_add(millis))
     }

@@ -24,10 +24,10 @@ impl Level {
     /// The highest level that this build supports.
     pub const NEWEST: Level = Level(2);
 
-    /// The first level that snapshots record.
+    /// The first cluster level that is recorded in snapshots.
     pub(crate) const FIRST_NAMED: Level = Level(1);
 
-    /// The first level with lease limits and skipped shards.
+    /// The first cluster level with lease limits and skipped shards.
     pub(crate) const LIMITS_AND_SKIPS: Level = Level(2);
 
     /// Whether shards record grant and checkpoint times, and claims use them.

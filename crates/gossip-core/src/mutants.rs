@@ -22,85 +22,86 @@ macro_rules! mutants {
 }
 
 mutants! {
-    /// A takeover of an expired lease keeps the old fence (S2).
+    /// A takeover of an expired lease keeps the old fence (violates invariant S2).
     FenceNotRaisedOnTakeover = "fence-not-raised-on-takeover",
-    /// A write with a fence below the current one is accepted (S2).
+    /// A write with a fence below the current one is accepted (violates invariant S2).
     FenceUnchecked = "fence-unchecked",
-    /// An acquire is granted although a lease is live (S1).
+    /// An acquire is granted although a lease is live (violates invariant S1).
     AcquireIgnoresLiveLease = "acquire-ignores-live-lease",
-    /// The holder's write is accepted after its deadline (S1).
+    /// The holder's write is accepted after its deadline (violates invariant S1).
     ExpiryUnchecked = "expiry-unchecked",
-    /// A lease still counts as live exactly at its deadline (S1, boundary).
+    /// A lease still counts as live exactly at its deadline (violates invariant S1 at the boundary).
     ExpiryOffByOne = "expiry-off-by-one",
-    /// Unpark leaves the fence as it was (S2).
+    /// Unpark leaves the fence as it was (violates invariant S2).
     UnparkKeepsFence = "unpark-keeps-fence",
-    /// Ending a run does not raise its shards' fences (S3).
+    /// Ending a run does not raise its shards' fences (violates invariant S3).
     CancelDoesNotFence = "cancel-does-not-fence",
-    /// A Done shard may be acquired again (S3).
+    /// A Done shard may be acquired again (violates invariant S3).
     DoneIsAcquirable = "done-is-acquirable",
-    /// A run is completed while a shard is Active (S3).
+    /// A run is completed while a shard is Active (violates invariant S3).
     CompleteRunIgnoresActive = "complete-run-ignores-active",
-    /// A split loses the key at the cut (S4).
+    /// A split loses the key at the cut (violates invariant S4).
     SplitDropsBoundary = "split-drops-boundary",
-    /// A residual split gives the sibling the parent's whole range (S4).
+    /// A residual split gives the sibling the parent's whole range (violates invariant S4).
     ResidualOverlaps = "residual-overlaps",
-    /// A replayed op id is applied again (S5).
+    /// A replayed op id is applied again (violates invariant S5).
     OpLogForgotten = "op-log-forgotten",
-    /// The op log is checked after the lease, so a retry after expiry is rejected (S5).
+    /// The op log is checked after the lease, so a retry after expiry is rejected (violates invariant S5).
     OpLogAfterLease = "op-log-after-lease",
-    /// Different requests with the same op id are treated as one (S5).
+    /// Different requests with the same op id are treated as one (violates invariant S5).
     OpIdConflictUnchecked = "op-id-conflict-unchecked",
-    /// A cursor may move back (S7).
+    /// A cursor may move back (violates invariant S7).
     CursorMovesBack = "cursor-moves-back",
-    /// A cursor may leave the range (S7).
+    /// A cursor may leave the range (violates invariant S7).
     CursorLeavesRange = "cursor-leaves-range",
-    /// The first child of a split-replace starts after a key that was never checkpointed (S7).
+    /// The first child of a split-replace starts after a key that was never checkpointed (violates invariant S7).
     SplitMovesCursor = "split-moves-cursor",
-    /// A range includes its end key (S7, in the comparison that all of the product's checks share).
+    /// A range includes its end key (violates invariant S7, in the comparison that all of the product's checks share).
     EndCountsAsInside = "end-counts-as-inside",
-    /// A release forgets the cursor (S7).
+    /// Releasing a lease discards the cursor (violates invariant S7).
     ReleaseForgetsCursor = "release-forgets-cursor",
     /// A lease of any length is accepted (request validation).
     LeaseLengthUnchecked = "lease-length-unchecked",
-    /// A run can be deleted before it has ended (S3).
+    /// A run can be deleted before it has ended (violates invariant S3).
     LiveRunDeletable = "live-run-deletable",
     /// A failed run cannot be deleted (a valid request is rejected).
     FailedRunUndeletable = "failed-run-undeletable",
-    /// A run that failed reads as Cancelled (S3).
+    /// A run that failed reads as Cancelled (violates invariant S3).
     FailedRunReadsCancelled = "failed-run-reads-cancelled",
-    /// Reading an ended run returns "not found" (S8).
+    /// Reading an ended run returns "not found" (violates invariant S8).
     EndedRunForgotten = "ended-run-forgotten",
-    /// A claim takes a shard from its tenant's first run, whichever run it names (S4).
+    /// A claim takes a shard from its tenant's first run instead of the requested run (violates invariant S4).
     RunOfClaimIgnored = "run-of-claim-ignored",
-    /// A run grants one lease more than its limit (S1).
+    /// A run grants one lease more than its limit (violates invariant S1).
     LimitOffByOne = "limit-off-by-one",
     /// Expired leases count towards a run's limit (a valid request is rejected).
     LimitCountsExpired = "limit-counts-expired",
-    /// An Active shard can be skipped (S3).
+    /// An Active shard can be skipped (violates invariant S3).
     ActiveShardSkippable = "active-shard-skippable",
     /// A leader proposes a command that the cluster's level does not allow (older nodes cannot decode it).
     CommandBeforeLevel = "command-before-level",
-    /// The snapshot leaves the op log out (S5).
+    /// The snapshot omits the op log (violates invariant S5).
     SnapshotWithoutOpLog = "snapshot-without-op-log",
-    /// A linearizable read is answered from the local state at once (L).
+    /// A linearizable read is answered from the local state at once (violates linearizability).
     StaleRead = "stale-read",
-    /// A leader never checks its quorum, so a deposed leader keeps serving reads (L).
+    /// A leader never checks its quorum, so a deposed leader keeps serving reads (violates linearizability).
     LeaseBasedRead = "lease-based-read",
-    /// A repeated ReadIndex request keeps its context, so a late heartbeat response confirms newer reads (L).
+    /// A repeated ReadIndex request keeps its context, so a late heartbeat response confirms newer reads (violates
+    /// linearizability).
     ReadContextReused = "read-context-reused",
-    /// The leader stamps proposals with its wall clock (S1).
+    /// The leader timestamps proposals with its wall clock (violates invariant S1).
     WallClockLease = "wall-clock-lease",
-    /// A new leader's lease clock starts at its own uptime instead of the last applied stamp (S1).
+    /// A new leader's lease clock starts at its own uptime instead of the last applied timestamp (violates invariant S1).
     LeaseClockRestarts = "lease-clock-restarts",
-    /// Messages and responses are sent before the write is durable (S8).
+    /// Messages and responses are sent before the write is durable (violates invariant S8).
     AckBeforeSync = "ack-before-sync",
-    /// The vote is not written (leader per term).
+    /// The vote is not persisted (a term can have two leaders).
     VoteNotPersisted = "vote-not-persisted",
-    /// A proposal is acknowledged when it is appended, before it is committed (S8).
+    /// A proposal is acknowledged when it is appended, before it is committed (violates invariant S8).
     AckBeforeCommit = "ack-before-commit",
-    /// A restart forgets the last log entry although it was synced (S8).
+    /// A restart forgets the last log entry although it was synced (violates invariant S8).
     RestartDropsTail = "restart-drops-tail",
-    /// A waiter is granted the lease without a log entry (S1).
+    /// A waiter is granted the lease without a log entry (violates invariant S1).
     WaiterGrantedUnasked = "waiter-granted-unasked",
     /// Recovery reports a gap in a log that starts right after its snapshot (a node must recover from a crash).
     RecoverySeesAHole = "recovery-sees-a-hole",
@@ -120,23 +121,23 @@ mutants! {
     LevelRaisedUnasked = "level-raised-unasked",
     /// A snapshot uses the newest format, whatever the cluster's level (older nodes stop).
     FormatBeforeLevel = "format-before-level",
-    /// A restored cluster reuses the fences of the lost one (S2).
+    /// A restored cluster reuses the fences of the lost one (violates invariant S2).
     RestoreKeepsFences = "restore-keeps-fences",
-    /// A holder times its lease from the response instead of from the request (S1, on the client).
+    /// A holder times its lease from the response instead of from the request (violates invariant S1 on the client).
     HolderCountsFromAnswer = "holder-counts-from-answer",
-    /// A simulated scanner commits a page before it is synced (S9).
+    /// A simulated scanner commits a page before it is synced (violates invariant S9).
     ScanCheckpointBeforeStore = "scan-checkpoint-before-store",
-    /// The report of a simulated scan includes uncommitted pages (S9).
+    /// The report of a simulated scan includes uncommitted pages (violates invariant S9).
     ScanReportReadsOrphans = "scan-report-reads-orphans",
-    /// A simulated scanner skips one file when it resumes a shard (S9).
+    /// A simulated scanner skips one file when it resumes a shard (violates invariant S9).
     ScanResumesOneKeyLate = "scan-resumes-one-key-late",
-    /// A simulated scanner lists files in the wrong order (S9).
+    /// A simulated scanner lists files in the wrong order (violates invariant S9).
     ScanWalksByNames = "scan-walks-by-names",
-    /// A simulated scanner includes the results of a rejected checkpoint in its next page (S9).
+    /// A simulated scanner includes the results of a rejected checkpoint in its next page (violates invariant S9).
     ScanKeepsRefusedPage = "scan-keeps-refused-page",
-    /// A disk that was rolled back to an older copy is not detected (S8).
+    /// A disk that was rolled back to an older copy is not detected (violates invariant S8).
     SetBackUnnoticed = "set-back-unnoticed",
-    /// A checksum mismatch is ignored (S8).
+    /// A checksum mismatch is ignored (violates invariant S8).
     ChecksumUnchecked = "checksum-unchecked",
     /// A payload after a gap is accepted, and the gap is acknowledged too (broadcast loses messages).
     GapAcknowledged = "gap-acknowledged",
@@ -144,11 +145,11 @@ mutants! {
     UnacknowledgedNotResent = "unacknowledged-not-resent",
     /// A failed hub is never replaced (broadcast does not fail over).
     HubNeverReplaced = "hub-never-replaced",
-    /// Anti-entropy never sends facts of other nodes (G1).
+    /// Anti-entropy never sends facts of other nodes (violates invariant G1).
     GossipOwnFactsOnly = "gossip-own-facts-only",
-    /// An older fact overwrites a newer one (G1).
+    /// An older fact overwrites a newer one (violates invariant G1).
     OlderFactOverwrites = "older-fact-overwrites",
-    /// Only the driver's initial incarnation number distinguishes a node's restarts (G1).
+    /// Only the driver's initial incarnation number distinguishes a node's restarts (violates invariant G1).
     LivesShareIncarnations = "lives-share-incarnations",
     /// A suspected node refutes without raising its incarnation (a healthy node is declared dead).
     RefutationKeepsIncarnation = "refutation-keeps-incarnation",
@@ -164,7 +165,7 @@ mutants! {
     DeathBelievedUnheard = "death-believed-unheard",
     /// Suspicions from nodes that are considered dead are accepted (a healthy node stays suspected).
     DeadAreHeard = "dead-are-heard",
-    /// Confirmations do not shorten a suspicion (time to detect a crash).
+    /// Confirmations do not shorten a suspicion (crashes are detected late).
     SuspicionIgnoresConfirmations = "suspicion-ignores-confirmations",
     /// A role is valid in every tenant (caught by the test of every RPC in every role).
     TenantUnchecked = "tenant-unchecked",

@@ -1,9 +1,9 @@
 //! Detects a disk that was rolled back to an older copy, by tracking process starts.
 //!
-//! Such a node has lost what it acknowledged since the copy was made, and could help a majority to undo it. So each
-//! start increments a counter and stores a random mark before the node sends anything, and every node records the
-//! newest start that it has seen of each peer. A node that presents an older start, or a different mark for the
-//! recorded one, was rolled back.
+//! Such a node has lost what it acknowledged since the copy was made, and could help a majority to undo those writes. So each
+//! start increments a counter and stores a random mark before the node sends anything, and every node records the newest start
+//! that it has seen of each peer. A node that presents an older start, or a different mark for the recorded start, was rolled
+//! back.
 //!
 //! A copy that was taken after the newest start that any peer has seen cannot be detected.
 
@@ -16,7 +16,7 @@ use crate::mutants::{Mutant, Planted};
 /// The number of marks kept. A peer that has missed this many starts cannot check them, and accepts the node.
 pub const MARKS: usize = 64;
 
-/// A start, as announced to peers.
+/// A process start, as announced to peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Start {
     /// The start counter, from 1. Zero if the peer does not report it.

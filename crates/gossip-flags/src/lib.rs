@@ -10,7 +10,7 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, Parser};
 
 /// Parses a command line that starts with the program name. An empty variable counts as unset, because Compose files often
-/// contain `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. If a variable has an invalid value, the error names it.
+/// contain `GOSSIP_JOIN=${GOSSIP_JOIN:-}`. If a variable has an invalid value, the error includes the variable's name.
 ///
 /// # Errors
 /// As [`Parser::try_parse_from`].
@@ -25,7 +25,7 @@ pub fn parse<P: Parser>(line: impl IntoIterator<Item = OsString>) -> Result<P, c
     parsed.map_err(|error| with_variables(error, &P::command(), &line))
 }
 
-/// Makes each flag ignore its variable if that is empty.
+/// Makes each flag ignore its environment variable if the variable is empty.
 pub fn forget_empty(command: Command) -> Command {
     command
         .mut_args(|arg| if is_empty(&arg) { arg.env(None::<&'static str>) } else { arg })

@@ -6,7 +6,7 @@ use std::{fs, io, process};
 use clap::Command;
 use clap_complete::Shell;
 
-/// If `GOSSIP_WRITE_MANUAL` names a folder, writes the files below it and exits.
+/// If `GOSSIP_WRITE_MANUAL` is set to a folder, writes the files into it and exits.
 pub(crate) fn write_if_requested(command: &Command) {
     let Some(folder) = std::env::var_os("GOSSIP_WRITE_MANUAL") else { return };
     if let Err(error) = write(command, Path::new(&folder)) {

@@ -12,7 +12,7 @@ static COMMIT: OnceLock<&str> = OnceLock::new();
 
 /// Records the commit of this binary: `GOSSIP_COMMIT` at build time, or else the one that is checked out.
 ///
-/// Call it first in `main`, and never in a library, which each commit would then rebuild.
+/// Call it first in `main`, and never in a library, or every commit would rebuild that library.
 #[macro_export]
 macro_rules! record_commit {
     () => {

@@ -41,20 +41,20 @@ pub struct Reason {
     pub lease_lost: bool,
     /// Where the same request, with the same op id, may still succeed.
     pub again: Again,
-    /// What it means or what to do, for the documentation.
+    /// What the error means or what to do about it, for the documentation.
     pub advice: &'static str,
 }
 
 /// Where a rejected request may still succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Again {
-    /// Nowhere: the caller has to decide.
+    /// Do not retry automatically: the caller has to decide.
     No,
-    /// At the leader.
+    /// Retry at the leader.
     AtLeader,
-    /// At another node.
+    /// Retry at another node.
     Elsewhere,
-    /// At the same node, later.
+    /// Retry at the same node, later.
     Later,
 }
 
@@ -154,7 +154,7 @@ pub struct ErrorDetail {
     pub code: Code,
     /// A human-readable description.
     pub message: String,
-    /// Whether it is certain that nothing was and will be changed.
+    /// Whether it is certain that the request has not changed anything and never will.
     pub definite: bool,
     /// Wait this long before trying again.
     pub retry_after: Option<Duration>,

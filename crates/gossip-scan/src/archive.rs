@@ -15,7 +15,7 @@ use format::Format;
 use std::cell::Cell;
 use std::io::{self, Cursor, Read};
 
-/// The limit on compressed streams directly inside one another.
+/// The maximum number of compressed streams nested directly inside one another.
 const MAX_COMPRESSION_LAYERS: u32 = 8;
 /// A file may expand to this many times its size, within the bounds below.
 const MAX_RATIO: u64 = 200;
@@ -45,7 +45,7 @@ pub(crate) fn is_packed(content: &[u8]) -> bool {
 #[derive(Clone, Copy)]
 struct Position<'a> {
     name: &'a str,
-    /// The number of archives around it.
+    /// The number of archives that enclose the file.
     depth: u32,
     /// The number of compression layers since the innermost archive.
     layers: u32,
@@ -56,7 +56,7 @@ struct Walker<'a> {
     max_depth: u32,
     /// The bytes that decompression may still produce.
     budget: &'a Cell<u64>,
-    /// The same for sparse files, so that a huge one does not use up the budget of the others.
+    /// A separate budget for sparse files, so that a huge one does not use up the budget of other files.
     sparse_budget: &'a Cell<u64>,
     error: Option<io::Error>,
 }
@@ -98,7 +98,7 @@ impl Walker<'_> {
             Some(Format::Ar) => return self.ar(content, at),
             Some(Format::Pdf) => return self.pdf(content, at),
         };
-        // Parts of it may be stored without compression.
+        // Parts of the file may be stored without compression.
         (self.visit)(at.name, content).and(Err(io::Error::other(refusal)))
     }
 
@@ -117,7 +117,7 @@ fn member_name(archive: Position<'_>, name: &[u8]) -> String {
     if archive.name.is_empty() { name.into_owned() } else { format!("{}!{name}", archive.name) }
 }
 
-/// Ends at the first error and keeps it, so that the bytes before the error are still scanned.
+/// A reader that ends at the first error and records it, so that the bytes before the error are still scanned.
 struct UntilError<'a> {
     content: &'a mut dyn Read,
     error: Option<io::Error>,

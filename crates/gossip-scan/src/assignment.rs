@@ -13,9 +13,9 @@ pub(crate) use kubernetes::secret_values;
 use cursor::{Cursor, Value, is_name_byte, line_before};
 use std::ops::Range;
 
-/// A longer word is encoded data.
+/// The maximum length of a name. A longer word is encoded data.
 const MAX_NAME: usize = 120;
-/// Operators that give a name a value or a default. An operator precedes its own prefixes.
+/// Operators that give a name a value or a default. Each is listed before any operator that is a prefix of it.
 const OPERATORS: [&str; 12] = ["=>", ":=", ":-", "?=", "||=", "||", "??", "?:", "<-", "=", ":", "："];
 const COMPARISONS: [&str; 4] = ["===", "!==", "==", "!="];
 /// The words that precede a credential in an `Authorization` header.
@@ -64,8 +64,8 @@ pub(crate) struct Assignment {
 impl Assignment {
     /// Whether the value is an expression, given that the text is source code.
     ///
-    /// An unquoted value can still be a literal in a string or comment. One that spans lines cannot be recognized from
-    /// here, so a value with a digit gets the benefit of the doubt.
+    /// An unquoted value can still be a literal in a string or comment. A multi-line string or comment cannot be recognized from
+    /// here, so a value with a digit is treated as a literal.
     pub(crate) fn is_expression(&self, text: &str) -> bool {
         if self.is_quoted || !matches!(self.syntax, Syntax::Equals | Syntax::Colon | Syntax::Space) {
             return false;
@@ -195,7 +195,7 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     Some((syntax, cursor.bare(is_statement)?))
 }
 
-/// Parses a value that only blanks separate from its name.
+/// Parses a value that is separated from its name only by whitespace.
 fn after_space(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
     if cursor.text[name.start] == b'-' {
         if cursor.take("\\") {

@@ -28,7 +28,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use ureq::http::{Method, Uri};
 
-/// The limit on a response that is read into memory.
+/// The size limit for a response that is read into memory.
 const MAX_RESPONSE: u64 = 1 << 30;
 
 /// `s3://bucket/path`
@@ -125,7 +125,7 @@ impl Location {
     }
 }
 
-/// When to write an object.
+/// The condition under which an object is written.
 #[derive(Clone, Copy, Debug)]
 pub enum Precondition<'a> {
     Always,
@@ -136,7 +136,7 @@ pub enum Precondition<'a> {
 }
 
 impl Bucket {
-    /// Sends no request.
+    /// Creates the client without sending a request.
     pub fn open(name: &str, access: &Access) -> Result<Self, BucketError> {
         Self::with(name, access, Timeouts::default())
     }
@@ -184,7 +184,7 @@ impl Bucket {
         })
     }
 
-    /// The first bytes of an object that is not empty.
+    /// The first bytes of a non-empty object.
     pub fn head(&self, key: &str, bytes: u64) -> Result<Vec<u8>, BucketError> {
         let headers = [("range", format!("bytes=0-{}", bytes.saturating_sub(1)))];
         self.send(&Request { headers: &headers, ..Request::new(Method::GET, key) }, read_body)

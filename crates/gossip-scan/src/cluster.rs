@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 pub struct ScanSpec {
     #[serde(default = "first_format")]
     pub format: u32,
-    /// The engine version of `start`. An older worker would miss findings, so it refuses to work.
+    /// The engine version that `start` ran with. An older worker would miss findings, so it refuses to work.
     #[serde(default = "first_format")]
     pub engine: u32,
     #[serde(flatten)]
@@ -49,7 +49,7 @@ fn default_archive_depth() -> u32 {
     DEFAULT_ARCHIVE_DEPTH
 }
 
-/// What a run scans. Format 1 requires the key `source`, so its readers reject a history scan.
+/// What a run scans. Format 1 requires the key `source`, so versions that read only format 1 reject a history scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
@@ -207,7 +207,7 @@ impl ScanSpec {
         key.map(SecretKey::new).ok_or_else(|| failed(&file)(io::ErrorKind::InvalidData.into()))
     }
 
-    /// The source's `.gitleaksignore` at the start, so that the report does not need the source.
+    /// The source's `.gitleaksignore` as of the start of the run, so that the report does not need the source.
     pub fn ignore_list(&self, run: &str) -> Result<Option<String>, ClusterError> {
         let place = self.place(run)?;
         let failed = failed(format!("{place}/{IGNORE_LIST}"));

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The model's scores, in percent, from which a finding has medium and high confidence.
+/// The minimum model scores, in percent, for medium and high confidence.
 const MEDIUM_SCORE: u8 = 60;
 const HIGH_SCORE: u8 = 90;
 
@@ -30,7 +30,7 @@ pub enum Reason {
     Score(u8),
 }
 
-/// The default is that of results which were stored without a confidence.
+/// The default value applies to results that were stored without a confidence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
     pub confidence: Confidence,

@@ -12,7 +12,7 @@ use crate::text::Part;
 use std::collections::HashMap;
 use std::ops::Range;
 
-/// The limit on encodings within encodings.
+/// The maximum depth of nested encodings.
 const MAX_LAYERS: usize = 3;
 
 /// A range of encoded text and its decoded form.
@@ -31,11 +31,11 @@ impl Piece {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    /// A hit is reported at the first run that it overlaps.
+    /// A hit is reported at the first encoded run that it overlaps.
     Runs,
     /// Like `Runs`, but the rest of each line is binary data, and is dropped.
     Wide,
-    /// A hit is reported at its exact position. It may also just touch an escape, which hid a word boundary.
+    /// A hit is reported at its exact position. It may also be merely adjacent to an escape that hid a word boundary.
     Escapes,
 }
 
@@ -100,7 +100,7 @@ impl Decoded {
     }
 }
 
-/// Finds the secrets that only decoding reveals. `plain` holds the hits without decoding.
+/// Finds the secrets that only decoding reveals. `plain` holds the hits that were found without decoding.
 pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>, plain: &[Hit]) -> Vec<Hit> {
     let mut hits = scan_layer(scanner, place, part.text, None, plain, 1);
     hits.retain(|hit| part.own.contains(&hit.start));
@@ -116,7 +116,7 @@ pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>,
     hits
 }
 
-/// Returns hits with ranges in `text`. If `text` was itself decoded, only what that revealed is decoded further.
+/// Returns hits with ranges in `text`. If `text` was itself decoded, only its newly decoded parts are decoded further.
 fn scan_layer(
     scanner: &mut Scanner<'_>,
     place: Place<'_>,
@@ -148,7 +148,7 @@ fn scan_layer(
             let mut deeper = scan_layer(scanner, place, &decoded.text, Some(&decoded), &hits, layer + 1);
             hits.append(&mut deeper);
         }
-        // Unescaping changes the text of a secret that was already found, so any overlap is a repeat.
+        // Unescaping changes the text of a secret that was already found, so any overlapping hit is a duplicate.
         let earlier = Coverage::new(found.iter().chain(plain).filter(|_| kind == Kind::Escapes));
         let mut known = HashMap::<_, Vec<(usize, String)>>::new();
         found.iter().for_each(|hit| known.entry(hit.start).or_default().push((hit.rule, hit.secret.clone())));

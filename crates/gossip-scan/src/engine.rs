@@ -1,4 +1,4 @@
-//! Finds secrets in text: one pass locates all keywords, then each rule searches around its own.
+//! Finds secrets in text: one pass locates all keywords, then each rule searches around its own keywords.
 
 mod assigned;
 mod lines;
@@ -47,7 +47,7 @@ pub struct Hit {
     /// The whole match.
     pub matched: String,
     pub evidence: Evidence,
-    /// The byte range in the scanned text. For a decoded hit, that of the encoded text.
+    /// The byte range in the scanned text. For a decoded hit, the range of the encoded text.
     pub(crate) start: usize,
     pub(crate) end: usize,
     /// The secret's byte range in the text that the rule searched.
@@ -376,7 +376,7 @@ impl Scanner<'_> {
     }
 }
 
-/// The secret within a match: the group that the rule names, else the first that is not empty, else all.
+/// The secret within a match: the group that the rule specifies, else the first non-empty group, else the whole match.
 ///
 /// Searches the match on its own, as gitleaks does: a group can differ without the surrounding text.
 fn secret_in(rule: &Rule, pattern: &Pattern, matched: &str, cache: &mut Cache, captures: &mut Captures) -> Span {

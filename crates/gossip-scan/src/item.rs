@@ -40,7 +40,7 @@ pub struct Item {
     /// Sorted by position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub found: Vec<Found>,
-    /// Why it was not scanned completely.
+    /// Why the entry was not scanned completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub skipped: Option<String>,
     /// In a history scan, the results by file.
@@ -71,7 +71,7 @@ pub struct Revision {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleInfo {
     pub id: String,
-    /// Other ids under which baselines and ignore lists can name its findings.
+    /// Other ids by which baselines and ignore lists can refer to the rule's findings.
     pub aliases: Vec<String>,
     pub description: String,
     pub documentation: String,
@@ -141,7 +141,7 @@ pub struct Found {
     /// The path inside an archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member: Option<Box<str>>,
-    /// The commit that added it. Stored once, in the [`Revision`].
+    /// The commit that added the secret. Stored once, in the [`Revision`].
     #[serde(skip)]
     pub commit: Option<Arc<Commit>>,
     /// The redacted text before the secret. Never stored.
@@ -159,7 +159,7 @@ pub struct Commit {
     pub author: String,
     pub email: String,
     pub date: String,
-    /// The first line.
+    /// The first line of the message.
     pub message: String,
 }
 
@@ -184,7 +184,7 @@ impl Item {
         std::iter::once(self).chain(self.revision.iter().flat_map(|revision| &revision.files))
     }
 
-    /// The files of its revision, or else this item.
+    /// The files of this item's revision, or the item itself if it has no revision.
     pub(crate) fn files_mut(&mut self) -> impl Iterator<Item = &mut Self> {
         if self.revision.is_none() {
             return std::slice::from_mut(self).iter_mut();
@@ -196,7 +196,7 @@ impl Item {
         self.files().map(|file| file.found.len()).sum()
     }
 
-    /// Whether everything in it was scanned.
+    /// Whether everything in this item was scanned.
     pub fn is_complete(&self) -> bool {
         self.files().all(|file| file.skipped.is_none())
     }
@@ -227,7 +227,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 /// A checksum with which a redacted baseline tells one secret from another at the same position.
 ///
-/// It is short, so that it cannot confirm a guess: 16 bits, or 8 for a secret with less than 80 bits of entropy.
+/// The checksum is short, so that it cannot confirm a guess: 16 bits, or 8 for a secret with less than 80 bits of entropy.
 pub fn secret_check(secret: &str, entropy: f64) -> u16 {
     let hash = Sha256::new().chain_update("gossip-scan check\0").chain_update(secret).finalize();
     let is_long = secret.len() as f64 * entropy >= 80.0;

@@ -26,7 +26,7 @@ pub(crate) fn is_source_code(path: &str) -> bool {
     vocabulary::has_extension(path, vocabulary::SOURCE_CODE)
 }
 
-/// The assignment at a keyword, unless it is plainly not a secret.
+/// The assignment at a keyword, unless its value is obviously not a secret.
 pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option<Assignment> {
     let word = text.get(keyword.clone())?.trim_end();
     let found = assignment::find(text, keyword.start..keyword.start + word.len())?;

@@ -2,7 +2,7 @@
 //!
 //! Without the cargo feature `mutants`, none can be planted and [`is`] is the constant `false`.
 
-/// Each of these makes a scan lose, repeat or invent results (S9).
+/// Each of these makes a scan lose, duplicate or fabricate results (invariant S9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "mutants", derive(clap::ValueEnum))]
 pub enum Mutant {
@@ -12,7 +12,7 @@ pub enum Mutant {
     ScanReportReadsOrphans,
     /// A worker that resumes a shard skips one file
     ScanResumesOneKeyLate,
-    /// Folders are listed in the order of their names, which is not that of paths
+    /// Folders are listed in name order, which differs from path order
     ScanWalksByNames,
     /// Results whose checkpoint was rejected are committed with the next shard
     ScanKeepsRefusedPage,

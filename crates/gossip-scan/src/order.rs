@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 /// How many jobs the fastest thread may be ahead of the slowest. Buffered results use memory.
 const MAX_AHEAD: u64 = 20_000;
 
-/// The consumer is woken once this many results are ready. Fewer wait for at most [`MAX_DELAY`].
+/// The consumer is woken once this many results are ready. With fewer results, it is woken after at most [`MAX_DELAY`].
 const WAKE_THRESHOLD: usize = 64;
 const MAX_DELAY: Duration = Duration::from_millis(20);
 
-/// A thread doubles its batch of jobs while a batch takes less than this. Batches reduce lock contention on small files.
+/// A thread doubles its batch size while a batch takes less time than this. Batches reduce lock contention on small files.
 const BATCH_TIME: Duration = Duration::from_millis(2);
 const MAX_BATCH: usize = 32;
 

@@ -1,8 +1,8 @@
 //! A page of results, and the steps that commit it.
 //!
-//! The types enforce the order. An [`Open`] page accepts items. A [`Sealed`] page is named by the hash of its content.
-//! A [`Stored`] page is durable, and provides the cursor for a checkpoint. Once the checkpoint is accepted, the page is
-//! [`Committed`]. Reports ignore pages that no checkpoint reaches.
+//! The types enforce the order. An [`Open`] page accepts items. A [`Sealed`] page is named by the hash of its content. A
+//! [`Stored`] page is durable, and provides the cursor for a checkpoint. Once the checkpoint is accepted, the page is
+//! [`Committed`]. Reports ignore pages that are not reachable from a checkpoint.
 //!
 //! This module does no I/O.
 
@@ -10,7 +10,7 @@ use crate::item::{Item, Key, hex};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// The format of pages, of the state file and of a distributed scan's description.
+/// The format version of pages, of the state file and of a distributed scan's description.
 ///
 /// Format 1 has no format field. Format 2 adds history items and secret checks. Both can be read.
 pub const FORMAT: u32 = 2;
@@ -19,7 +19,7 @@ pub(crate) fn first_format() -> u32 {
     1
 }
 
-/// Rejects data from a newer version, in which this one could overlook findings.
+/// Rejects data written by a newer version, because this version could overlook findings in it.
 pub(crate) fn check_format(format: u32) -> Result<(), String> {
     if format > FORMAT {
         return Err(format!("it has format {format}, but this gossip-scan reads only up to {FORMAT}: upgrade it"));
@@ -134,7 +134,7 @@ impl Page<Open> {
         *bytes >= MAX_BYTES || *findings >= MAX_FINDINGS || items.len() >= MAX_ITEMS
     }
 
-    /// Links the page to the last committed one. Returns `None` if it is empty.
+    /// Links the page to the last committed one. Returns `None` if this page is empty.
     pub fn seal(self, run: &str, before: Option<&Cursor>) -> Result<Option<Page<Sealed>>, SealError> {
         let items = self.state.items;
         let (Some(first), Some(last)) = (items.first(), items.last()) else { return Ok(None) };
@@ -206,7 +206,7 @@ impl Page<Stored> {
 }
 
 impl Page<Committed> {
-    /// The cursor that the next page follows.
+    /// The cursor after which the next page starts.
     pub fn into_cursor(self) -> Cursor {
         self.state.cursor
     }

@@ -41,7 +41,7 @@ pub enum Format {
 /// The findings and the unscanned files, sorted by path.
 #[derive(Debug)]
 pub struct Report {
-    /// The base of relative names. A database holds reports from many folders, so it needs absolute ones.
+    /// The directory that relative paths resolve against. A database holds reports from many folders, so it needs absolute paths.
     root: Vec<u8>,
     rules: BTreeMap<String, RuleInfo>,
     items: Vec<Item>,
@@ -68,14 +68,14 @@ impl<'a> BySecret<'a> {
     }
 }
 
-/// The evidence of the finding that has the highest confidence in its group.
+/// The evidence of the group's highest-confidence finding.
 fn best_evidence(group: &[Grouped<'_>]) -> Evidence {
     let all = group.iter().rev().map(|finding| finding.found.evidence);
     all.max_by_key(|evidence| evidence.confidence).unwrap_or_default()
 }
 
 impl Report {
-    /// `root` is the folder or bucket that relative names are based on.
+    /// `root` is the folder or bucket that relative paths resolve against.
     pub fn new(root: &Path, rules: Vec<RuleInfo>) -> Self {
         let rules = rules.into_iter().map(|rule| (rule.id.clone(), rule)).collect();
         let root = root.as_os_str().as_bytes().to_vec();
@@ -105,7 +105,7 @@ impl Report {
         self.skipped().next().is_none()
     }
 
-    /// Warnings about the inputs, and about the limits of the format's readers.
+    /// Warnings about the inputs, and about the limits of the tools that read this format.
     pub fn warnings(&self, format: Format) -> impl Iterator<Item = String> {
         self.warnings.iter().cloned().chain((format == Format::Sarif).then(|| self.sarif_warning()).flatten())
     }

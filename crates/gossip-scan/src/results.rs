@@ -83,7 +83,7 @@ struct State {
     /// An interrupted run whose source has changed since. Its items are reused, but its cursor is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     superseded: Option<Run>,
-    /// The oldest first.
+    /// The finished runs, oldest first.
     finished: Vec<Run>,
 }
 
@@ -98,7 +98,7 @@ pub struct Results {
     _lock: Option<File>,
 }
 
-/// Names the committed pages.
+/// The name of the state file, which identifies the committed pages.
 const STATE: &str = "state.json";
 
 impl Results {
@@ -121,7 +121,7 @@ impl Results {
         {
             return Err(ResultsError::InUse(place.to_string()));
         }
-        // Read again: another scan may have ended just before the lock was free.
+        // Read the state again: another scan may have ended just before this process got the lock.
         let (state, seen) = match place.see(STATE).map_err(failed)? {
             Some((text, seen)) => {
                 let state = serde_json::from_slice(&text);
@@ -141,7 +141,8 @@ impl Results {
         &self.key
     }
 
-    /// Starts or resumes a run, and returns where to continue. An interrupted run with another plan starts again.
+    /// Starts or resumes a run, and returns where to continue. An interrupted run with a different plan restarts from the
+    /// beginning.
     pub fn begin(&mut self, plan: &Plan) -> Result<Bound<Key>, ResultsError> {
         if let Some(run) = self.state.current.as_ref().filter(|run| run.plan == *plan) {
             return Ok(run.cursor.as_ref().map_or(Bound::Unbounded, |cursor| Bound::Excluded(cursor.key.clone())));
@@ -189,7 +190,7 @@ impl Results {
         let stored = sealed.store(|name, content| self.store.put(name, content)).map_err(failed)?;
         let mut state = self.state.clone();
         state.current = Some(Run { cursor: Some(stored.cursor().clone()), ..run.clone() });
-        // After an error the stored state is unknown, so this process must exit. The next one reads it again.
+        // After an error the stored state is unknown, so this process must exit. The next process reads the state again.
         self.save(state)?;
         stored.committed();
         Ok(())

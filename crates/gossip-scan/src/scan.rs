@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// Increase this whenever the same content and rules can produce different findings. Stored results of another
 /// version are not reused.
 pub const ENGINE_VERSION: u32 = 3;
-/// The default limit on archives within archives.
+/// The default maximum depth of nested archives.
 pub const DEFAULT_ARCHIVE_DEPTH: u32 = 8;
 
 /// A scan's progress, for display.
@@ -42,7 +42,7 @@ pub fn count(rules: &Rules, sources: &[Box<dyn Source>], progress: &Progress) {
 #[derive(Debug)]
 pub struct Limit {
     bytes_per_second: f64,
-    /// The time at which the bytes read so far are within the limit.
+    /// The earliest time at which the bytes read so far comply with the rate limit.
     due: Mutex<Instant>,
 }
 
@@ -52,7 +52,7 @@ impl Limit {
         Self { bytes_per_second, due: Mutex::new(Instant::now()) }
     }
 
-    /// Sleeps for the time that `bytes` take at this rate. Idle time does not accumulate.
+    /// Sleeps for the time that `bytes` take at this rate. Idle time earns no credit for a later burst.
     fn wait(&self, bytes: usize) {
         let now = Instant::now();
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,7 +72,7 @@ impl Remaining {
         Self(Mutex::new(range))
     }
 
-    /// No entry is started while the lock is held, so the holder can safely give away the end of the range.
+    /// No entry is started while the lock is held, so the holder can safely split off the end of the range.
     pub fn lock(&self) -> MutexGuard<'_, KeyRange> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -55,7 +55,8 @@ pub trait Source: Debug + Sync {
         ""
     }
 
-    /// Identifies the listed state. An interrupted scan continues at its cursor only if this has not changed.
+    /// Identifies the state of the source that is listed. An interrupted scan resumes at its cursor only if this value has not
+    /// changed.
     fn snapshot(&self) -> String {
         String::new()
     }
@@ -203,7 +204,7 @@ pub trait Blobs: Debug {
     /// The versions that a changed file had before, following renames.
     fn previous(&self, blob: &Blob) -> Vec<Blob>;
 
-    /// For a small edit to a large file, the text around the edit. If it has no secret, the edit adds none.
+    /// For a small edit to a large file, the text around the edit. If that text has no secret, the edit adds none.
     fn changed_region(&self, blob: &Blob) -> Option<Stream>;
 
     /// Shared by all change sets that have the same rules.

@@ -8,9 +8,9 @@ use std::borrow::Cow;
 use std::io::{self, Chain, Cursor, Read};
 use std::ops::Range;
 
-/// New text in each part.
+/// The number of bytes of new text in each part.
 const PART: usize = 4 << 20;
-/// Text that two parts share. A match longer than this may be missed where two parts meet.
+/// The number of bytes by which consecutive parts overlap. A longer match may be missed at the boundary between two parts.
 pub const OVERLAP: usize = 64 << 10;
 /// Replaces a byte that is not valid UTF-8. Go's regexes also treat such a byte as one character.
 const SUBSTITUTE: u8 = 0x1a;
@@ -20,7 +20,7 @@ const SUBSTITUTE: u8 = 0x1a;
 pub struct Parts<R: Read> {
     reader: DecodeReaderBytes<Chain<Cursor<Vec<u8>>, R>, Vec<u8>>,
     buffer: Vec<u8>,
-    /// The offset in the buffer of the text that no part has owned yet.
+    /// The buffer offset of the text that has not yet been assigned to a part.
     fresh: usize,
     masked: Vec<u8>,
     line: u64,
@@ -32,16 +32,16 @@ pub struct Parts<R: Read> {
 #[derive(Clone, Debug)]
 pub struct Part<'a> {
     pub text: &'a str,
-    /// The same text without substitutes. It has the same length.
+    /// The same text before invalid bytes were substituted. It has the same length.
     pub raw: &'a [u8],
     pub own: Range<usize>,
-    /// The line on which `text` begins, from 1, and the characters before it on that line.
+    /// The 1-based line on which `text` begins, and the number of characters before `text` on that line.
     pub line: u64,
     pub column: u64,
 }
 
 impl<'a> Part<'a> {
-    /// A text that is one part.
+    /// Wraps a whole text as a single part.
     pub fn whole(text: &'a str) -> Self {
         Self { text, raw: text.as_bytes(), own: 0..text.len(), line: 1, column: 0 }
     }
@@ -135,7 +135,7 @@ fn utf16_without_bom(head: &[u8]) -> Option<&'static Encoding> {
     }
 }
 
-/// Valid UTF-8 of the same length. Copies only where bytes are not valid.
+/// Converts bytes to valid UTF-8 of the same length. Copies them only if some are invalid.
 fn as_text<'a>(raw: &'a [u8], masked: &'a mut Vec<u8>) -> &'a str {
     if let Ok(text) = std::str::from_utf8(raw) {
         return text;

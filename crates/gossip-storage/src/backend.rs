@@ -46,7 +46,7 @@ pub trait Backend: Debug + Send + Sync {
     /// Free bytes on the file system of this path, which need not exist.
     fn available_space(&self, path: &Path) -> io::Result<u64>;
 
-    /// Creates and locks a file until the result is dropped. Returns `None` if another process holds the lock.
+    /// Creates a file and locks it until the returned handle is dropped. Returns `None` if another process holds the lock.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn File>>>;
 
     /// Opens or creates the database in an existing directory. Its main file is `db`.
@@ -59,13 +59,13 @@ pub trait Backend: Debug + Send + Sync {
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// It must exist.
+    /// The file must exist.
     Existing,
-    /// It must not exist.
+    /// The file must not exist.
     New,
-    /// It is created if it is missing.
+    /// The file is created if it is missing.
     Create,
-    /// It is created or emptied.
+    /// The file is created or truncated.
     Truncate,
 }
 

@@ -18,12 +18,12 @@ pub(crate) const FOLDER: &str = "db";
 pub(crate) const FORMAT: &[u8] = b"meta/format";
 /// The [`crate::Identity::folder_id`] that this database belongs to.
 pub(crate) const OWNER: &[u8] = b"meta/owner";
-/// The number of the last write, at level 0.
+/// The sequence number of the last write, at cluster level 0.
 pub(crate) const WRITES: &[u8] = b"meta/writes";
 
-/// The layout at level 0: the database holds everything.
+/// The layout at cluster level 0: the database holds everything.
 pub(crate) const VERSION: u32 = 2;
-/// The layout from level 1 on: the database holds the parts of snapshots, and the journal holds the other records.
+/// The layout from cluster level 1 on: the database holds the parts of snapshots, and the journal holds the other records.
 pub(crate) const JOURNALED: u32 = 3;
 
 /// Sets one of the metadata keys.

@@ -9,8 +9,8 @@ use crate::backend::{Backend, File, OpenMode};
 use crate::error::{RESERVE, StoreError, cannot};
 use crate::os::Os;
 
-/// Marks a folder in which a sync has failed. Linux keeps such data in its cache as if it were written: the next
-/// process would read it, acknowledge it, and lose it with the next power loss.
+/// Marks a folder in which a sync has failed. Linux keeps the unsynced data in its cache as if it were written: the next process
+/// would read it, acknowledge it, and lose it with the next power loss.
 const FAILED: &str = "failed";
 
 /// Sizes in bytes. Readers accept any of them. Tests use small ones to reach rare paths.
@@ -20,9 +20,9 @@ pub struct Sizes {
     pub segment: usize,
     /// The journal preallocates this many zero bytes at a time.
     pub preallocation: usize,
-    /// One part of a snapshot. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
+    /// The size of one snapshot part. Whatever its capacity, sled's cache holds up to the last 16,384 values that were used.
     pub part: usize,
-    /// One piece of a snapshot that is sent to a peer.
+    /// The size of one piece of a snapshot that is sent to a peer.
     pub piece: usize,
 }
 
@@ -82,7 +82,7 @@ impl DataDir {
         let fail = |error| StoreError::Foreign(format!("cannot create data folder {self}: {error}"));
         self.backend.create_dir(&self.path).map_err(fail)?;
         for parent in self.path.ancestors().skip(1) {
-            // We have created nothing in a directory that we cannot read, or that is on a file system without syncs.
+            // Skip directories that we cannot read or whose file system does not support syncs: we have created nothing in them.
             let unsupported = [
                 ErrorKind::PermissionDenied,
                 ErrorKind::ReadOnlyFilesystem,
@@ -118,8 +118,8 @@ impl DataDir {
         self.synced(self.backend.sync_dir(path).map_err(cannot("sync", path)))
     }
 
-    /// Passes on the result of a sync, and marks the folder if it failed. The marker lasts at least as long as the
-    /// cached data.
+    /// Returns the result of a sync, and marks the folder if the sync failed. The marker lasts at least as long as the cached
+    /// data.
     pub(crate) fn synced(&self, result: Result<(), StoreError>) -> Result<(), StoreError> {
         result.inspect_err(|error| {
             let marked = self.backend.open(&self.join(FAILED), OpenMode::Truncate).and_then(|file| {

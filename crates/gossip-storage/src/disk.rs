@@ -33,7 +33,7 @@ pub struct Disk {
     dir: DataDir,
     identity: Arc<IdentityFile>,
     pub(crate) db: Db,
-    /// `None` at level 0, where the database also holds the log.
+    /// `None` at cluster level 0, where the database also holds the log.
     pub(crate) journal: Option<Journal>,
     snapshots: Snapshots,
     records: RecordIndex,
@@ -62,7 +62,7 @@ impl Disk {
         let mut witness = Witness::open(&dir)?;
         dir.sync_dir(&dir.join(database::FOLDER))?;
         dir.sync_dir(&dir.path)?;
-        // A killed process may have left unsynced writes in the cache, and this one will rely on them.
+        // A killed process may have left unsynced writes in the cache, and this process will rely on them.
         db.sync()?;
         check_owner(&db, &identity)?;
         let journal = read_journal(&db, identity.identity().folder_id)?;
@@ -96,7 +96,7 @@ impl Disk {
     /// Durably writes the first snapshot of a new cluster.
     ///
     /// # Errors
-    /// The node must not start.
+    /// After any error, the node must not start.
     pub fn found(&mut self, snapshot: &SnapshotRecord) -> Result<(), StoreError> {
         self.snapshots.stage(snapshot)?;
         let changes = self.records.found(snapshot);
@@ -106,7 +106,7 @@ impl Disk {
     /// Applies `writes` in order as one atomic step, and returns when that is durable.
     ///
     /// # Errors
-    /// The node must stop, because it is unknown what is on disk.
+    /// After any error, the node must stop, because it is unknown what is on disk.
     pub fn write(&mut self, writes: &[Persist]) -> Result<(), StoreError> {
         let entries = writes.iter().flat_map(|write| &write.entries);
         self.dir.check_room(entries.map(|entry| (entry.data.len() + entry.context.len() + 64) as u64).sum())?;
@@ -134,7 +134,7 @@ impl Disk {
         self.witness.record(self.writes)
     }
 
-    /// Copies the log into a new journal. The journal is only used once the database says so; after a crash before
+    /// Copies the log into a new journal. The journal is only used once the database records the switch; after a crash before
     /// that, it is recreated.
     fn move_to_journal(&mut self) -> Result<(), StoreError> {
         let mut copies = Changes::new();
@@ -168,14 +168,14 @@ fn read_journal(db: &Db, folder_id: u64) -> Result<Option<Journal>, StoreError> 
     (db.meta(FORMAT)? == Some(JOURNALED)).then(|| Journal::read(&db.dir, folder_id)).transpose()
 }
 
-/// Empties the folder of a founder that never took part in a cluster.
+/// Empties the folder of a founding member that never took part in a cluster.
 ///
 /// # Errors
 /// The folder is in use, or a file cannot be removed.
 pub fn clear(dir: impl Into<DataDir>) -> Result<(), StoreError> {
     let dir = dir.into();
     let _lock = dir.lock()?;
-    // If this is interrupted, the next start must neither miss the database nor find files without an identity.
+    // If this is interrupted, the next start must neither report a lost database nor find files without an identity.
     IdentityFile::forget_database(&dir)?;
     for name in ["witness", database::FOLDER, journal::FOLDER, "starts", "starts.new"] {
         dir.remove(name)?;

@@ -14,7 +14,7 @@ use gossip_core::record::Change;
 
 const CHECKSUM_LEN: usize = 4;
 pub(crate) const HEADER_LEN: usize = CHECKSUM_LEN + 3 * 8;
-/// The two lengths before each change.
+/// The size of the two length fields that precede each change.
 pub(crate) const LENGTHS: usize = 8;
 const REMOVED: u32 = u32::MAX;
 

@@ -20,8 +20,8 @@ use crate::starts::Starts;
 
 pub(crate) const FILE: &str = "identity";
 
-/// A folder with only these entries counts as empty. An interrupted first start leaves the first two, and `mkfs`
-/// creates the third.
+/// A folder with only these entries counts as empty. An interrupted first start leaves the first two behind, and `mkfs` creates
+/// the third.
 const IGNORED: [&str; 3] = ["LOCK", "identity.new", "lost+found"];
 
 /// The limit on remembered peers, far above any real cluster.
@@ -43,8 +43,8 @@ pub struct Identity {
     pub folder_id: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
-    /// Whether all other founders have stored the folder id. Until then the node sends no Raft messages, because the
-    /// loss of its folder could not be detected.
+    /// Whether all other founding members have stored the folder id. Until then the node sends no Raft messages, because the loss
+    /// of its folder could not be detected.
     pub met: bool,
     /// Whether the database was created. From then on a missing database means lost data.
     pub stored: bool,
@@ -76,9 +76,9 @@ impl Identity {
         }
     }
 
-    /// The identity of a founder that is restored from a backup. `alone`: it is the only founder.
+    /// The identity of a founding member that is restored from a backup. `alone` is true if it is the only one.
     pub fn restored(cluster: String, node: String, id: u64, founding: String, alone: bool) -> Self {
-        // The first release would create an empty cluster in such a folder.
+        // A newer format, because the first release would create an empty cluster in a restored folder.
         const FORMAT: u32 = VERSION + 1;
         Identity { format: FORMAT, met: alone, restored: true, ..Identity::new(cluster, node, id, founding) }
     }
@@ -142,7 +142,7 @@ pub struct IdentityFile {
 /// Why a peer is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerRejection {
-    /// It has lost its data, or is another node.
+    /// The peer has lost its data, or is a different node.
     OtherFolder,
     /// Too many peers are remembered.
     TooMany,
@@ -159,8 +159,8 @@ impl IdentityFile {
         match look(dir.clone())? {
             Some(found) if found.folder_id == identity.folder_id && found.node == identity.node => {
                 if found == identity {
-                    // A killed process may have renamed the file without a sync. No other file may become durable
-                    // before it.
+                    // A killed process may have renamed the identity file without a sync. No other file may become durable before
+                    // it.
                     dir.sync_dir(&dir.path)?;
                 } else {
                     write(dir, &identity)?;
@@ -229,7 +229,7 @@ impl IdentityFile {
         write(&self.dir, &identity)
     }
 
-    /// This process's start.
+    /// The start record of this process, as announced to peers.
     pub fn start(&self) -> Start {
         self.starts.own()
     }

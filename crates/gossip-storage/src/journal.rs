@@ -81,8 +81,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the witness tell
-    /// whether that one may be dropped.
+    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the witness file determine
+    /// whether the invalid frame may be dropped.
     pub(crate) fn read(dir: &DataDir, folder_id: u64) -> Result<Self, StoreError> {
         let mut journal = Journal::new(dir, folder_id);
         let segments = list_segments(dir)?;
@@ -113,8 +113,8 @@ impl Journal {
         }
     }
 
-    /// A write starts only when the previous one is durable. So a valid frame behind an invalid one proves corruption,
-    /// not a torn write.
+    /// A write starts only when the previous one is durable. So a valid frame after an invalid one proves corruption, not a torn
+    /// write.
     pub(crate) fn check_tail(&self) -> Result<(), StoreError> {
         let Some(later) = self.after_damage else { return Ok(()) };
         let path = self.path(self.last());
@@ -177,7 +177,7 @@ impl Journal {
         Ok(file)
     }
 
-    /// Removes one segment at most, and durably, so that a crash leaves no gap between segments.
+    /// Durably removes at most one segment, so that a crash leaves no gap between segments.
     fn remove_segment_before(&mut self, oldest: u64) -> Result<(), StoreError> {
         let Some(dead) = self.segments.first_entry().filter(|first| *first.key() < oldest) else { return Ok(()) };
         let (segment, _) = dead.remove_entry();

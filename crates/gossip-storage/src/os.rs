@@ -21,14 +21,14 @@ use gossip_core::record::{Change, Changes, PIECE};
 use crate::backend::{Backend, Database, File, Items, OpenMode};
 use crate::error::{StoreError, cannot, one_line};
 
-/// Bytes of one segment of sled's log: more than four times the largest page that [`PIECE`] allows.
+/// The size of one segment of sled's log: more than four times the largest page that [`PIECE`] allows.
 const SLED_SEGMENT: usize = 2 << 20;
 const _: () = assert!(SLED_SEGMENT > 4 * 20 * PIECE);
 
 /// The number of stores that are being opened.
 static OPENING: AtomicUsize = AtomicUsize::new(0);
 
-/// Whether this process is opening a store. sled panics on some kinds of damage then, also on its own threads.
+/// Whether this process is opening a store. While opening, sled panics on some kinds of damage, even on its own threads.
 pub fn is_opening() -> bool {
     OPENING.load(Ordering::Relaxed) > 0
 }

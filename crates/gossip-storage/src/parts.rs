@@ -6,7 +6,7 @@ use gossip_core::record::{Change, part, part_keys};
 use crate::database::Db;
 use crate::error::StoreError;
 
-/// Bytes between two syncs. A sync of the log may have to wait for all unsynced data on the same disk.
+/// The number of bytes written between two syncs. A sync of the log may have to wait for all unsynced data on the same disk.
 const UNSYNCED: usize = 512 << 10;
 
 pub(crate) struct PartWriter {

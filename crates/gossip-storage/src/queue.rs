@@ -10,12 +10,12 @@ pub struct WriteQueue {
     /// Writes that nothing depends on, such as a new commit index. They are written with the next one that must be
     /// durable.
     deferred: Vec<Persist>,
-    /// For each batch in flight: its last write, and the last deferred write behind it.
+    /// For each batch in flight: its last write, and the last deferred write queued after it.
     in_flight: VecDeque<(Ticket, Ticket)>,
 }
 
 impl WriteQueue {
-    /// Takes writes, in order. Passes a batch to `write` if one must be durable. Returns the last ticket if it need not
+    /// Accepts writes, in order. Passes a batch to `write` if any write must be durable. Returns the last ticket if it need not
     /// wait for the disk.
     pub fn push(&mut self, writes: Vec<Persist>, write: impl FnOnce(Vec<Persist>)) -> Option<Ticket> {
         let newest = Ticket(writes.last()?.ticket);
@@ -31,7 +31,7 @@ impl WriteQueue {
         None
     }
 
-    /// Records that all batches up to `durable` are on disk. Returns the last ticket that waited for nothing else.
+    /// Records that all batches up to `durable` are on disk. Returns the last ticket that was waiting only for those batches.
     pub fn settle(&mut self, durable: Ticket) -> Ticket {
         let done = self.in_flight.partition_point(|(last, _)| *last <= durable);
         self.in_flight.drain(..done).next_back().map_or(durable, |(_, behind)| behind)

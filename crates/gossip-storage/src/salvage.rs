@@ -23,10 +23,10 @@ pub struct Salvaged {
     pub loss: Loss,
 }
 
-/// Salvages a stopped node's folder, also after a failed sync. It changes neither journal nor identity.
+/// Salvages a stopped node's folder, even after a failed sync. It changes neither the journal nor the identity file.
 ///
 /// # Errors
-/// A node runs there, the folder is not a node's, or none of its snapshots is intact.
+/// A node is running in the folder, it is not a data folder, or none of its snapshots is intact.
 pub fn salvage(dir: impl Into<DataDir>) -> Result<Salvaged, StoreError> {
     let _opening = Opening::begin();
     let dir = dir.into();
@@ -59,7 +59,7 @@ pub fn salvage(dir: impl Into<DataDir>) -> Result<Salvaged, StoreError> {
     if format != Some(JOURNALED) {
         reader.read_database(&db);
     }
-    // A damaged database may have fallen back to the time before the journal was created.
+    // A damaged database may have reverted to its state before the journal was created.
     if format == Some(JOURNALED) || journal::list_segments(&dir).is_ok_and(|segments| !segments.is_empty()) {
         reader.read_journal(folder_id.unwrap_or_default());
     }
@@ -92,7 +92,7 @@ impl Reader<'_> {
         self.salvage.gap();
     }
 
-    /// Reads the log of level 0.
+    /// Reads the log from the database, where it is stored at cluster level 0.
     fn read_database(&mut self, db: &Db) {
         for prefix in LOG_PREFIXES {
             for item in db.scan_prefix(prefix) {
@@ -151,8 +151,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The records in a corrupt frame have checksums of their own, but its removals do not. Returns whether all its
-    /// records were found.
+    /// The records in a corrupt frame have their own checksums, but the frame's removals do not. Returns whether all its records
+    /// were found.
     fn read_corrupt_frame(&mut self, bytes: &[u8]) -> bool {
         let mut end = 0;
         for (key, value) in frame::changes(bytes).take_while(|(key, _)| !key.is_empty()) {

@@ -41,7 +41,7 @@ impl Snapshots {
         self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a thread that encodes each state that it receives, writes its data, and calls `done`. It ends when the
+    /// Starts a thread that encodes each state that it receives, writes its data, and calls `done`. The thread ends when the
     /// sender is dropped.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ fn new_disk(folder: &Path, level: Level) -> Disk {
     opened.disk
 }
 
-/// Without a journal, and with one.
+/// One cluster level without a journal, and one with a journal.
 const LEVELS: [Level; 2] = [Level(0), Level::NEWEST];
 
 /// Reopens the store. sled releases its file some time after it is dropped.

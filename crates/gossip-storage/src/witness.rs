@@ -14,7 +14,7 @@ use crate::error::{StoreError, cannot};
 
 const FILE: &str = "witness";
 
-/// A number and its checksum. Two slots are written in turn, so that a torn write leaves one valid.
+/// The size of a slot: a write number and its checksum. Two slots are written alternately, so that a torn write leaves one valid.
 const SLOT: usize = 12;
 
 #[derive(Debug)]
@@ -93,7 +93,7 @@ mod tests {
             witness.record(2 * number).unwrap();
             let whole = std::fs::read(&witness.path).unwrap();
             assert_eq!((whole.len(), recorded(folder.path())), (2 * SLOT, 2 * number));
-            // With the newest slot torn, the previous one counts.
+            // If the newest slot is torn, the previous one is used.
             let mut torn = whole.clone();
             torn[SLOT + 3] ^= 1;
             std::fs::write(&witness.path, torn).unwrap();

@@ -151,7 +151,7 @@ impl TlsConfig {
     /// Verifies a client's certificate chain at the current time, and returns the certificate's URIs.
     ///
     /// # Errors
-    /// A message for the client.
+    /// A message that explains the failure to the client.
     pub fn verify_client(&self, chain: &[CertificateDer<'_>]) -> Result<Vec<String>, String> {
         let (leaf, intermediates) = chain.split_first().ok_or("the client presented no certificate")?;
         self.client_verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(|e| explain(&e))?;

@@ -31,7 +31,7 @@ struct Inner {
 }
 
 struct State {
-    /// The source of `config`.
+    /// The file contents that `config` was built from.
     contents: Contents,
     config: Arc<TlsConfig>,
     last_reload: Instant,
@@ -84,8 +84,8 @@ impl Credentials {
         Arc::clone(&self.lock().config)
     }
 
-    /// Rereads the files. If they are not valid together, it tries the new CA file alone, and then the new certificate and
-    /// key alone. So a broken key cannot delay the removal of a CA, nor a broken CA file a renewal.
+    /// Rereads the files. If they are not valid together, it tries the new CA file alone, and then the new certificate and key
+    /// alone. So a broken key cannot delay the removal of a CA, and a broken CA file cannot delay a renewal.
     pub fn reload(&self) -> Reload {
         let Inner { files, node_uri, .. } = &*self.0;
         self.lock().last_reload = Instant::now();

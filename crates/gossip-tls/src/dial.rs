@@ -55,7 +55,7 @@ impl Dialer {
         }
     }
 
-    /// Connects with the first call.
+    /// Returns a channel that connects on its first call.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
         match &self.0 {
             Some(secure) => with_handshake_timeout(endpoint).connect_with_connector_lazy(Connector::new(secure)),

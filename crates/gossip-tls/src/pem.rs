@@ -1,8 +1,8 @@
-//! Reads PEM files as people assemble them.
+//! Reads PEM files, tolerating the flaws of hand-assembled ones.
 //!
-//! The parser of rustls skips a block whose `BEGIN` marker is not alone at the start of a line, and says nothing. That drops a
-//! CA that was appended with a byte order mark, or to a file without a final newline. So this module finds the blocks, and
-//! rustls decodes each one.
+//! The parser of rustls silently skips a block whose `BEGIN` marker is not alone at the start of a line. That drops a CA that was
+//! appended with a byte order mark, or to a file without a final newline. So this module finds the blocks, and rustls decodes
+//! each one.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -56,7 +56,7 @@ fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
 /// Reads all certificates.
 ///
 /// # Errors
-/// There is none, or one is malformed or in an unsupported format.
+/// There is no certificate, or one is malformed or in an unsupported format.
 pub fn certificates(bytes: &[u8]) -> Result<Bundle, String> {
     let mut bundle = Bundle { certificates: Vec::new(), ignored: Vec::new() };
     for Block { label, body } in blocks(bytes)? {
@@ -83,7 +83,7 @@ pub fn certificates(bytes: &[u8]) -> Result<Bundle, String> {
 /// Reads the first private key.
 ///
 /// # Errors
-/// There is none, or it is malformed or encrypted.
+/// There is no private key, or it is malformed or encrypted.
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let key = blocks(bytes)?.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
     let Some(Block { label, body: Some(body) }) = key else {

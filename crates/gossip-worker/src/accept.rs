@@ -1,5 +1,5 @@
-//! Accepts connections. One goes to the server only after its HTTP/2 preface has arrived, because hyper would wait for
-//! it forever, and silent connections would use up the file descriptors.
+//! Accepts connections. A connection is passed to the server only after its HTTP/2 preface has arrived, because hyper would wait
+//! for it forever, and silent connections would use up the file descriptors.
 //!
 //! Some descriptors are reserved for peers, so that clients cannot keep a node from reconnecting. Once the others are
 //! used up, only connections from peers are kept.
@@ -29,8 +29,8 @@ const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the preface, and then for the first call, while only peers are accepted.
 const PROBATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// While only peers are accepted, this many unidentified connections may wait. A new one evicts the oldest, once that
-/// has had [`MIN_PROBATION`] to identify itself.
+/// While only peers are accepted, this many unidentified connections may wait. A new one evicts the oldest, once the oldest has
+/// had [`MIN_PROBATION`] to identify itself.
 const MAX_ON_PROBATION: usize = 16;
 const MIN_PROBATION: Duration = Duration::from_millis(50);
 
@@ -44,14 +44,14 @@ const FIRST_PEEK_DELAY: Duration = Duration::from_millis(10);
 #[derive(Debug, Default)]
 struct OpenCount(AtomicUsize);
 
-/// One connection's share of the count. Clones refer to the same connection.
+/// One connection's entry in the count of open connections. Clones refer to the same connection.
 #[derive(Clone, Debug)]
 pub(crate) struct Slot(Arc<SlotState>);
 
 #[derive(Debug)]
 struct SlotState {
     open_count: Arc<OpenCount>,
-    /// The connection arrived below the limit, or a peer has used it.
+    /// Whether the connection is kept: it arrived below the limit, or a peer has used it.
     stays: AtomicBool,
     /// Evicts the connection.
     leave: Notify,
@@ -160,7 +160,7 @@ impl AsyncRead for Connection {
             self.is_closed = true;
         }
         if self.is_closed {
-            // As if the other side had closed it.
+            // Report end of file, as if the other side had closed the connection.
             return Poll::Ready(Ok(()));
         }
         if !self.first.is_empty() {
@@ -242,7 +242,7 @@ pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mp
     incoming
 }
 
-/// Adds a connection to those that have not identified themselves. New ones wait in the kernel's backlog meanwhile.
+/// Adds a connection to those that have not identified themselves. Meanwhile, new connections wait in the kernel's backlog.
 async fn start_probation(on_probation: &mut VecDeque<(Instant, Weak<SlotState>)>, slot: &Slot) {
     on_probation.retain(|(_, other)| other.upgrade().is_some_and(|other| !other.stays.load(Ordering::Relaxed)));
     if on_probation.len() >= MAX_ON_PROBATION

@@ -18,7 +18,7 @@ pub struct Clock {
     control_text: String,
     rate: f64,
     wall_offset_ms: i64,
-    /// The system clock and this clock at the last change of rate.
+    /// The readings of the system clock and of this clock when the rate last changed.
     anchor: (u64, u64),
     last_poll: u64,
 }

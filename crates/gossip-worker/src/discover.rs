@@ -1,6 +1,7 @@
 //! Finds the cluster again for a node that joined, and was restarted before it received its first snapshot.
 //!
-//! The member list is part of the replicated state. Such a node has none, so it could not reply to the leader.
+//! The member list is part of the replicated state. A node without a snapshot has no member list, so it could not reply to the
+//! leader.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -44,7 +45,7 @@ async fn members_at(seed: &str, local: &Local, core: &Handle) -> Result<Vec<Memb
     if response.node_id == local.id {
         return Ok(Vec::new());
     }
-    // The greeting fails if the seed belongs to another cluster.
+    // The handshake fails if the seed belongs to another cluster.
     match greet(channel, local.hello(response.node_id), true).await {
         Ok(_) => Ok(response.members.into_iter().map(member_from_wire).collect()),
         Err(Refused::By(detail)) if detail.reason == "NODE_REMOVED" => {

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::backup::Backup;
 
-/// A cluster's initial configuration. It determines the initial state, so it must be the same on all founders.
+/// A cluster's initial configuration. It determines the initial state, so it must be the same on all founding members.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Founding {
     /// A description of the flags, for error messages. It is also stored in the identity file.
@@ -26,8 +26,8 @@ impl Founding {
         Founding::on(record, members, &quota_flags(quotas).join(" "))
     }
 
-    /// A cluster of `members` that is restored from `backup`. The first founder passes the cluster's first log `index`. The others pass
-    /// `None`, and get their state from it.
+    /// A cluster of `members` that is restored from `backup`. The first founder passes the cluster's first log `index`. The
+    /// others pass `None`, and get their state from the first founder.
     ///
     /// # Errors
     /// The backup is from a newer build.
@@ -58,7 +58,7 @@ impl Founding {
         peers_in(&self.description).eq(peers_in(description))
     }
 
-    /// Whether it has the same names in `--peers`, ignoring addresses.
+    /// Whether `description` has the same node names in `--peers`, ignoring addresses.
     pub fn same_names(&self, description: &str) -> bool {
         let names =
             |description| peers_in(description).filter_map(|peer: &str| peer.split_once('=')).map(|(name, _)| name);

@@ -18,8 +18,8 @@ use crate::transport::{Local, Outbound, Packets};
 /// How often this node publishes its status.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// After losing its leader, a node ignores hints of the same term for this long. By then the gossip suspects a dead
-/// leader.
+/// After losing its leader, a node ignores hints of the same term for this long. By then the failure detector suspects the leader
+/// if it is dead.
 const STALE_HINT_PERIOD: Duration = Duration::from_secs(10);
 
 /// This node's gossip state. Clones share it.
@@ -47,7 +47,7 @@ impl GossipView {
         self.lock().view.members.clone()
     }
 
-    /// The leader according to other nodes. It is a hint for clients while this node knows none in `term`.
+    /// The leader according to other nodes. It is a hint for clients while this node knows of no leader in `term`.
     pub fn leader(&self, term: u64) -> Option<u64> {
         let shared = self.lock();
         let just_lost =
@@ -56,10 +56,10 @@ impl GossipView {
     }
 }
 
-/// Further incoming packets are dropped.
+/// The capacity of the queue of incoming packets. Further packets are dropped.
 const QUEUE: usize = 256;
 
-/// The gossip of one node.
+/// Runs the gossip protocol on one node.
 #[derive(Debug)]
 pub struct Gossip {
     node: Node,
@@ -75,7 +75,7 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// Creates the gossip of the node `local` at `address`, with `members` as its initial peers.
+    /// Creates the gossip task for the node `local` at `address`, with `members` as its initial peers.
     ///
     /// # Errors
     /// The address is invalid.

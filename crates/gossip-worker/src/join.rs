@@ -1,7 +1,7 @@
 //! Determines a node's identity: from its data folder, from `--peers`, or from the cluster that added it.
 //!
-//! A founder that lost its data could vote twice or forget what it acknowledged. So each data folder has a random id,
-//! its folder id. A founder does not participate until every other founder has stored that id, and peers reject a node
+//! A founding member (founder) that lost its data could vote twice or forget what it acknowledged. So each data folder has a
+//! random id, its folder id. A founder does not participate until every other founder has stored that id, and peers reject a node
 //! whose id has changed. While one founder's folder survives, no other can be emptied unnoticed.
 
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
 /// The retry interval for `--join`.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// The first retry interval for contacting founders. It is short, because no client is served until then.
+/// The first retry interval for contacting founders. It is short, because no client is served until all have been reached.
 const FIRST_GREETING_RETRY: Duration = Duration::from_millis(50);
 const MAX_GREETING_RETRY: Duration = Duration::from_secs(1);
 /// How long a founder with an empty folder waits to hear whether it had data before.
@@ -51,7 +51,7 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
     let Some(members) = &settings.cluster.founders else { return join(settings, found).await };
     let joins = !settings.cluster.seeds.is_empty();
     if joins && found.as_ref().is_some_and(|identity| identity.founding.is_empty()) {
-        // This node has already replaced the founder of its name.
+        // This node has already replaced the founding member with the same name.
         return join(settings, found).await;
     }
     let founding = Founding::of(members, &settings.quotas);
@@ -163,7 +163,7 @@ async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, dry_ru
     greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), dry_run).await.map(drop)
 }
 
-/// Asks the other founders whether this node had a data folder before. Silence is safe, because the node does not
+/// Asks the other founders whether this node had a data folder before. Getting no response is safe, because the node does not
 /// participate until it has reached all of them.
 async fn check_for_data_loss(settings: &Settings, identity: &Identity, others: &[Member]) -> Result<(), Exit> {
     let local = local(settings, identity, Start::default());
@@ -199,7 +199,7 @@ fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
 /// Returns once every other founder has stored this node's folder id, and this node has recorded that.
 ///
 /// # Errors
-/// A founder knows this node with another data folder.
+/// Another founder has recorded a different data folder for this node.
 pub async fn contact_founders(
     settings: &Settings,
     addresses: &Addresses,

@@ -12,7 +12,7 @@ use crate::store::IdentityFile;
 /// Rejects a node whose build does not support the cluster's level.
 ///
 /// # Errors
-/// The node could not read the log.
+/// That node would be unable to read the log.
 pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
     if knows >= level.0 {
         return Ok(());
@@ -20,7 +20,7 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
     let problem = format!(
         "the cluster is at level {level}, and this build of {name} supports levels up to {knows}: start it with a newer build. Its data folder is unchanged"
     );
-    // A build without levels exits on NODE_REPLACED, but retries forever on a reason that it does not know.
+    // A build that predates cluster levels exits on NODE_REPLACED, but retries forever on a reason that it does not know.
     let reason = if knows == 0 { "NODE_REPLACED" } else { "LEVEL_UNKNOWN" };
     Err(ErrorDetail::new(reason, problem).into_status())
 }

@@ -48,7 +48,7 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
             }
             find(seeds, &local, &addresses).await;
         }
-        // No peer verifies the leader's address. A node without a leader may have advertised a wrong one.
+        // No peer verifies the leader's address. A node without a leader may have advertised a wrong address.
         if (leads || is_leaderless)
             && let Some(own) = addresses.own().filter(|own| addresses.advertised_by(local.id).as_ref() != Some(own))
             && checked.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL)

@@ -241,7 +241,7 @@ async fn wait(
             Ok(Stopped::Store(error)) => error.to_string(),
             Ok(Stopped::Group(line)) => line,
             Ok(Stopped::SetBack(line)) => {
-                // Mark the folder, because another leader might accept it.
+                // Mark the folder as rolled back, because another leader might otherwise accept it.
                 identity_file.give_up(&line)?;
                 line
             }
@@ -300,7 +300,7 @@ fn add_services(routes: Routes, inbound: Inbound, gate: ServiceState, cluster: C
         .add_service(ClusterServiceServer::new(cluster))
         .add_service(PeerServiceServer::new(inbound).max_decoding_message_size(MAX_MESSAGE))
         .add_service(reflection().build_v1().expect(known).max_decoding_message_size(SMALL))
-        // For older tools.
+        // The v1alpha reflection service, for older tools.
         .add_service(reflection().build_v1alpha().expect(known).max_decoding_message_size(SMALL))
         .prepare()
 }
@@ -310,8 +310,8 @@ async fn serve(connections: Receiver<std::io::Result<accept::Connection>>, servi
     let server = Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
-        // The node's own limit on requests. A client's queued claims share a connection with its renewals, and must not
-        // block them.
+        // This matches the node's own limit on requests. A client's queued claims share a connection with its renewals, and must
+        // not block them.
         .max_concurrent_streams(4096)
         // A client may cancel that many calls while this node is paused. Lower limits would close the connection, with
         // its renewals.

@@ -20,10 +20,11 @@ use crate::founding::Founding;
 /// A clock that shows less than this was never set: 2025-01-01, in microseconds since 1970.
 const EARLIEST_TIME: u64 = 1_735_689_600_000_000;
 
-/// The step of `--times`. A cluster would need an hour at a million entries per second to use it up.
+/// The index increment per step of `--times`. A cluster would need an hour at a million entries per second to use it up.
 const STEP: u64 = 1 << 32;
 
-/// Writes a backup from a stopped node's folder. If that is damaged, saves the newest consistent state and reports what is lost.
+/// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
+/// lost.
 ///
 /// # Errors
 /// The folder is in use or has no intact snapshot, or the backup cannot be written.

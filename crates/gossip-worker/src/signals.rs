@@ -18,7 +18,7 @@ impl Signals {
     pub(crate) fn new() -> io::Result<Self> {
         // At the file size limit, the write should fail instead of killing the process.
         let _ = signal(SignalKind::from_raw(nix::libc::SIGXFSZ))?;
-        // Check this first, because installing a handler stops ignoring the signal.
+        // Check this first, because once a handler is installed, the signal no longer counts as ignored.
         let has_terminal = io::stdin().is_terminal() && !is_ignored(nix::libc::SIGHUP);
         Ok(Signals {
             terminate: signal(SignalKind::terminate())?,

@@ -32,15 +32,15 @@ impl fmt::Display for Lost {
 
 impl std::error::Error for Lost {}
 
-/// Shared by a guard and its keeper. A loss is permanent.
+/// The lease's validity, shared by a guard and its renewal task. A loss is permanent.
 #[derive(Debug)]
 pub(crate) struct Belief {
     clock: SharedClock,
     until: AtomicU64,
     lost: watch::Sender<Option<Lost>>,
-    /// Calls under way that end the lease if they succeed.
+    /// The number of in-flight calls that end the lease if they succeed.
     ending: AtomicUsize,
-    /// Prevents an extension after a loss.
+    /// Prevents the lease from being extended after it is lost.
     turn: Mutex<()>,
 }
 
@@ -64,7 +64,7 @@ impl Belief {
         Moment::from_nanos(self.until.load(Ordering::Acquire))
     }
 
-    /// Extends the belief, unless the lease is already lost. Never shortens it.
+    /// Extends the time until which the holder relies on the lease, unless it is already lost. Never shortens that time.
     pub(crate) fn extend(&self, until: Moment) {
         let _turn = self.turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if self.lost.borrow().is_none() {
@@ -90,7 +90,8 @@ impl Belief {
         self.lost.borrow().clone().map_or(Ok(()), Err)
     }
 
-    /// Marks a call that ends the lease. Until the result is dropped, that call may be why a renewal fails.
+    /// Registers an in-flight call that ends the lease. Until the returned value is dropped, a failed renewal may be due to that
+    /// call.
     pub(crate) fn end(&self) -> Ending<'_> {
         self.ending.fetch_add(1, Ordering::AcqRel);
         Ending(self)
@@ -107,7 +108,7 @@ impl Belief {
     }
 }
 
-/// A call under way that ends the lease if it succeeds.
+/// An in-flight call that ends the lease if it succeeds.
 #[derive(Debug)]
 pub(crate) struct Ending<'a>(&'a Belief);
 

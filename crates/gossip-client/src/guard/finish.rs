@@ -12,7 +12,7 @@ use crate::error::Error;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finish {
-    /// All of it is processed.
+    /// The whole shard has been processed.
     Complete,
     /// Set the shard aside, with this reason, until an operator unparks it.
     Park(String),

@@ -26,7 +26,8 @@ impl GiveBack {
         GiveBack { client: client.clone(), op: client.op_id(), run: run.into(), lease: lease.clone(), answered: false }
     }
 
-    /// Releases the lease in a background task. If the runtime shuts down first, it drops the task and `drop` takes over.
+    /// Releases the lease in a background task. If the runtime shuts down first, it drops the task, and `drop` releases the lease
+    /// instead.
     pub(super) fn on(self, runtime: &Handle) {
         runtime.spawn(self.release());
     }

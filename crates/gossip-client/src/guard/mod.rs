@@ -82,7 +82,7 @@ pub struct LeaseGuard {
 }
 
 impl LeaseGuard {
-    /// Acquires a shard and keeps the lease. Must be called inside a tokio runtime.
+    /// Acquires a shard and keeps its lease renewed. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// As for [`Client::acquire`]. After an indefinite error the lease may have been granted, and is left to expire.
@@ -97,7 +97,7 @@ impl LeaseGuard {
         LeaseGuard::keep(client, run, grant, options).await
     }
 
-    /// Claims the next free shard of a run and keeps the lease. Must be called inside a tokio runtime.
+    /// Claims the next free shard of a run and keeps its lease renewed. Must be called inside a tokio runtime.
     ///
     /// # Errors
     /// As for [`Client::claim`].
@@ -169,7 +169,7 @@ impl LeaseGuard {
     /// Checks against the clock that you can still rely on the lease.
     ///
     /// # Errors
-    /// Why it is lost.
+    /// The reason why the lease is lost.
     pub fn check(&self) -> Result<(), Lost> {
         self.belief.check()
     }
@@ -191,7 +191,7 @@ impl LeaseGuard {
     }
 
     /// Calls [`Client::checkpoint`] under this lease. If the client's token or certificate is rejected, this and the other writes
-    /// retry while the lease lasts, because it may be about to be renewed.
+    /// retry while the lease lasts, because the credentials may be about to be renewed.
     ///
     /// # Errors
     /// [`LEASE_LOST`] without sending anything once the lease is lost.
@@ -258,7 +258,7 @@ impl LeaseGuard {
         outcome
     }
 
-    /// Stops writes that the service would reject anyway. It allows retries of an operation that may have ended the lease.
+    /// Blocks writes that the service would reject anyway, but allows retries of an operation that may have ended the lease.
     fn writable(&self) -> Result<(), Error> {
         match self.check() {
             Err(lost @ (Lost::Unconfirmed | Lost::Finished)) => Err(Error::own(LEASE_LOST, true, lost.to_string())),

@@ -31,7 +31,8 @@ pub struct Demand {
 }
 
 impl LeaseGuard {
-    /// Checks whether this holder should split or release its shard. Both are optional, so a failed read demands nothing.
+    /// Checks whether this holder should split or release its shard. Both are optional, so if the read fails, neither is
+    /// requested.
     pub async fn demand(&self) -> Demand {
         self.read_demand().await.unwrap_or(Demand { split: false, release: false, poll_after: RETRY_DELAY })
     }
@@ -51,7 +52,7 @@ impl LeaseGuard {
         })
     }
 
-    /// For a node that is too old to count leases. It stops at the first page with a free shard.
+    /// The fallback for a node that is too old to count leases. Stops at the first page with a free shard.
     async fn count_leases(&self) -> Result<u64, Error> {
         let mut leased = 0;
         let mut after = None;

@@ -1,4 +1,4 @@
-//! Guards against a node, by a clock that the test sets.
+//! Tests of lease guards against a scripted node, with a manually set clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -112,7 +112,7 @@ async fn a_lease_that_came_late_is_renewed_before_it_is_handed_out() {
     clock.to_secs(1_000);
     let client = Client::lazy(vec![node.address.clone()], Options::default().clock(clock.clone())).unwrap();
     let grant = client.acquire(client.op_id(), "r", "s", "w", LEASE, Duration::ZERO).await.unwrap();
-    // As after a wait in line of more than the lease: nobody can tell when in that time it was granted.
+    // Simulates queueing for longer than the lease: the client cannot tell when during that wait the lease was granted.
     clock.to_secs(1_200);
     let guard = LeaseGuard::keep(&client, "r", grant.clone(), OPTIONS).await.unwrap();
     assert_eq!(guard.believed_until(), Moment::from_nanos(1_290_000_000_000));
@@ -122,7 +122,7 @@ async fn a_lease_that_came_late_is_renewed_before_it_is_handed_out() {
     assert!(LeaseGuard::keep(&client, "r", grant, OPTIONS).await.unwrap_err().is_lease_lost());
 }
 
-/// What the node was asked after the work had ended with its runtime.
+/// Returns the calls that the node received after the work ended and its runtime shut down.
 fn asked_after(work: impl FnOnce(&Runtime, LeaseGuard)) -> Vec<&'static str> {
     let runtime = Runtime::new().unwrap();
     let (node, guard) = runtime.block_on(async {

@@ -145,7 +145,7 @@ async fn program() -> Result<(), Error> {
     guard(&client.for_tenant("u"), OpId::again(op.get())).await
 }
 
-/// No variant was added either: such a program would no longer build.
+/// Checks that no variant was added either, which would break these exhaustive matches.
 fn names(run: RunStatus, shard: ShardStatus) -> (&'static str, &'static str) {
     let run = match run {
         RunStatus::Open => "open",
@@ -166,7 +166,7 @@ fn names(run: RunStatus, shard: ShardStatus) -> (&'static str, &'static str) {
 
 #[test]
 fn a_program_of_the_last_release_compiles_and_gets_the_same_names() {
-    // It only has to compile, because its nodes do not exist.
+    // The program is only compiled, not run, because its nodes do not exist.
     drop(program());
     assert_eq!(names(RunStatus::Open, ShardStatus::Split), (RunStatus::Open.name(), ShardStatus::Split.name()));
     assert!(ShardStatus::Done.is_terminal() && ShardStatus::Parked.to_string() == "parked");

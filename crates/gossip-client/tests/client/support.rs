@@ -66,7 +66,7 @@ struct Inner {
     asked: Notify,
 }
 
-/// Nodes have their own runtime, because a client's may shut down first.
+/// Nodes have their own runtime, because a client's runtime may shut down first.
 static SERVING: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
 

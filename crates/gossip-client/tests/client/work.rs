@@ -1,4 +1,4 @@
-//! A worker in one call.
+//! Tests of the one-call worker loop.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -46,7 +46,7 @@ async fn workers_run_side_by_side_and_end_with_what_no_wait_can_mend() {
     let node = Node::start(vec![]).await;
     node.then(refuse("RUN_NOT_STARTED"));
     let client = client(&node);
-    // In tasks of their own, as several workers in one program are.
+    // Each worker runs in its own task, as in a program with several workers.
     let workers = ["w/1", "w/2"].map(|name| {
         let client = client.clone();
         tokio::spawn(

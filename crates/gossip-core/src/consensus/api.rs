@@ -32,11 +32,11 @@ pub struct Ticket(pub u64);
 /// An event from the driver.
 #[derive(Debug)]
 pub enum Input<M: StateMachine> {
-    /// Only time has passed. Due when [`super::Group::deadline`] is reached.
+    /// A timer event. Send it when [`super::Group::deadline`] is reached.
     Wake,
     /// A Raft message from a peer.
     Message(Box<eraftpb::Message>),
-    /// Every write up to this one is durable.
+    /// Every write up to and including this ticket is durable.
     Persisted(Ticket),
     /// A mutation. It results in exactly one [`Output::Applied`] or [`Output::Refused`].
     Submit {
@@ -122,7 +122,7 @@ pub enum Change {
 /// An action for the driver to perform.
 #[derive(Debug)]
 pub enum Output<M: StateMachine> {
-    /// Write this, in one atomic step, then send [`Input::Persisted`].
+    /// Write this atomically, then send [`Input::Persisted`].
     Persist(Box<Persist>),
     /// Encode this snapshot in the background, then send [`Input::Encoded`]. Only with [`Config::driver_encodes`], and one at a time.
     Encode(Frozen),
@@ -191,7 +191,7 @@ pub struct Decided {
 /// One atomic write. Fields that are `None` or empty leave the disk unchanged.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Persist {
-    /// Its number, never 0.
+    /// The write's sequence number, never 0.
     pub ticket: u64,
     /// Replaces the snapshot, and the log according to `keeps_log`.
     pub snapshot: Option<SnapshotRecord>,
@@ -199,7 +199,7 @@ pub struct Persist {
     pub keeps_log: bool,
     /// Replaces the hard state.
     pub hard_state: Option<eraftpb::HardState>,
-    /// Appended. They replace all entries from the first one's index on.
+    /// Entries to append. They replace all existing entries from the first one's index on.
     pub entries: Vec<eraftpb::Entry>,
     /// Entries up to this index are removed: they are in `snapshot` or in an earlier one.
     pub compact_to: Option<u64>,
@@ -216,22 +216,22 @@ pub struct SnapshotRecord {
     pub term: u64,
     /// Raft's configuration at that index.
     pub conf_state: eraftpb::ConfState,
-    /// [`SnapshotData`] with `postcard`. Log, disk and messages share it. Empty if it is `stored`.
+    /// [`SnapshotData`], encoded with `postcard`. The log, the disk and messages share the buffer. Empty if `stored` is set.
     pub data: Bytes,
-    /// Only the driver's store has the data. The driver adds it to each message that carries this snapshot.
+    /// Set if only the driver's store has the data. The driver adds the data to each message that carries this snapshot.
     pub stored: Option<Stored>,
 }
 
 /// The size of a snapshot's data in the store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stored {
-    /// Bytes of all parts.
+    /// The total size of all parts, in bytes.
     pub bytes: u64,
     /// The number of parts.
     pub parts: u32,
 }
 
-/// The payload of a snapshot. A reader borrows the machine's bytes.
+/// The payload of a snapshot. Decoding borrows the state machine's bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 pub struct SnapshotData<B = Vec<u8>> {
     /// The members.
@@ -240,7 +240,7 @@ pub struct SnapshotData<B = Vec<u8>> {
     pub stamp: u64,
     /// [`StateMachine::snapshot`].
     pub machine: B,
-    /// The results of membership changes. Encoded last, and only from level 1 on.
+    /// The results of membership changes. Encoded last, and only from cluster level 1 on.
     #[serde(skip)]
     pub(super) history: ChangeHistory,
 }
@@ -248,7 +248,7 @@ pub struct SnapshotData<B = Vec<u8>> {
 /// The state that a node recovers from disk at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Recovered {
-    /// The newest snapshot. A founder starts with one at index 1.
+    /// The newest snapshot. A founding member starts with a snapshot at index 1.
     pub snapshot: Option<SnapshotRecord>,
     /// The last written term, vote and commit index.
     pub hard_state: eraftpb::HardState,
@@ -290,7 +290,7 @@ pub enum Refusal {
     /// Too many requests are in flight.
     #[error("too many requests are in flight")]
     Overloaded {
-        /// Try again after this.
+        /// The delay before a retry.
         retry_after: Duration,
     },
     /// Leadership was lost while the command was in the log: it may or may not be applied.
@@ -299,7 +299,7 @@ pub enum Refusal {
     /// The request timed out. `in_flight`: the command is in the log and may still be applied.
     #[error("the request timed out")]
     Timeout {
-        /// Whether it may still take effect.
+        /// Whether the command may still take effect.
         in_flight: bool,
     },
     /// No leader could confirm the read in time.
@@ -308,7 +308,7 @@ pub enum Refusal {
     /// Another membership change is in progress.
     #[error("another membership change is in progress")]
     ChangeInProgress,
-    /// The change is invalid: unknown name, taken name, last voter, not a voter.
+    /// The change is invalid: the name is unknown or taken, or the node is the last voter or not a voter.
     #[error("{field}: {problem}")]
     BadChange {
         /// The invalid field of the request.
@@ -336,7 +336,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Whether it is certain that nothing was and will be changed.
+    /// Whether it is certain that the request has not changed anything and never will.
     pub fn is_definite(&self) -> bool {
         match self {
             Refusal::LeadershipLost => false,
@@ -345,7 +345,7 @@ impl Refusal {
         }
     }
 
-    /// The machine-readable reason: stable, in the error table of `docs/reference.md`.
+    /// The stable, machine-readable reason, as listed in the error table of `docs/reference.md`.
     pub fn reason(&self) -> &'static str {
         match self {
             Refusal::NotLeader { .. } => "NOT_LEADER",
@@ -386,7 +386,8 @@ pub struct Config {
     pub keep_entries: u64,
     /// The size limit for those entries.
     pub keep_bytes: u64,
-    /// While a follower catches up from a snapshot, the leader postpones its next one until the log has grown by this many bytes.
+    /// While a follower catches up from a snapshot, the leader delays taking a new snapshot until the log has grown by this many
+    /// bytes.
     pub catch_up_bytes: u64,
     /// The size limit for uncommitted entries. Further requests are rejected.
     pub max_uncommitted_bytes: u64,
@@ -394,15 +395,15 @@ pub struct Config {
     pub max_message_bytes: u64,
     /// The limit on append messages in flight to one follower.
     pub max_inflight_messages: usize,
-    /// A snapshot that neither arrived nor was reported lost is sent again after this.
+    /// A snapshot that neither arrived nor was reported lost is sent again after this timeout.
     pub snapshot_timeout: Duration,
     /// The timeout for confirming a linearizable read.
     pub read_timeout: Duration,
     /// The seed of the election jitter: different on each node.
     pub seed: u64,
-    /// The highest level that this node can read.
+    /// The highest cluster level that this node can read.
     pub knows: Level,
-    /// The highest level that it agrees to. An operator can set it lower than `knows`.
+    /// The highest cluster level that this node agrees to. An operator can set it lower than `knows`.
     pub raise_to: Level,
 }
 
@@ -441,11 +442,11 @@ pub struct Status {
     pub role: Role,
     /// Raft's term.
     pub term: u64,
-    /// The leader it knows.
+    /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
     /// Last log index.
     pub last_index: u64,
-    /// Last committed index it knows.
+    /// The last committed index that this node knows of.
     pub commit: u64,
     /// Last applied index.
     pub applied: u64,
@@ -459,10 +460,10 @@ pub struct Status {
     pub stamp: u64,
     /// The current lease clock, if this node is the leader.
     pub clock: Option<u64>,
-    /// Whether it can serve requests. A leader must have applied the first entry of its term. A follower must know a
+    /// Whether this node can serve requests. A leader must have applied the first entry of its term. A follower must know a
     /// leader and be close to its commit index.
     pub ready: bool,
-    /// Requests in flight here.
+    /// The number of requests in flight on this node.
     pub in_flight: usize,
     /// Queued waiters on this node.
     pub waiters: usize,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::ids::Stamp;
 use crate::time::Time;
 
-/// The leader's lease clock. It continues from the last applied stamp, at the rate of the leader's monotonic clock.
+/// The leader's lease clock. It continues from the last applied timestamp, at the rate of the leader's monotonic clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaseClock {
     base: Stamp,

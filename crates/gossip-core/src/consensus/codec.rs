@@ -7,9 +7,10 @@ use super::change_history::ChangeHistory;
 use crate::ids::Stamp;
 use crate::level::Level;
 
-/// A command, a membership change, or a snapshot at level 0.
+/// The format of a command, a membership change, or a snapshot at cluster level 0.
 const PLAIN: u8 = 1;
-/// Starts with a level, so that an older build can report it: the entry that raises the level, and a snapshot.
+/// The format of a snapshot and of the entry that raises the cluster level. It starts with the level, so that an older build can
+/// report it.
 const LEVELLED: u8 = 2;
 
 /// A command in the log, after the format byte.
@@ -65,7 +66,7 @@ fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, String> {
     postcard::from_bytes(bytes).map_err(|e| e.to_string())
 }
 
-/// Splits off the leading level. Fails if it is higher than `knows`.
+/// Splits off the leading cluster level. Fails if it is higher than `knows`.
 fn split_level(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
     let (level, rest) = postcard::take_from_bytes(bytes).map_err(|e| e.to_string())?;
     if level > knows {

@@ -14,7 +14,7 @@ pub(super) fn size_of(entry: &Entry) -> u64 {
 #[derive(Debug)]
 struct Stored {
     entry: Entry,
-    /// Bytes of the entries before it, removed ones included.
+    /// The total size of all earlier entries in bytes, including removed ones.
     offset: u64,
 }
 

@@ -11,12 +11,12 @@ pub struct Frozen {
     pub(super) record: Box<SnapshotRecord>,
     pub(super) form: Level,
     pub(super) state: SnapshotData<Encoder>,
-    /// The estimated size. A buffer that has to grow briefly needs twice the memory.
+    /// The estimated size, for preallocation: a buffer briefly needs twice the memory while it grows.
     pub(super) capacity: usize,
 }
 
 impl Frozen {
-    /// The last entry that it contains.
+    /// The index of the last entry that the snapshot contains.
     pub fn index(&self) -> u64 {
         self.record.index
     }

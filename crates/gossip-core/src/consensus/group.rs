@@ -48,7 +48,7 @@ pub struct Group<M: StateMachine> {
     pub(super) stamp: Stamp,
     /// Set while this node is the leader and has applied the first entry of its term.
     pub(super) clock: Option<LeaseClock>,
-    /// The term in which this node leads or led last.
+    /// The most recent term in which this node was the leader.
     pub(super) led: Option<u64>,
     pub(super) pending: BTreeMap<u64, Pending<M>>,
     pub(super) deferred: VecDeque<Deferred<M>>,
@@ -58,7 +58,7 @@ pub struct Group<M: StateMachine> {
     pub(super) history: ChangeHistory,
     pub(super) stall: Stall,
     pub(super) levels: Levels,
-    /// Writes that are not durable yet: our ticket, and raft's number of the newest `Ready` that is durable with it.
+    /// Writes that are not durable yet: our ticket, and raft's number for the newest `Ready` that the write makes durable.
     pub(super) unsynced: VecDeque<(Ticket, u64)>,
     pub(super) tickets: u64,
     /// The write that persists the current term and vote. `None` if they were recovered from disk.
@@ -268,7 +268,8 @@ impl<M: StateMachine> Group<M> {
         !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
     }
 
-    /// Records the leader's commit index. Heartbeats do not count, because theirs is capped at what this node has acknowledged.
+    /// Records the leader's commit index. Heartbeats are ignored, because their commit index is capped at what this node has
+    /// acknowledged.
     fn observe_commit(&mut self, message: &raft::eraftpb::Message) {
         if message.term >= self.raft.raft.term {
             match message.get_msg_type() {
@@ -304,7 +305,7 @@ impl<M: StateMachine> Group<M> {
         // Before a campaign, raft reads the log from the last applied entry. A snapshot that is not yet durable has replaced that entry.
         let installing =
             log.applied + 1 < self.raft.store().first() && !rules::campaigns_while_installing(self.planted);
-        // Raft asserts that a new leader's log is durable. Vote requests wait for that, but the only voter sends none.
+        // Raft asserts that a new leader's log is durable. Vote requests normally wait for that, but a sole voter sends none.
         let wins_too_early = self.conf_state.voters == [self.id] && !self.leads() && log.persisted < log.last_index();
         installing || wins_too_early
     }
@@ -399,8 +400,8 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// A rejection from before the follower's last acknowledgement. While probing, raft would go back behind the acknowledged entries, and
-    /// might send a snapshot that the follower does not need (tikv/raft-rs#555).
+    /// Whether this rejection predates the follower's last acknowledgement. While probing, raft would rewind past the
+    /// acknowledged entries, and might send a snapshot that the follower does not need (tikv/raft-rs#555).
     fn is_stale_rejection(&self, message: &raft::eraftpb::Message) -> bool {
         let raft = &self.raft.raft;
         let rejects =
@@ -420,7 +421,7 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    /// Skipped with a planted bug, which the checkers must find on their own.
+    /// This check is skipped when a bug is planted, because the checkers must find the bug on their own.
     fn conflicting_entry(&self, message: &raft::eraftpb::Message) -> Option<u64> {
         let log = &self.raft.raft.raft_log;
         let counts = message.get_msg_type() == MessageType::MsgAppend && message.term >= self.raft.raft.term;
@@ -453,7 +454,7 @@ fn raft_config(id: NodeId, config: &Config, applied: u64, planted: Planted) -> r
         election_tick: config.election_ticks,
         heartbeat_tick: config.heartbeat_ticks,
         applied,
-        // Raft fills all messages in flight at once for a follower that is behind. Callers wait meanwhile.
+        // Raft builds all in-flight messages for a lagging follower at once, which blocks callers, so keep them small.
         max_size_per_msg: config.max_message_bytes.min(16 << 10),
         max_inflight_msgs: config.max_inflight_messages,
         check_quorum: rules::checks_quorum(planted),

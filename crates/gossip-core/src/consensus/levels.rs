@@ -1,4 +1,4 @@
-//! Tracks the levels that members support, and raises the cluster's level. See [`crate::level`].
+//! Tracks the cluster levels that members support, and raises the cluster's level. See [`crate::level`].
 
 use std::collections::BTreeMap;
 

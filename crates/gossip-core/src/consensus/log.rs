@@ -127,7 +127,7 @@ impl Log {
         self.snapshot.replace(record)
     }
 
-    /// Removes and returns the entries up to `index`, which the snapshot must hold.
+    /// Removes and returns the entries up to `index`, which the snapshot must cover.
     pub(super) fn compact(&mut self, index: u64) -> Entries {
         assert!(index <= self.snapshot_index(), "compaction to {index} is beyond the snapshot");
         let kept = self.entries.split_off(index + 1);
@@ -136,7 +136,7 @@ impl Log {
         gone
     }
 
-    /// Whether a follower needs a newer snapshot than there is.
+    /// Whether a follower needs a newer snapshot than the current one.
     pub(super) fn wants_snapshot(&self) -> bool {
         self.wanted.get()
     }
@@ -199,7 +199,7 @@ impl Storage for Log {
     }
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
-        // A node that finds itself missing from a snapshot's configuration ignores it.
+        // A node ignores a snapshot whose configuration does not include that node.
         let names = |conf: &ConfState| conf.voters.contains(&to) || conf.learners.contains(&to);
         match &self.snapshot {
             Some(record) if record.index >= request_index && names(&record.conf_state) => Ok(to_raft(record)),

@@ -23,7 +23,7 @@ pub trait StateMachine: Debug {
 
     /// Applies the committed entry at `index`, with the leader's timestamp. Timestamps never decrease.
     ///
-    /// Must not panic on a command that passed validation, even that of an older or newer build.
+    /// Must not panic on a command that passed validation, even if an older or newer build validated it.
     fn apply(&mut self, index: u64, stamp: Stamp, command: &Self::Command) -> Self::Answer;
 
     /// The index at which the command that was just applied at `index` took effect: an earlier one for a retry, and 0
@@ -54,7 +54,7 @@ pub trait StateMachine: Debug {
         Vec::new()
     }
 
-    /// Switches to this level's rules and snapshot format. The level is 0 before the first call.
+    /// Switches to this cluster level's rules and snapshot format. The level is 0 before the first call.
     fn set_level(&mut self, _: Level) {}
 
     /// Makes this the first state of a restored cluster. Revokes everything that the lost cluster may have granted, and raises all fences
@@ -64,7 +64,8 @@ pub trait StateMachine: Debug {
     /// Encodes the state. Nodes that applied the same entries produce the same bytes.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// [`StateMachine::snapshot`] of the present state, to be encoded later and on any thread. A large machine makes a cheap copy here.
+    /// [`StateMachine::snapshot`] of the current state, to be encoded later and on any thread. A large state machine makes a
+    /// cheap copy here.
     fn freeze(&self) -> Encoder {
         let bytes = self.snapshot();
         Box::new(move |sink| sink(&bytes))
@@ -79,14 +80,14 @@ pub trait StateMachine: Debug {
     /// Frees the state before [`StateMachine::restore`] replaces it, so that a node never holds two large states.
     fn clear(&mut self) {}
 
-    /// Frees a value that grows with the state. A large machine leaves that to another thread.
+    /// Frees a value whose size grows with the state. A large state machine does this on another thread.
     fn discard(&self, _: Garbage) {}
 }
 
 /// A value that is no longer needed and takes long to free.
 pub type Garbage = Box<dyn Send>;
 
-/// Encodes a state that was copied before.
+/// Encodes a previously copied state.
 pub type Encoder = Box<dyn FnOnce(Sink<'_>) + Send>;
 
 /// Receives encoded bytes in chunks.

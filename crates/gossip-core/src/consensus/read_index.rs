@@ -20,9 +20,10 @@ const SERIAL: usize = size_of::<u64>();
 /// Creates and recognizes the contexts of one process.
 #[derive(Debug)]
 pub(super) struct Contexts {
-    /// Identifies this process, so that it ignores responses to the requests of the node's earlier processes.
+    /// Identifies this process, so that it ignores responses to requests from before the node restarted.
     prefix: Vec<u8>,
-    /// The last serial number. A term has one leading process, and raft drops heartbeat responses of other terms.
+    /// The last serial number. It need not survive a restart: a term has one leader process, and raft drops heartbeat responses
+    /// of other terms.
     serial: u64,
     unique: bool,
 }

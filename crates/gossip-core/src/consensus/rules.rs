@@ -5,7 +5,7 @@ use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 use crate::time::Time;
 
-/// The level to which a leader raises the cluster: what all members agree to. `own` is the leader's own limit.
+/// The cluster level that a leader proposes: the highest that all members agree to. `own` is the leader's own limit.
 pub(super) fn next_level(agreed: Level, own: Level, planted: Planted) -> Level {
     if planted.is(Mutant::LevelRaisedUnasked) { own } else { agreed }
 }

@@ -49,7 +49,7 @@ impl<M: StateMachine> Group<M> {
         let compact_to = (compact_to >= log.first()).then_some(compact_to);
         self.machine.discard(Box::new((previous, compact_to.map(|index| log.compact(index)))));
         self.tickets += 1;
-        // Nothing waits for this write, because the log on disk describes the same state until then.
+        // Nothing waits for this write, because the log on disk describes the same state until the write is durable.
         let newest = self.unsynced.back().map(|(_, number)| *number);
         if let Some(number) = newest {
             self.unsynced.push_back((Ticket(self.tickets), number));

@@ -23,7 +23,7 @@ struct Queue<M: StateMachine> {
     waiting: VecDeque<Waiter<M>>,
     /// The first waiter's command is in the log. The others wait for its result.
     in_log: bool,
-    /// Retry at this stamp at the latest. Zero: now.
+    /// The latest lease clock time for a retry. Zero means immediately.
     wake: Stamp,
 }
 

@@ -7,23 +7,23 @@ use super::ids::{Fence, RunId, ShardId, Stamp, TenantId, WorkerId};
 use super::limits::{MAX_METADATA, MAX_PAGE_BYTES};
 use super::range::Range;
 
-/// The result of a successful mutation. A retry with the same op id gets it again from the op log.
+/// The result of a successful mutation. A retry with the same op id gets the same result from the op log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
     /// The run after create, register, start, complete, fail or cancel.
     Run(RunSummary),
     /// The run was deleted.
     RunDeleted,
-    /// After acquire and claim.
+    /// The result of an acquire or a claim.
     Granted(Grant),
     /// After renew.
     Renewed {
-        /// The lease clock when it was renewed.
+        /// When the lease was renewed, on the lease clock.
         granted: Stamp,
         /// The lease ends when the lease clock reaches this.
         deadline: Stamp,
     },
-    /// After checkpoint: the stored cursor.
+    /// The result of a checkpoint: the stored cursor.
     Checkpointed {
         /// The cursor.
         cursor: Cursor,
@@ -62,7 +62,7 @@ pub struct Grant {
     pub worker: WorkerId,
     /// The fence that every write under this lease must include.
     pub fence: Fence,
-    /// The lease clock at the grant.
+    /// When the lease was granted, on the lease clock.
     pub granted: Stamp,
     /// The lease ends when the lease clock reaches this.
     pub deadline: Stamp,
@@ -149,18 +149,18 @@ impl ShardStatus {
     }
 }
 
-/// A run with its counts.
+/// A run with its shard counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunSummary {
     /// Its name.
     pub run: RunId,
     /// Its status.
     pub status: RunStatus,
-    /// As given at its creation.
+    /// The metadata that the run was created with.
     pub metadata: Vec<u8>,
     /// Why it failed or was cancelled; empty otherwise.
     pub reason: String,
-    /// Root shards registered.
+    /// The number of registered root shards.
     pub roots: u64,
     /// The number of shards in each status.
     pub counts: ShardCounts,
@@ -186,7 +186,7 @@ pub struct TenantSummary {
 /// Shards by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardCounts {
-    /// Active, leased or not.
+    /// The number of active shards, leased or not.
     pub active: u64,
     /// Parked.
     pub parked: u64,
@@ -216,13 +216,13 @@ pub struct ShardView {
     pub fence: Fence,
     /// The recorded lease. Expiry does not change the state, so it may have expired.
     pub lease: Option<LeaseView>,
-    /// How far it is processed.
+    /// How far the shard has been processed.
     pub cursor: Option<Cursor>,
-    /// As registered; children inherit it.
+    /// The metadata given at registration. Child shards inherit it.
     pub metadata: Vec<u8>,
     /// Why it is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,
-    /// When its cursor last moved. `None` if it has not moved since the cluster reached level 1.
+    /// When the cursor last moved. `None` if it has not moved since the upgrade to cluster level 1.
     pub moved: Option<Stamp>,
     /// Whether it is Done because an operator skipped it.
     pub skipped: bool,
@@ -233,9 +233,9 @@ pub struct ShardView {
 pub struct LeaseView {
     /// Its holder.
     pub worker: WorkerId,
-    /// The lease clock at the grant or the last renewal.
+    /// When the lease was granted or last renewed, on the lease clock.
     pub granted: Stamp,
-    /// Live while the lease clock is below this.
+    /// The lease is live while the lease clock is below this value.
     pub deadline: Stamp,
 }
 
@@ -253,9 +253,9 @@ pub struct TenantQuery {
 pub enum Query {
     /// The tenants that have runs, by name, regardless of the caller's tenant. For operators.
     Tenants {
-        /// Only those after this one.
+        /// List only the tenants after this one.
         after: Option<TenantId>,
-        /// At most this many, 1 to [`super::limits::MAX_PAGE`].
+        /// The page size, from 1 to [`super::limits::MAX_PAGE`].
         limit: usize,
     },
     /// One run.
@@ -265,9 +265,9 @@ pub enum Query {
     },
     /// A tenant's runs in order of their names.
     Runs {
-        /// Only those after this one.
+        /// List only the runs after this one.
         after: Option<RunId>,
-        /// At most this many, 1 to [`super::limits::MAX_PAGE`].
+        /// The page size, from 1 to [`super::limits::MAX_PAGE`].
         limit: usize,
     },
     /// One shard.
@@ -281,13 +281,13 @@ pub enum Query {
     Shards {
         /// The run.
         run: RunId,
-        /// Only those after this one.
+        /// List only the shards after this one.
         after: Option<ShardId>,
-        /// Only those with this status.
+        /// List only the shards with this status.
         status: Option<ShardStatus>,
         /// Leaves each shard's metadata empty.
         omit_metadata: bool,
-        /// At most this many, 1 to [`super::limits::MAX_PAGE`].
+        /// The page size, from 1 to [`super::limits::MAX_PAGE`].
         limit: usize,
     },
 }

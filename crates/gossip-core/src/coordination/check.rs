@@ -16,7 +16,7 @@ impl Command {
     /// because the log may contain commands that an older build accepted.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` or `LIMIT_EXCEEDED` with the field as the request names it, for example `shards[3].range.start`.
+    /// `INVALID_ARGUMENT` or `LIMIT_EXCEEDED` with the field's path in the request, for example `shards[3].range.start`.
     pub fn check(&self) -> Checked {
         self.check_with(Planted::NONE)
     }

@@ -60,14 +60,14 @@ pub enum Op {
         shard: ShardId,
         /// The worker that will hold the lease.
         worker: WorkerId,
-        /// Its length on the lease clock.
+        /// The lease duration, on the lease clock.
         lease_ms: u64,
     },
     /// Takes the lease on the next free shard. The order depends on the [level](crate::level).
     Claim {
         /// The worker that will hold the lease.
         worker: WorkerId,
-        /// Its length on the lease clock.
+        /// The lease duration, on the lease clock.
         lease_ms: u64,
     },
     /// Extends the deadline to `lease_ms` from now. It never shortens a lease.
@@ -123,12 +123,12 @@ pub enum Op {
         /// Strictly inside the range and beyond the cursor.
         at: Key,
     },
-    /// Limits the run's live leases. It never revokes one. Needs level 2.
+    /// Limits the run's live leases. It never revokes one. Requires cluster level 2.
     SetRunLimit {
         /// `None` removes the limit, and 0 pauses the run.
         limit: Option<u32>,
     },
-    /// Parked -> Done, by an operator. The shard keeps its cursor and reason. Needs level 2.
+    /// Parked -> Done, by an operator. The shard keeps its cursor and reason. Requires cluster level 2.
     Skip {
         /// The shard.
         shard: ShardId,

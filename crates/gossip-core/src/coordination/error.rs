@@ -31,7 +31,7 @@ pub enum Rejection {
     /// A run with this name exists, and was created with another op id.
     #[error("a run with this name already exists")]
     RunExists,
-    /// The run is Active: no more roots.
+    /// The run is Active, so no more root shards can be registered.
     #[error("the run is {}, shards can be registered only while it is open", status.name())]
     RunNotOpen {
         /// Its status.

@@ -49,9 +49,9 @@ pub struct ShardRef<'a> {
     pub cursor: Option<&'a Cursor>,
     /// Why the shard is parked.
     pub reason: &'a str,
-    /// When the last lease was granted. Level 0 does not record it.
+    /// When the last lease was granted. Not recorded at cluster level 0.
     pub granted: Option<Stamp>,
-    /// When the cursor last moved. Level 0 does not record it.
+    /// When the cursor last moved. Not recorded at cluster level 0.
     pub moved: Option<Stamp>,
 }
 

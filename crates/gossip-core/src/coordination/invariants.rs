@@ -31,15 +31,15 @@ pub struct Violation {
 /// The kinds of invariants that can be checked on a single state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
-    /// S1: only an Active shard has a lease, and its deadline is not before its grant.
+    /// Invariant S1: only an Active shard has a lease, and the lease's deadline is not before its grant time.
     Lease,
-    /// S2: a lease has a fence that a grant has raised.
+    /// Invariant S2: a lease has a fence that a grant has raised.
     Fence,
-    /// S3: an ended run has no unfinished shard.
+    /// Invariant S3: an ended run has no unfinished shard.
     Ending,
-    /// S4: the leaves cover the roots exactly.
+    /// Invariant S4: the leaf shards cover the root shards exactly.
     Coverage,
-    /// S7: a cursor lies in the range.
+    /// Invariant S7: a cursor lies in its shard's range.
     Cursor,
     /// Counts, names, references and indexes agree with the records.
     Bookkeeping,
@@ -86,7 +86,7 @@ impl State {
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.check_idle()?;
         for (tenant_name, tenant) in &self.data.tenants {
-            // Once for all of its runs: a tenant may have thousands.
+            // Computed once per tenant, because a tenant may have thousands of runs.
             let shards = tenant.runs.values().map(|run| run.shards.len() as u64).sum();
             for (run_name, run) in &tenant.runs {
                 check_run((tenant.shards, shards), run, self.planted).map_err(

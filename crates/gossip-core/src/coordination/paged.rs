@@ -11,7 +11,7 @@ use serde::de::{SeqAccess, Visitor};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Items of one page at most.
+/// The maximum number of items per page.
 const PAGE: usize = 32;
 
 /// A list that only grows. All pages but the last are full.

@@ -31,13 +31,13 @@ impl Range {
         self.end.is_empty() || self.start < self.end
     }
 
-    /// Whether `key` lies inside.
+    /// Whether the range contains `key`.
     pub fn contains(&self, key: &[u8], planted: Planted) -> bool {
         let at_end = planted.is(Mutant::EndCountsAsInside) && key == &self.end[..];
         key >= &self.start[..] && (self.end.is_empty() || key < &self.end[..] || at_end)
     }
 
-    /// Whether some key lies in both.
+    /// Whether the two ranges share a key.
     pub fn overlaps(&self, other: &Range) -> bool {
         (self.end.is_empty() || other.start < self.end) && (other.end.is_empty() || self.start < other.end)
     }

@@ -59,7 +59,7 @@ pub(super) fn keep_cursor(shard: &mut Shard, planted: Planted) {
     }
 }
 
-/// A grant records its time, and moves the shard to the end of the claim order. Level 0 does not record this.
+/// A grant records its time, and moves the shard to the end of the claim order. Not recorded at cluster level 0.
 pub(super) fn record_grant(cx: &Context, timing: &mut Timing) {
     if cx.level.records_timing() {
         let turn = if cx.planted.is(Mutant::ClaimsIgnoreTurns) { 0 } else { cx.index };
@@ -67,13 +67,13 @@ pub(super) fn record_grant(cx: &Context, timing: &mut Timing) {
     }
 }
 
-/// The time of the cursor's last move: now, unless only its token changes. Level 0 does not record this.
+/// The time of the cursor's last move: now, unless only its token changes. Not recorded at cluster level 0.
 pub(super) fn moved(cx: &Context, shard: &Shard, cursor: &Cursor) -> Option<Stamp> {
     let stays = shard.cursor.as_ref().is_some_and(|old| old.key == cursor.key);
     if stays || !cx.level.records_timing() { shard.timing.moved } else { Some(cx.now) }
 }
 
-/// The log index to record for a deletion. Level 0 records none.
+/// The log index to record for a deletion. None is recorded at cluster level 0.
 pub(super) fn deleted_at(level: Level, index: u64) -> u64 {
     if level.records_timing() { index } else { 0 }
 }
@@ -160,7 +160,7 @@ pub(super) fn snapshots_op_log(planted: Planted) -> bool {
     !planted.is(Mutant::SnapshotWithoutOpLog)
 }
 
-/// A claim takes a shard from the run that it names.
+/// A claim takes a shard only from the requested run.
 pub(super) fn claims_in_named_run(planted: Planted) -> bool {
     !planted.is(Mutant::RunOfClaimIgnored)
 }

@@ -53,7 +53,7 @@ pub(super) struct Shard {
     pub(super) skipped: bool,
 }
 
-/// A shard's grant and checkpoint times, recorded from level 1 on.
+/// A shard's grant and checkpoint times, recorded from cluster level 1 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Timing {
     /// The log index of its last grant, or 0 if it was never granted. Claims take the lowest first.

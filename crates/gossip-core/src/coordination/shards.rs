@@ -124,7 +124,7 @@ impl Shards {
         }
     }
 
-    /// Cancels every unfinished shard: its lease ends, and its fence rises.
+    /// Cancels every unfinished shard: its lease ends, and its fence is raised.
     pub(super) fn cancel(&mut self) {
         self.cancelled = true;
     }

@@ -71,7 +71,7 @@ impl<K: Copy + Ord, V: Clone> Node<K, V> {
         }
     }
 
-    /// Counts a new key in `len`. Returns the upper half if this node splits.
+    /// Increments `len` if the key is new. Returns the upper half if this node splits.
     fn insert(&mut self, key: K, value: V, len: &mut usize) -> Option<Child<K, V>> {
         match self {
             Node::Leaf(items) => {
@@ -239,7 +239,7 @@ mod tests {
         let mut clones = Vec::new();
         for step in 0..60_000_u32 {
             let key = [random.random_range(0..2_000), step % 2_000, 2_000 - step % 2_000][step as usize / 4_000 % 3];
-            // The map fills and empties by turns, so that nodes split and merge.
+            // The map alternately fills and empties, so that nodes split and merge.
             if step / 5_000 % 2 == 0 {
                 tree.insert(key, step);
                 plain.insert(key, step);

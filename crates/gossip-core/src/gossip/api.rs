@@ -12,10 +12,9 @@ pub struct Config {
     pub id: NodeId,
     /// This node's address: 1 to [`membership::MAX_ADDRESS`] bytes.
     pub address: String,
-    /// Orders this process after the node's earlier ones, so it should increase with each start: use a durable start
-    /// counter, or the wall clock in milliseconds. If it does not increase, the node corrects it as soon as a peer
-    /// reports the earlier process. Peers see a larger number, because random low bits from `seed` are appended to
-    /// distinguish processes.
+    /// Orders this process after the node's earlier processes, so it should increase with each start: use a durable start
+    /// counter, or the wall clock in milliseconds. If it does not increase, the node corrects it as soon as a peer reports the
+    /// earlier process. Peers see a larger number, because random low bits from `seed` are appended to distinguish processes.
     pub incarnation: u64,
     /// The random seed. It must differ between nodes and between restarts.
     pub seed: u64,

@@ -8,9 +8,9 @@ use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, MemberState, No
 /// The longest message, in bytes.
 pub const MAX_MESSAGE: usize = 4 * 1024 * 1024;
 
-/// The highest accepted incarnation or fact counter. A node starts at its wall clock in milliseconds times 2^12, and
-/// each step adds less than 2^13, so higher values can only come from corruption. A claim at 2^64 - 1 could never be
-/// refuted. The limit is far enough above 2^63 - 1, another likely result of a bug, that such a claim can be.
+/// The highest accepted incarnation or fact counter. A node starts at its wall clock in milliseconds times 2^12, and each step
+/// adds less than 2^13, so higher values can only come from corruption. A claim at 2^64 - 1 could never be refuted. The limit is
+/// far enough above 2^63 - 1, another likely result of a bug, that a claim at that value can still be refuted.
 pub const MAX_INCARNATION: u64 = u64::MAX / 4 * 3;
 
 /// A gossip message, encoded with postcard.

@@ -27,12 +27,12 @@ pub(super) fn ignores_dead_members(planted: Planted) -> bool {
     !planted.is(Mutant::DeadAreHeard)
 }
 
-/// A node refutes a claim with a higher incarnation.
+/// A node raises its incarnation when it refutes a claim.
 pub(super) fn refutation_raises_incarnation(planted: Planted) -> bool {
     !planted.is(Mutant::RefutationKeepsIncarnation)
 }
 
-/// Each start of a node has its own incarnations.
+/// Each start of a node uses distinct incarnation numbers.
 pub(super) fn marks_incarnations(planted: Planted) -> bool {
     !planted.is(Mutant::LivesShareIncarnations)
 }
@@ -47,7 +47,7 @@ pub(super) fn detects_stalls(planted: Planted) -> bool {
     !planted.is(Mutant::NoStallDetection)
 }
 
-/// A forwarded suspicion names its original accuser.
+/// A forwarded suspicion keeps its original accuser.
 pub(super) fn names_accuser(planted: Planted) -> bool {
     !planted.is(Mutant::HearsayConfirms)
 }

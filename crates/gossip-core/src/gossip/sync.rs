@@ -107,8 +107,8 @@ impl Node {
         }
     }
 
-    /// If a peer has newer facts about this node than it has itself, they come from an earlier process. Raise the
-    /// incarnation above it.
+    /// If a peer has newer facts about this node than this node does, they come from an earlier process. Raise the incarnation
+    /// above that process's.
     fn detect_earlier_process(&mut self, theirs: &Entry) {
         if theirs.node == self.config.id && theirs.facts > self.facts.version(theirs.node) {
             let incarnation = self.membership.rise_above(theirs.facts.incarnation);
@@ -131,7 +131,7 @@ impl Node {
     /// The missing deltas, as many as fit into one message.
     fn deltas(&mut self, mut missing: Vec<(NodeId, Version)>) -> Vec<Delta> {
         if missing.len() > 1 {
-            // Start at another owner each time, so that the size limit never starves the same ones.
+            // Start at a random owner, so that the size limit does not always starve the same owners.
             let start = self.random.random_range(0..missing.len());
             missing.rotate_left(start);
         }

@@ -20,7 +20,7 @@ fn part_key(snapshot: u64, part: u32) -> Vec<u8> {
     [PARTS, &snapshot.to_be_bytes(), &part.to_be_bytes()].concat()
 }
 
-/// The snapshot's index and the part's number in a part's key.
+/// Parses the snapshot's index and the part number from a part's key.
 pub(super) fn part_position(key: &[u8]) -> Option<(u64, u32)> {
     position(key.strip_prefix(PARTS)?)
 }
@@ -63,8 +63,8 @@ pub fn read_part<V: Values>(
     Ok(())
 }
 
-/// An index of the records on one node's disk. The caller writes each [`part`] of a snapshot itself. The parts must be
-/// durable before the snapshot's header is written, and must be kept until the next snapshot's is.
+/// An index of the records on one node's disk. The caller writes each [`part`] of a snapshot itself. The parts must be durable
+/// before the snapshot's header is written, and must be kept until the next snapshot's header is written.
 #[derive(Debug)]
 pub struct RecordIndex {
     chunks: Chunks,

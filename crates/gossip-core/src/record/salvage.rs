@@ -15,7 +15,7 @@ use crate::mutants::Planted;
 /// snapshot may need.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    /// Each entry, with the number of gaps before it was written.
+    /// Each entry, with the number of gaps that occurred before the entry was written.
     log: BTreeMap<u64, (Entry, usize)>,
     /// The first and last index of each chunk.
     chunks: BTreeMap<u64, u64>,
@@ -49,7 +49,7 @@ impl Loss {
 }
 
 impl Salvage {
-    /// Takes the next change of a record other than a snapshot's part. `None` is a removal.
+    /// Processes the next change to a record other than a snapshot part. `None` is a removal.
     pub fn change(&mut self, key: &[u8], value: Option<&[u8]>) {
         let Some(value) = value else { return self.remove(key) };
         let read = match key {
@@ -145,7 +145,7 @@ impl Salvage {
         let mut term = snapshot.term;
         let mut previous_gaps = None;
         while let Some((entry, gaps)) = self.log.get(&(last + 1)) {
-            // A lost write may have replaced the previous entry, unless that was committed or has the same leader.
+            // A lost write may have replaced the previous entry, unless that entry was committed or came from the same leader.
             let maybe_replaced = previous_gaps.is_some_and(|previous| previous != *gaps && last > self.gaps[previous]);
             if entry.term < term || (entry.term != term && maybe_replaced) {
                 break;

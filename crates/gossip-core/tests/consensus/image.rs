@@ -74,7 +74,7 @@ fn an_image_of_a_newer_build_is_rejected_with_a_message() {
         image.data = [&[form, level], &image.data[2..]].concat().into();
         Group::successor_record(&founders(&["x"]), &image, List::default(), 1).unwrap_err()
     };
-    // The format with a level, and an unsupported level.
+    // A snapshot in the format that includes a cluster level, with an unsupported level.
     assert!(refused(2, 9).contains(&format!("it has level 9, and this build supports levels up to {}", Level::NEWEST)));
     assert!(refused(7, 9).contains("format 7"));
 }
@@ -94,7 +94,7 @@ fn only_the_first_founder_can_start_a_restored_cluster_and_any_can_continue_it()
     net.run(5 * SECOND);
     assert!(net.leaders.is_empty(), "{:?}", net.leaders);
 
-    // The third founder misses the first one's time as leader.
+    // The third founding member is partitioned while the first one is the leader.
     net.cut.extend([(1, 3), (3, 1)]);
     net.add_host(1, disk(Group::successor_record(&members, &image, List::default(), INDEX)));
     assert_eq!(net.await_leader(), 1);

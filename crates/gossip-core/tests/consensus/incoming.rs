@@ -23,7 +23,7 @@ fn snapshot(index: u64, term: u64, voters: &[u64], learners: &[u64]) -> Snapshot
     snapshot
 }
 
-/// A group with a leader and some entries; the leader and one of its followers.
+/// Returns a group with a leader and some entries, along with the ids of the leader and one follower.
 fn settled(seed: u64) -> (Net, u64, u64) {
     let mut net = Net::new(3, seed, Config::default());
     let leader = net.await_leader();
@@ -236,7 +236,7 @@ fn drawn(net: &mut Net, to: u64) -> Message {
         let index = if net.draw(10) == 0 { number(net, index) } else { index.saturating_add(n) };
         let mut entry = entry(index, number(net, status.term));
         entry.entry_type = if net.draw(20) == 0 { EntryType::EntryConfChange } else { EntryType::EntryNormal };
-        // Some have no data, as a new leader's first entry.
+        // Some entries have no data, like a new leader's first entry.
         entry.data = vec![0xff; net.draw(3) as usize].into();
         message.entries.push(entry);
     }

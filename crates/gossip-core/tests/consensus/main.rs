@@ -169,7 +169,7 @@ fn large_entries_trigger_a_snapshot_and_compaction() {
     for id in 1..=3 {
         let status = net.group(id).status();
         assert!(status.snapshot > 200, "node {id}: {status:?}");
-        // The entries since the snapshot, which are at most its size, plus those kept after compaction.
+        // The bound is the entries since the snapshot, which are at most the snapshot's size, plus those kept after compaction.
         let most = net.hosts[&id].disk.snapshot.as_ref().map_or(0, |s| s.data.len() as u64).max(2_000) + 500;
         assert!(status.log_bytes <= most + 200, "node {id}: {most} {status:?}");
     }
@@ -427,7 +427,7 @@ fn a_leader_steps_down_for_a_hung_disk_but_not_for_a_slow_one() {
             assert_eq!(net.replies[&token], Reply::Applied(Ok(n as usize)));
         }
         assert_eq!(net.leader(), Some(slow));
-        // From now on it takes an hour.
+        // From now on, each write on this disk takes an hour.
         net.slow_disks.insert(slow, 3_600_000);
         let stuck = net.submit(slow, 11, NO_WAIT);
         net.run(2 * SECOND);

@@ -78,8 +78,8 @@ fn a_voter_that_the_majority_needs_is_not_removed() {
     assert_eq!(remove(&mut net, healthy), Reply::Changed(healthy), "one voter of one is a majority");
 }
 
-/// A leader that is to be removed transfers leadership, and the request is retried immediately. The new leader has only
-/// heard from the old one so far, so it must return a transient error.
+/// A leader that is to be removed transfers leadership, and the request is retried immediately. The new leader has only heard
+/// from the old leader so far, so it must return a transient error.
 #[test]
 fn a_new_leader_defers_a_removal_until_it_knows_which_nodes_respond() {
     let mut net = Net::new(3, 10, Config::default());
@@ -140,14 +140,14 @@ pub(crate) fn inherit_its_own_removal(planted: Planted) {
     assert_eq!(net.fatal, []);
 }
 
-/// It wins without other votes, so nothing else makes it wait for its disk.
+/// A single voter wins without other votes, so nothing else makes it wait for its disk.
 #[test]
 fn a_single_voter_persists_its_term_before_it_sends_to_a_learner() {
     let mut net = Net::new(1, 12, Config::default());
     net.await_leader();
     net.change(1, Change::AddNode { name: "n2".into(), address: "x:1".into() });
     net.run(SECOND);
-    // Its responses are lost, so it stays a learner.
+    // Node 2's responses are lost, so it stays a learner.
     net.cut.insert((2, 1));
     net.add_host(2, Recovered::default());
     net.run(SECOND);

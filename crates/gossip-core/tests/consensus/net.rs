@@ -14,7 +14,7 @@ use gossip_core::mutants::Planted;
 use gossip_core::time::Time;
 use raft::eraftpb::Message;
 
-/// A list of numbers. A negative one waits for the number 0 to be added.
+/// A state machine that holds a list of numbers. Adding a negative number blocks until 0 is added.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct List {
     pub(crate) items: Vec<(i64, u64)>,
@@ -95,7 +95,7 @@ pub(crate) struct Net {
     pub(crate) replies: BTreeMap<u64, Reply>,
     /// The percentage of messages that are lost, and that are duplicated.
     pub(crate) loss: u64,
-    /// Milliseconds that these nodes' disks take longer over each write.
+    /// The extra latency of each write on these nodes' disks, in milliseconds.
     pub(crate) slow_disks: BTreeMap<u64, u64>,
     pub(crate) fatal: Vec<(u64, String)>,
     /// Rejected messages, with their sender and the reason.

@@ -14,7 +14,7 @@ fn remove(name: &str) -> Change {
     Change::RemoveNode { name: name.into() }
 }
 
-/// A group at the newest level that takes snapshots often.
+/// A group at the newest cluster level that takes snapshots often.
 fn risen() -> Net {
     let mut net = Net::new(3, 7, Config { snapshot_entries: 8, keep_entries: 2, ..Config::default() });
     net.run(SECOND);
@@ -38,7 +38,7 @@ fn a_retry_gets_the_original_response_from_any_leader() {
     net.run(SECOND);
     assert_eq!(net.replies[&gone], Reply::Changed(4));
 
-    // Past a snapshot, a restart of all and another leader.
+    // The response must survive a snapshot, a restart of all nodes and a leader change.
     for command in 1..=20 {
         net.submit(leader, command, crate::NO_WAIT);
         net.run(SECOND / 20);

@@ -99,7 +99,7 @@ pub(crate) fn register(shards: Vec<ShardSpec>, start: bool) -> Op {
 }
 
 impl World {
-    /// An empty state at a clock that is not zero.
+    /// An empty state whose clock starts above zero.
     pub(crate) fn empty(quotas: Quotas, planted: Planted) -> World {
         World { state: State::new(quotas, planted), now: 10_000, index: 0, tenant: "t", next_op: 0 }
     }

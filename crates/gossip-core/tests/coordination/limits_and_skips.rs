@@ -1,4 +1,4 @@
-//! The rules of level 2: a run's lease limit, and skipping a parked shard.
+//! The rules of cluster level 2: a run's lease limit, and skipping a parked shard.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::{MAX_METADATA, MAX_PAGE, OP_LOG_PER_SHARD};

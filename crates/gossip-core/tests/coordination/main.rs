@@ -1,6 +1,6 @@
-//! The coordination state machine, rule by rule. The tests of `gossip-sim` compare it with the judge's model.
+//! The coordination state machine, rule by rule. The tests of `gossip-sim` compare it with the history checker's model.
 
-// Clippy allows it only in `#[test]` functions, but the helpers need it too.
+// Clippy allows `unwrap` only in `#[test]` functions, but the helpers need it too.
 #![allow(clippy::unwrap_used)]
 
 mod kit;

@@ -43,7 +43,7 @@ fn every_mutation_is_replayed_without_a_second_effect() {
         answers.push((op_id, op.clone(), replayed(&mut world, op_id, op)));
         world.state.check_invariants().unwrap();
     }
-    // Each still gets its original response after all the others, in an ended run and long after every lease.
+    // Each op id still gets its original response after all other operations, in an ended run and long after every lease expired.
     world.now += 1_000 * LEASE;
     for (op_id, op, first) in answers {
         assert_eq!(world.apply("r", op_id, op).unwrap(), first);
@@ -179,7 +179,7 @@ fn grants_with_huge_cursors_are_kept_up_to_the_size_limit() {
     }
     world.grant("s", "w");
     let held = Err(Rejection::LeaseHeld { remaining_ms: LEASE });
-    // The first grant had no cursor, so its size is zero. The second is the oldest with a size.
+    // The first grant had no cursor, so its size is zero. The second is the oldest entry with a nonzero size.
     assert_eq!(world.apply("r", 2, acquire("s", "w")), held);
     assert_eq!(granted(world.apply("r", 3, acquire("s", "w")).unwrap()).cursor.unwrap().token, vec![2; token]);
 }
@@ -219,7 +219,7 @@ fn visit(world: &mut World, tenant: &str) -> u64 {
 #[test]
 fn only_the_newest_idle_tenants_are_remembered() {
     let mut world = World::empty(limits::Quotas::default(), gossip_core::mutants::Planted::NONE);
-    // The deletion of a visit was its last operation.
+    // The last operation of each visit was the deletion of the run.
     let again = |world: &mut World, tenant: &str, op_id: u128| {
         let command = Command { tenant: tenant_id(tenant), run: run_id("r"), op_id: OpId(op_id), op: Op::DeleteRun };
         world.apply_command(&command)

@@ -120,7 +120,7 @@ fn an_acquire() {
     let first = world.apply("r", USED, acquire("s", "w1"));
     assert!(first.is_ok());
 
-    // The run's end comes before the shard's, and the op log before both.
+    // An ended run is reported before an ended shard, and the op log is checked before both.
     world.ok("r", Op::CancelRun { reason: String::new() });
     assert_eq!(world.apply("r", 1, acquire("s", "w2")), Err(Rejection::RunEnded { status: RunStatus::Cancelled }));
     assert_eq!(world.apply("r", USED, acquire("s", "w2")), Err(Rejection::OpIdConflict));
@@ -163,7 +163,7 @@ fn operations_on_a_run() {
     for op in ops {
         assert_eq!(world.apply("r", USED, op.clone()), Err(Rejection::OpIdConflict), "{op:?}");
     }
-    // The name and the overlap of a root come after the run's status, and the name before the overlap.
+    // The run's status is checked first, then a root's name, then whether it overlaps.
     let not_open = Rejection::RunNotOpen { status: RunStatus::Active };
     assert_eq!(world.apply("r", 1, register(vec![spec("s", "a", "c")], true)), Err(not_open));
     world.ok("open", Op::CreateRun { metadata: Vec::new() });

@@ -1,4 +1,4 @@
-//! Request validation, and the field that each error names.
+//! Request validation, and the field that each error reports.
 
 use gossip_core::coordination::limits::*;
 use gossip_core::coordination::*;

@@ -121,7 +121,7 @@ fn a_retry_reports_the_original_entry_even_after_a_restart() {
     let bytes = world.state.snapshot();
     world.state.restore(&bytes).unwrap();
     assert_eq!(place(&mut world, 52, Op::DeleteRun).1, deleted.0);
-    // At level 0 the index of a deletion is not kept.
+    // At cluster level 0, the index of a deletion is not kept.
     let mut old = World::one_shard();
     place(&mut old, 51, Op::FailRun { reason: "x".into() });
     place(&mut old, 52, Op::DeleteRun);

@@ -94,7 +94,7 @@ fn republishing_the_same_value_emits_no_event() {
     assert!(net.events.is_empty(), "{:?}", net.events);
 }
 
-/// The new process's facts win even if it starts with the same or a lower incarnation, as after a wall clock step back.
+/// The new process's facts win even if it starts with the same or a lower incarnation, as after the wall clock is set back.
 #[test]
 fn restart_overrides_old_facts_even_with_a_lower_incarnation() {
     for incarnation in [1_000, 999, 3] {

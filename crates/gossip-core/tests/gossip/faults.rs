@@ -18,11 +18,11 @@ pub(crate) const FAULTY: NodeId = 2;
 pub(crate) struct FalsePositives {
     /// How often a healthy node was suspected by a healthy one.
     pub(crate) suspicions: usize,
-    /// How often one was declared dead by a healthy one.
+    /// How often a healthy node was declared dead by a healthy one.
     pub(crate) deaths: usize,
-    /// How often one was suspected by a faulty one.
+    /// How often a healthy node was suspected by a faulty one.
     pub(crate) suspicions_by_faulty: usize,
-    /// How often one was declared dead by a faulty one.
+    /// How often a healthy node was declared dead by a faulty one.
     pub(crate) deaths_by_faulty: usize,
 }
 
@@ -53,7 +53,7 @@ pub(crate) fn stalling(nodes: u64, plan: Plan) -> FalsePositives {
     false_positives(&net, |node| node != FAULTY)
 }
 
-/// For two minutes every message to and from one node takes this much longer.
+/// Delays every message to and from one node by `longer` for two minutes.
 pub(crate) fn slow(nodes: u64, plan: Plan, longer: Duration) -> FalsePositives {
     let mut net = Net::joined(nodes, plan);
     net.slow.insert(FAULTY, longer);
@@ -61,12 +61,12 @@ pub(crate) fn slow(nodes: u64, plan: Plan, longer: Duration) -> FalsePositives {
     false_positives(&net, |node| node != FAULTY)
 }
 
-/// Which way a node is cut off.
+/// The direction in which a node is partitioned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// It cannot receive.
+    /// The node cannot receive.
     Inbound,
-    /// It cannot send.
+    /// The node cannot send.
     Outbound,
 }
 
@@ -78,7 +78,7 @@ pub(crate) struct OneWay {
     pub(crate) net: Net,
 }
 
-/// Three minutes in which everything to one node, or everything from it, is lost, and a minute in which it heals.
+/// Drops all messages to one node, or all from it, for three minutes, then allows one minute for recovery.
 pub(crate) fn one_way(nodes: u64, plan: Plan, cut: Cut) -> OneWay {
     let mut net = Net::joined(nodes, plan);
     for id in (1..=nodes).filter(|id| *id != FAULTY) {

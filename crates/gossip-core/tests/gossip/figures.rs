@@ -12,7 +12,7 @@ fn millis(ms: u64) -> Duration {
     Duration::from_millis(ms)
 }
 
-/// G2: the expected round count of push-pull on a complete graph. A mean outside the tolerance indicates biased peer
+/// Invariant G2: the expected round count of push-pull on a complete graph. A mean outside the tolerance indicates biased peer
 /// selection.
 fn assert_rounds(nodes: u64, samples: usize, mean: f64, p99: u32) {
     let taken = rounds(nodes, samples, 3);
@@ -44,7 +44,7 @@ fn fact_spreads_within_the_time_bound() {
     }
 }
 
-/// A ping and an ack each second, an exchange of at most three messages each half second; digests grow with the
+/// A node sends a ping and an ack each second, and exchanges at most three messages each half second. Digests grow with the
 /// cluster.
 #[test]
 fn only_digest_traffic_grows_with_cluster_size() {

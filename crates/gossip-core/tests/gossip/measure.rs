@@ -13,9 +13,9 @@ use super::net::{Net, Plan};
 const SECOND: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(500);
 
-/// At least `samples` measurements, sorted, of the rounds until all nodes have a new fact. This is the synchronous
-/// model of the literature: in each round every node starts one exchange with a random peer. The interval is therefore
-/// not scaled with n, and probes are off. Several facts are tracked at once.
+/// Returns at least `samples` sorted measurements of the number of rounds until all nodes have a new fact. This is the
+/// synchronous model of the literature: in each round every node starts one exchange with a random peer. The interval is
+/// therefore not scaled with n, and probes are off. Several facts are tracked at once.
 pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
     let plan = Plan {
         seed,
@@ -31,7 +31,7 @@ pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
     let mut net = Net::joined(nodes, plan);
     let mut taken = Vec::new();
     while taken.len() < samples {
-        // Shortly after a round.
+        // Advance to halfway between two rounds.
         let into = net.now.as_nanos() % ROUND.as_nanos() as u64;
         net.run(ROUND - Duration::from_nanos(into) + ROUND / 2);
         taken.extend(spread(&mut net, nodes, ROUND));
@@ -102,15 +102,15 @@ pub(crate) fn cost(nodes: u64, busy: bool, seconds: u32) -> Cost {
 /// Dissemination times of membership changes. Each list is sorted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Changes {
-    /// From the start of a node until all know it and it knows all.
+    /// The time from a node's start until all nodes know it and it knows all of them.
     pub(crate) join: Vec<Duration>,
-    /// From a node's leave announcement until all have received it.
+    /// The time from a node's leave announcement until all nodes have received it.
     pub(crate) leave: Vec<Duration>,
-    /// From a crash until the first suspicion.
+    /// The time from a crash until the first suspicion.
     pub(crate) suspected: Vec<Duration>,
-    /// From a crash until the first node declares the crashed one dead.
+    /// The time from a crash until the first node declares the crashed one dead.
     pub(crate) dead_first: Vec<Duration>,
-    /// From a crash until all nodes have declared it dead.
+    /// The time from a crash until all nodes have declared the crashed one dead.
     pub(crate) dead_all: Vec<Duration>,
     /// How often a healthy node was declared dead.
     pub(crate) false_deaths: usize,
@@ -122,7 +122,7 @@ pub(crate) fn changes(nodes: u64, loss: f64, repeats: u64, seed: u64) -> Changes
     let mut changes = Changes::default();
     let all: Vec<NodeId> = (1..=nodes).collect();
     for repeat in 0..repeats {
-        // Never node 1, which is the seed.
+        // Never choose node 1, which is the seed node.
         let who = 2 + repeat % (nodes - 1);
         let others: Vec<NodeId> = all.iter().copied().filter(|id| *id != who).collect();
         net.reset_counters();

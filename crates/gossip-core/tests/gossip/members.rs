@@ -20,7 +20,7 @@ fn suspicion_timeout_follows_lifeguard() {
             assert!((seconds(nodes, confirmations) - expected).abs() < 1e-6, "n = {nodes}, C = {confirmations}");
         }
     }
-    // With three nodes only one other can confirm, with two none can.
+    // With three nodes, only one other node can confirm. With two, none can.
     assert_eq!(seconds(3, 0), 30.0);
     assert_eq!(seconds(3, 1), 5.0);
     assert_eq!(seconds(2, 0), 5.0);
@@ -67,7 +67,7 @@ fn departed_node_is_marked_left_and_never_dead() {
         assert_eq!(net.status(id, 2), Some(Status::Left));
     }
     assert!(net.deaths().is_empty());
-    // It can rejoin with the same incarnation.
+    // The node can rejoin with the same incarnation.
     net.start(2, 1, &[1]);
     net.run(10 * SECOND);
     assert!(net.agreed(&[1, 2, 3, 4, 5]));

@@ -79,13 +79,12 @@ fn refutation_without_a_new_incarnation_is_ignored() {
     assert!(seen(|seed| dies(plan(seed, Mutant::RefutationKeepsIncarnation))) >= 15);
 }
 
-/// The number of seeds, out of 20, for which a check fails with the planted bug. Other tests show that it passes
-/// without.
+/// The number of seeds, out of 20, for which a check fails with the planted bug. Other tests show that it passes without the bug.
 fn failing(mutant: Mutant, verdict: impl Fn(Plan) -> Verdict) -> usize {
     seen(|seed| verdict(plan(seed, mutant)).is_err())
 }
 
-/// After a pause the node has received no acks, and blames its peers.
+/// After a pause the node has received no acks, and suspects its peers.
 #[test]
 fn without_stall_detection_a_paused_node_accuses_healthy_peers() {
     let verdict = |nodes| move |plan: Plan| check_paused_node(nodes, plan);

@@ -19,7 +19,7 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
     /// The minimum latency. Each message takes between one and two times as long.
     pub(crate) latency: Duration,
-    /// The share of messages that is lost.
+    /// The fraction of messages that are lost.
     pub(crate) loss: f64,
     /// Timers are rounded up to multiples of this, so that nodes act in rounds. Zero disables rounding.
     pub(crate) grid: Duration,
@@ -71,7 +71,7 @@ pub(crate) struct Net {
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
     /// Extra latency for all messages to and from a node.
     pub(crate) slow: BTreeMap<NodeId, Duration>,
-    /// Messages by receiver, those that are lost included.
+    /// The number of messages sent to each node, including lost ones.
     pub(crate) sent_to: BTreeMap<NodeId, u64>,
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
@@ -175,7 +175,7 @@ impl Net {
         };
         let Some(host) = self.hosts.get_mut(&id).filter(|host| host.up) else { return };
         if host.paused_until > self.now {
-            // Requeue it for the end of the pause, keeping its order.
+            // Requeue the event for the end of the pause, preserving the order of events.
             self.queue.push(Reverse((host.paused_until, order)));
             self.due.insert(order, due);
             return;

@@ -58,9 +58,9 @@ fn several_paused_nodes_do_not_affect_healthy_nodes() {
     }
 }
 
-/// All messages to and from one node take 0.6 s, longer than the probe timeout. It suspects a peer once or twice and
-/// then extends its timeouts. With three nodes it gets less feedback, and suspects a few more in two minutes. No node
-/// is declared dead.
+/// All messages to and from one node take 0.6 s, longer than the probe timeout. That node suspects a peer once or twice and then
+/// extends its timeouts. With three nodes it gets less feedback, and raises a few more suspicions in two minutes. No node is
+/// declared dead.
 pub(crate) fn check_slow_node(nodes: u64, plan: Plan) -> Verdict {
     let false_positives = slow(nodes, plan, Duration::from_millis(600));
     ensure(false_positives.deaths + false_positives.deaths_by_faulty == 0, "deaths", false_positives)?;
@@ -77,10 +77,9 @@ fn slow_node_extends_its_timeouts() {
     }
 }
 
-/// While one node is partitioned in one direction, and after healing, no healthy node declares another dead, and the
-/// views converge. A node that cannot receive is trusted until it is declared dead, which causes at most two suspicions
-/// per healthy node on average. A node that cannot send returns believing that all peers are dead, so each healthy node
-/// may suspect each other one once.
+/// During and after a one-way partition of one node, no healthy node declares another dead, and the views converge. A node that
+/// cannot receive is trusted until it is declared dead, which causes at most two suspicions per healthy node on average. A node
+/// that cannot send considers all peers dead when it reconnects, so each healthy node may suspect each other one once.
 pub(crate) fn check_one_way_partition(nodes: u64, plan: Plan, cut: Cut) -> Verdict {
     let lossless = plan.loss == 0.0;
     let OneWay { during, healing, net } = one_way(nodes, plan, cut);
@@ -148,7 +147,7 @@ pub(crate) fn deaths_within_sides(plan: Plan) -> Vec<(Time, u64, u64)> {
     net.deaths().into_iter().filter(|(_, by, node)| (*by <= 2) == (*node <= 2)).collect()
 }
 
-/// Each side has declared the other dead. After healing, those claims must not cause new deaths.
+/// Each side has declared the other dead. After the partition ends, those claims must not get more nodes declared dead.
 #[test]
 fn healing_a_partition_causes_no_false_deaths() {
     for seed in 0..20 {

@@ -5,7 +5,7 @@ use std::io::{self, Read};
 
 const MAGIC_LENGTH: u64 = 8;
 const HEADER_LENGTH: u64 = 60;
-/// The limit on a member's name, and on the table of long names.
+/// The size limit for a member's name, and for the table of long names.
 const MAX_NAMES: u64 = 16 << 20;
 
 impl Walker<'_> {
@@ -31,7 +31,7 @@ impl Walker<'_> {
                 let name = read_up_to(&mut member, length.min(MAX_NAMES))?;
                 self.member(&mut member, at, name.split(|byte| *byte == 0).next().unwrap_or_default());
             } else {
-                // GNU refers to an offset in the table.
+                // GNU stores a long name as an offset into the name table.
                 let offset = field.strip_prefix(b"/").and_then(number).and_then(|offset| usize::try_from(offset).ok());
                 let long = offset.and_then(|offset| long_names.get(offset..)?.split(|byte| *byte == b'\n').next());
                 let name = long.unwrap_or(field);

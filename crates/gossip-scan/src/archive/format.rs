@@ -63,7 +63,7 @@ impl Format {
             _ if head.starts_with(b"# v2 git bundle\n") || head.starts_with(b"# v3 git bundle\n") => {
                 Self::Unsupported("git bundle")
             }
-            // Its first header is damaged.
+            // A tar file whose first header is damaged.
             _ if head.get(257..262) == Some(b"ustar") && is_binary() => Self::Tar,
             _ => Self::Unsupported(UNSUPPORTED.iter().find(|(magic, _)| head.starts_with(magic) && is_binary())?.1),
         })

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::io::{self, Read};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The limit on a file, and on each stream. Both are held in memory.
+/// The size limit for a file, and for each stream. Both are held in memory.
 const MAX_SIZE: usize = 256 << 20;
 /// A gap between glyphs that counts as a space, in thousandths of the font size.
 const WORD_GAP: f32 = 150.0;
@@ -16,7 +16,7 @@ impl Walker<'_> {
     pub(super) fn pdf(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
         let mut bytes = Vec::new();
         content.take(MAX_SIZE as u64).read_to_end(&mut bytes)?;
-        // Covers everything that is not compressed.
+        // Scanning the raw bytes covers everything that is not compressed.
         (self.visit)(at.name, &mut bytes.as_slice().chain(content))?;
         if bytes.len() == MAX_SIZE {
             return Err(io::Error::other("the PDF is too large to read its compressed parts"));
@@ -50,7 +50,7 @@ impl Walker<'_> {
                 self.check(&member_name(at, name.as_bytes()), outcome);
             }
         }
-        // Those that appear literally in the file were scanned above.
+        // Strings that appear literally in the file were scanned above.
         let literal: HashSet<&[u8]> = bytes.split(|byte| b"()".contains(byte)).collect();
         strings.retain(|string| !literal.contains(string.as_bytes()));
         (self.visit)(&member_name(at, b"fields"), &mut strings.join("\n").as_bytes())

@@ -14,7 +14,7 @@ const END_LENGTH: usize = 22;
 
 impl Walker<'_> {
     pub(super) fn zip(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
-        // The directory is at the end, so reading requires a file.
+        // The zip directory is at the end, so reading requires a seekable file.
         let mut file = tempfile::tempfile()?;
         io::copy(content, &mut file)?;
         let outcome = ZipArchive::new(BufReader::new(&file)).map(|archive| self.zip_members(archive, &file, at));
@@ -46,7 +46,7 @@ impl Walker<'_> {
                 Err(error) => self.check(&member_name(at, name.as_bytes()), Err(error.into())),
             }
         }
-        // The zip crate shows only the last member of each name.
+        // If several members have the same name, the zip crate exposes only the last.
         match end_record(file)? {
             Some(end) if end.members != u16::MAX && usize::from(end.members) > archive.len() => {
                 Err(io::Error::other("several members have the same name, and only the last was read"))
@@ -73,7 +73,7 @@ impl Walker<'_> {
 
 struct EndRecord {
     members: u16,
-    /// The file ends with the record's comment.
+    /// Whether the file ends with the record's comment.
     is_last: bool,
 }
 
@@ -88,7 +88,7 @@ fn end_record(mut file: &File) -> io::Result<Option<EndRecord>> {
     }))
 }
 
-/// Passes content through. From the first member signature on, it also copies it to the same offset in a sparse file.
+/// Passes content through. From the first member signature on, it also copies the content to the same offset in a sparse file.
 struct CopyFromSignature<'a> {
     content: &'a mut dyn Read,
     position: u64,

@@ -40,7 +40,7 @@ pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Va
         Some((Syntax::Sql, cursor.blanks().quoted().or_else(|| cursor.bare(false))?))
     } else if is(&["mysql", "mysqldump", "mysqladmin", "sshpass"]) {
         let mut option = option(Cursor::new(text, name.end), &[" -p"])?;
-        // For the MySQL programs, a word after a blank is the database.
+        // For the MySQL programs, a word after a space is the database name, not the password.
         if is(&["sshpass"]) {
             option.blanks();
         }

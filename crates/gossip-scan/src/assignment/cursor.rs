@@ -16,7 +16,7 @@ pub(super) struct Value {
 }
 
 impl Value {
-    /// Whether at most a semicolon or a comment follows on its line.
+    /// Whether the value is followed on its line by nothing but a semicolon or a comment.
     pub(super) fn is_alone_on_line(&self, text: &[u8]) -> bool {
         let mut rest = Cursor::new(text, self.range.end);
         rest.take(";");
@@ -57,7 +57,7 @@ impl<'a> Cursor<'a> {
         self.peek().inspect(|_| self.at += 1)
     }
 
-    /// Consumes `expected`, in any case, if it is next.
+    /// Consumes `expected`, ignoring case, if it is next.
     pub(super) fn take(&mut self, expected: &str) -> bool {
         let is_next =
             self.rest().get(..expected.len()).is_some_and(|next| next.eq_ignore_ascii_case(expected.as_bytes()));

@@ -38,7 +38,7 @@ pub(crate) fn secret_values(text: &str, kind: Range<usize>) -> Vec<Assignment> {
     found
 }
 
-/// The starts of the keys of the `{...}` mapping that has a key at `field`.
+/// The start offsets of the keys in the `{...}` mapping that has a key at `field`.
 fn flow_siblings(text: &[u8], field: usize) -> Vec<usize> {
     let mut keys = Vec::new();
     let mut walk = |positions: &mut dyn Iterator<Item = usize>, deeper: u8, shallower: u8| {

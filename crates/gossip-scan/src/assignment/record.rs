@@ -73,7 +73,7 @@ fn in_block(text: &[u8], field: usize, column: usize) -> Option<Value> {
     siblings(text, field, column, MAX_DISTANCE).into_iter().find_map(|at| value_field(text, at, true))
 }
 
-/// The starts of the other keys of the YAML mapping that has a key at `field`, within `limit` bytes of it.
+/// The start offsets of the other keys in the YAML mapping that has a key at `field`, within `limit` bytes of that key.
 pub(super) fn siblings(text: &[u8], field: usize, column: usize, limit: usize) -> Vec<usize> {
     let indentation = |line: &[u8]| line.iter().take_while(|byte| b" \t".contains(byte)).count();
     let is_blank = |line: &[u8]| matches!(line.trim_ascii_start().first(), None | Some(b'#'));

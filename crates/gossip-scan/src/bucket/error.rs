@@ -16,10 +16,10 @@ pub enum BucketError {
     /// The object has a different ETag.
     #[error("changed while it was read")]
     Changed,
-    /// This object cannot be read. Others may.
+    /// This object cannot be read. Other objects may be readable.
     #[error("{0}")]
     Object(String),
-    /// Every request will fail until the user fixes what the message names.
+    /// Every request will fail until the user fixes the problem that the message describes.
     #[error("{0}")]
     Store(String),
 }
@@ -88,9 +88,9 @@ impl ErrorResponse {
         }
     }
 
-    /// The bucket's region, if the store names a valid one other than `region`.
+    /// The bucket's region, if the store reports a valid one other than `region`.
     pub(super) fn other_region(&self, region: &str) -> Option<&str> {
-        // The name becomes part of a host name.
+        // The region becomes part of a host name.
         let is_valid =
             !self.region.is_empty() && self.region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
         (matches!(self.status, 301 | 307 | 400) && is_valid && self.region != region).then_some(&self.region)

@@ -77,8 +77,8 @@ impl Bucket {
 
     /// Whether the store lists a prefix in the byte order of its keys.
     ///
-    /// AWS guarantees this for ordinary buckets. Any other store is checked by listing the whole prefix, because
-    /// disorder that appeared only during a scan would be found too late: a shard could already have skipped keys.
+    /// AWS guarantees this for ordinary buckets. Any other store is checked by listing the whole prefix, because detecting
+    /// out-of-order keys during a scan would be too late: a shard could already have skipped keys.
     pub fn lists_in_order(&self, prefix: &str) -> Result<bool, BucketError> {
         if self.0.endpoint.is_none() && !self.name().ends_with("--x-s3") {
             return Ok(true);
@@ -104,7 +104,7 @@ pub(super) fn parse_page(xml: &[u8]) -> io::Result<Page> {
     if root.tag_name().name() != "ListBucketResult" {
         return Err(invalid(format!("the root element is {:?}", root.tag_name().name())));
     }
-    // Stores use different namespaces.
+    // Stores use different XML namespaces.
     let child = |of: roxmltree::Node<'_, '_>, name: &str| {
         let found = of.children().find(|node| node.tag_name().name() == name);
         found.and_then(|node| node.text().map(str::to_owned)).unwrap_or_default()

@@ -6,15 +6,15 @@ use std::io::{self, Read};
 use ureq::BodyReader;
 use ureq::http::Method;
 
-/// Bytes per request: few enough to arrive before a timeout.
+/// Bytes per request: small enough to download before the timeout.
 const PART: u64 = 16 << 20;
-/// How many interruptions in a row are retried without progress.
+/// The maximum number of consecutive retries of a download that makes no progress.
 const MAX_INTERRUPTIONS: u32 = 5;
 
 pub struct Object {
     bucket: Bucket,
     key: String,
-    /// The ETag of the first range. The others must have the same.
+    /// The ETag of the first range. All later ranges must have the same ETag.
     tag: String,
     size: u64,
     offset: u64,

@@ -63,7 +63,7 @@ impl Profile {
         let Some(settings) = section(file, &["", "profile "].map(|kind| format!("{kind}{}", self.name))) else {
             return false;
         };
-        // A profile can name a section with an endpoint for each service.
+        // A profile can refer to a section with an endpoint for each service.
         let services = settings.get("services").and_then(|name| section(file, &[format!("services {name}")]));
         self.settings.extend(settings);
         self.settings.extend(services.unwrap_or_default());

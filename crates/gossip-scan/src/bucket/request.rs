@@ -29,9 +29,9 @@ impl<'a> Request<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timeouts {
     pub(super) connect: Duration,
-    /// For the response headers.
+    /// The timeout for the response headers.
     pub(super) response: Duration,
-    /// For a whole body, which is at most one part of an object or one page of results.
+    /// The timeout for a whole body, which is at most one part of an object or one page of results.
     pub(super) transfer: Duration,
     /// Retry time for a store that has never responded, whose address is probably wrong.
     pub(super) unreached: Duration,
@@ -181,7 +181,7 @@ impl Bucket {
         if let Some(region) = error.other_region(&location.region)
             && std::ptr::eq(location, &inner.configured)
         {
-            // Followed at most once, so that a source and its results can be in different regions.
+            // A region redirect is followed at most once. It lets a source and its results be in different regions.
             let moved = Location::new(&inner.name, inner.endpoint.as_deref(), region.to_owned());
             _ = inner.redirected.set(moved.map_err(Failure::Permanent)?);
             return self.send_once(request, read);

@@ -15,7 +15,7 @@ pub(super) fn context(agent: &ureq::Agent) -> Context {
     Context::new().with_env(OsEnv).with_file_read(Files).with_crypto(Crypto).with_http_send(Http(agent.clone()))
 }
 
-/// Whether a URL names this machine, or a credential service that only this machine can reach.
+/// Whether a URL refers to this machine, or to a credential service that only this machine can reach.
 pub(super) fn is_local(url: &Uri) -> bool {
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     match host.parse() {

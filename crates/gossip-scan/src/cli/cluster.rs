@@ -158,10 +158,10 @@ pub(crate) struct WorkArgs {
     /// The number of scanning threads [default: one per core, or 16 for a bucket]
     #[arg(long, short = 'j', value_name = "NUMBER")]
     threads: Option<NonZero<usize>>,
-    /// How long a dead worker's shard waits for another worker: seconds, or a time such as 2m
+    /// How long until a dead worker's shard can be reassigned: seconds, or a time such as 2m
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     lease: u64,
-    /// Limit reads to this many MB per second, to spare a shared file server
+    /// Limit reads to this many MB per second, to reduce the load on a shared file server
     #[arg(long, value_name = "MB", value_parser = rate)]
     max_rate: Option<f64>,
     /// Plants a bug

@@ -56,7 +56,7 @@ impl OutputArgs {
         [self.baseline.as_deref(), self.file(), Some(Path::new("/dev/stdout"))].into_iter().flatten()
     }
 
-    /// Reads the baseline, and the working directory's `.gitleaksignore`. `source_list` is that of the scanned folder.
+    /// Reads the baseline, and the working directory's `.gitleaksignore`. `source_list` is the scanned folder's ignore list.
     pub(super) fn collector(
         &self,
         report: Report,

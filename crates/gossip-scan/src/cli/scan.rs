@@ -144,7 +144,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     Ok(args.output.exit_code(&report))
 }
 
-/// One source for all repositories, and their number.
+/// One source for all repositories, and the number of repositories.
 fn open_history(
     args: &ScanArgs,
     paths: &[PathBuf],
@@ -202,7 +202,7 @@ fn plan(args: &ScanArgs, engine: &Engine, source: &dyn Source, selection: Option
     Plan::new(source.name(), &policy, source.snapshot())
 }
 
-/// Scans into the results, and resumes an interrupted scan.
+/// Scans and stores the results, resuming an interrupted scan if there is one.
 fn record(
     scan: &Scan<'_>,
     source: &dyn Source,

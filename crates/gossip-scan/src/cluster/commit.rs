@@ -28,7 +28,7 @@ impl From<SealError> for Stop {
     }
 }
 
-/// A shard as it was granted.
+/// A shard's state at the time its lease was granted.
 #[derive(Clone, Copy, Debug)]
 pub struct Granted<'a> {
     pub run: &'a str,

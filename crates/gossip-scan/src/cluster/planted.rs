@@ -1,4 +1,4 @@
-//! The planted bugs of the commit loop. Unless one is planted, each hook passes its input through.
+//! The planted bugs of the commit loop. When no bug is planted, each hook returns its input unchanged.
 
 use crate::item::Item;
 use crate::mutants::{self, Mutant};

@@ -1,4 +1,4 @@
-//! Reads the results of a run so far: the pages that the shards' cursors reach.
+//! Reads the results of a run so far: the pages that are reachable from the shards' cursors.
 
 use super::{ClusterError, ScanSpec};
 use crate::item::{Item, Key};
@@ -22,7 +22,7 @@ pub async fn read(
     run: &str,
     spec: &ScanSpec,
 ) -> Result<(RunProgress, impl Iterator<Item = Result<Item, StoreError>> + use<>), ClusterError> {
-    // Read first: if the run has ended, the cursors below are final.
+    // Read the run's status first: if the run has ended, the cursors below are final.
     let info = client.get_run(run, Consistency::Linearizable).await?.value;
     let progress = RunProgress { ended: info.status == RunStatus::Done, open: info.counts.active + info.counts.parked };
     let store = spec.store(run)?;
@@ -39,7 +39,7 @@ pub async fn read(
     Ok((progress, store.items(committed_pages(&store, &tokens)?)))
 }
 
-/// The pages that these cursor tokens reach, in key order.
+/// The pages that are reachable from these cursor tokens, in key order.
 pub fn committed_pages(store: &PageStore, tokens: &[Vec<u8>]) -> Result<Vec<PageName>, StoreError> {
     let mut seen = BTreeSet::<PageName>::new();
     let mut pages = BTreeSet::<(Key, PageName)>::new();

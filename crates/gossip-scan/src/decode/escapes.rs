@@ -31,7 +31,7 @@ fn parse(text: &[u8]) -> Option<(usize, u8)> {
         [b'\\', b'u', ..] => (2..6, 6),
         [b'\\', b'U', ..] => (2..10, 10),
         [b'\\', b'/', ..] => return Some((2, b'/')),
-        // These matter only if their letter joins the next word.
+        // These escapes matter only if their letter would merge with the next word.
         [b'\\', b'n' | b'r' | b't', next, ..] if next.is_ascii_alphanumeric() => return Some((2, b' ')),
         _ => return None,
     };

@@ -13,7 +13,7 @@ pub(super) const SHORTEST: usize = 16;
 /// The narrowest width at which a run counts as wrapped.
 const MIN_WIDTH: usize = 32;
 
-/// The letters of both alphabets. A table, because most bytes are tested.
+/// The characters of both base64 alphabets. A lookup table, because most bytes are tested.
 const BASE64: [bool; 256] = {
     let mut letters = [false; 256];
     let mut byte = 0;
@@ -28,7 +28,7 @@ fn is_base64(byte: u8) -> bool {
     BASE64[usize::from(byte)]
 }
 
-/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` on are. Tests them in parallel.
+/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` upwards can be. Tests them in parallel.
 fn may_be_base64(eight: &[u8]) -> bool {
     const EACH: u64 = 0x0101_0101_0101_0101;
     let Ok(bytes) = eight.try_into().map(u64::from_le_bytes) else { return false };

@@ -7,7 +7,8 @@ use crate::model;
 use crate::rules::{Assigned, Expression, Rule};
 use regex_automata::{Input, Span};
 
-/// For a rule with a name pattern, `spans` are the ranges to search. For the others, they are its keywords.
+/// For a rule with a name pattern, `spans` are the ranges to search. For other rules, they are the positions of the rule's
+/// keywords.
 pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Vec<Match> {
     let with_format = |found: &Assignment, start: usize, format: &Expression| {
         let secret = secret_in_value(format, text, found)?;
@@ -29,7 +30,7 @@ pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Ve
             for kind in spans.iter().map(|span| span.start) {
                 let entries = assignment::secret_values(text, kind..text.len().min(kind + "kind".len()));
                 for (index, entry) in entries.iter().enumerate() {
-                    // gitleaks reports the first value at `kind`, and fingerprints contain the line.
+                    // gitleaks reports the first value at the position of `kind`, and fingerprints contain the line number.
                     let start = if index == 0 { kind.min(entry.name.start) } else { entry.name.start };
                     matches.extend(with_format(entry, start, value));
                 }
@@ -51,7 +52,7 @@ pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Ve
     matches
 }
 
-/// The first group of the rule's regex that is not empty, else all that it matches.
+/// The first non-empty group of the rule's regex, else the whole match.
 fn secret_in_value(format: &Expression, text: &str, found: &Assignment) -> Option<Span> {
     let regex = format.regex();
     let value = &text[found.value.clone()];

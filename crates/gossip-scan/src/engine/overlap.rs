@@ -1,4 +1,4 @@
-//! Reduces several hits for one secret to that of the most specific rule.
+//! When several rules match one secret, keeps only the hit of the most specific rule.
 
 use super::Hit;
 use crate::rules::{Rule, Specificity};
@@ -28,7 +28,8 @@ pub(super) fn drop_generic(rules: &[Rule], hits: &mut Vec<Hit>) {
     hits.retain(|hit| !is_generic(hit) || !specific.get(&hit.start_line).is_some_and(|all| all.contains(&hit.secret)));
 }
 
-/// Drops a hit whose secret overlaps that of a better one. The plain rules of a user's file all report, as in gitleaks.
+/// Drops a hit whose secret overlaps that of a more specific hit. Hits of plain rules in a user's file are all kept, as in
+/// gitleaks.
 pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
     if hits.len() < 2 || hits.iter().all(|hit| rules[hit.rule].specificity == Specificity::Custom) {
         return;
@@ -55,7 +56,7 @@ pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
     });
 }
 
-/// Adds the hits in decoded text. Where a value was found both before and after decoding, the model's hit yields.
+/// Adds the hits in decoded text. Where a value was found both before and after decoding, the model's hit is dropped.
 pub(crate) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec<Hit>) {
     if decoded.is_empty() {
         return;
@@ -70,7 +71,7 @@ pub(crate) fn add_decoded(rules: &[Rule], plain: &mut Vec<Hit>, mut decoded: Vec
     plain.append(&mut decoded);
 }
 
-/// Disjoint ranges: the end of each, by its start.
+/// Disjoint ranges, as a map from start to end.
 #[derive(Default)]
 struct Ranges(BTreeMap<usize, usize>);
 

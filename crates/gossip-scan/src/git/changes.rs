@@ -113,7 +113,7 @@ impl Repository {
                 return Ok(());
             }
         };
-        // An unreadable parent counts as empty, which can only add changes.
+        // An unreadable parent counts as empty, which can report extra changes but never hide one.
         let old: Vec<_> = folder.previous.iter().map(|id| id.as_ref().and_then(|id| read(id).ok())).collect();
         let old = old.iter().map(|content| parse_tree(content.as_deref().unwrap_or_default(), id_length));
         let old = old.collect::<io::Result<Vec<_>>>()?;

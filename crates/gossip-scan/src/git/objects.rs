@@ -74,7 +74,7 @@ pub(crate) struct Objects {
     idle: Mutex<Vec<Batch>>,
     /// Commits, tags and trees.
     metadata: Mutex<ObjectCache>,
-    /// Separate, so that large files do not evict trees.
+    /// A separate cache, so that large files do not evict trees.
     blobs: Mutex<ObjectCache>,
     /// The ids of all local objects. Loaded after the first failure: in a partial clone, some versions of git exit at
     /// each missing object.
@@ -172,7 +172,7 @@ struct Batch {
     child: Child,
     requests: ChildStdin,
     responses: BufReader<ChildStdout>,
-    /// A file, because git would block on a full pipe.
+    /// A file rather than a pipe, because git would block on a full pipe.
     stderr: File,
 }
 
@@ -229,7 +229,7 @@ impl Batch {
 
 impl Drop for Batch {
     fn drop(&mut self) {
-        // An error means that it has already exited.
+        // An error means that the process has already exited.
         _ = self.child.kill();
         _ = self.child.wait();
     }

@@ -1,4 +1,4 @@
-//! Resolves refs and ranges to object ids, and lists the commits that they reach.
+//! Resolves refs and ranges to object ids, and lists the commits that are reachable from them.
 
 use super::{Kind, QUARANTINE, Repository, object_id, records, run, unexpected};
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,7 @@ use std::io;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Selection {
-    /// Everything that a ref, a work tree or a stash reaches.
+    /// Everything that is reachable from a ref, a work tree or a stash.
     #[default]
     All,
     /// Revisions in git's syntax, such as `origin/main..HEAD`.
@@ -81,7 +81,7 @@ impl Repository {
 
     /// The selected commits, and the tags, trees and blobs that refs point to, sorted by position.
     ///
-    /// A commit's position is its time, raised if necessary so that it follows its parents. Other objects come last.
+    /// A commit's position is its timestamp, increased if necessary so that it sorts after its parents. Other objects come last.
     pub(crate) fn select(&self, pins: &Pins, selection: &Selection) -> io::Result<Vec<(u64, String)>> {
         let mut selected = Vec::new();
         let mut tips = Vec::new();

@@ -89,7 +89,8 @@ impl Remote {
         command.env("GIT_TERMINAL_PROMPT", "0");
         command.args(["-c", "protocol.ext.allow=never", "-c", "safe.bareRepository=all"]);
         if let Some(private_url) = &self.private_url {
-            // In the environment, credentials appear neither in the process list nor in the clone's config file.
+            // Credentials are passed in the environment, so they appear neither in the process list nor in the clone's config
+            // file.
             let count: usize = std::env::var("GIT_CONFIG_COUNT").ok().and_then(|count| count.parse().ok()).unwrap_or(0);
             command.env(format!("GIT_CONFIG_KEY_{count}"), format!("url.{private_url}.insteadOf"));
             command.env(format!("GIT_CONFIG_VALUE_{count}"), &self.url);

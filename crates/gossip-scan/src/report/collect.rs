@@ -14,7 +14,7 @@ pub struct Collector {
     key: SecretKey,
     /// Matched against names as the report shows them.
     accepted: Ignored,
-    /// The list in the scanned folder or current repository. Matched against paths relative to it.
+    /// The ignore list in the scanned folder or current repository. Matched against paths relative to that location.
     local: Ignored,
     repository: Option<RepositoryFiles>,
     /// Whether a path relative to a repository is unambiguous.
@@ -44,7 +44,7 @@ impl Collector {
         self.min_confidence = confidence;
     }
 
-    /// Applies the `.gitleaksignore` of the scanned folder, which `file` names in warnings, to the items that follow.
+    /// Applies the `.gitleaksignore` of the scanned folder to the items that follow. `file` is its name in warnings.
     pub fn use_ignore_list(&mut self, file: &str, text: &str) {
         self.local = Ignored::new(self.key.clone());
         for line in self.local.read_ignore_list(text) {
@@ -57,7 +57,7 @@ impl Collector {
         self.report.warnings.insert(warning);
     }
 
-    /// Adds a file that the report calls `name`.
+    /// Adds a file that appears in the report as `name`.
     pub fn add_file(&mut self, name: Key, mut item: Item) {
         let before = item.found.len();
         let mut found = std::mem::take(&mut item.found);

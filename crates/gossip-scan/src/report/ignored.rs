@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::io;
 use std::path::Path;
 
-/// Identifies a finding as gitleaks does: by commit, if there is one, file, rule and line.
+/// Identifies a finding as gitleaks does: by commit (if there is one), file, rule and line.
 pub fn fingerprint(path: &str, found: &Found) -> String {
     let commit = found.commit.as_ref().map_or(String::new(), |commit| format!("{}:", commit.id));
     format!("{commit}{path}:{}:{}", found.rule, found.start_line)
@@ -17,7 +17,7 @@ pub fn fingerprint(path: &str, found: &Found) -> String {
 #[derive(Debug)]
 pub struct Ignored {
     key: SecretKey,
-    /// By file, then by rule id.
+    /// Keyed by file, then by rule id.
     entries: HashMap<String, HashMap<String, HashSet<(Scope, Identity)>>>,
 }
 
@@ -30,7 +30,7 @@ enum Scope {
     CurrentFiles,
 }
 
-/// What an entry knows about its secret.
+/// How an entry identifies its secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Identity {
     /// The secret itself, which may move to another line.
@@ -133,7 +133,8 @@ impl Ignored {
 
     /// Whether a finding in the file `name` is accepted under its rule id or one of the `aliases`.
     ///
-    /// `by_commit` considers only entries that name the finding's commit, for a `name` that is ambiguous without it.
+    /// With `by_commit`, only entries that specify the finding's commit count. This is for a `name` that is ambiguous without the
+    /// commit.
     pub(super) fn contains(&self, name: &Key, found: &Found, aliases: &[String], by_commit: bool) -> bool {
         let Some(rules) = self.entries.get(display::place(name, found).as_ref()) else { return false };
         let own = found.commit.as_ref().map_or(Scope::CurrentFiles, |commit| Scope::Commit(commit.id.clone()));

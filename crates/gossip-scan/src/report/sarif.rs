@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::{self, Write};
 
-/// GitHub's limits. It truncates descriptions, shows only some results, and rejects a file beyond the others.
+/// GitHub's limits. It truncates descriptions, shows only some results, and rejects a file that exceeds the other limits.
 const MAX_DESCRIPTION: usize = 1_024;
 const MAX_SHOWN_RESULTS: usize = 5_000;
 const MAX_RESULTS: usize = 25_000;
@@ -64,7 +64,7 @@ impl Report {
 
     fn sarif_result(&self, file: &Key, found: &Found, rule_index: usize) -> Value {
         let record = self.record(file, found);
-        // A whole file, or a position inside an archive, is shown at the start of the file.
+        // A finding for a whole file, or inside an archive, is shown at the start of the file.
         let mut region = json!({ "startLine": 1, "startColumn": 1, "endLine": 1, "endColumn": 1 });
         if found.start_line > 0 && found.member.is_none() {
             region = json!({

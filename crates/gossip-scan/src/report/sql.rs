@@ -32,7 +32,7 @@ CREATE TABLE IF NOT EXISTS gossip_not_scanned (
   file TEXT NOT NULL, reason TEXT NOT NULL);
 ";
 
-/// Skips findings that an earlier release loaded. Its ids, in column 18, did not cover the secret.
+/// Skips findings that an earlier release loaded. That release's ids, in column 18, did not depend on the secret.
 const UNLESS_LOADED: (&str, &str) = (
     "SELECT column1,column2,column3,column4,column5,column6,column7,column8,column9,column10,column11,column12,\
      column13,column14,column15,column16,column17 FROM (",
@@ -146,7 +146,7 @@ impl Report {
             ])?;
         }
         rows.end()?;
-        // A table of its own, because SQLite cannot add a column only if it is missing.
+        // A separate table, because SQLite has no statement that adds a column only if it is missing.
         let table = "gossip_confidence (id,confidence,reason)";
         let mut rows = Rows { out, dialect, table, around: ("", ""), written: 0 };
         for (_, found, id, _) in self.identified() {
@@ -204,7 +204,7 @@ fn is_url(name: &[u8]) -> bool {
     display::origin_length(name) > 0 || (first.contains(&b'@') && first.contains(&b':'))
 }
 
-/// Identifies a finding by its location. Several at one location are numbered.
+/// Identifies a finding by its location. Several findings at one location are numbered.
 fn location_id(file: &Key, found: &Found, ids: &mut HashSet<[u8; 16]>) -> [u8; 16] {
     let commit = found.commit.as_ref().map_or("", |commit| commit.id.as_str());
     let member = found.member.as_deref().unwrap_or_default();

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 #[derive(Debug)]
 pub(crate) struct Allowlist {
-    /// All criteria must hold, not just one.
+    /// All criteria must match, not just one.
     all: bool,
     commits: Vec<String>,
     paths: Option<Expression>,
@@ -39,12 +39,12 @@ impl<'a> Place<'a> {
         Self { path, ..Self::default() }
     }
 
-    /// Whether a rule's path matches.
+    /// Whether a rule's path pattern matches this place.
     pub(crate) fn matches(self, regex: &Expression) -> bool {
         regex.is_match(self.path) || (!self.prefix.is_empty() && regex.is_match(&[self.prefix, self.path].concat()))
     }
 
-    /// Whether an allowlist's path matches. A match in the prefix alone does not count: it would hide the whole folder
+    /// Whether an allowlist's path pattern matches. A match in the prefix alone does not count: it would hide the whole folder
     /// that the user asked to scan.
     fn is_allowed_by(self, regex: &Expression) -> bool {
         let folder = self.prefix.trim_end_matches('/');
@@ -73,7 +73,7 @@ pub(crate) struct Line<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct LongLines(RefCell<HashMap<[usize; 3], bool>>);
 
-/// A shorter line is searched again.
+/// Searches of lines shorter than this are not cached.
 const LONG: usize = 2 << 10;
 
 impl Line<'_> {

@@ -30,7 +30,7 @@ pub(crate) enum Assigned {
     Named { name: Pattern, value: Expression },
     /// A value of this format in a Kubernetes Secret.
     KubernetesSecret { value: Expression },
-    /// Any value under one of the rule's keywords that the model scores at least this high.
+    /// Any value assigned to a name with one of the rule's keywords, if the model scores it at least this high.
     Scored { min_score: u8 },
 }
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// Keys that cannot affect findings, and need no warning.
 const INFORMATIONAL_KEYS: [&str; 4] = ["title", "description", "minversion", "betterleaksminversion"];
-/// How many files may extend one another.
+/// The maximum length of a chain of files that extend one another.
 const MAX_FILES: usize = 8;
 
 /// The sets of built-in rules. Each includes the previous one.
@@ -67,7 +67,7 @@ pub(super) struct Rule {
     pub(super) id: String,
     #[serde(default)]
     pub(super) aliases: Vec<String>,
-    /// For an alias that covers only some of this rule's secrets, a regex that matches those.
+    /// For an alias that covers only some of this rule's secrets, a regex that matches those secrets.
     #[serde(default)]
     alias_secrets: BTreeMap<String, String>,
     #[serde(default)]
@@ -266,7 +266,7 @@ impl Merged {
             (None, true) => Self::builtin(Builtin::Gitleaks)?,
         };
         for id in &extend.disabled_rules {
-            // An id that names a rule exactly does not also act as an alias.
+            // An id that exactly matches a rule's id does not also act as an alias.
             match base.rules.iter().position(|rule| rule.id == *id) {
                 Some(index) => drop(base.rules.remove(index)),
                 None if base.rules.iter().any(|rule| rule.has_id(id)) => base.rules.retain_mut(|rule| rule.disable(id)),
@@ -305,14 +305,14 @@ impl Rule {
         self.regex.is_some() || self.path.is_some() || self.extractor.is_some()
     }
 
-    /// Stops reporting the secrets that `id` covers. Returns whether the rule still has others to find.
+    /// Stops reporting the secrets that `id` covers. Returns whether the rule still finds other secrets.
     fn disable(&mut self, id: &str) -> bool {
         let Some(regex) = self.alias_secrets.get(id) else { return !self.has_id(id) };
         self.allowlists.push(Allowlist { regexes: vec![regex.clone()], ..Allowlist::default() });
         true
     }
 
-    /// Applies an extending file's definition: single values replace, and lists are appended.
+    /// Applies an extending file's definition: single values are replaced, and lists are appended to.
     fn change(&mut self, new: Rule) {
         self.validation = Validation::Now;
         if !new.description.is_empty() {
@@ -351,11 +351,11 @@ fn known_confidence<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result
     Ok(toml::Value::deserialize(deserializer)?.try_into().ok())
 }
 
-/// A parse error on one line, with its line number if that is known.
+/// Formats a parse error as one line, with its line number if that is known.
 fn describe(error: &toml::de::Error, source: &str) -> String {
     let before = error.span().and_then(|span| source.get(..span.start));
     let line = before.map_or(String::new(), |before| format!("line {}: ", before.matches('\n').count() + 1));
-    // An error without a position names the key.
+    // For an error without a position, the full message includes the key.
     let what = if line.is_empty() { error.to_string() } else { error.message().to_owned() };
     format!("{line}{}", what.trim().replace('\n', ", "))
 }

@@ -1,6 +1,6 @@
 //! Normalizes the keys of a rules file. The build script uses this module too.
 
-/// The reader that gitleaks uses does not distinguish `secretGroup` from `secretgroup`.
+/// The config parser that gitleaks uses does not distinguish `secretGroup` from `secretgroup`.
 pub(crate) fn lower_case_keys(value: toml::Value) -> toml::Value {
     match value {
         toml::Value::Table(table) => toml::Value::Table(

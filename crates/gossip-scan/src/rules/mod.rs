@@ -69,7 +69,7 @@ pub struct Rule {
     pub(crate) silent: bool,
 }
 
-/// How much a rule says about a secret. Of several rules that find the same one, the most specific reports it.
+/// How specific a rule is. If several rules find the same secret, the most specific rule reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Specificity {
     Scored,
@@ -122,7 +122,7 @@ impl Rules {
         Self::compile(path, Merged::read(path, read, 1)?)
     }
 
-    /// Parses the text of such a file. Errors refer to it as `name`.
+    /// Parses the text of a rules file. Errors refer to it as `name`.
     pub fn parse(name: &str, text: &str) -> Result<Self, RulesError> {
         Self::compile(Path::new(name), Merged::parse(Path::new(name), text, &|path| std::fs::read(path), 1)?)
     }
@@ -163,7 +163,7 @@ impl Rules {
         let json = serde_json::to_string(&merged)
             .map_err(|error| RulesError::File { path: path.to_owned(), reason: error.to_string() })?;
         if merged.rules.is_empty() {
-            // Nothing would be found, and that would look like "clean".
+            // A scan without rules would find nothing, and its result would look clean.
             return Err(RulesError::File { path: path.to_owned(), reason: "has no rules".into() });
         }
         let mut rules = Vec::with_capacity(merged.rules.len());

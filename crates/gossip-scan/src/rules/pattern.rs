@@ -25,7 +25,8 @@ const MAX_STATES: u64 = 3_000_000;
 pub(crate) enum Validation {
     #[default]
     Now,
-    /// For unmodified built-in rules. Parsing all of them would dominate the time of a small scan.
+    /// Checked only in tests. Used for unmodified built-in rules, because parsing all of them would dominate the time of a small
+    /// scan.
     InTests,
 }
 
@@ -59,7 +60,7 @@ impl Expression {
     }
 }
 
-/// A syntax error on one line.
+/// Formats a syntax error as one line.
 fn describe(error: &regex_syntax::Error) -> String {
     match error {
         regex_syntax::Error::Parse(error) => error.kind().to_string(),
@@ -108,8 +109,8 @@ impl Pattern {
         self.core.get_or_init(build).as_ref()
     }
 
-    /// The longest match in bytes, if each match contains one of the rule's keywords: then all matches lie within this
-    /// distance of a keyword. Without it the whole text is searched.
+    /// The longest match in bytes, if each match contains one of the rule's keywords: then all matches lie within this distance
+    /// of a keyword. Without such a bound, the whole text is searched.
     pub(crate) fn reach(&self, keywords: &[String]) -> Option<usize> {
         *self.reach.get_or_init(|| {
             let hir = self.expression.hir();

@@ -108,7 +108,7 @@ impl Translation<'_> {
         }
     }
 
-    /// A bracket expression, whose plain characters all get a backslash where Rust would read an operator.
+    /// Translates a bracket expression, escaping each plain character that Rust would read as an operator.
     fn class(&mut self) {
         self.copy(if self.rest.starts_with("[^") { 2 } else { 1 });
         let mut first = true;
@@ -123,7 +123,7 @@ impl Translation<'_> {
         self.copy(self.rest.len().min(1));
     }
 
-    /// One member of a bracket expression; whether it is a single character.
+    /// Translates one member of a bracket expression. Returns whether it is a single character.
     fn member(&mut self) -> bool {
         let Some(next) = self.rest.chars().next() else { return false };
         if next == '\\' {

@@ -15,7 +15,7 @@ impl Scan<'_> {
         // The secrets are needed to redact the commit's metadata.
         let scan = Scan { engine: engine.as_deref().unwrap_or(self.engine), keep_text: true, ..*self };
         let id = revision.commit.as_ref().map(|commit| commit.id.clone());
-        // Other commits are all treated alike, so they can share cached results.
+        // Commits that no allowlist mentions are all treated alike, so they can share cached results.
         let listed_id = id.as_deref().filter(|id| scan.engine.rules().names_commit(id));
         let place = Place { path: "", prefix: &rule_prefix, commit: listed_id };
         let message = message.map(|(name, text)| {
@@ -40,7 +40,7 @@ impl Scan<'_> {
         }
         for blob in &files {
             let region = || blobs.changed_region(blob).ok_or_else(|| io::ErrorKind::Unsupported.into());
-            // The whole file is scanned if it has no such region, or if there is a finding in it.
+            // The whole file is scanned if it has no changed region, or if that region has a finding.
             let file = Some(scan.version(scratch, place, &blob.path, region)).filter(Item::is_clean);
             let file = file.unwrap_or_else(|| scan.blob(scratch, place, blobs.as_ref(), blob));
             finish(scratch, file, Some(blob));
@@ -106,7 +106,7 @@ impl Scan<'_> {
     }
 }
 
-/// Cuts the subject line at its first finding. Positions also cover secrets that appear in encoded form.
+/// Truncates the subject line at its first finding. Using the position also covers secrets that appear in encoded form.
 fn redact_subject(commit: &mut Commit, message: &Item) {
     let columns = message.found.iter().filter(|found| found.start_line == 1).map(|found| found.start_column);
     if let Some(column) = columns.min() {

@@ -10,7 +10,7 @@ use std::ops::Bound;
 
 /// Sorts after every key with the same prefix.
 const LAST: char = char::MAX;
-/// Threads that read a bucket mostly wait for it.
+/// Threads that read a bucket mostly wait for its responses.
 const MIN_THREADS: usize = 16;
 
 #[derive(Debug)]
@@ -143,7 +143,7 @@ fn version(tag: &str, size: u64) -> Option<Version> {
     (!tag.is_empty() || size == 0).then(|| Version::of_tag(tag.as_bytes(), size))
 }
 
-/// The key's longest UTF-8 prefix. A listing that starts too early is filtered afterwards.
+/// The key's longest valid UTF-8 prefix. If the listing then starts too early, the extra keys are filtered out.
 fn text(key: &Key) -> &str {
     key.0.utf8_chunks().next().map_or("", |chunk| chunk.valid())
 }
@@ -162,8 +162,8 @@ fn neighbour(number: u32) -> char {
     char::from_u32(number).unwrap_or('\u{d7ff}')
 }
 
-/// Finds a key that has others on both sides, near the middle if keys are spread evenly. `next` returns the first
-/// key after a string. It is called about twenty times, regardless of the number of keys.
+/// Finds a key that has other keys on both sides, near the middle if keys are spread evenly. `next` returns the first key after a
+/// string, and is called about twenty times, regardless of the number of keys.
 fn halve(from: &str, next: impl Fn(&str) -> Option<String>) -> Option<String> {
     let first = next(from)?;
     let chars: Vec<char> = first.chars().collect();

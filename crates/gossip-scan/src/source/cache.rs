@@ -1,4 +1,4 @@
-//! Remembers the findings of file versions, which history scans meet repeatedly: as a parent, or on several branches.
+//! Caches the findings of file versions, which history scans encounter repeatedly: in a parent commit, or on several branches.
 
 use crate::item::{Found, Item};
 use sha2::{Digest, Sha256};
@@ -21,7 +21,7 @@ struct State {
 }
 
 impl BlobCache {
-    /// Fills in `item`, calling `scan` unless the result is known. `inputs` must cover all that affects the result.
+    /// Fills in `item`, calling `scan` unless the result is cached. `inputs` must include everything that affects the result.
     pub(crate) fn fill(&self, inputs: &str, item: &mut Item, scan: impl FnOnce(&mut Item)) {
         let mut key = [0; 16];
         key.copy_from_slice(&Sha256::digest(inputs)[..16]);

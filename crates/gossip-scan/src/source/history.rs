@@ -144,7 +144,7 @@ impl Source for History {
             hash.update(format!("{pinned:?}"));
         }
         if let Selection::LogOptions(_) = self.settings.options.selection {
-            // These are resolved only when a repository is opened, so no earlier state is known to be the same.
+            // These selections are resolved only when a repository is opened, so no earlier snapshot is known to be the same.
             hash.update(rand::random::<[u8; 16]>());
         }
         hex(&hash.finalize())

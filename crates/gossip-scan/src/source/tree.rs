@@ -150,7 +150,7 @@ impl<'a> Walk<'a> {
             let name = entry.file_name().into_vec();
             let start = u32::try_from(folder.names.len()).map_err(|_| io::Error::other("more than 4 GB of names"))?;
             folder.names.extend_from_slice(&name);
-            // The slash makes the order of names the order of paths: `a.c` comes before `a/b`.
+            // With a trailing slash on folders, names sort in path order: `a.c` comes before `a/b`.
             folder.names.extend(kind.is_dir().then_some(b'/'));
             let len = u16::try_from(folder.names.len() - start as usize).map_err(io::Error::other)?;
             folder.entries.push(Entry { start, len, folder: kind.is_dir() });
@@ -213,7 +213,7 @@ impl<'a> Walk<'a> {
     fn unlisted(&self, skipped: Item) -> Option<Item> {
         match self.start() {
             Some(start) if *start == skipped.key && matches!(self.from, Bound::Excluded(_)) => None,
-            // Another shard listed its first part, so the item's key is the start of this listing.
+            // Another shard listed the folder's first part, so the item's key is the start of this listing.
             Some(start) if *start > skipped.key => {
                 let folder = text::readable(&skipped.key.0).into_owned();
                 let reason = format!("what follows in {folder}: {}", skipped.skipped.unwrap_or_default());

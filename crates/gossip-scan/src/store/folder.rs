@@ -10,7 +10,8 @@ use std::sync::Arc;
 /// The name prefix of temporary files.
 pub(crate) const HALF: &str = ".half-";
 
-/// The operations of a file system. A file's content is durable only after it is synced, and its name only after its folder is.
+/// The operations of a file system. A file's content is durable only after the file is synced, and its name only after its folder
+/// is synced.
 pub trait FileSystem: Debug + Send + Sync {
     /// Creates a folder and its missing parents.
     fn create_dir(&self, path: &Path, mode: u32) -> io::Result<()>;
@@ -62,7 +63,8 @@ impl Folder {
         self.fs.create_dir(&self.path, mode)?;
         for parent in self.path.ancestors().skip(1) {
             let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
-            // We have created nothing in a folder that we cannot read, or whose file system cannot sync.
+            // These errors are safe to ignore: we have created nothing in a folder that we cannot read, or whose file system
+            // cannot sync.
             let ignored = [
                 ErrorKind::PermissionDenied,
                 ErrorKind::ReadOnlyFilesystem,

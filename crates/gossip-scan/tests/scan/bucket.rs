@@ -36,7 +36,7 @@ fn ten_thousand_objects_give_the_report_of_ten_thousand_files() {
     let folder = folder();
     let store = Store::start(Faults { throttled: Some(97), cut: Some(101), ..Faults::default() });
     for number in 0..10_000u32 {
-        // Names whose order differs from that of their folders, and that must be escaped.
+        // Names that need escaping, and whose key order differs from folder-by-folder order.
         let name = match number % 5 {
             0 => format!("a/{number}"),
             1 => format!("a.c {number}+%"),
@@ -135,7 +135,7 @@ fn each_error_is_one_line_that_says_what_to_change() {
     assert_eq!(scan(folder.path(), &store, &["s3://corpus"]).0, 0);
 }
 
-/// Workers on one bucket, with their results in another, killed while they work.
+/// Workers scan one bucket, store their results in another, and are killed during the scan.
 #[test]
 fn many_machines_share_a_bucket() {
     let folder = folder();

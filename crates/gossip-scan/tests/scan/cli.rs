@@ -1,4 +1,4 @@
-//! The program as people type it.
+//! Tests of the command line, as users invoke it.
 
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -112,12 +112,12 @@ fn json_has_the_names_of_gitleaks_and_serves_as_a_baseline() {
         assert_eq!(folder.report(&["src", "--baseline", "known.json"]).0, 1);
         fs::remove_file(folder.0.path().join("src/b.txt")).expect("it is there");
     }
-    // From the working directory, or from the folder in which the list lies.
+    // A path can be relative to the working directory, or to the folder that contains the ignore list.
     for known in ["src/a.txt:test-token:1", "a.txt:test-token:1"] {
         folder.write("src/.gitleaksignore", format!("# known\n{known}\n").as_bytes());
         assert_eq!(folder.report(&["src"]).0, 0);
     }
-    // There it would be another file.
+    // From the working directory, the same entry refers to a different file.
     fs::rename(folder.0.path().join("src/.gitleaksignore"), folder.0.path().join(".gitleaksignore")).expect("a file");
     assert_eq!(folder.report(&["src"]).0, 1);
 }
@@ -168,7 +168,7 @@ fn what_cannot_be_read_is_named_and_is_not_clean() {
 #[test]
 fn text_is_found_in_whatever_encoding() {
     let line = |text: &str| format!("{text}\r\n{text} = {TOKEN}\r\n");
-    // No mark, and not Latin: nothing but the token itself looks like UTF-16.
+    // No byte order mark, and not Latin text: only the token itself looks like UTF-16.
     let cyrillic = utf16(&line(&"пароль ".repeat(40)));
     let program = [&b"MZ\x90\0\x03\0\0\0\x04"[..], &[0; 90], &utf16(TOKEN), b"\0\0\xff"].concat();
     let folder = Folder::new(&[

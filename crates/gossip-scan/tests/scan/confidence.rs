@@ -51,7 +51,7 @@ fn generic_rules_run_by_default_and_can_be_turned_off() {
     sandbox.write("in/.env", format!("DB_PASSWORD={}{}\n", "x8Kq2Vm7Zt", "4Rw9Lc3Hn6"));
     sandbox.expect("in", ". --rules builtin", 1, &[".env:1"]);
     sandbox.expect("in", ". --rules providers", 0, &[]);
-    // A self-contained file gets no built-in rule.
+    // A self-contained rules file gets no built-in rules.
     sandbox.expect("in", ".", 0, &[]);
     sandbox.write("rules.toml", "[extend]\nuseDefault = true\n");
     sandbox.expect("in", ".", 1, &[".env:1"]);

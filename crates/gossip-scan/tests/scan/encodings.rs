@@ -10,7 +10,7 @@ fn escape(text: &str, escape: impl Fn(u8) -> String) -> String {
     text.bytes().map(escape).collect()
 }
 
-/// The file and line of each finding in a folder with one file for each text.
+/// The file and line of each finding, after scanning a folder with one file for each text.
 fn scan(texts: &[String]) -> Vec<(usize, u64)> {
     let sandbox = Sandbox::new();
     texts.iter().enumerate().for_each(|(index, text)| sandbox.write(&format!("src/{index:04}"), text));
@@ -45,7 +45,7 @@ fn each_encoding_is_decoded() {
         format!("next=login%3Ftoken%3D{secret}%26user"),
         format!("twice=token%253D{secret}"),
         format!("\"first line\\n{secret}\""),
-        // Found without decoding, and not again.
+        // Found without decoding, and not reported again after decoding.
         format!("{secret}%20and\\u0020more"),
         format!("\"{secret}\\nmore\" {}", base64(b"some harmless text")),
     ];

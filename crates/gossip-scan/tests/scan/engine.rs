@@ -1,4 +1,4 @@
-//! What a rule file says is what is found.
+//! The engine finds exactly what a rules file specifies.
 
 use gossip_scan::engine::{Engine, Hit};
 use gossip_scan::rules::{Place, Rules};
@@ -48,7 +48,7 @@ fn allow_lists_hold_as_gitleaks_reads_them() {
     assert_eq!(secrets(KEY, "", "key=a:b // gitleaks:allow\nkey=c:d"), ["c"]);
 }
 
-/// What is known of a long line is kept, for each list and each line on its own.
+/// Results for a long line are cached separately for each allowlist and each line.
 #[test]
 fn allow_lists_hold_in_long_lines() {
     let filler = "x ".repeat(2_000);
@@ -69,7 +69,7 @@ fn allow_lists_hold_in_long_lines() {
 fn a_generic_rule_steps_back_and_a_required_one_must_be_near() {
     let rules = format!("{KEY}[[rules]]\nid = 'my-generic'\nregex = '''key=(\\w+)'''\n");
     assert_eq!(find(&rules, "", "key=abc:d"), [("key".to_owned(), "abc".to_owned())]);
-    // Only within one secret, and on the same line.
+    // A generic hit is dropped only if it lies within another rule's secret on the same line.
     let text = "key=ab:x key=cd:x key=bc\nkey=ab";
     assert_eq!(secrets(&rules.replace("(\\w*):?", "(\\w+):"), "", text), ["ab", "cd", "bc", "ab"]);
     let rules = format!(
@@ -126,7 +126,7 @@ fn places(hits: Vec<Hit>) -> Vec<(u64, u64, u64, u64, String)> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
 
-    /// Searching only around keywords finds what searching everywhere finds.
+    /// Searching only around keywords gives the same results as searching the whole text.
     #[test]
     fn windows_miss_nothing(text in "([a-c=\n ]|key|é|K){0,200}", regex in prop::sample::select(vec![
         r"\w{0,4}key[ =]{0,3}(\w{1,6})\b", r"(?i)\bkey.{1,5}$", r"(?:a|b)?key[^a]{2}", r"(?i)[^k]key", r"key\s*\w+", r"(?s)key.+c",
@@ -142,7 +142,7 @@ proptest! {
 fn a_file_in_parts_has_the_findings_of_the_whole() {
     let rules = "[[rules]]\nid = 'a'\nregex = '''tok_(\\d{9})'''\nkeywords = ['tok_']\n";
     let engine = engine(rules);
-    // Tokens of every length of line, so that some lie across each border of the parts.
+    // Tokens on lines of varying length, so that some cross each boundary between parts.
     let text: String =
         (0..600_000).map(|number| format!("tok_{number:09}{}", if number % 7 == 0 { "\n" } else { "é" })).collect();
     let whole = engine.scanner().scan(Place::default(), &Part::whole(&text));

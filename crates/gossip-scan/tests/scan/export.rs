@@ -1,4 +1,4 @@
-//! What a database has after reports were sent to it, once, twice and later.
+//! The contents of a database after a report is loaded once, loaded again, and followed by a later report.
 
 use std::fs;
 use std::io::Write;
@@ -23,7 +23,7 @@ fn export(folder: &Path, args: &[&str]) {
     sqlite(folder, &scan.output().expect("it runs").stdout);
 }
 
-/// `make test` runs it where there is an sqlite3.
+/// `make test` runs this test if sqlite3 is installed.
 #[test]
 #[ignore = "needs the program sqlite3"]
 fn a_report_can_be_sent_again_and_a_later_one_adds_what_is_new() {
@@ -31,7 +31,7 @@ fn a_report_can_be_sent_again_and_a_later_one_adds_what_is_new() {
     let folder = temporary.path();
     fs::write(folder.join("rules.toml"), RULES).expect("a file");
     fs::create_dir(folder.join("src")).expect("a folder");
-    // Text that would end a value, a statement or the program.
+    // Text that would terminate a value, a statement or the SQL client if it were not escaped.
     let secrets = ["tok_a'); DROP TABLE gossip_findings;--!", "tok_b\n.quit\n\\q !", "tok_c\"\\ é \u{1b}[31m!"];
     let lines: String = (0..1_500).map(|number| format!("tok_{number}! tok_{number}!\n")).collect();
     fs::write(folder.join("src/it's"), format!("{}\n{lines}", secrets.join("\n"))).expect("a file");

@@ -1,4 +1,4 @@
-//! Git as a source: everything that a repository holds is scanned or named.
+//! Git as a source: everything in a repository is either scanned or reported as unscanned.
 
 use crate::sandbox::{RULES, Sandbox, token};
 use std::fs;
@@ -185,7 +185,7 @@ fn staged_reports_only_secrets_that_the_index_adds() {
     sandbox.write("r/b.env", long_file(&token(1)) + "edited");
     sandbox.git("r", "add -A");
     sandbox.expect("r", "--staged", 0, &[]);
-    // `commit -a` stages into a temporary index, which only the hook's environment names.
+    // `commit -a` stages into a temporary index, whose path is available only in the hook's environment.
     install_hook(&sandbox, "r/.git/hooks/pre-commit", "\"$scan\" --staged");
     sandbox.write("r/b.env", long_file(&token(1)) + &token(2));
     let rejected = sandbox.try_git("r", "commit -a -m leak", b"");

@@ -107,7 +107,7 @@ fn check(sandbox: &Sandbox, args: &str, commits: &[Commit], scanned: &BTreeSet<u
     assert_eq!(outcome.code, i32::from(!reported.is_empty()), "seed {seed}: {outcome:?}");
     for commit in scanned.iter().map(|index| &commits[*index]) {
         for (path, secret) in commit.findings() {
-            // A parent had it in the same file, or in a file that is now gone and may have been renamed.
+            // A parent commit had the secret in the same file, or in a file that is now gone and may have been renamed.
             let parents = commit.parents.iter().flat_map(|parent| commits[*parent].findings());
             let mut earlier_paths = parents.filter(|(_, old)| *old == secret).map(|(old, _)| old);
             let is_inherited = earlier_paths.any(|old| old == path || !commit.tree.contains_key(old.as_str()));

@@ -1,4 +1,4 @@
-//! The scanner from outside: its engine, its sources, its reports, and its work in a cluster.
+//! Black-box tests of the scanner: its engine, its sources, its reports, and its work in a cluster.
 
 mod assignments;
 mod bucket;

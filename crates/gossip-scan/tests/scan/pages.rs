@@ -1,7 +1,7 @@
-//! The committed pages hold each key exactly once, although workers lose leases, stall or die between any two steps,
-//! messages are delayed or duplicated, and files change.
+//! The committed pages hold each key exactly once, even when workers lose leases, stall or die between any two steps, messages
+//! are delayed or duplicated, and files change.
 //!
-//! The shards and the store are models; the pages are the real ones. Planted bugs show that a mistake would be seen.
+//! The shards and the store are models; the pages use the production code. Planted bugs show that the test can detect a mistake.
 
 use gossip_scan::item::{Item, Key};
 use gossip_scan::page::{Cursor, Durable, Open, Page, PageName, Sealed, Stored, Written};
@@ -41,7 +41,7 @@ type Checkpoint = (usize, u64, Cursor);
 enum Step {
     Scan,
     Store(Page<Sealed>),
-    /// With the content of a page that a bug has not stored yet.
+    /// Includes the page's content if a planted bug has postponed storing it.
     Commit(Page<Stored>, Option<Vec<u8>>),
 }
 
@@ -144,7 +144,7 @@ impl World {
         self.shards.push(Shard { from: at, to, fence: 0, cursor: None, active: true });
     }
 
-    /// Runs one step of a worker. Returns `None` once it is idle or dead.
+    /// Runs one step of a worker. Returns `None` once the worker is idle or dead.
     fn step(&mut self, mut worker: Worker, faults: bool) -> Option<Worker> {
         match worker.step {
             Step::Scan => return self.scan(worker),
@@ -165,7 +165,7 @@ impl World {
             Step::Commit(page, unstored) => {
                 let checkpoint = (worker.shard, worker.fence, page.cursor().clone());
                 if faults && self.random.random_bool(0.2) {
-                    // Stalls, or dies, with the request in flight.
+                    // The worker stalls or dies with the request in flight.
                     self.late.push(checkpoint);
                     return None;
                 }

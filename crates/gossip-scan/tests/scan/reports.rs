@@ -7,7 +7,7 @@ use std::fs;
 #[test]
 fn a_baseline_does_not_hide_another_secret_at_the_same_position() {
     let sandbox = Sandbox::new();
-    // These two have the same length and entropy.
+    // These two tokens have the same length and entropy.
     sandbox.write("src/a", token(12));
     sandbox.scan("src", "--report-path ../baseline.json");
     sandbox.expect("src", "-b ../baseline.json", 0, &[]);

@@ -270,7 +270,7 @@ fn list(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<Stri
     Response::new(200, String::new(), xml)
 }
 
-/// Can be continued only with its tokens, which count pages.
+/// This listing can be continued only with its continuation tokens, which count pages.
 fn list_by_folder(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<String, String>) -> Response {
     let objects =
         objects.iter().filter_map(|(name, content)| Some((name.strip_prefix(bucket)?.strip_prefix('/')?, content)));

@@ -52,7 +52,7 @@ impl AuthArgs {
     /// Loads the files for the node named `id`.
     ///
     /// # Errors
-    /// The invalid flag.
+    /// The error identifies the invalid flag.
     pub fn build(self, id: &str, planted: Planted) -> Result<Auth, Invalid> {
         let AuthArgs { tls_cert, tls_key, tls_ca, token_keys, token_audience, grants, plain, insecure } = self;
         let need_tls = [

@@ -81,7 +81,7 @@ fn expiries<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = 
     certificates.iter().filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1.validity().not_after.timestamp()))
 }
 
-/// If no time can be read, the chain is verified again at each check.
+/// If no expiry time can be parsed, the chain is verified again at each check.
 fn next_expiry(chain: &[CertificateDer<'_>], now: i64) -> i64 {
     expiries(chain).filter(|expiry| *expiry >= now).min().unwrap_or(now)
 }

@@ -1,6 +1,6 @@
 //! Authorizes requests.
 //!
-//! [`authenticate`] checks everything that the headers allow. The handler calls [`AuthContext::authorize`] once it
+//! [`authenticate`] checks everything that can be checked from the headers. The handler calls [`AuthContext::authorize`] once it
 //! knows the tenant. A denial never reveals whether a tenant exists.
 
 use std::net::SocketAddr;
@@ -73,7 +73,7 @@ pub fn authenticate(
     let authorization = request.headers_mut().remove(AUTHORIZATION);
     let path = request.uri().path();
     if path.starts_with("/grpc.health.v1.Health/") {
-        // Some probes cannot use TLS.
+        // Some health probes cannot use TLS.
         return Ok(());
     }
     let rule = rule(path);
@@ -84,7 +84,7 @@ pub fn authenticate(
     let is_allowed = context.principal.is_allowed(|role| match context.rule.requires {
         Requirement::AnyRole => true,
         Requirement::Node => role.kind == RoleKind::Node,
-        // `authorize` checks the kind, so that a denial can name the tenant and the run.
+        // `authorize` checks the role kind later, so that a denial can include the tenant and the run.
         Requirement::Tenant(_) => role.kind >= RoleKind::Reader,
         Requirement::AllTenants(kind) => role.kind >= kind && role.scope == ANY,
     });
@@ -129,7 +129,7 @@ impl AuthContext {
         })
     }
 
-    /// Takes on the roles of the original caller, if the request comes from a member. Clients cannot forward.
+    /// Assumes the roles of the original caller, if the request comes from a cluster member. Clients cannot forward.
     fn accept_forwarding(
         &mut self,
         roles: &HeaderValue,

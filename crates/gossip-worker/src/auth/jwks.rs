@@ -14,7 +14,7 @@ use serde_json::Value;
 pub(super) struct KeySet {
     /// Never empty.
     pub(super) keys: Vec<Arc<Key>>,
-    /// Each other entry, with the reason.
+    /// The unusable entries, each with the reason.
     pub(super) ignored: Vec<String>,
 }
 

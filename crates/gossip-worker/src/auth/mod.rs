@@ -42,7 +42,7 @@ pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The first byte of every TLS connection.
 pub const HANDSHAKE: u8 = 0x16;
 
-/// A node's own credentials, and its means to authenticate callers. Clones share it.
+/// A node's own credentials, and what it needs to authenticate callers. Clones share this state.
 #[derive(Clone, Debug, Default)]
 pub struct Auth {
     tls: Option<Tls>,

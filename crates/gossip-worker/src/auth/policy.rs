@@ -27,7 +27,7 @@ struct Inner {
     keys: Option<WatchedFile<KeySet>>,
     grants: WatchedFile<Grants>,
     audience: String,
-    /// By the token's SHA-256, because tokens can be large.
+    /// Verified tokens, keyed by SHA-256 because tokens can be large.
     cache: Mutex<HashMap<[u8; 32], Arc<VerifiedToken>>>,
 }
 
@@ -38,7 +38,7 @@ impl fmt::Debug for Inner {
 }
 
 impl Policy {
-    /// Loads the files that the flags name.
+    /// Loads the files given by the flags.
     pub(super) fn open(
         keys: Option<PathBuf>,
         grants: Option<PathBuf>,

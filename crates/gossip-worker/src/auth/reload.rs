@@ -22,7 +22,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The node warns this long before a certificate expires.
 const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Names the flag of a TLS file.
+/// Converts a TLS file problem into an error that names its `--tls-*` flag.
 pub(super) fn flag_error(problem: Problem) -> Invalid {
     Invalid::new(format!("--tls-{}", problem.field), problem.text)
 }

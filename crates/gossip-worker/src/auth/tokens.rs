@@ -22,7 +22,7 @@ const UNKNOWN_KEY: &str = "the token is signed with a key that this node does no
 #[derive(Debug)]
 pub(super) struct VerifiedToken {
     pub(super) subject: String,
-    /// In seconds since 1970.
+    /// The expiry time, in seconds since 1970.
     expiry: f64,
     key: Arc<Key>,
 }
@@ -55,7 +55,7 @@ pub(super) fn verify(token: &str, keys: &KeySet, audience: &str) -> Result<Verif
     validation.set_audience(&[audience]);
     validation.set_required_spec_claims(&["exp", "sub", "aud"]);
     let mut problem = None;
-    // `kid` is optional on both sides.
+    // `kid` is optional in both the token and the key.
     for key in keys.keys.iter().filter(|key| header.kid.is_none() || key.id.is_none() || key.id == header.kid) {
         if !key.algorithms.contains(&header.alg) {
             problem.get_or_insert(format!("the token uses {:?}, but the key allows {:?}", header.alg, key.algorithms));
@@ -174,7 +174,7 @@ mod tests {
         }
     }
 
-    /// The test keys with one field of the RSA key replaced, and a token of that key.
+    /// The test keys with one field of the RSA key replaced, and a token signed with that key.
     fn with_rsa_field(field: &str, value: Value) -> (KeySet, &'static str) {
         let mut keys: Value = serde_json::from_str(KEYS).unwrap();
         keys["keys"][0][field] = value;

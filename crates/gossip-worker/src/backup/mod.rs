@@ -32,7 +32,7 @@ pub struct Draft {
 }
 
 impl Draft {
-    /// Everything that this node of `cluster` has applied.
+    /// Captures everything that this node of `cluster` has applied.
     ///
     /// # Errors
     /// The log lacks the last applied entry, which is a bug.
@@ -55,7 +55,7 @@ impl Draft {
         Ok(Draft { head, state })
     }
 
-    /// Takes time in proportion to the state.
+    /// Encodes the state. Takes time in proportion to its size.
     pub fn encode(self) -> Backup {
         let SnapshotRecord { index, term, data: state, .. } = self.state.encode();
         Backup { head: Head { index, term, bytes: state.len() as u64, ..self.head }, state }
@@ -84,7 +84,7 @@ impl Backup {
         let mut check = Check::default();
         bytes.chunks(PIECE).for_each(|piece| check.feed(piece));
         let head = check.end()?;
-        // The check has verified this length.
+        // The checksum check has already verified this length.
         bytes.truncate(bytes.len() - SUM);
         let state = bytes.split_off(bytes.len() - head.bytes as usize).into();
         Ok(Backup { head, state })

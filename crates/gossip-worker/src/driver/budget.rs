@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::memory::{MemoryBudget, Reserved};
 
-/// The limit on requests that wait for the consensus task. It takes hundreds at a time, so a longer queue means that it
+/// The limit on requests that wait for the consensus task. That task dequeues hundreds at a time, so a longer queue means that it
 /// is stalled.
 const QUEUED: usize = 8_192;
 

@@ -302,7 +302,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                     }
                     self.writes.push(*write);
                 }
-                // The thread ends only with this driver.
+                // The encoder thread runs for as long as this driver does.
                 Output::Encode(frozen) => drop(self.encoder.send(frozen)),
                 Output::Send { message, after } => {
                     let Some(message) = self.outbox.admit(message, after) else { continue };

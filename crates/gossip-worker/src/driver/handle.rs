@@ -23,10 +23,10 @@ use crate::store::{Snapshots, StoreError};
 /// Why a request failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Failure {
-    /// The state machine rejected it, at this log position.
+    /// The state machine rejected the request, at this log position.
     #[error("{0}")]
     Rejected(Rejection, Decided),
-    /// Consensus could not process it. Includes the leader, if known.
+    /// Consensus could not process the request. Includes the leader, if known.
     #[error("{0}")]
     Refused(Refusal, Option<Member>),
 }
@@ -42,18 +42,18 @@ pub struct StatusPage {
     pub removed: bool,
     /// The totals of the local state.
     pub totals: Totals,
-    /// The highest level that each member has announced.
+    /// The highest cluster level that each member has announced.
     pub levels: BTreeMap<NodeId, Level>,
 }
 
 /// A peer's rejection, after which this node must stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRejection {
-    /// It was removed while it was down.
+    /// This node was removed while it was down.
     Removed(String),
-    /// It has lost its data, or its build does not know the cluster's level.
+    /// This node has lost its data, or its build does not support the cluster's level.
     Incompatible(String),
-    /// Its data folder was rolled back to an older copy.
+    /// This node's data folder was rolled back to an older copy.
     SetBack(String),
 }
 
@@ -205,7 +205,7 @@ impl Handle {
         answer.await.ok().flatten()
     }
 
-    /// Calls `read` on this node's state machine. Consensus waits meanwhile, so it must be quick. Returns `None` if
+    /// Calls `read` on this node's state machine. Consensus is blocked meanwhile, so `read` must be quick. Returns `None` if
     /// consensus has stopped.
     pub async fn inspect<T: Send + 'static>(&self, read: impl FnOnce(&State) -> T + Send + 'static) -> Option<T> {
         let (reply, result) = oneshot::channel();
@@ -281,7 +281,7 @@ impl Handle {
         self.published.level.clone()
     }
 
-    /// Reports the highest level that another node accepts.
+    /// Reports the highest cluster level that another node accepts.
     pub fn report_level(&self, node: NodeId, level: Level) {
         self.send(Event::Level(node, level));
     }

@@ -34,7 +34,7 @@ const FORWARD: &str = "gossip-forward";
 /// The size limit for the headers of a request, not counting its token.
 const MAX_HEADERS: usize = 8 << 10;
 
-/// The limit including a token, with room to explain that one is too large.
+/// The header size limit including a token, with headroom so that an oversized token gets an explanatory error.
 pub const MAX_HEADERS_WITH_TOKEN: usize = gossip_tls::MAX_TOKEN_BYTES + 2 * MAX_HEADERS;
 
 /// The limit on forwarded requests in flight.
@@ -63,7 +63,7 @@ struct State {
 }
 
 impl Forwarder {
-    /// It stops forwarding once `draining` is set.
+    /// The forwarder stops forwarding once `draining` is set.
     pub fn new(core: Handle, addresses: Addresses, dialer: Dialer, draining: watch::Receiver<bool>) -> Self {
         let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
         Forwarder { core, addresses, dialer, draining, in_flight, state: Arc::default() }
@@ -147,7 +147,8 @@ fn never_connected(error: &tonic::transport::Error) -> bool {
     false
 }
 
-/// Middleware that authenticates each request, enforces the connection limit, and forwards to the leader on request.
+/// Middleware that authenticates each request, enforces the connection limit, and forwards to the leader if the client asks for
+/// it.
 #[derive(Clone, Debug)]
 pub struct AuthMiddleware<S> {
     services: S,

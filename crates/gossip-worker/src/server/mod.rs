@@ -114,7 +114,7 @@ impl ServiceState {
         }
     }
 
-    /// Returns once this node has applied this entry of the log.
+    /// Returns once this node has applied the log entry `at_least`.
     async fn reach(&self, auth: &AuthContext, at_least: u64) -> Result<(), Status> {
         let mut applied = self.core.applied();
         let mut draining = self.draining.clone();

@@ -22,10 +22,10 @@ use crate::memory::{MemoryBudget, Reserved, SMALL};
 /// The largest request that any service accepts. The service itself rejects larger ones.
 pub const LARGEST_REQUEST: usize = 8 << 20;
 
-/// The timeout for receiving a message. The largest one needs 2.3 Mbit/s.
+/// The timeout for receiving a message. The largest message needs 2.3 Mbit/s to arrive in time.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The size limit for a peer's hello. It fits the names and addresses of five founders.
+/// The size limit for a peer's handshake message. It fits the names and addresses of five founders.
 const MAX_HELLO: usize = 16 << 10;
 
 /// The gRPC message prefix: a compression flag and the length.
@@ -36,7 +36,7 @@ const PREFIX: usize = 5;
 enum Origin {
     /// A client, which sends a single message.
     Caller,
-    /// A stream that starts with a hello. The later messages have a separate budget.
+    /// A peer's stream, which starts with a handshake message. The later messages have a separate budget.
     Peer,
 }
 

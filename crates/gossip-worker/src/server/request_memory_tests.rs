@@ -93,7 +93,7 @@ async fn the_prefix_may_arrive_byte_by_byte_and_data_after_the_message_is_droppe
     feed.send_data(partial_message(8 * MIB, 100_000)).await.unwrap();
     assert!(poll_once(&mut body).is_pending(), "a second message went on");
     drop(feed);
-    // The channel's end without a trailer is an abort.
+    // A channel that ends without a trailer counts as an abort.
     let end = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await;
     assert!(!matches!(end, Some(Ok(_))), "{end:?}");
 }

@@ -72,7 +72,7 @@ impl Inner {
         Ok(match request.uri().path() {
             path if path.starts_with("/grpc.health.v1.Health/") => return self.health.clone().call(request).await,
             "/gossip.v1.ClusterService/Status" => self.status(request).await.unwrap_or_else(Status::into_http),
-            // A peer takes an error with a reason for a rejection, and would back off for seconds.
+            // A peer treats an error with a reason as a rejection, and would back off for seconds.
             path if path.starts_with("/gossip.v1.PeerService/") => Status::unavailable(message).into_http(),
             _ => ErrorDetail::new("NOT_LEADER", message).into_status().into_http(),
         })

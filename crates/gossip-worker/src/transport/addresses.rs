@@ -19,7 +19,7 @@ pub struct Addresses(Arc<Mutex<Declared>>);
 
 #[derive(Debug, Default)]
 struct Declared {
-    /// The proxies of a test, by peer name. They have the highest priority.
+    /// The addresses of test proxies, by peer name. They have the highest priority.
     detours: BTreeMap<String, Arc<str>>,
     /// This node's advertised address.
     own: Option<Arc<str>>,
@@ -81,7 +81,7 @@ impl Addresses {
 /// Returns the Raft id of the node at an address.
 ///
 /// # Errors
-/// It is unreachable, or belongs to another cluster.
+/// The node is unreachable, or belongs to another cluster.
 pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> {
     let request = async {
         let channel = connect(address, &local.auth.dialer()).await.map_err(|refused: Refused| refused.to_string())?;

@@ -1,6 +1,6 @@
 //! Distinguishes a restarted node from a second process on a copy of its data folder.
 //!
-//! Both have a higher start count. But after a restart the old stream is closed, while the original of a copy keeps
+//! Both have a higher start count. But after a restart the old stream is closed, whereas with a copy the original process keeps
 //! sending.
 
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ impl OpenStreams {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a stream from `node` until the result is dropped.
+    /// Registers a stream from `node` until the returned value is dropped.
     pub(super) fn open(&self, node: u64, now: Instant) -> Stream {
         let mut all = self.lock();
         all.0 += 1;

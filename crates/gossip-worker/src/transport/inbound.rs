@@ -185,7 +185,7 @@ pub struct Inbound {
     gossip: Packets,
     met: watch::Receiver<bool>,
     draining: watch::Receiver<bool>,
-    /// Each node's newest stream. It is ended with a token when another replaces it.
+    /// Each node's newest stream. When another stream replaces it, it is closed with a displacement token.
     streams: Mutex<BTreeMap<u64, oneshot::Sender<u64>>>,
     processes: Mutex<Processes>,
     addresses: Addresses,
@@ -220,7 +220,7 @@ impl Inbound {
         outcome
     }
 
-    /// Checks the caller's certificate against both the name and the id in its hello.
+    /// Checks the caller's certificate against both the name and the id in its handshake message.
     fn check_name(&self, auth: &AuthContext, hello: &v1::PeerHello) -> Result<(), Status> {
         auth.authorize_node(&hello.from_name)?;
         let members = self.roster.core.members();
@@ -362,7 +362,7 @@ impl PeerService for Inbound {
             tokio::select! {
                 token = replaced => token.unwrap_or_default(),
                 _ = draining.wait_for(|draining| *draining) => 0,
-                // A removed node may never receive the entry that removes it. It reconnects, and is then told.
+                // A removed node may never receive the entry that removes it. It learns of the removal when it reconnects.
                 _ = members.wait_for(|members| was_removed(members, hello.from)) => 0,
             }
         };

@@ -59,7 +59,7 @@ pub struct Local {
     pub life: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
-    /// The highest level that it accepts.
+    /// The highest cluster level that this node accepts.
     pub raise_to: Level,
     /// Identifies this process among all starts on this data folder.
     pub start: Start,
@@ -88,9 +88,9 @@ impl Local {
 /// Why a connection to a peer failed.
 #[derive(Clone, Debug)]
 pub enum Refused {
-    /// It is unreachable, or did not respond.
+    /// The peer is unreachable, or did not respond.
     Unreachable(String),
-    /// Its host name does not resolve.
+    /// The peer's host name does not resolve.
     NoSuchHost(String),
     /// The peer rejected this node.
     By(ErrorDetail),
@@ -144,7 +144,7 @@ async fn connect_with(address: &str, dialer: &Dialer, ping_timeout: Duration) ->
     })
 }
 
-/// Checks that the peer accepts this node. Returns the highest level that the peer supports.
+/// Checks that the peer accepts this node. Returns the highest cluster level that the peer supports.
 ///
 /// # Errors
 /// The peer is unreachable or rejects this node.

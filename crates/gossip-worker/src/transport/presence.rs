@@ -13,7 +13,8 @@ use tonic::metadata::MetadataMap;
 
 const PROCESS: &str = "gossip-process";
 const ADDRESS: &str = "gossip-address";
-/// In a response, a token that says another process has displaced the caller. In a request, that token.
+/// The metadata key for the token that tells a caller it was displaced by another process. The caller sends it back in its next
+/// request.
 const DISPLACED: &str = "gossip-displaced";
 
 /// This process's id. A later process has a higher one, if the clocks agree.
@@ -91,9 +92,9 @@ struct Lost {
 /// The decision on a connecting process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
-    /// The process is accepted. The one that it displaces gets this token; 0 means that there is none.
+    /// The process is accepted. The process that it displaces gets this token; 0 means that there is none.
     Accepted(u64),
-    /// It is the newer of two live processes. `first` is set when that is first detected.
+    /// The process is the newer of two live ones. `first` is set when that is first detected.
     Duplicate { first: bool },
 }
 

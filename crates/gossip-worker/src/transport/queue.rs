@@ -40,12 +40,12 @@ pub(super) fn queue() -> (Queue, Waiting) {
 }
 
 impl Queue {
-    /// `false` when it is full or the link has ended.
+    /// Queues a Raft message. Returns `false` if the queue is full or the link has ended.
     pub(super) fn raft(&self, message: Box<Message>) -> bool {
         self.raft.try_send(message).is_ok()
     }
 
-    /// `false` when it is full or the link has ended.
+    /// Queues a gossip packet. Returns `false` if the queue is full or the link has ended.
     pub(super) fn gossip(&self, packet: Vec<u8>) -> bool {
         self.gossip.try_send(packet).is_ok()
     }

@@ -77,7 +77,7 @@ fn counted(metrics: &str, kind: &str) -> Option<u64> {
     scrape(metrics).lines().find_map(|line| line.strip_prefix(&name)?.parse::<f64>().ok()).map(|bytes| bytes as u64)
 }
 
-/// A run of these shards, whose metadata is as large as it may be.
+/// Creates a run with this many shards, each with metadata of the maximum size.
 async fn large_run(client: &Client, run: &str, shards: usize) -> Result<(), gossip_client::Error> {
     let key = |n: usize| format!("{n:05}").into_bytes();
     let shard = |n| ShardSpec { metadata: vec![7; 16 << 10], ..ShardSpec::new(format!("s{n}"), key(n), key(n + 1)) };

@@ -46,7 +46,7 @@ async fn founders_with_different_flags_reject_each_other() {
         let status = client.pinned(address).status().await.unwrap();
         assert!(!status.ready && status.leader.is_empty(), "{status:?}");
     }
-    // It never participated, so it may start again with other flags.
+    // The node never participated, so it may start again with other flags.
     nodes[0].signal(Signal::SIGTERM);
     assert!(nodes[0].ended().success());
     nodes[0] = founder(folder.path(), 0, &addresses, &[]);
@@ -128,7 +128,7 @@ async fn a_founder_that_lost_its_data_does_not_participate() {
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(2), "{}", cluster.nodes[0].log());
     assert!(!data.exists(), "a refused start made the data folder");
-    // Follow the message: remove the node, and add it again.
+    // Follow the error message's advice: remove the node, and add it again.
     cluster.client.remove_node("n1").await.unwrap();
     let address = cluster.nodes[0].address.clone();
     cluster.client.add_node("n1", &address).await.unwrap();
@@ -141,7 +141,7 @@ async fn a_founder_that_lost_its_data_does_not_participate() {
         members.iter().any(|member| member.node == "n1" && member.voter)
     })
     .await;
-    // One that joined cannot come back without its data either.
+    // A node that joined later cannot come back without its data either.
     cluster.nodes[0].kill();
     fs::remove_dir_all(&data).unwrap();
     cluster.nodes[0].start();
@@ -150,7 +150,7 @@ async fn a_founder_that_lost_its_data_does_not_participate() {
     write(&cluster, "k3").await;
 }
 
-/// The entry may never reach it, because its peers close their links once they have applied the removal.
+/// The removal entry may never reach the paused node, because its peers close their links once they have applied it.
 #[tokio::test]
 async fn a_node_removed_while_paused_exits() {
     let mut cluster = Cluster::start(3, &[]).await;

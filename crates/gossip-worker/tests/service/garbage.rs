@@ -15,7 +15,7 @@ const IDLE: usize = 10_000;
 /// With fewer connections, the test would prove nothing.
 const FEWEST: usize = 1_000;
 
-/// How many of them this process may open, with some left for the rest of the test.
+/// How many idle connections this process may open, leaving some descriptors for the rest of the test.
 fn idle() -> usize {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     // If the limit cannot be raised, the current one applies.

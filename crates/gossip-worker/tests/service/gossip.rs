@@ -98,7 +98,7 @@ async fn a_killed_node_is_dead_in_every_view_and_a_removed_one_is_still_seen() {
         })
         .await;
     }
-    // After its removal, only the gossip knows it.
+    // After its removal, the node is known only through gossip.
     cluster.client.remove_node(&gone).await.unwrap();
     let endpoints: Vec<_> = cluster.nodes.iter().map(|node| node.address.clone()).collect();
     let printed = printed(endpoints.join(",")).await;

@@ -1,4 +1,4 @@
-//! `gossipctl` as scripts use it: its command line, its exit codes, and its answers from a real node.
+//! `gossipctl` as scripts use it: its command line, its exit codes, and its output against a real node.
 
 mod fixture;
 mod job_failures;
@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
 
-/// What one call printed and ended with.
+/// The output and exit code of one invocation.
 #[derive(Debug)]
 struct Ended {
     code: i32,
@@ -43,7 +43,7 @@ fn gossipctl(endpoints: &str, line: &str) -> Ended {
     }
 }
 
-/// A node in a temporary folder, which ends with the test.
+/// A node in a temporary folder, which is stopped when the test ends.
 struct Node {
     process: Child,
     address: String,
@@ -66,7 +66,7 @@ impl Node {
         gossipctl(&self.address, line)
     }
 
-    /// A call that must succeed, as JSON.
+    /// Runs a command that must succeed, and parses its output as JSON.
     fn json(&self, line: &str) -> Value {
         let ended = self.ctl(&format!("--json {line}"));
         assert_eq!(ended.code, 0, "{line}: {ended:?}");
@@ -76,7 +76,7 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // SIGTERM, so that it takes its folder with it.
+        // Send SIGTERM, so that the node deletes its folder.
         let id = nix::unistd::Pid::from_raw(self.process.id().cast_signed());
         let _ = nix::sys::signal::kill(id, nix::sys::signal::Signal::SIGTERM);
         let _ = self.process.wait();
@@ -126,7 +126,7 @@ fn nobody_there_is_3_and_silence_leaves_a_mutation_open() {
         let ended = gossipctl(&closed, &format!("--timeout 300ms {line}"));
         assert_eq!(ended.code, 3, "{line}: {ended:?}");
     }
-    // It accepts connections, as the kernel does for it, and never says a word.
+    // The kernel accepts connections for this listener, but it never responds.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent.local_addr().unwrap().to_string();
     assert_eq!(gossipctl(&address, "--timeout 300ms run list").code, 3, "a read changes nothing");
@@ -210,7 +210,7 @@ fn the_same_op_id_gets_the_first_answer_again() {
 #[test]
 fn the_cluster_shows_itself_in_a_table() {
     let node = Node::start();
-    // Answered by a leader, so there is one from here on.
+    // Only a leader can serve this call, so a leader exists from here on.
     node.json("run list");
     let status = node.ctl("status");
     let lines: Vec<&str> = status.out.lines().collect();

@@ -1,5 +1,5 @@
-//! A lease guard with three real nodes. It keeps its lease when the leader is killed, and reports the loss when all
-//! nodes are.
+//! A lease guard with three real nodes. It keeps its lease when the leader is killed, and reports the loss when all nodes are
+//! killed.
 
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
@@ -13,7 +13,7 @@ use crate::kit::{Cluster, TEST_TIMEOUT};
 
 const LEASE: Duration = Duration::from_secs(5);
 
-/// A node that does not outlive the test.
+/// A node that is killed when the test ends.
 struct Node {
     address: String,
     process: Child,

@@ -72,7 +72,7 @@ async fn names(cluster: &Cluster) -> Vec<String> {
     leader.members().await.unwrap().into_iter().map(|member| member.node).collect()
 }
 
-/// Three founders at level 1 or higher, and an address for a fourth node.
+/// Three founding members at cluster level 1 or higher, and an address for a fourth node.
 async fn start() -> (Cluster, String) {
     let cluster = Cluster::start_restartable(3).await;
     cluster.prepare(500).await;
@@ -91,7 +91,7 @@ async fn join_as_voter(cluster: &Cluster, address: &str) -> Node {
     node
 }
 
-/// Fewer would mean that the proxy did not see the command's requests.
+/// Fewer steps would mean that the proxy did not see the command's requests.
 const MIN_STEPS: usize = 4;
 
 #[tokio::test]
@@ -117,7 +117,7 @@ async fn add_and_remove_can_be_repeated_after_a_kill_at_each_step() {
 async fn replace_can_be_repeated_after_a_kill_at_each_step() {
     let (mut cluster, address) = start().await;
     succeed(&cluster, &["add", "n4", &address]);
-    // The first replacement is of a voter. The later ones are of the learner that it leaves, so the leader can be killed.
+    // The first iteration replaces a voter. Later ones replace the resulting learner, so the leader can be killed.
     drop(join_as_voter(&cluster, &address).await);
     for victim in [Victim::Command, Victim::Node] {
         for step in 1.. {

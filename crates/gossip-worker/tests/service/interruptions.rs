@@ -87,7 +87,7 @@ async fn the_level_change_survives_a_kill_at_each_file_that_it_writes() {
         let address = cluster.nodes.remove(0).address.clone();
         let data = cluster.folder.path().join("n1");
         let mut node = Node::new(cluster.folder.path(), "n1", &address, &["--peers", &format!("n1={address}")]);
-        // The log moves to the journal with the first write at the new level.
+        // The log moves to the journal with the first write at the new cluster level.
         let endpoints = [address];
         let mut writer = gossipctl_command(&endpoints, &["check"]).stdout(Stdio::null()).spawn().unwrap();
         let has_segment = || std::fs::read_dir(data.join("journal")).is_ok_and(|mut files| files.next().is_some());

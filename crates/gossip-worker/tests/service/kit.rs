@@ -65,7 +65,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     args: Vec<String>,
     log: PathBuf,
-    /// Its limit on file descriptors, if it is not inherited.
+    /// The node's limit on file descriptors, if it is not inherited.
     files: Option<u32>,
 }
 
@@ -100,7 +100,7 @@ impl Node {
         self.child = Some(command.spawn().unwrap());
     }
 
-    /// Restarts it with additional flags.
+    /// Restarts the node with additional flags.
     pub(crate) fn restart_with(&mut self, more: &[String]) {
         self.signal(Signal::SIGTERM);
         self.ended();
@@ -126,7 +126,7 @@ impl Node {
         assert_eq!(waitpid(pid, Some(WaitPidFlag::WUNTRACED)), Ok(WaitStatus::Stopped(pid, Signal::SIGSTOP)));
     }
 
-    /// Waits until it exits.
+    /// Waits until the node exits.
     pub(crate) fn ended(&mut self) -> ExitStatus {
         let mut child = self.child.take().unwrap();
         let start = Instant::now();
@@ -247,7 +247,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until n1 has moved its log into a journal, which happens with the first write at level 1.
+    /// Waits until n1 has moved its log into a journal, which happens with the first write at cluster level 1.
     pub(crate) async fn journaled(&self) {
         let has_moved = async || {
             self.client.start_run(OpId::random(), "none").await.unwrap_err();

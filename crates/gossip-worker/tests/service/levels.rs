@@ -76,7 +76,7 @@ async fn a_build_that_does_not_support_the_level_is_rejected() {
     };
     let mut peer = PeerServiceClient::connect(node.clone()).await.unwrap();
     let mut greet = async |level| peer.greet(v1::GreetRequest { hello: Some(hello(level)), look: true }).await;
-    // A build without levels exits on this reason, and prints the message.
+    // A build that predates cluster levels exits on this reason, and prints the message.
     let refused = ErrorDetail::from_status(&greet(0).await.unwrap_err());
     assert_eq!(refused.reason, "NODE_REPLACED");
     assert!(

@@ -37,7 +37,7 @@ async fn a_run_from_its_creation_to_its_deletion() {
     let done = client.acquire(OpId::random(), RUN, "s1", "w2", LEASE, NOW).await.unwrap_err();
     assert_eq!((done.reason.as_str(), done.metadata["status"].as_str()), ("SHARD_TERMINAL", "done"));
 
-    // Split, parked, fenced.
+    // Test splitting, parking and fencing.
     let grant = client.claim(OpId::random(), RUN, "w1", LEASE, NOW).await.unwrap();
     assert_eq!(grant.lease.shard, "s0");
     let residual = client.split_residual(OpId::random(), RUN, &grant.lease, b"00000m".to_vec()).await.unwrap();
@@ -51,7 +51,7 @@ async fn a_run_from_its_creation_to_its_deletion() {
     assert_eq!(fenced.reason, "FENCE_MISMATCH");
     assert!(fenced.metadata.contains_key("fence"));
 
-    // Ended, and deleted.
+    // Test ending and deleting the run.
     let unfinished = client.complete_run(OpId::random(), RUN).await.unwrap_err();
     assert_eq!(unfinished.reason, "RUN_UNFINISHED");
     assert_eq!(client.cancel_run(OpId::random(), RUN, "enough").await.unwrap().status, RunStatus::Cancelled);

@@ -61,7 +61,7 @@ impl Alone {
 
 impl Drop for Alone {
     fn drop(&mut self) {
-        // It has probably exited already.
+        // The process has probably exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -51,7 +51,7 @@ async fn a_node_is_reached_at_its_newly_advertised_address() {
         cluster.ready().await;
         know(&cluster, &addresses(&cluster)).await;
     }
-    // The address stays without the flag, because it is in the log.
+    // The new address persists without the flag, because it is in the log.
     cluster.nodes[1].kill();
     cluster.nodes[1].start();
     cluster.ready().await;

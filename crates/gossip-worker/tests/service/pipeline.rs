@@ -19,7 +19,7 @@ async fn acquire(client: &Client, shard: usize) -> Result<LeaseRef, Error> {
     Ok(client.acquire(client.op_id(), RUN, &shard, "w", Duration::from_secs(600), Duration::ZERO).await?.lease)
 }
 
-/// There are more workers than a stream can queue calls.
+/// The number of workers exceeds the number of calls that a stream can queue.
 #[tokio::test]
 async fn each_worker_of_a_busy_client_gets_its_own_responses_and_errors() {
     const WORKERS: usize = 3_000;

@@ -1,4 +1,4 @@
-//! A founder that lost its data comes back with the flags that it always had, once an operator has replaced it.
+//! A founding member that lost its data rejoins with its original flags, once an operator has replaced it.
 
 use std::fs;
 
@@ -49,7 +49,7 @@ async fn a_pod_without_its_volume_comes_back_with_the_same_flags() {
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
     cluster.nodes[2].start();
     replaced(&cluster).await;
-    // From now on, its data folder determines its identity.
+    // From now on, the node's data folder determines its identity.
     for node in 0..3 {
         cluster.nodes[node].kill();
         cluster.nodes[node].start();

@@ -1,4 +1,4 @@
-//! Access ends when it is withdrawn, also on connections and streams that are already open.
+//! Revoking access takes effect even on connections and streams that are already open.
 
 use std::fs;
 use std::time::Duration;

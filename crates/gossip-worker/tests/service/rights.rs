@@ -87,7 +87,7 @@ fn table() -> BTreeMap<String, Vec<String>> {
     table
 }
 
-/// Whether a role may make a call that names `n1`, as tenant or as node.
+/// Whether a role may make a call that refers to `n1`, as tenant or as node.
 fn may(row: &[String], role: &str) -> bool {
     let Some((role, of)) = role.split_once('/') else { return false };
     let column = ["node", "reader", "worker", "operator"].iter().position(|name| *name == role).unwrap();

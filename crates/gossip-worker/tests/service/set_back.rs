@@ -46,7 +46,7 @@ async fn peers_reject_a_rolled_back_folder_and_it_stays_unusable() {
     fs::remove_dir_all(&data).unwrap();
     fs::rename(&old, &data).unwrap();
     cluster.nodes[1].start();
-    // It also refuses to start later, when no peer is running.
+    // The node also refuses to start later, when no peer is running.
     for _ in 0..3 {
         cluster.nodes[2].start();
         assert_eq!(cluster.nodes[2].ended().code(), Some(2), "{}", cluster.nodes[2].log());
@@ -76,7 +76,8 @@ async fn a_node_with_entries_that_the_majority_lost_exits_and_keeps_them() {
     let data = cluster.folder.path().join("n3");
     let old = cluster.folder.path().join("old");
     cluster.nodes[1].kill();
-    // If n2 led, the copy must have the next term. Otherwise that term is used twice, and its entries cannot be told apart.
+    // If n2 was the leader, the copy must have the next term. Otherwise that term is used twice, and its entries cannot be told
+    // apart.
     cluster.client.create_run(OpId::random(), "elected", Vec::new()).await.unwrap();
     copy(&data, &old);
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();

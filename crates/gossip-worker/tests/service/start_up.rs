@@ -228,7 +228,7 @@ fn dev_ignores_the_environment_of_real_nodes() {
     let mut first = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut first).unwrap();
     let pid = Pid::from_raw(i32::try_from(child.id()).unwrap());
-    // It may already have exited, which the test checks.
+    // The process may already have exited, which the test checks.
     let _ = kill(pid, Signal::SIGTERM);
     let output = child.wait_with_output().unwrap();
     assert!(first.starts_with("A node serves at 127.0.0.1:"), "{first}{}", String::from_utf8_lossy(&output.stderr));

@@ -91,7 +91,7 @@ async fn reconnect_once<const TLS: bool>() -> Result<[Duration; 4]> {
         calls.join_all().await.into_iter().collect::<Result<()>>()?;
         anyhow::Ok((killed.elapsed(), thread_cpu_time()? - cpu_before))
     };
-    // On another thread, so that the handshakes do not delay the client that measures the first acquire.
+    // Runs on another thread, so that the handshakes do not delay the client that measures the first acquire.
     let load = spawn_blocking(|| Builder::new_current_thread().enable_all().build()?.block_on(load));
     if connected.await.is_err() {
         return Err(load.await?.err().context("the clients did not connect")?);

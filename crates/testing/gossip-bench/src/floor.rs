@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 const WRITES: usize = 2_000;
 
-/// The disk's part: two threads each overwrite a few bytes of a file and sync it.
+/// The disk's share of the cost: two threads each overwrite a few bytes of a file and sync it.
 pub(crate) fn parallel_syncs() -> Result<Duration> {
     let other = spawn(|| median(syncer()?));
     Ok(median(syncer()?)?.max(other.join().expect("syncing does not panic")?))
 }
 
-/// A write to a majority of three. A client sends one byte over TCP. The leader forwards it to one follower, both sync,
-/// and the responses travel back.
+/// A write to a majority of three nodes. A client sends one byte over TCP. The leader forwards it to one follower, both sync, and
+/// the responses travel back.
 pub(crate) fn replicated_write() -> Result<Duration> {
     let mut follower = serve(syncer()?)?;
     let mut sync = syncer()?;
@@ -28,7 +28,8 @@ pub(crate) fn replicated_write() -> Result<Duration> {
     median(|| leader.write_all(&[0]).and_then(|()| leader.read_exact(&mut [0])))
 }
 
-/// Syncs a file now and then while `task` runs, and returns the slowest sync. No durable call is faster while the disk stalls.
+/// Syncs a file periodically while `task` runs, and returns the slowest sync. While the disk stalls, no durable call can be
+/// faster than that.
 pub(crate) async fn slowest_sync<T>(task: impl Future<Output = T>) -> Result<(T, Duration)> {
     let (running, ended) = channel::<()>();
     let mut sync = syncer()?;

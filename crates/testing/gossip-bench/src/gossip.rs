@@ -42,7 +42,7 @@ impl Default for Setup {
     }
 }
 
-/// The key of a worker's cursor. It rises with `count` and with `round`.
+/// The key of a worker's cursor. It increases with `count` and with `round`.
 pub(crate) fn cursor_key(shard: usize, round: u64, count: u64) -> String {
     format!("{shard:06}/{round:04}/{count:012}")
 }

@@ -25,7 +25,7 @@ struct Size {
     facts: usize,
     /// Seconds over which messages are counted.
     seconds: u32,
-    /// Joins, leaves and crashes.
+    /// The number of joins, leaves and crashes.
     changes: u64,
     /// The number of runs with a faulty node, for each kind of fault.
     troubled: u64,

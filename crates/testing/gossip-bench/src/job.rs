@@ -55,7 +55,7 @@ fn straggler(endpoints: &str, folder: &Path) -> Result<()> {
 }
 
 fn trivial(endpoints: &str, folder: &Path) -> Result<()> {
-    // With its path, so that no program can substitute a shell's built-in command.
+    // Uses the full path, so that no program can substitute a shell's built-in command.
     let echo = on_path("echo").context("echo is not installed")?;
     let items = (0..TRIVIAL_ITEMS).map(|number| format!("item-{number}")).collect();
     let job = Job::new("trivial", items, &[&echo.to_string_lossy()], folder)?;

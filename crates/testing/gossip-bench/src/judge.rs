@@ -113,7 +113,7 @@ fn time_shards(ops: &[Op]) -> Result<(&'static str, Took)> {
     Ok((verdict, took))
 }
 
-/// The verdict, spelled as Porcupine does.
+/// The verdict, in Porcupine's wording.
 fn verdict<S>(outcome: &Outcome<S>) -> &'static str {
     match outcome {
         Outcome::Linearizable(_) => "Ok",
@@ -138,7 +138,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// None where it cannot be built.
+    /// Returns `None` if Porcupine cannot be built.
     fn build() -> Result<Option<Self>> {
         let folder = tempfile::tempdir()?;
         let program = folder.path().join("judge");
@@ -154,7 +154,7 @@ impl Peer {
         Ok(built.is_ok_and(|status| status.success()).then_some(Self { program, _folder: folder }))
     }
 
-    /// Its verdict and the seconds that its search took.
+    /// Porcupine's verdict, and the seconds that its search took.
     fn judge(&self, history: &Value) -> Result<(String, f64)> {
         let mut child = Command::new(&self.program).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut input = child.stdin.take().context("a pipe to Porcupine")?;
@@ -182,7 +182,7 @@ fn shards_for_peer(ops: &[Op]) -> Result<Value> {
     Ok(json!({ "model": "shard", "parts": parts.collect::<Vec<_>>() }))
 }
 
-/// Adds hints that keep its search small: the fences that unanswered acquires may have created, and those with an
+/// Adds hints that keep Porcupine's search small: the fences that unanswered acquires may have created, and the fences with an
 /// unanswered renewal.
 fn shard_part([start, end]: [Option<&str>; 2], calls: &[&Call<'_>]) -> Value {
     let fences = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<i64> {

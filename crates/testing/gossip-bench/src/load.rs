@@ -7,7 +7,7 @@ use anyhow::Result;
 use hdrhistogram::Histogram;
 use tokio::task::JoinSet;
 
-/// Checkpoints of one cycle.
+/// The number of checkpoints in one cycle.
 pub(crate) const CHECKPOINTS: u64 = 8;
 
 /// One operation of a cycle.

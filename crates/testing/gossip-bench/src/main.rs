@@ -42,10 +42,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Debug, Parser)]
 #[command(version = gossip_flags::version::text())]
 struct Options {
-    /// Concurrent workers, one measurement each
+    /// Numbers of concurrent workers; each is measured separately
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     workers: Vec<usize>,
-    /// Seconds of each measurement
+    /// The duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
     /// Repetitions of each throughput and restart measurement
@@ -77,7 +77,7 @@ struct Options {
     rules: Option<PathBuf>,
     #[command(flatten)]
     scan: scan::ScanOptions,
-    /// Shards of the large state; a million need 14 GiB
+    /// The number of shards in the large state; a million need 14 GiB
     #[arg(long, default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(10_000..=10_000_000))]
     shards: u32,
     /// Skip ZooKeeper, etcd and PostgreSQL
@@ -107,7 +107,7 @@ enum Benchmark {
     Throughput,
     /// The time without a leader, against etcd
     Failover,
-    /// A large state, against one of 10,000 shards
+    /// Performance with a large state, compared with a state of 10,000 shards
     Size,
     /// The status page of a run with --shards shards
     StatusPage,

@@ -109,7 +109,7 @@ impl Service for Postgres {
 
 impl Drop for Postgres {
     fn drop(&mut self) {
-        // SIGKILL would leave its shared memory behind.
+        // SIGKILL would leave PostgreSQL's shared memory behind.
         self.server[0].stop(Signal::SIGQUIT);
     }
 }

@@ -39,7 +39,7 @@ impl Server {
 
     /// Sends `signal`, and waits for the process to exit.
     pub(crate) fn stop(&mut self, signal: Signal) {
-        // Both calls fail only if it has already exited.
+        // Both calls fail only if the process has already exited.
         if matches!(self.child.try_wait(), Ok(None)) && self.signal(signal).is_ok() {
             let _ = self.child.wait();
         }
@@ -59,7 +59,7 @@ impl Server {
         Ok(())
     }
 
-    /// The last line of its output, which says why it has exited.
+    /// The last line of the server's output, which says why it exited.
     pub(crate) fn last_log_line(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default().lines().last().unwrap_or_default().to_owned()
     }

@@ -1,4 +1,4 @@
-//! Compares the scanner with gitleaks, Betterleaks and Kingfisher. Peers that are not on the `PATH` are skipped.
+//! Compares the scanner with gitleaks, Betterleaks and Kingfisher. Scanners that are not on the `PATH` are skipped.
 //!
 //! CPU time is the main figure, because it changes little on a busy machine.
 

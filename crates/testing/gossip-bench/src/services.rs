@@ -9,13 +9,13 @@ use tokio::time::{sleep, timeout};
 use crate::load::Cycle;
 use crate::processes::Server;
 
-/// Nodes of each replicated service.
+/// The number of nodes in each replicated service.
 pub(crate) const NODES: usize = 3;
 
 /// A service that can run lease cycles.
 pub(crate) trait Service: Sized {
     const NAME: &str;
-    /// Load before the first measurement.
+    /// How long load is applied before the first measurement.
     const WARM_UP: Duration = Duration::ZERO;
     /// Whether workers can share a connection.
     const SHARES: bool = true;
@@ -24,7 +24,7 @@ pub(crate) trait Service: Sized {
 
     fn is_installed() -> bool;
 
-    /// Starts it with a shard for each of `workers`.
+    /// Starts the service with one shard per worker, for `workers` workers.
     async fn start(workers: usize) -> Result<Self>;
 
     /// Its processes.
@@ -35,7 +35,7 @@ pub(crate) trait Service: Sized {
 
     async fn connect(&self, endpoint: &str) -> Result<Self::Connection>;
 
-    /// The worker of shard `number`. `round` rises from one measurement to the next.
+    /// The worker of shard `number`. `round` increases from one measurement to the next.
     fn worker(connection: Self::Connection, number: usize, round: u64) -> Self::Worker;
 
     /// Connects `count` workers to the leader.
@@ -64,7 +64,7 @@ pub(crate) trait Service: Sized {
         bail!("{} has no leader", Self::NAME)
     }
 
-    /// CPU time of all its processes so far, in seconds.
+    /// CPU time of all the service's processes so far, in seconds.
     fn cpu_seconds(&self) -> Option<f64> {
         self.servers().iter().map(|server| server.cpu_seconds().ok()).sum()
     }

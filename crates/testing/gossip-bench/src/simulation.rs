@@ -6,7 +6,7 @@ use gossip_sim::faults::options::{Length, Level};
 use gossip_sim::run::Plan;
 use gossip_sim::sweep::{LevelResult, Limit, sweep};
 
-/// TigerBeetle's simulator runs 39 minutes in 3.3 seconds, according to its article of 2023-07-11.
+/// TigerBeetle's simulator covers 39 minutes of simulated time in 3.3 seconds, according to its article of 2023-07-11.
 const PUBLISHED: f64 = 709.0;
 
 /// The target for short runs with all state checks, in seeds per second on one core.

@@ -23,7 +23,7 @@ const SHARDS_PER_WORKER: usize = 2;
 /// then a claim and a completion for the shard that was split off.
 const CALLS_PER_RUN: usize = WORKERS * SHARDS_PER_WORKER * (CHECKPOINTS as usize + 6);
 const SAMPLES: u32 = 240;
-/// The table has a row for every so many samples.
+/// The number of samples per table row.
 const SAMPLES_PER_ROW: usize = 12;
 
 /// The flags of the soak test.
@@ -155,7 +155,7 @@ async fn process_run(client: &Client, number: u64) -> Result<()> {
     Ok(())
 }
 
-/// With `split`, each shard also gets checkpoints and a renewal, and leaves a new shard behind.
+/// With `split`, each shard also gets checkpoints and a renewal, and a new shard is split off from it.
 async fn work(client: Client, worker: String, split: bool) -> Result<()> {
     for _ in 0..SHARDS_PER_WORKER {
         let grant = client.claim(client.op_id(), RUN, &worker, LEASE, Duration::ZERO).await?;

@@ -1,4 +1,4 @@
-//! The status page of a node with one large run: how long its pages take, and how much viewers delay writes.
+//! The status page of a node with one large run: how long its pages take to load, and how much viewers delay writes.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ const RUN: &str = "bench";
 const PATHS: [&str; 2] = ["/", "/run/default/bench"];
 const LEASE: Duration = Duration::from_secs(3_600);
 
-/// Each registered shard is split into this many.
+/// Each registered shard is split into this many children.
 const CHILDREN: usize = 250;
 
 /// Each viewer reloads a page ten times a second, which is 50 times as often as a browser.

@@ -52,7 +52,7 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug)]
 struct Load {
     workers: usize,
-    /// All workers use one connection, as those of one process do.
+    /// All workers use one connection, as the workers of one process do.
     shared: bool,
     time: Duration,
 }

@@ -15,7 +15,7 @@ use crate::load::{Cycle, Step};
 use crate::processes::{Server, free_addresses, on_path};
 use crate::services::{NODES, Service};
 
-/// Where Debian's package puts it. The jar names the libraries that it needs.
+/// Where Debian's package installs ZooKeeper. The jar lists the libraries that it needs.
 const JAR: &str = "/usr/share/java/zookeeper.jar";
 
 pub(crate) struct ZooKeeper {
@@ -25,7 +25,7 @@ pub(crate) struct ZooKeeper {
 
 impl Service for ZooKeeper {
     const NAME: &str = "ZooKeeper";
-    /// The JVM compiles while it runs.
+    /// The JVM needs time for just-in-time compilation.
     const WARM_UP: Duration = Duration::from_secs(40);
     /// This client leaves Nagle's algorithm on, which would make a shared connection unfairly slow.
     const SHARES: bool = false;

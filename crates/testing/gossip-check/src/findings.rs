@@ -15,7 +15,7 @@ pub enum Validity {
 }
 
 impl Validity {
-    /// The worst of several; unknown if there are none.
+    /// The worst of several outcomes; unknown if there are none.
     pub fn merge(all: impl IntoIterator<Item = Self>) -> Self {
         all.into_iter().max().unwrap_or(Self::Unknown)
     }
@@ -137,7 +137,7 @@ impl Findings {
 /// A response that contradicts the model.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
-    /// The violated guarantee: `S1` to `S8`, or `L`.
+    /// The violated invariant: `S1` to `S8`, or `L` for linearizability.
     pub id: &'static str,
     pub message: String,
     /// The indices of the ops involved, ascending. The last one is the offending op.
@@ -147,7 +147,7 @@ pub struct Broken {
 }
 
 impl Broken {
-    /// Points at the completions of these calls.
+    /// Creates a violation that refers to the completions of these calls.
     pub(crate) fn new<'a>(id: &'static str, message: String, calls: impl IntoIterator<Item = &'a Call<'a>>) -> Self {
         let ends = calls.into_iter().map(|call| call.completion.unwrap_or(call.invoke));
         let ends: BTreeMap<u64, i64> = ends.map(|op| (op.index, op.time)).collect();

@@ -35,7 +35,7 @@ events! {
     SegmentRemoved: "segment-removed",
     /// A node wrote a snapshot of its own state.
     SnapshotWritten: "snapshot-written",
-    /// A leader sent a snapshot of more than one piece.
+    /// A leader sent a snapshot in more than one chunk.
     SnapshotInPieces: "snapshot-in-pieces",
     /// A follower installed the leader's snapshot.
     SnapshotInstalled: "snapshot-installed",

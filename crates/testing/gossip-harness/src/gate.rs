@@ -38,7 +38,7 @@ impl PauseBarrier {
             return false;
         }
         self.stood.lock().unwrap_or_else(PoisonError::into_inner).insert(worker);
-        // Fails only when the sender is gone, and `self` is one.
+        // Fails only if every sender is dropped, and `self` holds a sender.
         let _ = stopped.wait_for(|stopped| !stopped.contains(&worker)).await;
         true
     }

@@ -38,7 +38,7 @@ impl HistoryFile {
     /// Writes the remaining operations. After an earlier error it rewrites the whole file, since space may be available again.
     ///
     /// # Errors
-    /// The file does not hold the whole history.
+    /// The file does not contain the whole history.
     pub fn finish(self) -> Result<()> {
         drop(self.end);
         if let Ok(thread) = self.thread
@@ -86,7 +86,7 @@ mod tests {
         let (path, recorder) = (folder.path().join("history.edn"), Recorder::start());
         let file = HistoryFile::start(recorder.clone(), path.clone());
         recorder.nemesis("kill", Value::from(vec!["n1"]), None);
-        // A recorder that is killed calls nothing more.
+        // The file must be written without a final call, which a killed harness cannot make.
         while load(&path).map_or(0, |kept| kept.ops.len()) < 1 {
             thread::sleep(Duration::from_millis(5));
         }

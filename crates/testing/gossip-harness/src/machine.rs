@@ -34,8 +34,8 @@ impl Machine {
         Machine { folders, oom_kills: oom_kills() }
     }
 
-    /// Describes a resource that has run out since then. Memory counts only if a node `was_killed`. Each folder is tested with a
-    /// write, so that quotas and reserved space count too.
+    /// Describes a resource that has run out since the state was recorded. Memory counts only if a node `was_killed`. Each folder
+    /// is tested with a write, so that quotas and reserved space count too.
     pub fn lack(&self, was_killed: bool) -> Option<String> {
         if was_killed && oom_kills() > self.oom_kills {
             return Some("the kernel killed processes because it ran out of memory".into());

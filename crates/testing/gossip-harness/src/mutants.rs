@@ -15,17 +15,17 @@ use crate::{job, scan};
 /// A planted bug, the run that catches it, and the expected violation.
 #[derive(Clone, Copy, Debug)]
 pub struct Planted {
-    /// As in `gossip_core::mutants`, `gossip_scan::mutants` or [`crate::power_loss`].
+    /// The bug's name, as in `gossip_core::mutants`, `gossip_scan::mutants` or [`crate::power_loss`].
     pub name: &'static str,
     /// The workload that catches it.
     pub workload: Kind,
-    /// Under this nemesis.
+    /// The nemesis under which the bug is caught.
     pub nemesis: Nemesis,
     /// The run must violate one of these guarantees. `node` is listed only if the bug makes a node stop itself.
     pub violates: &'static [&'static str],
     /// Whether `make test` checks it.
     pub always: bool,
-    /// A shorter run does not reach the fault that shows it.
+    /// The minimum time limit. A shorter run does not reach the fault that exposes the bug.
     pub min_time_limit: u64,
 }
 
@@ -42,7 +42,7 @@ const fn always(row: Planted) -> Planted {
     Planted { always: true, ..row }
 }
 
-/// All of them.
+/// All planted bugs that this tier must catch.
 pub const ALL: &[Planted] = &[
     always(row("acquire-ignores-live-lease", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S1", "L"])),
     always(row("fence-unchecked", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S2", "L"])),
@@ -59,7 +59,7 @@ pub const ALL: &[Planted] = &[
     row("live-run-deletable", Kind::FullLifecycle, Nemesis::None, &["S3"]),
     // Runs must end while workers still hold leases in them.
     row("cancel-does-not-fence", Kind::FullLifecycle, Nemesis::None, &["S2", "S3", "L"]),
-    // Claims must name several different runs.
+    // Claim requests must target several different runs.
     row("run-of-claim-ignored", Kind::FullLifecycle, Nemesis::None, &["S3", "S4", "L"]),
     row("residual-overlaps", Kind::SplitCorrectness, Nemesis::None, &["S4"]),
     row("op-log-forgotten", Kind::CheckpointFence, Nemesis::FlakyLinks, &["S5", "L"]),
@@ -76,7 +76,7 @@ pub const ALL: &[Planted] = &[
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
-    // Facts must travel through a third node. The first partition of a run is never a bridge.
+    // Facts must travel through a third node. The first partition of a run is never a bridge partition.
     Planted {
         min_time_limit: 45,
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])

@@ -17,7 +17,7 @@ use crate::workload::Duplicates;
 
 /// How long a step waits for the cluster while no other fault is active.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same during another fault. Waiting delays the step that would end that fault.
+/// The step timeout while another fault is active. Waiting delays the step that would end that fault.
 const STEP_TIMEOUT_UNDER_FAULTS: Duration = Duration::from_secs(2);
 
 /// An active link fault, and the effect count of its links when it began.
@@ -31,7 +31,7 @@ struct OnLinks {
 /// Where the effects of a link fault are counted.
 #[derive(Clone, Debug)]
 enum Hit {
-    /// On these links between nodes, from and to.
+    /// On these links between nodes, as (from, to) pairs.
     Peers(BTreeSet<(usize, usize)>),
     /// Between clients and this node.
     Clients(usize),
@@ -49,7 +49,7 @@ pub struct Nemesis {
     client_fault: Option<OnLinks>,
     /// The workers to pause, as recorded in the history.
     stalled: Option<Value>,
-    /// The node that led at the last power loss.
+    /// The node that was leader at the last power loss.
     last_leader: Option<usize>,
     steps: Steps,
     /// Whether the current step has recorded its beginning.
@@ -74,7 +74,7 @@ fn edn(text: &str) -> Value {
 }
 
 impl Nemesis {
-    /// A nemesis that stops workers at `gate` and turns `duplicates` on and off.
+    /// A nemesis that pauses workers at `gate` and turns `duplicates` on and off.
     pub fn new(recorder: Recorder, gate: PauseBarrier, duplicates: Duplicates) -> Self {
         let steps = Steps::default();
         Nemesis {
@@ -118,7 +118,7 @@ impl Nemesis {
         match self.act(&step.action, cluster).await {
             Ok(value) => self.recorder.nemesis(f, value, None),
             Err(Miss(reason, detail)) => {
-                // The checker expects a beginning, and cancels it with the error.
+                // The checker expects a record of the step's start, which the error then cancels.
                 let planned = edn(&step.action.value());
                 if !self.has_begun {
                     self.recorder.nemesis(f, planned.clone(), None);
@@ -147,7 +147,8 @@ impl Nemesis {
         if self.is_disturbed(cluster) { STEP_TIMEOUT_UNDER_FAULTS } else { STEP_TIMEOUT }
     }
 
-    /// Finishes an earlier replacement and waits until every node votes. Otherwise the next fault could destroy the majority.
+    /// Finishes an earlier replacement and waits until every node is a voter. Otherwise the next fault could destroy the
+    /// majority.
     async fn await_all_members(&self, cluster: &mut Cluster) -> Result<(), Miss> {
         let skipped = |error: anyhow::Error| Miss("skipped", format!("{error:#}"));
         let timeout = self.timeout(cluster);
@@ -263,7 +264,7 @@ impl Nemesis {
             Action::Upgrade(who) | Action::Downgrade(who) => {
                 let newer = matches!(action, Action::Upgrade(_));
                 if newer {
-                    // Without the last old node, the cluster would raise its level and prevent the rollback.
+                    // Without the last old node, the cluster level would rise and prevent the rollback.
                     self.await_all_members(cluster).await?;
                 }
                 let nodes = self.resolve_all(who, cluster).await;
@@ -412,7 +413,7 @@ impl Nemesis {
                 value = value.with(&node_name(node), edn(&skew.edn()));
                 took += 1;
             } else {
-                // Reset it, so that the node cannot apply an unrecorded skew later.
+                // Reset the skew, so that the node cannot apply an unrecorded skew later.
                 cluster.skew(node, TRUE_CLOCK)?;
             }
         }
@@ -422,7 +423,7 @@ impl Nemesis {
         Ok(value)
     }
 
-    /// Ends every fault, and starts the nodes that do not run.
+    /// Ends every fault, and starts the nodes that are not running.
     ///
     /// # Errors
     /// The steps that failed. This is a harness problem, and some faults may still be active.
@@ -438,8 +439,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Waits until the group has its members again and every node serves, for `limit` each. Then upgrades all nodes, if
-    /// they began with an older build.
+    /// Waits until the group has all its members again and every node serves, up to `limit` for each condition. Then upgrades all
+    /// nodes, if they began with an older build.
     ///
     /// # Errors
     /// The step that the service did not complete in time.

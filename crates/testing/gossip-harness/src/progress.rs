@@ -18,7 +18,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// For a single run.
+    /// Progress output for a single run.
     pub fn new() -> Self {
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::with_draw_target(Some(1), ProgressDrawTarget::stderr());
@@ -29,7 +29,7 @@ impl Progress {
         Progress { bar, quiet: false }
     }
 
-    /// Prints nothing. For commands that make many runs.
+    /// Prints nothing. For commands that execute multiple runs.
     pub fn quiet() -> Self {
         Progress { bar: None, quiet: true }
     }

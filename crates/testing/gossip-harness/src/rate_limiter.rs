@@ -13,7 +13,7 @@ pub struct RateLimiter {
 }
 
 impl RateLimiter {
-    /// At most `rate` a second.
+    /// Allows at most `rate` operations per second.
     pub fn new(rate: f64) -> Self {
         RateLimiter { gap: Duration::from_secs_f64(1.0 / rate), next: Mutex::new(Instant::now()) }
     }

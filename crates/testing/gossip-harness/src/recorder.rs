@@ -125,13 +125,13 @@ impl Call {
         self.end(|op| op, OpType::Ok, add);
     }
 
-    /// Records a section that outlasted its holder's belief, and so claims no protection.
+    /// Records a critical section that ran past the time until which its holder relied on the lease, and so claims no protection.
     pub fn overstayed(self, add: impl FnOnce(Value) -> Value) {
         let detail = "the holder's belief ended during the section";
         self.end(|op| op.with_error("lease-expired", detail), OpType::Fail, add);
     }
 
-    /// Records a definite or indefinite error. Returns whether the process may keep its number.
+    /// Records a definite or indefinite error. Returns whether the process may keep its process number.
     pub fn failed(self, error: &Error) -> bool {
         let typ = if error.definite { OpType::Fail } else { OpType::Info };
         let reason = error.reason.to_ascii_lowercase().replace('_', "-");

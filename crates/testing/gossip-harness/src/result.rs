@@ -18,7 +18,7 @@ pub enum Status {
     Pass,
     /// The run proves nothing.
     Unknown,
-    /// The service is wrong.
+    /// The service behaved incorrectly.
     Fail,
 }
 
@@ -56,7 +56,7 @@ pub struct RunResult {
     pub events: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.
     pub reasons: Vec<String>,
-    /// The harness failed before a verdict, and nothing points at the service. Only such a run may be repeated.
+    /// The harness failed before a verdict, and there is no evidence against the service. Only such a run may be retried.
     pub retryable: bool,
     /// The run's folder. Set only in the copy that `--result-file` writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

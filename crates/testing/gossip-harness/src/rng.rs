@@ -1,4 +1,4 @@
-//! Seeded random streams: one for each purpose, so that drawing more for one never shifts another.
+//! Seeded random streams: one for each purpose, so that consuming more values from one never affects another.
 
 use std::fmt;
 
@@ -45,7 +45,7 @@ impl Stream {
         low + self.below(high - low + 1)
     }
 
-    /// True in `percent` of 100 cases.
+    /// True with a probability of `percent` in 100.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }

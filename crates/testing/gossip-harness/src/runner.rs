@@ -1,4 +1,5 @@
-//! One test run: start the cluster, apply load and faults, heal, check liveness, read the final state, and write the reports.
+//! One test run: start the cluster, apply load and faults, end the faults, check liveness, read the final state, and write the
+//! reports.
 
 mod finish;
 mod jobs;
@@ -34,14 +35,14 @@ use crate::{logs, mutants};
 const ATTEMPT: Duration = Duration::from_secs(1);
 /// The number of clients that finish the remaining shards after the load.
 const CLOSERS: usize = 8;
-/// The lease under which shards are finished at the end.
+/// The lease duration used to finish the remaining shards at the end.
 const CLOSING_LEASE: Duration = Duration::from_secs(10);
 /// The outcome of a run.
 #[derive(Debug)]
 pub struct Outcome {
     /// The overall verdict, including failures outside the history.
     pub validity: Validity,
-    /// The judge's verdict, with those failures attached.
+    /// The checker's verdict, with the failures outside the history attached.
     pub verdict: Verdict,
     /// The summary that `result.json` holds.
     pub result: RunResult,
@@ -60,12 +61,12 @@ pub struct Run {
     mix: Mix,
     schedule: Schedule,
     digest: String,
-    /// The command that repeats it.
+    /// The command that repeats the run.
     command: String,
 }
 
 impl Run {
-    /// Draws the schedule and the sessions from the seed.
+    /// Generates the schedule and the sessions from the seed.
     pub fn new(spec: Spec) -> Self {
         let mix = spec.workload.mix();
         let mut schedule = spec.schedule();
@@ -198,7 +199,8 @@ impl Run {
             tls: shared.tls.clone(),
             recorder: shared.recorder.clone(),
             process: i64::try_from(process)?,
-            // Process numbers are assigned to the workers, then the closers, the scanners and the watcher.
+            // Process numbers are assigned to the workers, then the clients that finish remaining shards, the scanners and the
+            // watcher.
             step: i64::try_from(spec.concurrency + CLOSERS + 2)?,
             lease,
             seed: spec.seed,
@@ -214,7 +216,7 @@ impl Run {
         Options { deadline: attempt * 2, attempt, retries, ..Options::default() }
     }
 
-    /// The client that the side load and every other worker share. It is busy enough to use its pipeline.
+    /// The client shared by the background load and every second worker. It is busy enough to use its pipeline.
     fn shared_client(&self, nodes: &[NodeAddress], tls: Option<Tls>) -> Result<Client> {
         let endpoints = nodes.iter().map(|node| node.address.clone()).collect();
         Ok(Client::lazy_tls(endpoints, self.worker_options(3), tls)?)
@@ -256,7 +258,7 @@ impl Run {
         if self.spec.nodes == 1 {
             return Ok(None);
         }
-        // Views are large, and would dominate the history of another workload.
+        // Gossip views are large, and would dominate the history of any other workload.
         let interval = Duration::from_millis(if self.spec.workload == Kind::GossipConvergence { 250 } else { 1_000 });
         let options = Options { deadline: ATTEMPT, attempt: ATTEMPT / 2, retries: 0, ..Options::default() };
         let caller = self.caller(shared, self.spec.concurrency + CLOSERS + 1, CLOSING_LEASE, options)?;
@@ -267,7 +269,7 @@ impl Run {
 /// Checks a stored run again and rewrites its reports.
 ///
 /// # Errors
-/// The folder holds no run, or one that cannot be read.
+/// The folder contains no run, or the run cannot be read.
 pub fn analyze(folder: &Path) -> Result<Outcome> {
     let folder = Folder::open(folder)?;
     let StoredRun { run, mut diagnostics, times, conditions, ended } = results::read_stored_run(&folder)?;

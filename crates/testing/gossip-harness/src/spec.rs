@@ -43,7 +43,7 @@ pub struct Spec {
     pub replay: Option<Replay>,
     /// The planted bug.
     pub mutant: Option<String>,
-    /// The node's binary, if named.
+    /// The node's binary, if specified.
     pub worker: Option<PathBuf>,
     /// The older build with which the nodes begin.
     pub old_bin: Option<PathBuf>,
@@ -220,7 +220,7 @@ impl Spec {
         Ok(())
     }
 
-    /// How much longer than its time limit the load may run, so that a nemesis that is late can finish its schedule.
+    /// How much longer than its time limit the load may run, so that a delayed nemesis can finish its schedule.
     pub fn max_extension(&self) -> Duration {
         Duration::from_secs(self.time_limit.max(60))
     }

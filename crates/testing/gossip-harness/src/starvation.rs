@@ -30,7 +30,7 @@ pub struct Period {
     pub from_ms: u64,
     /// Its end.
     pub to_ms: u64,
-    /// How many times slower than an idle machine it was, at worst.
+    /// The worst slowdown factor, relative to an idle machine.
     pub slowdown: u64,
 }
 
@@ -71,7 +71,7 @@ impl Monitor {
                     return slowdown;
                 }
                 compute(BURST);
-                // Includes a late wake-up.
+                // The elapsed time includes any delay in waking up.
                 slowdown.add(due.elapsed(), unix_ms(SystemTime::now()));
             }
         });

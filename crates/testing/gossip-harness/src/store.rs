@@ -25,7 +25,7 @@ impl Folder {
     /// Creates a new folder under `root`.
     ///
     /// # Errors
-    /// When it cannot be made.
+    /// The folder cannot be created.
     pub fn create(root: &Path, test: &str) -> Result<Folder, Unwritable> {
         let unwritable = |source| Unwritable { path: root.to_owned(), source };
         let parent = root.join(test);
@@ -47,7 +47,7 @@ impl Folder {
     /// Opens the folder of a stored run.
     ///
     /// # Errors
-    /// It does not exist, or holds several runs.
+    /// The folder does not exist, or contains several runs.
     pub fn open(path: &Path) -> Result<Folder> {
         let found = path.canonicalize().with_context(|| format!("no folder {}", path.display()))?;
         let latest = path.join("latest");
@@ -96,7 +96,7 @@ impl Folder {
     /// Writes a file atomically, so that a partial report cannot be mistaken for a complete one.
     ///
     /// # Errors
-    /// When it cannot be written.
+    /// The file cannot be written.
     pub fn write(&self, name: &str, text: &str) -> Result<()> {
         let (path, fresh) = (self.file(name), self.file(&format!(".{name}.new")));
         let written = fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, &path));

@@ -13,7 +13,7 @@ use crate::schedule::Nemesis;
 use crate::starvation::{self, Period};
 use crate::workload::Kind;
 
-/// The version of what a run must achieve. A stored run is checked by the rules under which it was made.
+/// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
 ///
 /// * 0: the first Jepsen suite, whose workloads and coverage checks were its own.
 /// * 1: the faults took effect, a lease was granted after the last one, and the workload did what it is about.
@@ -28,9 +28,9 @@ pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
 pub struct Steps {
     /// The steps of the schedule.
     pub planned: usize,
-    /// Those that the nemesis reached.
+    /// The steps that the nemesis reached.
     pub executed: usize,
-    /// Those of them that failed or had no effect.
+    /// The executed steps that failed or had no effect.
     pub ineffective: usize,
 }
 
@@ -39,7 +39,7 @@ pub struct Steps {
 pub struct Conditions {
     /// See [`RULES`].
     pub rules: u32,
-    /// `None` if they were not counted.
+    /// `None` if the steps were not counted.
     pub steps: Option<Steps>,
     /// The faults came from a stored schedule, so only the history says how far the clocks were skewed.
     pub replayed: bool,
@@ -52,7 +52,7 @@ pub struct Conditions {
     pub events: events::Counts,
 }
 
-/// The conditions of a run that stored none.
+/// The defaults for a run that stored no conditions.
 impl Default for Conditions {
     fn default() -> Self {
         Conditions {
@@ -85,7 +85,7 @@ impl Criteria<'_> {
     /// Checks the history. Adds to `diagnostics` what the recording and the schedule lack; the caller merges them into the verdict.
     ///
     /// # Errors
-    /// The ops are not a history.
+    /// The operations do not form a valid history.
     pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Result<Verdict, HistoryError> {
         let options = Options { truncated: recording.truncated.is_some(), ..self.options(&recording.ops) };
         diagnostics.harness.extend(recording.warning());
@@ -135,7 +135,7 @@ impl Criteria<'_> {
         } else if self.nodes > 1 {
             let (healthy, degraded) = gossip_rounds(self.nodes);
             options.required.insert(Invariant::G1);
-            // In a shorter run no fact can be late.
+            // In a shorter run, no gossip fact can miss its propagation deadline.
             if ops.last().is_some_and(|op| op.time > healthy * GOSSIP_ROUND_NS)
                 || self.workload == Kind::GossipConvergence
             {
@@ -166,8 +166,8 @@ impl Criteria<'_> {
 
 /// The gossip rounds within which a fact must reach every node: in a healthy cluster, and in one with a fault.
 ///
-/// The first is O(log n). During a fault a node may reach a single peer, which it picks once in n - 1 rounds on average. The second
-/// bound makes a false alarm about as unlikely as one in a million.
+/// The first bound is O(log n). During a fault a node may be able to reach only one peer, which it picks once in n - 1 rounds on
+/// average. The second bound limits the chance of a false alarm to about one in a million.
 fn gossip_rounds(nodes: usize) -> (i64, i64) {
     let log2 = i64::from(nodes.next_power_of_two().ilog2());
     let peers = i64::try_from(nodes - 1).unwrap_or(i64::MAX);
@@ -206,7 +206,7 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
         wanted.push(MustHappen::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
     }
     if workload == Kind::ScanExactlyOnce {
-        // Without a stranded page, a report that wrongly counts such pages would pass.
+        // Without an uncommitted page, a report that wrongly counts such pages would pass.
         wanted.push(any(&["strand-page"]));
     }
     if workload == Kind::JobWithFailures {

@@ -98,7 +98,7 @@ fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
     modules
 }
 
-/// The first name of each path in `a::b` or in `{a::b, c::{d, e}}`, which the text begins with.
+/// The first segment of each path in the `a::b` or `{a::b, c::{d, e}}` at the start of the text.
 fn first_names(text: &str) -> Vec<String> {
     let name = |path: &str| path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect::<String>();
     let Some(group) = text.strip_prefix('{') else { return vec![name(text)] };
@@ -190,7 +190,7 @@ fn the_core_reads_no_clock_no_system_and_no_hash_order() {
     }
 }
 
-/// The judge links none of the product, so it has its own constant.
+/// The checker depends on none of the product's crates, so it has its own constant.
 #[test]
 fn judge_and_client_have_the_same_drift_margin() {
     assert_eq!((gossip_client::DRIFT_MARGIN * 1e6).round() as u64, gossip_check::DRIFT_MARGIN_PPM);

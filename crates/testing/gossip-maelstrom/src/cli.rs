@@ -35,7 +35,7 @@ enum Command {
         /// The name of a fault that was injected from outside Maelstrom.
         #[arg(long)]
         nemesis: Option<String>,
-        /// Require a network partition. A run without one is unknown.
+        /// Require a network partition. A run without one gets the verdict unknown.
         #[arg(long)]
         partition: bool,
         /// The latency between servers, in milliseconds, if the run's log does not record it.

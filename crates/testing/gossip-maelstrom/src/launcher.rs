@@ -5,7 +5,7 @@ use std::os::unix::process::parent_id;
 
 use serde_json::{Value, json};
 
-/// The result of a read before any add, if the parent process is Maelstrom and its arguments name the workload.
+/// The result of a read before any add, if the parent process is Maelstrom and its arguments specify the workload.
 ///
 /// Sets and counters use the same read request, so the workload cannot be inferred from it.
 pub(crate) fn empty_value() -> Option<Value> {

@@ -6,7 +6,7 @@
 //! | `broadcast`, `g-set`, `g-counter`, `pn-counter` | [`broadcast`] |
 //! | `lin-kv`, `txn-list-append`, `kafka` | [`gossip_core::consensus::Group`], each with its own state machine |
 //!
-//! `docs/testing.md` has the figures.
+//! `docs/testing.md` has the measured results.
 
 pub mod broadcast;
 pub mod cli;

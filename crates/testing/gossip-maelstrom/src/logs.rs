@@ -152,7 +152,7 @@ impl Service for Logs {
         }))
     }
 
-    /// Committed offsets never decrease, so a commit at or below them needs no log entry.
+    /// Committed offsets never decrease, so a commit at or below the current offsets needs no Raft log entry.
     fn settled(&self, command: &Command) -> Option<Answer> {
         let Command::Commit(offsets) = command else { return None };
         let reached = |(key, offset): (&String, &u64)| self.committed.get(key).is_some_and(|known| known >= offset);

@@ -83,7 +83,7 @@ enum Outcome {
 /// The source of a pending request.
 #[derive(Debug)]
 enum Origin<M: StateMachine> {
-    /// A client. For a command, also holds it and the deadline for finding a leader. `None` for a read.
+    /// A client. For a command, also holds the command and the deadline for finding a leader; `None` for a read.
     Client(Caller, Option<(M::Command, Time)>),
     Node(NodeId, u64),
 }
@@ -210,7 +210,7 @@ impl<M: Service> Replica<M> {
         self.group.status().leader
     }
 
-    /// Submits a client's command to the leader. If there is none, queues it until `until`.
+    /// Submits a client's command to the leader. If there is no leader, queues the command until `until`.
     fn route(&mut self, caller: Caller, command: M::Command, until: Time) {
         match self.leader() {
             Some(leader) => {

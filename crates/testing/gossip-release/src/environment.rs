@@ -13,11 +13,11 @@ use crate::settings::variable;
 /// The file with one fact on each line: its name, a tab and its value.
 pub(crate) const FILE: &str = "environment.tsv";
 
-/// The fact that names the commit.
+/// The key of the commit entry.
 pub(crate) const COMMIT: &str = "commit";
-/// The fact that names the master seed.
+/// The key of the master seed entry.
 pub(crate) const MASTER_SEED: &str = "master seed";
-/// The fact that only a completed run has.
+/// The key of the entry that only a completed run has.
 pub(crate) const ENDED: &str = "ended";
 
 /// Names and values, in order.

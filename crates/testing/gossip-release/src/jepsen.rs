@@ -14,7 +14,7 @@ use crate::settings::number;
 pub(crate) const PROGRAM: &str = "jepsen/gossip-rs/bin/run";
 /// Jepsen's working directory.
 const PROJECT: &str = "jepsen/gossip-rs";
-/// The checkout's root, seen from there.
+/// The checkout's root, relative to Jepsen's working directory.
 pub(crate) const ROOT: &str = "../../";
 
 /// What is known about a run.
@@ -23,7 +23,7 @@ pub(crate) struct Outcome {
     /// The worse of the result and the exit code.
     pub(crate) status: Status,
     pub(crate) result: Option<RunResult>,
-    /// Why it did not pass, and whether it was repeated.
+    /// Why the run did not pass, and whether it was repeated.
     pub(crate) notes: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ impl Outcome {
 pub(crate) struct Runner {
     /// Seconds that a run may take in addition to its load, for setup, recovery and the checkers.
     margin: u64,
-    /// Seconds that the script gets to end the run in the container, before it is ended itself.
+    /// Seconds that the script gets to stop the run in the container, before it is killed itself.
     grace: u64,
 }
 
@@ -78,7 +78,7 @@ impl Runner {
 
         let within = seconds + self.margin;
         let log_file = process::create(log)?;
-        // In the foreground, so that Ctrl-C reaches it.
+        // Runs in the foreground, so that Ctrl-C reaches the program.
         let ended = process::command("timeout")
             .args(["--foreground", &format!("--kill-after={}", self.grace), &(within + self.grace).to_string()])
             .args([PROGRAM, "test"])
@@ -91,10 +91,10 @@ impl Runner {
         let exit = Exit(ended.context("starting timeout")?.code());
 
         let result = process::read_result::<RunResult>(&result_path).ok();
-        // The next try checks that it is gone.
+        // The next attempt checks that the file is gone.
         let _ = process::remove(&result_path);
         let Some(result) = result else {
-            // Leiningen exits with 1 if it cannot start, so an exit code alone is no violation.
+            // Leiningen exits with 1 if it cannot start, so an exit code alone does not prove a violation.
             let cause = match exit.0 {
                 Some(124 | 137) => format!("it did not end within {within} s"),
                 _ => exit.to_string(),

@@ -51,7 +51,7 @@ pub(crate) struct Search {
     pub(crate) violated: Vec<String>,
     /// Why the verdict is UNKNOWN.
     pub(crate) reason: String,
-    /// Of the last run.
+    /// The seed of the last run.
     pub(crate) seed: Option<u64>,
     pub(crate) seconds: f64,
 }
@@ -68,7 +68,7 @@ impl Search {
         outcome.status
     }
 
-    /// The cell "caught by".
+    /// The text of the table's "caught by" cell.
     pub(crate) fn describe(&self) -> String {
         let violated = self.violated.join(" ");
         match (self.name == CONTROL, self.verdict) {
@@ -115,7 +115,7 @@ pub(crate) struct Searcher {
 }
 
 impl Searcher {
-    /// For the bugs with these names, or for all if there are none.
+    /// A searcher for the bugs with these names, or for all bugs if no name is given.
     pub(crate) fn new(master_seed: String, names: &[String]) -> Result<Searcher> {
         let is_wanted = |bug: &&Planted| names.is_empty() || names.iter().any(|name| name == bug.name);
         Ok(Searcher {
@@ -124,7 +124,7 @@ impl Searcher {
             tries: settings::number("JEPSEN_MUTANT_TRIES", 4)?,
             seconds: settings::number("JEPSEN_MUTANT_SECONDS", 30)?,
             runner: Runner::from_environment()?,
-            // A search for some bugs must not replace the table of all.
+            // A search for only some bugs must not overwrite the table for all bugs.
             out: if names.is_empty() { "target/jepsen-mutants" } else { "target/jepsen-mutants-some" }.into(),
         })
     }
@@ -179,7 +179,7 @@ impl Searcher {
         search
     }
 
-    /// Tries seeds until one catches the bug. It is missed only if some run had a verdict.
+    /// Tries seeds until one catches the bug. The bug counts as missed only if some run had a verdict.
     fn search(&self, bug: &Planted) -> Search {
         let mut search = undecided(bug.name, bug);
         let mut decided = false;
@@ -193,7 +193,7 @@ impl Searcher {
         if decided && !process::is_interrupted() { Search { verdict: Status::Fail, ..search } } else { search }
     }
 
-    /// Makes one run for each item that is taken.
+    /// A lazy iterator that executes one run for each item consumed.
     fn tries<'a>(&'a self, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
         let run = Run::new(bug.workload.name(), &bug.nemesis.name(), self.seconds);
         (1..=self.tries).take_while(|_| !process::is_interrupted()).map(move |number| {

@@ -54,7 +54,7 @@ pub(crate) fn run(settings: &Settings) -> Result<Status> {
     Ok(record.status())
 }
 
-/// A tier that breaks down has an unknown row, and the next tier still runs.
+/// A tier that fails to run gets a row with an unknown verdict, and the next tier still runs.
 fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
     let before = record.rows().len();
     if let Err(error) = tiers::run(tier, record) {
@@ -62,7 +62,7 @@ fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
     } else if record.rows().len() == before {
         record.add(Row::unknown(tier, "", "nothing was run"))?;
     }
-    // Some tiers build, so they would have tested other code than the recorded commit.
+    // Some tiers compile the code, so after a change to the checkout they would not have tested the recorded commit.
     let now = Checkout::read().map_or_else(|error| format!("{error:#}"), |checkout| checkout.describe());
     if record.facts.get(environment::COMMIT) != Some(&now) {
         record.add(Row::unknown(tier, "as a whole", format!("the checkout changed during the run: {now}")))?;

@@ -1,4 +1,4 @@
-//! The runs that nightly makes and a sign-off requires, and their seeds.
+//! The runs that the nightly executes and a sign-off requires, and their seeds.
 
 use gossip_harness::mutants::{self, Planted};
 use gossip_harness::schedule::Nemesis;
@@ -14,7 +14,7 @@ pub(crate) const COMPATIBILITY_CHECKS: [&str; 2] = ["contract", "api"];
 /// Where `tools/build-released` puts the last release's node.
 pub(crate) const RELEASED_WORKER: &str = "target/released/gossip-worker";
 
-/// The least seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
+/// The minimum seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
 const UPGRADE_SECONDS: u64 = 60;
 
 /// One run of the local tier or the Jepsen tier.
@@ -34,7 +34,7 @@ impl Run {
         Run { workload: workload.into(), nemesis: nemesis.into(), nodes: 3, seconds, tls: false }
     }
 
-    /// Whether the Jepsen tier has its workload. Jobs run only in the local tier.
+    /// Whether the Jepsen tier supports this run's workload. Jobs run only in the local tier.
     pub(crate) fn is_in_jepsen(&self) -> bool {
         self.workload != Kind::JobWithFailures.name()
     }
@@ -57,7 +57,7 @@ impl Run {
         options.split(' ').map(str::to_owned).collect()
     }
 
-    /// What distinguishes it from the other runs of a tier, for its seed and its file names.
+    /// What distinguishes this run from the others of a tier. Used for its seed and its file names.
     pub(crate) fn key(&self) -> Vec<String> {
         let key = [self.workload.clone(), self.nemesis.clone(), self.nodes.to_string(), self.seconds.to_string()];
         key.into_iter().chain(self.tls.then(|| "tls".into())).collect()

@@ -22,7 +22,7 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 pub(crate) struct Exit(pub(crate) Option<i32>);
 
 impl Exit {
-    /// The verdict that it stands for. Bad arguments and crashes say nothing about the service.
+    /// The verdict for this exit code. Bad arguments and crashes say nothing about the service.
     pub(crate) fn status(self) -> Status {
         match self.0 {
             Some(0) => Status::Pass,
@@ -41,7 +41,7 @@ impl fmt::Display for Exit {
     }
 }
 
-/// A command without input, which cannot be redirected to other binaries.
+/// A command without standard input, and without the variables that select other binaries.
 pub(crate) fn command(program: &str) -> Command {
     let mut command = Command::new(program);
     command.stdin(Stdio::null());

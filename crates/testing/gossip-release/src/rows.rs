@@ -6,17 +6,17 @@ use gossip_harness::result::{RunResult, Status};
 
 use crate::settings::Tier;
 
-/// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` stands for an empty one.
+/// The file with one row on each line. Tabs separate the fields of [`Row`], and `-` marks an empty field.
 pub(crate) const FILE: &str = "rows.tsv";
 
 /// The verdict of a row.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Verdict {
-    /// Of a test.
+    /// The verdict of a test.
     Test(Status),
-    /// Of the search for a planted bug, which passes if the bug is caught.
+    /// The verdict of the search for a planted bug, which passes if the bug is caught.
     Mutant(Status),
-    /// It cannot run on this machine.
+    /// The step cannot run on this machine.
     Skipped,
 }
 
@@ -33,7 +33,7 @@ impl Verdict {
         }
     }
 
-    /// Any other word is unknown.
+    /// Parses a verdict. An unrecognized word means unknown.
     fn parse(word: &str) -> Verdict {
         let statuses = [Status::Pass, Status::Unknown, Status::Fail];
         let mut all =
@@ -63,7 +63,7 @@ pub(crate) struct Row {
     /// How much was checked.
     pub(crate) checks: String,
     pub(crate) note: String,
-    /// The command that repeats it.
+    /// The command that repeats the run.
     pub(crate) command: String,
 }
 

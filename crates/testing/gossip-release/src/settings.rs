@@ -41,7 +41,7 @@ impl Tier {
         Tier::Soak,
     ];
 
-    /// The tiers that a sign-off requires. The other two run only nightly.
+    /// The tiers that a sign-off requires. The other two are used only in the nightly run.
     pub(crate) fn of_signoff() -> impl Iterator<Item = Tier> {
         Tier::ALL.into_iter().filter(|tier| !matches!(tier, Tier::CargoMutants | Tier::Soak))
     }
@@ -119,7 +119,7 @@ pub(crate) fn one_of(kind: &str, name: &str, valid: &[String]) -> Result<String,
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) selection: Selection,
-    /// Text, because the other seeds are derived from it as it was typed.
+    /// Kept as text, because the other seeds are derived from it exactly as it was typed.
     pub(crate) master_seed: String,
     pub(crate) simulation_seconds: u64,
     /// Seconds of load in a run of the matrix.

@@ -1,4 +1,4 @@
-//! Converts the core's types to those of the judge's model.
+//! Converts the core's types to those of the history checker's model.
 
 use gossip_check::service::{self, Grant, LeaseId, Mutation, NewShard, Request, Root, RunView, Shard, Status, Write};
 use gossip_core::coordination::answer::{ChildShard, LeaseView};

@@ -116,7 +116,7 @@ impl Recorder {
     /// Runs with a successful creation or registration, except those that may have been deleted.
     pub fn standing_runs(&self) -> BTreeSet<RunId> {
         let mut made = BTreeSet::new();
-        // Any deletion that was not refused may still take effect.
+        // Any deletion that was not rejected may still take effect.
         let mut deletions: BTreeMap<RunId, i64> = BTreeMap::new();
         for line in &self.lines {
             let name = line.value.get("run").and_then(Value::as_str);
@@ -195,7 +195,7 @@ mod tests {
         history.ok(4, 0, "delete-run", run("r0"));
         history.failed(4, 0, "delete-run", run("r1"), "RUN_NOT_ENDED", true);
         history.failed(4, 0, "delete-run", run("r2"), "TIMEOUT", false);
-        // The deletion of r3 is still open, and the creation of these runs is not confirmed.
+        // The deletion of r3 is still pending, and the creation of these runs is not confirmed.
         history.failed(5, 0, "register", run("r4"), "TIMEOUT", false);
         history.invoke(5, 0, "register", run("r5"));
         let standing: Vec<String> = history.standing_runs().iter().map(|run| run.as_str().to_owned()).collect();

@@ -1,6 +1,6 @@
 //! `gossip-sim`: runs seeds in a simulated cluster.
 //!
-//! `sweep` also writes its result as JSON if the environment variable `SIM_RESULT_FILE` names a file.
+//! `sweep` also writes its result as JSON if the environment variable `SIM_RESULT_FILE` is set to a file path.
 
 mod args;
 
@@ -157,7 +157,7 @@ fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
     keep_violation(print_sweep_verdict(&results, requirements), write_result(&results, args.seed, requirements))
 }
 
-/// Writes the file that `SIM_RESULT_FILE` names, if any.
+/// Writes the file given by `SIM_RESULT_FILE`, if any.
 fn write_result(results: &[LevelResult], first_seed: u64, requirements: Requirements) -> anyhow::Result<()> {
     let Some(file) = std::env::var_os("SIM_RESULT_FILE").filter(|file| !file.is_empty()) else { return Ok(()) };
     let level = |level: &LevelResult| {

@@ -37,7 +37,7 @@ events! {
     ZombieWrite = "zombie-write",
     /// A node made a snapshot.
     SnapshotMade = "snapshot-made",
-    /// A node was caught up by a snapshot.
+    /// A node caught up from a snapshot.
     SnapshotInstalled = "snapshot-installed",
     /// A node started again from its disk.
     Restart = "restart",
@@ -45,7 +45,7 @@ events! {
     FollowerRead = "follower-read",
     /// A run's status and shards were read while workers were processing it.
     RunRead = "run-read",
-    /// A linearizable read at a node found more than an earlier stale one.
+    /// A linearizable read at a node saw newer state than an earlier stale read.
     StaleBehind = "stale-behind",
     /// An operation ended with an unknown outcome.
     Indefinite = "indefinite",
@@ -65,7 +65,7 @@ events! {
     ForgottenByBytes = "forgotten-by-bytes",
     /// All nodes were upgraded while the load ran, and the cluster's level has risen.
     Upgraded = "upgraded",
-    /// A cluster was restored from a backup, and granted higher fences than this one.
+    /// A cluster was restored from a backup, and granted higher fences than the original cluster.
     Restored = "restored",
     /// A run's lease limit prevented a grant.
     LimitReached = "limit-reached",
@@ -189,14 +189,14 @@ impl Coverage {
         self.counts.iter().map(|(&(kind, name), &count)| (kind, name, count))
     }
 
-    /// Faults that took effect although this level excludes them.
+    /// Faults that took effect although this fault level excludes them.
     pub fn foreign(&self, level: Level) -> Vec<&'static str> {
         let exists = |name: &str| level.faults().iter().any(|fault| fault.name() == name);
         let reached = self.lines().filter(|&(kind, name, count)| kind == Kind::Fault && count > 0 && !exists(name));
         reached.map(|(_, name, _)| name).collect()
     }
 
-    /// The items that runs at this level should cover, but none did.
+    /// The items that runs at this fault level should cover, but none did.
     pub fn missing(&self, level: Level) -> Vec<&'static str> {
         let due = |kind, name: &str| match kind {
             Kind::Fault => level.faults().iter().any(|fault| fault.name() == name),

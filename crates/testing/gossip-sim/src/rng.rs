@@ -1,4 +1,4 @@
-//! Random numbers. Each subject has its own SplitMix64 stream, so that its draws do not affect those of the others.
+//! Random numbers. Each consumer has its own SplitMix64 stream, so that its use of random values does not affect the others.
 
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
@@ -101,7 +101,7 @@ impl Rng {
         (u128::from(self.bits()) << 64) | u128::from(self.bits())
     }
 
-    /// 0 to `n - 1`; 0 for `n = 0`.
+    /// A random number from 0 to `n - 1`, or 0 for `n = 0`.
     pub fn below(&mut self, n: u64) -> u64 {
         ((u128::from(self.bits()) * u128::from(n)) >> 64) as u64
     }
@@ -111,7 +111,7 @@ impl Rng {
         self.below(length as u64) as usize
     }
 
-    /// `low` to `high`, both included.
+    /// A random number from `low` to `high`, inclusive.
     pub fn within(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low).saturating_add(1))
     }

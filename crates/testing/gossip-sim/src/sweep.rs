@@ -78,7 +78,7 @@ pub struct Requirements {
     pub judged: bool,
 }
 
-/// The verdict for all levels, with messages. A fault that its level excludes is always a violation.
+/// The verdict for all levels, with messages. A fault that occurs at a level that excludes it is always a violation.
 pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Verdict, Vec<String>) {
     let mut verdict = Verdict::Pass;
     let mut messages = Vec::new();

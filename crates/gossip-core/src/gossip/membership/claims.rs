@@ -12,7 +12,7 @@ impl Membership {
         if claim.node == self.id {
             return self.handle_claim_about_self(from, claim);
         }
-        // A dead node's claims only count if they are about itself. A node that cannot receive suspects everyone.
+        // Claims from a dead node only count if they are about that node, because a node that cannot receive suspects everyone.
         if claim.node != from && (self.is_ignored(from) || (self.is_ignored(claim.by) && claim.by != claim.node)) {
             return;
         }
@@ -30,7 +30,7 @@ impl Membership {
         }
     }
 
-    /// Accepts a claim from the node itself, or one that it would not refute.
+    /// Applies a claim that comes from its subject, or that its subject would not refute.
     fn take(&mut self, now: Time, claim: &Claim) {
         self.set(now, claim.node, claim.state);
         if let Some(member) = self.members.get_mut(&claim.node).filter(|_| !claim.address.is_empty()) {

@@ -118,7 +118,7 @@ impl Membership {
         now: Time,
     ) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        // Use a separate stream, so that drawing the mark does not change the seed's other random choices.
+        // Use a separate RNG stream, so that generating the random low bits does not change the seed's other random choices.
         let mut marks = random.clone();
         marks.set_stream(1);
         let mark = if rules::marks_incarnations(planted) { marks.random_range(0..1 << MARK_BITS) } else { 0 };
@@ -288,7 +288,7 @@ impl Membership {
     /// The claims to piggyback on the next message to `to`: first any claim about `to` itself, then recent updates.
     pub fn piggyback_claims(&mut self, to: NodeId) -> Vec<Claim> {
         let mut claims = Vec::new();
-        // The "buddy system" of Lifeguard (section IV.C): a suspect learns of it from the very next message.
+        // The "buddy system" of Lifeguard (section IV.C): a suspected node learns of the suspicion from the very next message.
         if self.members.get(&to).is_some_and(|member| member.state.status != Status::Alive) {
             claims.extend(self.claim(to));
         }

@@ -13,7 +13,7 @@ pub(super) struct Probe {
     indirect_at: Option<Time>,
     /// When the target is suspected.
     ends: Time,
-    /// The helpers. An ack from any of them counts, even after its nack.
+    /// The peers that were asked to probe indirectly (helpers). An ack from any of them counts, even after its nack.
     asked: Vec<NodeId>,
     /// The helpers that have sent neither an ack nor a nack.
     silent: Vec<NodeId>,

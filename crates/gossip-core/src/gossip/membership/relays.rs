@@ -1,4 +1,4 @@
-//! Probes on behalf of others.
+//! Indirect probes on behalf of other nodes.
 
 use super::machine::{Membership, ProbeMessage};
 use super::member::NodeId;
@@ -39,7 +39,7 @@ impl Membership {
             seq,
             requester,
             requester_seq,
-            // Before the prober times out (Lifeguard, section IV.A: at 80 % of the timeout).
+            // Send the nack before the prober times out (Lifeguard, section IV.A: at 80 % of the timeout).
             nack_at: Some(now + self.config.probe_timeout.mul_f64(0.8)),
             ends: now + self.config.max_indirect_wait(),
         });

@@ -55,7 +55,7 @@ impl Suspicion {
         self.confirmed_by.len()
     }
 
-    /// The accuser to name when `sender` forwards this suspicion: `sender` if its own probe failed, otherwise the first
+    /// The accuser to report when `sender` forwards this suspicion: `sender` if its own probe failed, otherwise the first
     /// accuser. Confirmations must be independent, so forwarding does not count as one (Lifeguard, section IV.B).
     pub(super) fn accuser(&self, sender: NodeId) -> NodeId {
         if self.confirmed_by.contains(&sender) { sender } else { self.first }

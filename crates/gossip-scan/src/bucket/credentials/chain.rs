@@ -70,7 +70,7 @@ impl Chain<'_> {
         let origin = format!("profile {:?}", profile.name);
         let pair = profile.get("aws_access_key_id").zip(profile.get("aws_secret_access_key"));
         let fixed = pair.map(|(id, secret)| Keys::fixed(id, secret, profile.get("aws_session_token"), &origin));
-        // A source profile provides its own keys first. That lets a role name its own profile as the source.
+        // A source profile's own keys take precedence. That lets a role use its own profile as the source.
         if fixed.is_some() && !visited.is_empty() {
             return Ok(fixed);
         }

@@ -18,7 +18,7 @@ const CONCURRENT_PINS: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinnedRepository {
-    /// The prefix of its paths in a report.
+    /// The prefix of the repository's paths in a report.
     pub name: Key,
     pub(super) location: Location,
     /// The refs, or the reason why they could not be read.
@@ -72,9 +72,10 @@ enum Candidate {
     Unreadable(PathBuf, String),
 }
 
-/// Pins the repository at each URL, the one that contains each folder, and, for a full scan, those below each folder.
+/// Pins the refs of the repository at each URL, the repository that contains each folder, and, for a full scan, the repositories
+/// below each folder.
 ///
-/// A repository that is named twice or has several work trees is returned once.
+/// A repository that is specified twice or has several work trees is returned once.
 pub fn pin(paths: &[PathBuf], options: &HistoryOptions) -> io::Result<Vec<PinnedRepository>> {
     let excluded = exclusions(&options.exclude)?;
     let mut candidates = Vec::new();
@@ -90,7 +91,7 @@ pub fn pin(paths: &[PathBuf], options: &HistoryOptions) -> io::Result<Vec<Pinned
         if options.selection == Selection::All && path.is_dir() {
             nested = nested_repositories(path, |folder| excluded.matched(folder, true).is_ignore());
         }
-        // A folder that only holds repositories need not be in one.
+        // A folder that only contains repositories need not be inside a repository itself.
         if nested.first().is_none_or(|(first, _)| first != path && has_enclosing_repository(path)) {
             candidates.push(Candidate::Folder(path.clone()));
         }
@@ -132,7 +133,7 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
         }
         Candidate::Unreadable(folder, reason) => (PinnedRepository::folder(&folder, Err(reason)), None),
         Candidate::Folder(folder) | Candidate::Root(folder) => match Repository::open(&folder) {
-            // git skips a damaged repository and selects the one around it.
+            // git skips a damaged repository and selects the enclosing one.
             Ok(repository) if is_root && !repository.prefix.is_empty() => {
                 (PinnedRepository::folder(&folder, Err("git cannot read it: it is damaged".into())), None)
             }

@@ -1,7 +1,7 @@
 //! Finds the part of a large text file that an edit can affect.
 //!
-//! The engine needs at most [`OVERLAP`] bytes to recognize a secret, because that is all that two chunks of a large file
-//! share. So a secret that an edit adds lies within that distance of the edit.
+//! The engine needs at most [`OVERLAP`] bytes to recognize a secret, because two consecutive chunks of a large file overlap by
+//! only that much. So a secret that an edit adds lies within that distance of the edit.
 
 use crate::archive;
 use crate::text::OVERLAP;

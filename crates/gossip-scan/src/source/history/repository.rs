@@ -38,7 +38,7 @@ pub(super) struct OpenRepository {
     shallow: BTreeSet<String>,
     /// The repository's own rules.
     engine: Option<Arc<Engine>>,
-    /// Covers the settings of this repository that affect a commit's findings.
+    /// Derived from the settings of this repository that affect a commit's findings.
     version: Version,
     settings: Arc<Settings>,
     cache: BlobCache,
@@ -215,7 +215,7 @@ impl OpenRepository {
         };
         if let Some(engine) = &self.engine {
             revision.warnings.clone_from(&engine.rules().warnings);
-            // The report needs these to tell whether an id in the list is unknown.
+            // The report needs these rules to tell whether a rule id in the ignore list is unknown.
             let list = revision.ignore_list.as_deref().unwrap_or_default();
             let is_listed = |rule: &RuleInfo| rule.ids().any(|id| list.contains(&format!(":{id}:")));
             revision.rules = engine.rules().infos().into_iter().filter(is_listed).collect();

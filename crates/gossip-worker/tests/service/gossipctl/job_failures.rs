@@ -64,7 +64,7 @@ fn a_broken_machine_stops_and_uses_no_tries() {
     let (_, err) = expect_exit(6, fixture.worker("-j 4 --tries 2", "echo no module >&2; exit 1").output());
     assert!(err.contains("items failed in a row"), "{err}");
     assert_eq!(failed(&fixture, &["item"]), json!([]));
-    // Every item now needs both of its tries.
+    // Every item now needs both of its attempts.
     let (out, _) = expect_exit(0, fixture.worker("-j 4 --tries 2", "! mkdir $1 2>/dev/null && echo $1").output());
     assert_eq!(sorted_numbers(&out), Vec::from_iter(0..16));
 }
@@ -105,7 +105,7 @@ fn an_item_that_kills_its_supervisor_leaves_no_process() {
 #[test]
 fn an_item_that_kills_its_worker_is_set_aside_but_not_its_neighbours() {
     let fixture = Fixture::with_job("--ids 0..6");
-    // Item 0 is running at each crash, unless one of the two runs alone.
+    // Item 0 is running at each crash, unless item 0 or item 3 runs alone.
     let script =
         "case $1 in 0) sleep 1.5 ;; 3) read -r _ _ _ worker _ < /proc/$PPID/stat; kill -9 $worker; sleep 60 ;; esac
         echo $1 >> seen";
@@ -123,7 +123,7 @@ fn a_command_from_before_a_machine_broke_is_no_evidence_against_an_item() {
     let script = "touch started; until [ -e go ]; do sleep 0.05; done";
     let good = fixture.worker("--worker good", script).spawn().unwrap();
     until("the good worker is busy", || fixture.folder.path().join("started").exists());
-    // Its first command succeeds, but only after a later one has failed.
+    // This worker's first command succeeds, but only after a later one has failed.
     let script =
         "if mkdir once; then until [ -s failed ]; do sleep 0.05; done; sleep 0.2; else echo >> failed; exit 1; fi";
     let breaking = fixture.worker("--worker breaking -j 2 --tries 2", script).spawn().unwrap();

@@ -97,7 +97,7 @@ fn signals_are_forwarded_and_the_shard_is_released() {
         (Signal::SIGQUIT, 131, "QUIT"),
     ] {
         let _ = fs::remove_file(fixture.folder.path().join("pids"));
-        // It exits with 0, as many programs do on a signal.
+        // The script exits with 0, as many programs do on a signal.
         let script = format!("trap 'echo {name} >> got; exit 0' {name}; echo $$ > pids; while :; do sleep 0.1; done");
         let worker = fixture.worker("", &script).spawn().unwrap();
         fixture.pids(1);
@@ -153,7 +153,7 @@ async fn two_scripts_never_hold_one_shard_while_leaders_are_paused_and_workers_k
 
 #[test]
 fn checkpoints_out_of_order_skip_no_key() {
-    // The first try either shows the disorder itself, or stops before it and leaves that to the second.
+    // The first attempt either reveals the out-of-order key itself, or stops before it so that the second attempt does.
     for (first_try, expected) in [("yak ant", "yak ant yak ant bee "), ("yak", "yak yak ant bee ")] {
         let fixture = Fixture::with_shards("a:..");
         let script = format!(

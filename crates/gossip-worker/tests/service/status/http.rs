@@ -41,7 +41,7 @@ impl Connection {
         Connection(BufReader::new(Box::new(connect(address))))
     }
 
-    /// Trusts the CA of `trusted`, and presents the named certificate of a folder, if one is given.
+    /// Trusts the CA of `trusted`, and presents the client certificate `own` (a folder and a name), if one is given.
     pub(super) fn tls(address: &str, trusted: &Certs, own: Option<(&Certs, &str)>) -> Self {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(trusted.file("ca.crt")).unwrap()).unwrap();

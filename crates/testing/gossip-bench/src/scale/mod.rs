@@ -40,7 +40,7 @@ pub(crate) async fn print(shards: usize) -> Result<()> {
     Ok(())
 }
 
-/// Starts a cluster, and a table for its phases.
+/// Starts a cluster, and a table with a row for each benchmark phase.
 async fn start(title: &str) -> Result<(Gossip<false>, Client)> {
     println!("\n{title:42}  seconds     calls  slowest ms  disk ms  elections    MiB");
     wait_for_idle_disk().await?;
@@ -49,7 +49,8 @@ async fn start(title: &str) -> Result<(Gossip<false>, Client)> {
     Ok((service, client))
 }
 
-/// Waits up to a minute for an idle disk. A virtual machine's disk may stall while the host reclaims the last cluster's memory.
+/// Waits up to a minute for an idle disk. A virtual machine's disk may stall while the host reclaims the previous cluster's
+/// memory.
 async fn wait_for_idle_disk() -> Result<()> {
     for _ in 0..12 {
         if slowest_sync(sleep(Duration::from_secs(5))).await?.1 < Duration::from_millis(10) {
@@ -123,7 +124,7 @@ async fn register(client: &Client, kept: usize, all: usize) -> Result<Times> {
     Ok(times)
 }
 
-/// Pauses a follower until the leader has dropped the entries that it needs.
+/// Pauses a follower until the leader has dropped the log entries that the follower needs.
 async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
     let leader = service.leader().await?;
     let follower = service.servers().iter().find(|server| server.endpoint != leader).context("no follower")?;
@@ -150,7 +151,7 @@ async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
     phase(service, "  while it catches up by a snapshot", during(&client, runs, caught_up)).await
 }
 
-/// Splits one run into `shards`, and makes the calls that concern all of them. The workers use another run.
+/// Splits one run into `shards` shards, and makes the calls that involve all of them. The workers use another run.
 async fn one_large_run(shards: usize) -> Result<()> {
     const RUN: &str = "large";
     /// Nodes free memory after they have responded.

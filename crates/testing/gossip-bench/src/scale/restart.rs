@@ -25,7 +25,7 @@ pub(crate) async fn print(shards: usize, rounds: u64, last_release: Option<&Path
     let builds = last_release.map(|program| ("the last release", program)).into_iter();
     let builds: Vec<_> = builds.chain([("this build", this_build.as_path())]).collect();
     let is_filled = data.is_some_and(|data| data.join("n1").exists());
-    // The older build writes the folder, and the level is held so that it can still open it afterwards.
+    // The older build writes the folder, and the cluster level is pinned so that the older build can still open it afterwards.
     let setup =
         Setup { program: Some(builds[0].1.into()), nodes: 1, folder: data.map(Path::to_path_buf), ..Setup::default() };
     let mut service = Gossip::<false>::launch(&setup).await?;

@@ -20,7 +20,7 @@ pub(super) async fn back_up(client: &Client, mut to: impl Write) -> Result<()> {
     Ok(())
 }
 
-/// In MiB. A new process loads a backup, because this one would reuse memory that it has freed.
+/// Returns the memory in MiB. A new process loads a backup, because this process would reuse memory that it has freed.
 pub(super) async fn measure(client: &Client) -> Result<u64> {
     let mut file = tempfile::tempfile()?;
     back_up(client, &file).await?;

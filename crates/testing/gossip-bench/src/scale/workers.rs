@@ -97,7 +97,7 @@ async fn work(client: Client, number: usize, runs: usize, turns: impl Iterator<I
             times.of("checkpoint", client.checkpoint(client.op_id(), &run, lease, cursor)).await?;
         }
         if turn % SPLIT_EVERY == 0 {
-            // After every cursor, and before the last split of this shard.
+            // This key sorts after every cursor, and before this shard's previous split point.
             let at = key(format!("z{:06}", 999_999 - fence));
             times.of("split", client.split_residual(client.op_id(), &run, lease, at)).await?;
         }

@@ -1,9 +1,9 @@
-//! Which nodes must serve after the faults, according to the nemesis's last `:heal`.
+//! Which nodes must be available after the faults end, according to the nemesis's last `:heal`.
 //!
-//! `:value {:unmended ["n3"]}` names the nodes that may still have faults (`histories/README.md`). If they are fewer
-//! than half of the nodes, only they are excused. Otherwise the rest may lack a majority, and all nodes are excused. A
-//! failed heal that names no nodes excuses all too, unless its error is `:not-serving`: that heal did end the faults. A
-//! history without a heal counts as free of faults.
+//! `:value {:unmended ["n3"]}` lists the nodes that may still have faults (`histories/README.md`). If they are fewer than half of
+//! the nodes, only they are exempt. Otherwise the rest may lack a majority, and all nodes are exempt. A failed heal op that lists
+//! no nodes also exempts all nodes, unless its error is `:not-serving`: that op did end the faults. A history without a heal op
+//! counts as free of faults.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +20,11 @@ pub(crate) enum Healing<'a> {
 }
 
 impl<'a> Healing<'a> {
-    /// The result of one heal, in a history with these nodes.
+    /// The result of one heal op, in a history with these nodes.
     pub(crate) fn of(heal: &'a Op, nodes: &BTreeSet<Name<'a>>) -> Self {
         match heal.value.some("unmended").map(Value::items) {
             Some(named) => {
-                // An unreadable list could name any node.
+                // An unreadable list could contain any node.
                 let Some(named) = named else { return Self::Open };
                 let still_faulty: BTreeSet<Name<'a>> = named.iter().map(name).collect();
                 let all = nodes.union(&still_faulty).count();
@@ -43,7 +43,7 @@ impl<'a> Healing<'a> {
         self.still_faulty().is_some_and(|still_faulty| !still_faulty.contains(node))
     }
 
-    /// `None` if all nodes are excused.
+    /// `None` if all nodes are exempt from the availability checks.
     pub(crate) fn still_faulty(&self) -> Option<&BTreeSet<Name<'a>>> {
         match self {
             Self::Over { still_faulty } => Some(still_faulty),
@@ -52,7 +52,7 @@ impl<'a> Healing<'a> {
     }
 }
 
-/// Whether a heal failed because of the harness.
+/// Whether a heal op failed because of the harness.
 pub(crate) fn has_failed(heal: &Op) -> bool {
     heal.has_failed() && heal.reason().as_deref() != Some("not-serving")
 }
@@ -66,7 +66,7 @@ pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
     last_heal(ops).map_or(Healing::Over { still_faulty: BTreeSet::new() }, |heal| Healing::of(heal, &nodes))
 }
 
-/// Describes what a failed heal leaves unjudged. Such a run cannot pass.
+/// Describes what cannot be checked because a heal op failed. Such a run cannot pass.
 pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
         Healing::Open => Some("the faults were not ended, so progress was not checked".to_owned()),

@@ -21,14 +21,14 @@ pub(crate) struct Lease<'a> {
     pub(crate) renewals: Vec<Call<'a>>,
     /// All responses to the grant, including replays.
     pub(crate) answers: Vec<Call<'a>>,
-    /// The position in the history where its holder first tried to give it up.
+    /// The position in the history where the holder first tried to give up the lease.
     pub(crate) ended_from: Option<usize>,
     /// The time of that attempt, in nanoseconds on the recorder's clock.
     pub(crate) ended_at: Option<i64>,
 }
 
 impl<'a> Lease<'a> {
-    /// Whether it may have been released before another lease's grant returned.
+    /// Whether this lease may have been released before another lease's grant returned.
     pub(crate) fn given_up_before(&self, other: &Lease<'_>) -> bool {
         self.ended_from.is_some_and(|from| from < other.end)
     }

@@ -1,5 +1,5 @@
-//! Facts that several checks need: the calls, run and leases of each shard. They come from client calls. Only clock
-//! rates and the final heal come from the nemesis.
+//! Facts that several checks need: the calls, run and leases of each shard. They come from client calls. Only clock rates and the
+//! result of the last heal op come from the nemesis.
 
 mod kinds;
 mod names;
@@ -26,20 +26,20 @@ pub(crate) struct Facts<'a> {
     /// The calls of each shard, as indexes into `calls`, in order of invocation.
     pub(crate) by_shard: BTreeMap<Name<'a>, Vec<usize>>,
     pub(crate) leases: BTreeMap<Name<'a>, Vec<Lease<'a>>>,
-    /// Why the calls about some runs are not among `calls`: one sentence for each.
+    /// Why the calls about some runs are not among `calls`: one sentence for each such run.
     pub(crate) left_out: Vec<String>,
     /// The run that each shard belongs to.
     pub(crate) runs: Runs<'a>,
     /// For each run, the position of the first deletion that may have taken effect.
     deleted_from: HashMap<Name<'a>, usize>,
-    /// The result of the final heal.
+    /// The result of the nemesis's last heal op, which ends all faults.
     pub(crate) healing: Healing<'a>,
     /// Whether monotonic clocks kept within the drift margin.
     pub(crate) rates_are_sane: bool,
 }
 
 impl<'a> Facts<'a> {
-    /// If `rates_are_sane` is `None`, the history's skews decide.
+    /// If `rates_are_sane` is `None`, it is derived from the clock skews in the history.
     pub(crate) fn new(ops: &'a [Op], rates_are_sane: Option<bool>) -> Result<Self, HistoryError> {
         let mut calls = history::calls(ops)?;
         calls.retain(|call| is_judged(call.f()));
@@ -93,12 +93,12 @@ impl<'a> Facts<'a> {
         known
     }
 
-    /// Whether a run may have been deleted before a position in the history. The empty name stands for any run.
+    /// Whether a run may have been deleted before a position in the history. The empty name matches any run.
     pub(crate) fn may_be_deleted(&self, run: &str, place: usize) -> bool {
         self.deleted_from.get(run).is_some_and(|at| *at < place)
     }
 
-    /// A violation at these positions in the history. The report blames the last one.
+    /// A violation at these positions in the history. The report shows the last one as the offending op.
     pub(crate) fn violation(&self, message: String, places: impl IntoIterator<Item = usize>) -> Violation {
         let mut places: Vec<usize> = places.into_iter().filter(|&p| p != OPEN_END).collect();
         places.sort_unstable();
@@ -120,9 +120,9 @@ fn deleted_from<'a>(calls: &[Call<'a>]) -> HashMap<Name<'a>, usize> {
     from
 }
 
-/// A holder shortens its lease by this share, so that smaller clock drift cannot make beliefs overlap. The judge links
-/// no product code, so this copies `gossip_client::DRIFT_MARGIN`; a test compares the two. The simulator derives its
-/// clock rates from it.
+/// A holder shortens its lease by this fraction, so that smaller clock drift cannot make two holders rely on a shard at once. The
+/// checker links no product code, so this copies `gossip_client::DRIFT_MARGIN`; a test compares the two. The simulator derives
+/// its clock rates from it.
 pub const DRIFT_MARGIN_PPM: u64 = 100_000;
 
 /// Whether all skews stayed within the drift margin. The value of a `:skew` maps nodes to clocks (`{"n1" {:wall-ms 0,

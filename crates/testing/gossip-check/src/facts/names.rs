@@ -1,7 +1,7 @@
 //! Finds runs whose names are ambiguous without the order of the log.
 //!
-//! A deleted run's name can be reused, and two runs can have shards of the same name. Treating the two as one would
-//! fail a correct service. Checks that go by name therefore skip all calls about such runs.
+//! A deleted run's name can be reused, and two runs can have shards of the same name. Treating the two as one would fail a
+//! correct service. Checks that rely on names therefore skip all calls about such runs.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
     let strays = by_run.remove("").unwrap_or_default();
     for (run, mut calls) in by_run {
         if !calls.iter().any(|call| call.f() == "register") {
-            // Its shards are unknown, so any shard without a run may belong to it.
+            // This run's shards are unknown, so any shard without a known run may belong to it.
             calls.extend(&strays);
         }
         if may_be_recreated(&calls) {
@@ -49,7 +49,7 @@ fn may_be_recreated(calls: &[&Call<'_>]) -> bool {
     calls.iter().filter(|call| call.f() == "delete-run").any(|deletion| {
         let reappears = match makers().find(|maker| maker.end() > deletion.at) {
             Some(maker) => answers().any(|call| call.end() > deletion.at.max(maker.at)),
-            // Its creation was not recorded, so a second one might not be either.
+            // The run's creation was not recorded, so a second creation might not be either.
             None => {
                 let gone = if deletion.ok() { deletion.end() } else { deletion.at };
                 makers().next().is_none() && answers().any(|call| call.at > gone)

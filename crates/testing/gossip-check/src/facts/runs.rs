@@ -33,8 +33,7 @@ pub(crate) fn records<'a>(call: &Call<'a>) -> impl Iterator<Item = (Name<'a>, &'
 pub(crate) struct Runs<'a>(HashMap<Name<'a>, Name<'a>>);
 
 impl<'a> Runs<'a> {
-    /// A shard belongs to the run of its registration or of its parent. Failing that, it belongs to the run that a
-    /// response names.
+    /// A shard belongs to the run of its registration or of its parent. Failing that, it belongs to the run given in a response.
     pub(super) fn new(calls: &[Call<'a>]) -> Self {
         let mut runs = Self::default();
         let makers: Vec<&Call<'a>> =
@@ -61,7 +60,7 @@ impl<'a> Runs<'a> {
     }
 
     pub(crate) fn of(&self, shard: &str) -> Name<'a> {
-        // Children are named after their root.
+        // A child shard's name starts with the name of its root shard.
         self.0.get(shard).or_else(|| self.0.get(shard.split_once('~')?.0)).cloned().unwrap_or_default()
     }
 

@@ -32,7 +32,7 @@ impl<'a> Call<'a> {
         self.completion.is_some_and(|c| c.typ == OpType::Ok)
     }
 
-    /// Whether it definitely had no effect.
+    /// Whether the call definitely had no effect.
     pub fn failed(&self) -> bool {
         self.completion.is_some_and(|c| c.typ == OpType::Fail)
     }
@@ -42,7 +42,7 @@ impl<'a> Call<'a> {
         !self.ok() && !self.failed()
     }
 
-    /// The position after which it can no longer take effect.
+    /// The position after which the call can no longer take effect.
     pub fn end(&self) -> usize {
         self.completed_at.filter(|_| !self.open()).unwrap_or(OPEN_END)
     }
@@ -81,7 +81,7 @@ impl<'a> Call<'a> {
         self.output(key).and_then(Value::as_i64)
     }
 
-    /// The shard that it affected, if known.
+    /// The shard that the call affected, if known.
     pub fn shard(&self) -> Option<Name<'a>> {
         self.output("shard").map(name)
     }
@@ -104,8 +104,8 @@ pub fn name(value: &Value) -> Name<'_> {
 ///
 /// # Errors
 ///
-/// A process invokes while its last call is open, or completes a call that it did not invoke. Ops carry no line number,
-/// so the error assumes one op a line, as [`crate::history::write`] writes them.
+/// A process invokes while its last call is pending, or completes a call that it did not invoke. Ops carry no line number, so the
+/// error assumes one op per line, as [`crate::history::write`] writes them.
 pub fn calls(ops: &[Op]) -> Result<Vec<Call<'_>>, HistoryError> {
     let mut calls: Vec<Call<'_>> = Vec::with_capacity(ops.len() / 2 + 1);
     let mut open: HashMap<i64, usize> = HashMap::new();

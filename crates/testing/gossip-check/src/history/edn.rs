@@ -1,4 +1,4 @@
-//! An EDN parser. It is our own because a history has millions of ops, and because an error must name the op's field.
+//! An EDN parser. It is hand-written because a history has millions of ops, and because an error must identify the op's field.
 //! `gossip-bench --only judge` compares it with `clojure-reader`.
 //!
 //! No check reads regular expressions, ratios, big integers or vars, so they are kept as strings or symbols.
@@ -7,10 +7,10 @@ use std::collections::BTreeSet;
 
 use super::value::{Map, Value};
 
-/// Replaces half of a surrogate pair.
+/// Replaces an unpaired surrogate.
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 
-/// Deeper than any op, and shallow enough for the stack.
+/// The nesting limit: deeper than any op, and shallow enough not to overflow the stack.
 const MAX_DEPTH: usize = 64;
 
 /// A map's first keys are scanned for duplicates. Later ones go into a set, or a large map would take quadratic time.
@@ -272,7 +272,7 @@ impl<'a> Parser<'a> {
         Ok(unit)
     }
 
-    /// No check reads characters, so one is kept as a symbol, exactly as written.
+    /// No check reads character literals, so they are kept as symbols, exactly as written.
     fn character(&mut self) -> Result<Value> {
         self.at += 1;
         let start = self.at;

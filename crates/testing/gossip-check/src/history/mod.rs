@@ -1,5 +1,5 @@
-//! Histories in Jepsen's EDN form: one op per line, `{:process 0, :type :invoke, :f :acquire, :value {...}, :time 17,
-//! :index 0}`, with `:error [reason detail]` on an op that failed or stayed open.
+//! Histories in Jepsen's EDN form: one op per line, `{:process 0, :type :invoke, :f :acquire, :value {...}, :time 17, :index 0}`,
+//! with `:error [reason detail]` on an op that failed or has an unknown outcome.
 //!
 //! Every test tier writes this format, and every checker reads it. The reader also accepts Jepsen's tag
 //! (`#jepsen.history.Op{...}`), ops that span several lines, and a vector or list around all ops. The writer uses none
@@ -59,7 +59,7 @@ impl Op {
         matches!(self.process, Process::Client(_))
     }
 
-    /// Whether it records a failure. Nemesis ops are always `:info`, so only their `:error` shows one.
+    /// Whether the op records a failure. Nemesis ops are always `:info`, so only their `:error` shows a failure.
     pub fn has_failed(&self) -> bool {
         self.error.is_some() || self.typ == OpType::Fail
     }
@@ -90,11 +90,11 @@ pub fn number(ops: &mut [Op]) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum OpType {
     Invoke,
-    /// It took effect.
+    /// The operation took effect.
     Ok,
-    /// It definitely had no effect.
+    /// The operation definitely had no effect.
     Fail,
-    /// It may take effect at any later time, or never.
+    /// The operation may take effect at any later time, or never.
     Info,
 }
 

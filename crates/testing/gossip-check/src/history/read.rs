@@ -286,7 +286,7 @@ struct Draft {
 }
 
 impl Draft {
-    /// Marks a field as present. Returns false if it already was.
+    /// Marks a field as present. Returns false if it was already present.
     fn is_first(&mut self, name: &str) -> bool {
         let usual = ["process", "type", "f", "value", "time", "index", "error"];
         let Some(bit) = usual.iter().position(|usual| *usual == name) else { return !self.ext.contains_key(name) };

@@ -19,7 +19,7 @@ impl<W: io::Write> Writer<W> {
         Self { out, line: String::with_capacity(256), next: 0 }
     }
 
-    /// Writes the op with the next index, ignoring its own, and returns that index.
+    /// Writes the op with the next index, ignoring the op's own index, and returns the index used.
     pub fn append(&mut self, op: &Op) -> io::Result<u64> {
         let index = self.next;
         self.line(op, index)?;

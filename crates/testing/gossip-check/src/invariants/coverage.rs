@@ -1,9 +1,8 @@
 //! Checks that the planned faults took effect. Otherwise the run is *unknown*; this check never finds a violation.
 //!
-//! A fault counts if the nemesis recorded it without `:error` and clients called afterwards. Jepsen records each fault
-//! twice: at its start and when it is done. A partition or client fault also needs its own stop op, which reports
-//! whether it affected traffic. A lease expired if its holder kept it and the shard's next grant came at or after its
-//! deadline.
+//! A fault counts if the nemesis recorded it without `:error` and clients made calls afterwards. Jepsen records each fault twice:
+//! at its start and when it is done. A partition or client fault also needs its own stop op, which reports whether it affected
+//! traffic. A lease expired if its holder did not give it up and the shard's next grant came at or after its deadline.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -119,7 +118,7 @@ fn ended(ops: &[Op], start: &str, end: &str) -> u64 {
     count
 }
 
-/// For each expired lease, the real time until which its holder believed it valid.
+/// For each expired lease, the real time until which its holder relied on it.
 fn expiries(facts: &Facts<'_>) -> impl Iterator<Item = Option<i64>> {
     let mut ended = Vec::new();
     for leases in facts.leases.values() {

@@ -1,10 +1,10 @@
-//! G1, convergence: every live node's gossip view becomes the same.
+//! Invariant G1, convergence: every live node's gossip view becomes the same.
 //!
 //! The check takes each node's last final view separately, because a union would hide a fact that one node lacks. All
 //! views must be equal, and must have every published fact at its version or a later one. A node that was asked for its
 //! view must answer at least once.
 //!
-//! The views and facts of nodes that were not healed at the end are ignored ([`crate::facts::healing`]).
+//! The views and facts of nodes that may still have faults at the end are ignored ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

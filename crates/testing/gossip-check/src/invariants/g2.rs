@@ -1,16 +1,16 @@
-//! G2, gossip latency: a published fact arrives within a bound at every reachable node, and its version never
+//! Invariant G2, gossip latency: a published fact arrives at every reachable node within a time bound, and its version never
 //! decreases.
 //!
 //! A view may lack a published version only within the bound. The time counts from the publication, or from when the
 //! nodes began to [reach](reach) each other, whichever is later. Facts from before their owner's last restart do not
 //! count.
 //!
-//! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node counts
-//! from the beginning, and its old facts may still be in transit.
+//! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node resets its
+//! version counter, and its old facts may still be in transit.
 //!
-//! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed
-//! fault counts in full, because it may have been applied in part. A failed repair does not count. After a heal,
-//! nodes that were not healed still count as down ([`crate::facts::healing`]).
+//! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed fault counts
+//! in full, because it may have been applied in part. A failed repair does not count. After a heal op, nodes that it did not
+//! repair still count as down ([`crate::facts::healing`]).
 
 mod reach;
 #[cfg(test)]
@@ -34,12 +34,12 @@ type Published<'a> = BTreeMap<Fact<'a>, Vec<(i64, i64, usize)>>;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) healthy: i64,
-    /// While a node is down or a link is cut, exchanges with that peer are wasted. Without this bound, `healthy`
-    /// applies throughout, and every repair restarts it for all nodes.
+    /// The bound while a node is down or a link is cut, when exchanges with that peer are wasted. Without this bound, `healthy`
+    /// applies throughout, and every repair restarts the timer for all nodes.
     pub(crate) degraded: Option<i64>,
 }
 
-/// The two parts of G2.
+/// The two parts of invariant G2.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     /// Facts that missed the bound: a liveness property.
@@ -62,7 +62,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
             if may_restart(op) {
                 last_restart = Some(at);
             }
-            // A fault that began during the read excuses it too.
+            // A fault that began during the read also exempts that read.
             if may_have_taken_effect(op) {
                 reach.take(op);
             }
@@ -170,13 +170,13 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
     })
 }
 
-/// A failed fault may have been applied in part. A failed heal lists the nodes that it did not repair.
+/// A failed fault may have been applied in part. A failed heal op lists the nodes that it did not repair.
 fn may_have_taken_effect(op: &Op) -> bool {
     matches!(&*op.f, "start-partition" | "kill" | "power-loss" | "pause" | "shrink" | "heal" | "upgrade" | "downgrade")
         || !op.has_failed()
 }
 
-/// Whether the op should have ended a fault, but did not. A heal that only reports `not-serving` did end it.
+/// Whether the op should have ended a fault, but did not. A heal op that only reports `not-serving` did end the fault.
 fn leaves_fault_active(op: &Op) -> bool {
     let ends = matches!(&*op.f, "stop-partition" | "heal" | "start" | "resume" | "grow");
     ends && has_failed(op) && op.is_failed_repair()

@@ -1,7 +1,7 @@
 //! Jobs: every good item is processed, and exactly the bad ones are reported as failed.
 //!
-//! A lost item or a wrong report violates S4. A job that does not finish, or that gives up on a good item, violates S6,
-//! because a machine that is starved of CPU can cause that too.
+//! A lost item or a wrong report violates invariant S4. A job that does not finish, or that gives up on a good item, violates
+//! invariant S6 (progress), because a machine that is starved of CPU can cause that too.
 //!
 //! A `:read-job` invocation lists a job's `:items`, and the `:bad` ones that no worker can process. Its completion adds
 //! `:processed`, `:failed`, the `:exit-code` that reported the outcome, and optionally `:exit-code-after-skip`. An item

@@ -36,7 +36,7 @@ pub enum Invariant {
     G2,
     /// The planned faults took effect.
     Faults,
-    /// Each name in the history is unambiguous. Reported only if one is not.
+    /// Each name in the history is unambiguous. Reported only if a name is ambiguous.
     Names,
 }
 

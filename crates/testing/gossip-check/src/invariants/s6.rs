@@ -1,7 +1,7 @@
-//! S6, progress: after the faults heal, every node serves and every shard can be driven to a terminal state within a
-//! bound.
+//! Invariant S6, progress: after the faults end, every node serves requests and every shard can be driven to a terminal state
+//! within a time bound.
 //!
-//! The run enforces the time bound. This check looks at the final reads:
+//! The test run enforces the time bound. This check looks at the final reads:
 //!
 //! - Each node that was asked for a shard or run must respond at least once. "Not found" counts; views and stale reads
 //!   do not.
@@ -10,10 +10,10 @@
 //! - Every scan must finish.
 //! - Every job must finish, and must not give up on a good item ([`super::jobs`]).
 //!
-//! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see
+//! The third rule skips shards whose run may have been deleted, and shards that a final read reports as not found (see invariant
 //! S8).
 //!
-//! Nodes that still have faults are excused ([`crate::facts::healing`]).
+//! Nodes that still have faults are exempt ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -1,11 +1,12 @@
-//! S9, scanned exactly once: the report of a shared scan lists each file and each secret once, even if workers crashed.
+//! Invariant S9, scanned exactly once: the report of a distributed scan lists each file and each secret once, even if workers
+//! crashed.
 //!
-//! `:plant` lists each file's versions, and the secrets in each version. A file that changes during the scan may match
-//! any one version. The last successful `:read-report` lists what was scanned and found. The check counts files that
-//! were skipped or scanned twice, and secrets that were missed, reported twice or invented.
+//! `:plant` lists each file's versions, and the secrets in each version. A file that changes during the scan may match any one
+//! version. The last successful `:read-report` lists what was scanned and found. The check counts files that were skipped or
+//! scanned twice, and secrets that were missed, reported twice, or reported but never planted.
 //!
-//! A finished scan without a complete report is a violation too, unless all nodes are excused
-//! ([`crate::facts::healing`]). A scan that did not finish violates S6.
+//! A finished scan without a complete report is a violation too, unless all nodes are exempt ([`crate::facts::healing`]). A scan
+//! that did not finish violates invariant S6.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -14,7 +15,7 @@ use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 
-/// Examples of each kind in a message.
+/// The maximum number of examples of each kind in a message.
 const MAX_EXAMPLES: usize = 3;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {

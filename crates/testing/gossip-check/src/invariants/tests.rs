@@ -60,15 +60,15 @@ fn skew(rate_ppm: i64) -> TestStep {
 
 #[test]
 fn s1_beliefs_must_not_overlap_in_real_time() {
-    // The response to a arrives at 1 ms, the one to b at 3 ms.
+    // The response to worker a arrives at 1 ms, and the response to worker b at 3 ms.
     let a = |until: i64| acquire_at("a", 1, 0, 1000).out("believed-until", until);
     let b = |until: i64| acquire_at("b", 2, 1000, 2000).out("believed-until", until);
     accepts!(S1: a(2_000_000), b(9_000_000));
     accepts!(S1: a(3_000_000), b(9_000_000));
     rejects!(S1: a(3_000_001), b(9_000_000));
-    // A holder stops believing when it sends the release.
+    // A holder stops relying on its lease when it sends the release.
     accepts!(S1: a(9_000_000), write("release", "a", 1), b(9_900_000));
-    // Overlaps are violations up to the drift margin, and are allowed beyond it.
+    // Overlaps are violations while clock rates are within the drift margin, and are allowed beyond it.
     rejects!(S1: skew(FASTEST), a(9_000_000), b(9_900_000));
     accepts!(S1: skew(FASTEST + 1), a(9_000_000), b(9_900_000));
     let ops = history(&steps![a(9_000_000), b(9_900_000)]);
@@ -125,12 +125,12 @@ fn s6_shards_end_and_nodes_serve() {
     rejects!(S6: read("done").input("node", "n1"), read("done").input("node", "n2").failed("timeout"));
     accepts!(S6: read("done").input("node", "n1").failed("overloaded"), read("done").input("node", "n1"));
     rejects!(S6: read_run(vec![leaf("s", "parked", None, None)]).last());
-    // A shard must be in a final read, unless it was created after them.
+    // A shard must appear in a final read, unless it was created after the final reads.
     let two = || register(&[("s", None, Some("40")), ("t", Some("40"), None)]);
     rejects!(S6: two(), read("done"));
     accepts!(S6: two().lost(), read("done").by(1));
     accepts!(S6: read("done"), two());
-    // Final reads that are empty or about another run do not help.
+    // Final reads that are empty or about another run do not satisfy the check.
     let other = || read_run(vec![]).input("run", "q").last();
     rejects!(S6: two(), other().input("node", "n1"));
     rejects!(S6: two(), other().input("node", "n1").failed("run-not-found"));
@@ -139,7 +139,7 @@ fn s6_shards_end_and_nodes_serve() {
     accepts!(S6: two(), read("done"), read_run(vec![leaf("s", "done", None, None), leaf("t", "done", None, None)]).last());
 }
 
-/// The violations are in `histories/bad`.
+/// The histories that violate this invariant are in `histories/bad`.
 #[test]
 fn g1_views_converge() {
     let publish = || TestCall::new("publish", Value::map([("node", "n1"), ("key", "k")])).input("version", 2);

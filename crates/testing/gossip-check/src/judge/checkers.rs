@@ -8,7 +8,7 @@ pub struct Checker {
     /// For example `Knossos`.
     pub name: String,
     pub validity: Validity,
-    /// What it checked, or why it could not decide.
+    /// What the checker checked, or why it could not decide.
     pub detail: String,
 }
 
@@ -20,7 +20,7 @@ impl Verdict {
         Some(Checker { name: found.checker.clone(), validity, detail: format!("{} responses", found.count) })
     }
 
-    /// Lists the checkers in the report. The verdict is no better than the worst of theirs.
+    /// Lists the checkers in the report. The overall verdict is no better than the worst checker's verdict.
     #[must_use]
     pub fn with_checkers(self, checkers: Vec<Checker>) -> Self {
         let validity = Validity::merge(checkers.iter().map(|checker| checker.validity).chain([self.validity]));

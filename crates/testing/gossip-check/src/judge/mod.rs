@@ -47,15 +47,15 @@ pub struct Options {
     pub invariants: BTreeSet<Invariant>,
     /// Invariants that need at least one comparison. Otherwise the verdict is unknown.
     pub required: BTreeSet<Invariant>,
-    /// Whether monotonic clock rates stayed within the drift margin. If not, S1 ignores the holders' own deadlines.
+    /// Whether monotonic clock rates stayed within the drift margin. If not, invariant S1 ignores the holders' own deadlines.
     pub rates_are_sane: Option<bool>,
     /// Events that the run must contain. Otherwise it did not test its scenario, and the verdict is unknown.
     pub must_happen: Vec<MustHappen>,
-    /// The time in which a published fact must arrive at every reachable node, in nanoseconds. `None` skips G2.
+    /// The time in which a published fact must arrive at every reachable node, in nanoseconds. `None` skips invariant G2.
     pub gossip_bound_ns: Option<i64>,
-    /// A longer bound for facts that travel while a node is down or a link is cut.
+    /// A longer bound for facts that propagate while a node is down or a link is cut.
     pub gossip_degraded_bound_ns: Option<i64>,
-    /// When the machine was starved of CPU. A deadline that was missed because of that is unknown.
+    /// The periods in which the machine was starved of CPU. A deadline that was missed because of that gives an unknown result.
     pub starvation: Starvation,
     /// The time and memory limits of the linearizability search.
     pub limits: Limits,
@@ -83,7 +83,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Checks and requires one invariant alone.
+    /// Options that check only this invariant, and require it.
     pub fn only(invariant: Invariant) -> Self {
         Self { invariants: [invariant].into(), required: [invariant].into(), ..Self::default() }
     }
@@ -231,7 +231,7 @@ pub fn check_file(path: &Path, options: &Options) -> Result<(Vec<Op>, Verdict), 
     Ok((ops, verdict.with_diagnostics(Diagnostics { harness, ..Diagnostics::default() })))
 }
 
-/// Corruption in the middle of a file must not hide an earlier violation. If there is none, the file is rejected.
+/// Corruption in the middle of a file must not hide an earlier violation. If there is no such violation, the file is rejected.
 fn violation_before(path: &Path, options: &Options, damage: FileError) -> Result<(Vec<Op>, Verdict), FileError> {
     let Ok(ops) = history::open(path) else { return Err(damage) };
     let ops: Vec<Op> = ops.map_while(Result::ok).collect();
@@ -277,7 +277,7 @@ fn gossip_speed(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Che
     check
 }
 
-/// After a failed heal, progress is unknown at best.
+/// If the heal op failed to end the faults, the result of the progress check is unknown at best.
 fn limit_after_failed_heal(check: Check, facts: &Facts<'_>) -> Check {
     match healing::left_out(facts.ops, &facts.healing) {
         None => check,

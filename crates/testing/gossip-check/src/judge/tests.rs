@@ -9,7 +9,7 @@ fn call(f: &str, value: &str, end: &str, time: u64) -> String {
     )
 }
 
-/// The verdict and the violated ids.
+/// The verdict and the ids of the violated invariants.
 fn verdict(history: &str, starved: bool) -> (Validity, Vec<&'static str>) {
     let starvation = Starvation(if starved { vec![0..=100] } else { vec![1_000..=2_000] });
     let options = Options { starvation, gossip_bound_ns: Some(10), ..Options::default() };

@@ -51,7 +51,7 @@ enum Phase<I, O> {
     Applied { call: usize, output: O },
 }
 
-/// A history of one register with reads, writes and compare-and-sets of few values.
+/// A history of one register with reads, writes and compare-and-sets over a small set of values.
 pub fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
     let mut dice = Dice(shape.seed);
     let mut clients = vec![Phase::Idle; shape.clients];
@@ -113,7 +113,7 @@ fn apply_to_register(state: &mut Option<i64>, input: RegisterInput) -> RegisterO
 #[derive(Debug, Default)]
 pub struct ModelService {
     pub service: Service,
-    /// The index of its last log entry.
+    /// The index of the service's last log entry.
     index: u64,
 }
 
@@ -140,7 +140,7 @@ impl ModelService {
         }
     }
 
-    /// Reads the shard that the op names, or else the run.
+    /// Reads the shard that the op refers to, or else the run.
     fn read(&self, mut op: Op) -> Op {
         op.ext.set("log", Value::map([("index", self.index as i64)]));
         let Some(run) = self.service.run("", "r") else {
@@ -212,7 +212,7 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
 
 #[derive(Debug)]
 struct Client {
-    /// Changes when a response is lost.
+    /// The client's process id, which changes when a response is lost.
     process: i64,
     shard: usize,
     phase: Phase<(), Op>,
@@ -220,7 +220,7 @@ struct Client {
 }
 
 impl Client {
-    /// Its next call, at this position in the history.
+    /// Randomly chooses the client's next call, at this position in the history.
     fn draw(&self, dice: &mut Dice, at: usize) -> (&'static str, Value) {
         let shard = shard_name(self.shard);
         let mutation = match (self.held.clone(), dice.below(20)) {

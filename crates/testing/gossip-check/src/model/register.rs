@@ -12,7 +12,7 @@ pub struct Register {
 pub enum RegisterInput {
     Read,
     Write(i64),
-    /// Replaces the first value with the second.
+    /// If the register holds the first value, replaces it with the second.
     Cas(i64, i64),
 }
 

@@ -13,7 +13,7 @@ pub(super) struct Event<'a> {
     pub(super) kind: Kind,
     /// The index into the calls.
     pub(super) call: usize,
-    /// The interval in which it happened, in nanoseconds on the recorder's clock.
+    /// The interval in which the event happened, in nanoseconds on the recorder's clock.
     pub(super) from: i64,
     pub(super) to: i64,
     /// The lease clock at that entry, if known.
@@ -22,13 +22,13 @@ pub(super) struct Event<'a> {
     pub(super) unheard: Option<&'a Value>,
 }
 
-/// Reads come last.
+/// The kind of an event. Reads sort last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     /// The mutation took effect here. The response was lost, but a retry reported this entry.
     Effect,
-    /// A successful response, with the entry in which the mutation took effect. That is 0 if the service has forgotten
-    /// it.
+    /// A successful response, with the index of the entry in which the mutation took effect. The index is 0 if the service no
+    /// longer knows it.
     Answered(u64),
     Refused,
     Shard,

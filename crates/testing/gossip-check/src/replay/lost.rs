@@ -1,5 +1,5 @@
-//! Places unanswered calls in the log. Recorders retry, so few calls stay unanswered. Each of these may or may not have
-//! taken effect. The replay tries them just before the first response that the model cannot explain otherwise.
+//! Places unanswered calls in the log. Recorders retry, so few calls stay unanswered. Each of these may or may not have taken
+//! effect. The replay tries applying them just before the first response that the model cannot explain otherwise.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,7 +10,7 @@ use crate::service::{Expected, Logged, Moment, Mutation, Request};
 
 /// The maximum number of calls that are tried together.
 const DEPTH: usize = 3;
-/// The maximum number of trials for a history. Each copies the state.
+/// The maximum number of trials for a history. Each trial copies the state.
 const TRIALS: usize = 2_000;
 
 /// Identifies a request across its retries.
@@ -27,7 +27,7 @@ fn is_open(call: &Call<'_>) -> bool {
 struct Open {
     request: Request,
     call: usize,
-    /// It can only have taken effect after this entry, and at this lease clock or later.
+    /// The call can only have taken effect after this entry, and at this lease clock or later.
     behind: u64,
     clock: u64,
     /// A retry was refused, so the lost attempt can only have arrived after that.
@@ -84,8 +84,8 @@ impl Lost {
         !self.open.is_empty()
     }
 
-    /// Looks for open calls that explain the event at `at`, which violated `id`. If there are none, the model stays
-    /// unchanged.
+    /// Looks for unanswered calls that explain the event at `at`, which violated invariant `id`. If there are none, the model
+    /// stays unchanged.
     pub(super) fn explain(
         &mut self,
         play: &mut Replayer<'_>,
@@ -95,7 +95,7 @@ impl Lost {
         id: &str,
     ) -> Result<Explained, HistoryError> {
         let event = &events[at];
-        // New shards start at the highest fence of all deleted runs. A lost call may have raised that fence unobserved.
+        // New shards start at the highest fence of all deleted runs. An unanswered call may have raised that fence unobserved.
         let is_gone = |open: &Open| play.service.run("", &open.request.run).is_none();
         let misleads = id == "S2" && self.open.iter().any(is_gone);
         let no = if misleads { Explained::Unsure } else { Explained::No };

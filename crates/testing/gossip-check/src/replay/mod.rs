@@ -1,9 +1,9 @@
 //! Checks a history whose responses include their log positions.
 //!
-//! The calls are sorted by log index. If that order is consistent with real time, and the [`service`](crate::service)
-//! model reproduces every response and rejection in one pass, the order is a linearization. A pass is therefore sound
-//! even if the service misreports its positions. A run's first wrong response names the violated invariant, and the
-//! run's later calls are skipped.
+//! The calls are sorted by log index. If that order is consistent with real time, and the [`service`](crate::service) model
+//! reproduces every response and rejection in one pass, the order is a linearization. A passing verdict is therefore sound even
+//! if the service misreports its positions. A run's first wrong response determines the violated invariant, and the run's later
+//! calls are skipped.
 
 mod events;
 mod lost;

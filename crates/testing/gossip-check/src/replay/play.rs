@@ -28,7 +28,7 @@ pub(super) struct Replayer<'a> {
     changed: HashMap<(Id, Option<Id>), usize>,
     /// The number of responses checked for each invariant.
     pub(super) counts: BTreeMap<&'static str, u64>,
-    /// There are open calls, so a wrong response must be undone and tried again with them.
+    /// Whether there are unanswered calls. If so, a wrong response must be undone and checked again with those calls applied.
     has_open_calls: bool,
 }
 
@@ -62,7 +62,7 @@ impl<'a> Replayer<'a> {
             let run: Id = (&*run).into();
             if self.left.contains(&run) {
                 if call.f() == "delete-run" && call.ok() {
-                    // Its highest fence is unknown, so the fences of all later shards are too.
+                    // The deleted run's highest fence is unknown, so the fences of all later shards are unknown too.
                     unsure.push(format!("all after the deletion of {run}"));
                     break;
                 }
@@ -84,7 +84,7 @@ impl<'a> Replayer<'a> {
                     let shard = self.suspect_shard(event).map(Id::from);
                     let known = [(run.clone(), shard), (run.clone(), None)];
                     let before = known.iter().find_map(|of| self.changed.get(of)).copied();
-                    // The report blames the last call in the list.
+                    // The report shows the last call in the list as the offending one.
                     let before = before.filter(|&before| calls[before].completed_at < call.completed_at);
                     found.add(Mismatch { what, ..why }, before.into_iter().chain([event.call]));
                 }
@@ -159,7 +159,7 @@ impl<'a> Replayer<'a> {
         Ok(self.service.check(&logged, response, self.has_open_calls))
     }
 
-    /// A renewal's response may reveal a deadline that a lost call left uncertain.
+    /// A renewal's response may reveal a deadline that an unanswered call left uncertain.
     fn learn_deadline(&mut self, call: &Call<'_>) {
         let (Some(run), Some(shard)) = (call.input("run"), call.shard()) else { return };
         let run = self.service.run_mut("", &crate::history::name(run));
@@ -229,7 +229,7 @@ fn present(call: &Call<'_>) -> Checked {
     wrong("S8", format!("a read is refused as {}, but its target exists", call.reason().unwrap_or_default()))
 }
 
-/// Compares a record with the model. It may reveal a deadline that a lost call left uncertain.
+/// Compares a record with the model. The record may reveal a deadline that an unanswered call left uncertain.
 fn check_record(run: &mut Run, seen: &Value) -> Checked {
     let name = seen.get("shard").map(crate::history::name).unwrap_or_default();
     let Some(shard) = run.shards.get_mut(&name[..]) else { return wrong("S4", format!("{name} was never created")) };

@@ -24,16 +24,16 @@ const PAIRS: [(&str, &str); 13] = [
 
 /// A fault that took place.
 pub(super) struct Fault<'a> {
-    /// The op that started it.
+    /// The op that started the fault.
     pub(super) op: &'a Op,
-    /// The op that ended it, if any.
+    /// The op that ended the fault, if any.
     pub(super) end: Option<&'a Op>,
-    /// The nodes that it still affects.
+    /// The nodes that the fault still affects.
     nodes: BTreeSet<Name<'a>>,
 }
 
 impl Fault<'_> {
-    /// An op that names no nodes ends the fault on all of them. Workers are paused and resumed separately from nodes.
+    /// An op that lists no nodes ends the fault on all nodes. Workers are paused and resumed separately from nodes.
     fn is_ended_by(&self, end: &Op) -> bool {
         let named = nodes(end);
         end.f == "heal"
@@ -59,7 +59,7 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
         } else if !before.is_some_and(|before| completes(before, op)) {
             faults.push(Fault { op, end: None, nodes: nodes(op) });
         }
-        // A resume does not name a node that was killed meanwhile, and a start does not name a removed one.
+        // A resume op does not list a node that was killed meanwhile, and a start op does not list a removed node.
         if matches!(&*op.f, "kill" | "power-loss" | "shrink") {
             let gone = nodes(op);
             for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.op.f != op.f) {
@@ -114,8 +114,8 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
     if open.is_empty() { earlier().rfind(|op| op.process == Process::Nemesis).into_iter().collect() } else { open }
 }
 
-/// Jepsen records each fault twice, under one `:step`. In histories without steps the values are equal, or the first
-/// targets `:leader` and the second names the node.
+/// Jepsen records each fault twice, under one `:step`. In histories without steps the values are equal, or the first targets
+/// `:leader` and the second gives the actual node.
 fn completes(before: &Op, op: &Op) -> bool {
     let same_step = op.ext.get("step").is_some_and(|step| before.ext.get("step") == Some(step));
     before.f == op.f && (same_step || before.value == op.value || before.value.to_string().contains(":leader"))

@@ -172,7 +172,7 @@ fn results_are_edn() {
 fn trace_omits_unneeded_indeterminate_calls() {
     let lost = |i: i64| TestStep::One(acquire("c", 2).input("op-id", format!("lost {i}")).lost().by(100 + i));
     let mut steps: Vec<TestStep> = vec![register(&[("s", None, None)]).into(), acquire("a", 1).into()];
-    // One of them must have created fence 2.
+    // One of these unanswered calls must have created fence 2.
     steps.extend((0..500).map(lost));
     steps.push(acquire("b", 3).into());
     // There was no cursor yet.

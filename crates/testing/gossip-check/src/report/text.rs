@@ -148,7 +148,7 @@ fn trace(verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     lines
 }
 
-/// Lists the violations other than the traced one. If they are also in `results.edn`, lists only one per invariant.
+/// Lists the violations other than the one shown with a trace. If they are also in `results.edn`, lists only one per invariant.
 fn others(verdict: &Verdict, stored: bool) -> Vec<String> {
     let mut violations = verdict.violations();
     let mut named: BTreeSet<&str> = violations.next().map(|(id, _)| id).into_iter().collect();

@@ -8,7 +8,7 @@ use crate::history::{Call, Op, Process, calls};
 use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
-/// Printed under a trace that does not fail by itself.
+/// Printed under a trace that does not reproduce the violation by itself.
 pub(super) const EXCERPT_NOTE: &str = "(excerpt: these calls fail only together with the rest of the history)";
 
 /// An excerpt of a history.
@@ -19,8 +19,8 @@ pub struct Trace<'a> {
     pub fails_alone: bool,
 }
 
-/// The calls that a violation names, with the faults around them. Adds the grants of their leases and the creation of
-/// their shards if the violation needs them to reproduce. `id` is that of an invariant, or `L`.
+/// The calls that a violation lists, with the faults around them. Adds the grants of their leases and the creation of their
+/// shards if they are needed to reproduce the violation. `id` is an invariant's id, or `L` for linearizability.
 ///
 /// The trace is not shrunk by removing calls: without a write, a read of its value would fail for a different reason.
 pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: &Violation) -> Trace<'a> {

@@ -61,7 +61,7 @@ pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
     }
 }
 
-/// Roots must not overlap. In each read of the run, the leaves must cover the roots exactly, and must be finished if
+/// Root shards must not overlap. In each read of the run, the leaf shards must cover the roots exactly, and must be finished if
 /// the run has ended.
 pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>, found: &mut Findings) {
     let mut broken =

@@ -4,9 +4,9 @@
 //! Searching a whole tenant would take too long. So the attempts of each request are merged into one operation, and
 //! each shard and each run's status is searched separately. If a search gives up, its result is unknown.
 //!
-//! The search finds less than a replay, and errs in the service's favour. A refusal only shows whether the run or shard
-//! existed. The orders of two shards need not agree. Child names, quotas, lease limits and the first fence after a
-//! deletion are not checked.
+//! The search detects fewer violations than a replay, and accepts the service's behaviour when in doubt. A refusal only shows
+//! whether the run or shard existed. The orders found for two shards need not agree. Child names, quotas, lease limits and the
+//! first fence after a deletion are not checked.
 
 mod across;
 mod observed;

@@ -61,7 +61,7 @@ pub(super) fn status(value: &Value) -> Option<Status> {
     Status::ALL.into_iter().find(|status| name(value).eq_ignore_ascii_case(status.name()))
 }
 
-/// The Jepsen tier records a token as the `:ids` in it, four bytes each.
+/// The Jepsen tier records a cursor token as the `:ids` that it contains, four bytes each.
 fn with_ids(cursor: Cursor, beside: &Value) -> Cursor {
     let Some(ids) = beside.get("ids").and_then(Value::items).filter(|_| cursor.token.is_empty()) else { return cursor };
     Cursor { token: ids.iter().filter_map(Value::as_i64).flat_map(|id| (id as u32).to_be_bytes()).collect(), ..cursor }

@@ -1,7 +1,7 @@
-//! Merges the attempts of each request into one operation, and checks S5: an op id has one effect and one response.
+//! Merges the attempts of each request into one operation, and checks invariant S5: an op id has one effect and one response.
 //!
-//! S5 holds only while the service remembers the op id. Evictions are not recorded, so the check asks whether one was
-//! possible.
+//! Invariant S5 holds only while the service remembers the op id. Evictions are not recorded, so the check tests whether an
+//! eviction was possible.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
@@ -20,7 +20,7 @@ pub(super) struct Operation<'a> {
     pub(super) from: usize,
     /// The first successful attempt, if there is one.
     pub(super) call: Call<'a>,
-    /// If `false`, it may take effect at any later time, or never.
+    /// If `false`, the mutation may take effect at any later time, or never.
     pub(super) is_answered: bool,
 }
 
@@ -110,7 +110,7 @@ impl<'a> OpLog<'_, 'a> {
                     let first = attempts.iter().find(|(other, same)| !other.failed() && same == mutation);
                     (first.map_or(call.at, |(first, _)| first.at), call.ok())
                 }
-                // It may have taken effect again without any response showing it.
+                // The mutation may have taken effect again without any response showing it.
                 Some(known) if (call.open() || call.f() == "checkpoint") && self.may_forget(known, call) => {
                     (call.at, false)
                 }
@@ -165,8 +165,8 @@ impl<'a> OpLog<'_, 'a> {
 
 /// The op ids that may have entered each shard's op log.
 struct Rings<'a> {
-    /// For each shard, the sorted positions at which op ids were first sent, and at which their last attempts ended.
-    /// Lost claims, which may belong to any shard, are under `None`.
+    /// For each shard, the sorted positions at which op ids were first sent, and at which their last attempts ended. Unanswered
+    /// claims, which may belong to any shard, are under `None`.
     spans: HashMap<Option<Name<'a>>, [Vec<usize>; 2]>,
     /// The number of responses that a shard's op log is certain to keep.
     room: usize,
@@ -218,7 +218,7 @@ fn has_same_fields(one: &Call<'_>, other: &Call<'_>) -> bool {
     keys.all(|key| matches!(key, "node" | "wait-ms") || one.input(key) == other.input(key))
 }
 
-/// A response must name the same shards and worker as its request.
+/// A response must refer to the same shards and worker as its request.
 fn check_echo(call: &Call<'_>, found: &mut Findings) {
     let differs = |key: &&str| call.input(key).is_some_and(|sent| call.output(key) != Some(sent));
     if let Some(key) = ["shard", "worker", "shards"].into_iter().find(differs) {

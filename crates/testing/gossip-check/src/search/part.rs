@@ -1,4 +1,4 @@
-//! The calls of one shard or run, and their search.
+//! The calls of one shard or run, and the search for their linearization.
 
 use crate::facts::is_fresh;
 use crate::findings::{Broken, Findings};
@@ -6,7 +6,8 @@ use crate::history::Call;
 use crate::service::Mismatch;
 use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 
-/// A violation names the last change before the wrong response, and this many more that overlap its call.
+/// A violation lists the last change before the wrong response, and at most this many other changes that are concurrent with that
+/// response's call.
 const MOST_CONCURRENT: usize = 3;
 
 /// A model that can say why it does not allow a step.

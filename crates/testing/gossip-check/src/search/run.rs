@@ -35,7 +35,7 @@ pub(super) struct OneRun {
     is_older: bool,
 }
 
-/// The run's status after a mutation, unless that is refused.
+/// The run's status after a mutation, unless the mutation is refused.
 fn after(before: Option<Status>, mutation: &Mutation) -> Option<Option<Status>> {
     match before {
         None => matches!(mutation, Mutation::CreateRun { .. }).then_some(Some(Status::Open)),
@@ -103,8 +103,8 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         // Older recorders do not record the creation.
         part.add(0, None, create(), None);
     }
-    // Deleting a run deletes its op log, so a late copy can create it again. So can the unrecorded creation before a
-    // refused registration.
+    // Deleting a run deletes its op log, so a delayed duplicate request can create the run again. So can the unrecorded creation
+    // before a refused registration.
     for late in calls.iter().filter(|call| !call.ok() && is_run_maker(call.f())) {
         part.add(late.at, Some(late), create(), None);
     }
@@ -132,7 +132,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         let from = if is_fresh(call) { call.at } else { 0 };
         match (refusal(call).as_deref(), call.f()) {
             (Some("run-not-found"), _) if is_fresh(call) => part.add(from, Some(call), Step::Is(vec![None]), Some(())),
-            // The op ids of deletions outlive their runs.
+            // The op id of a deletion is remembered after its run is gone.
             (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
             (None, _) if !call.ok() => {}
             // Release db78c04 ignored refusals before a run's first success, and its recordings must keep their
@@ -159,7 +159,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
 fn change(operation: &Operation<'_>) -> Step {
     let register = |start| Mutation::Register { shards: Vec::new(), start };
     Step::Change(match &operation.mutation {
-        // Older recorders omit whether it starts the run.
+        // Older recorders omit whether the registration starts the run.
         Mutation::Register { .. } if operation.call.input("start?").is_none() => vec![register(false), register(true)],
         mutation => vec![mutation.clone()],
     })

@@ -32,7 +32,7 @@ pub(super) enum Step {
     Unpark,
     Skip,
     Write(LeaseId, Write),
-    /// Its run fails or is cancelled.
+    /// The shard's run fails or is cancelled.
     Cancel,
     CompleteRun,
     Read,
@@ -40,9 +40,9 @@ pub(super) enum Step {
 
 #[derive(Debug, Default)]
 pub(super) struct OneShard {
-    /// Fences that answered calls created. No lost call can have created them.
+    /// Fences that answered calls created. No unanswered call can have created them.
     pub(super) answered_fences: BTreeSet<u64>,
-    /// Workers that may hold it through a lost grant. `None`: any worker.
+    /// Workers that may hold the shard through a grant whose response was lost. `None`: any worker.
     pub(super) possible_holders: Option<BTreeSet<Id>>,
 }
 

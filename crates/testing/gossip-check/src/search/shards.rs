@@ -1,5 +1,5 @@
-//! Distributes a run's operations to its shards. A split also goes to each child. The run's end, its reads and lost
-//! claims go to every shard.
+//! Distributes a run's operations to its shards. A split also goes to each child. The run's end, its reads and unanswered claims
+//! go to every shard.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -123,7 +123,7 @@ fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. 
     }
 }
 
-/// Adds a creation for shards that lack one, if they can be older than the recording or children of a lost split.
+/// Adds a creation for shards that lack one, if they can be older than the recording or children of an unanswered split.
 fn add_missing_creations<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts<'a>) {
     let operations = || recorded.operations.iter();
     let is_registered = operations().any(|operation| operation.call.f() == "register");
@@ -152,8 +152,8 @@ fn add_missing_creations<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, fa
     }
 }
 
-/// Adds lost grants without a holder, so that the search treats them as equal. A shard gets only as many as the gaps in
-/// its fences allow. Otherwise the search would try every subset.
+/// Adds unanswered grants without a holder, so that the search treats them as interchangeable. A shard gets only as many as the
+/// gaps in its fences allow. Otherwise the search would try every subset.
 fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &mut Findings) {
     let mut lost: HashMap<Option<&str>, Vec<(&Operation<'a>, &Id)>> = HashMap::new();
     for operation in recorded.operations.iter().filter(|operation| !operation.is_answered) {
@@ -172,7 +172,7 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
         if let Some(possible_holders) = &mut part.model.possible_holders {
             possible_holders.extend(grants.iter().map(|&(_, worker)| worker.clone()));
         }
-        // Add two: one may have created the lowest observed fence, and one a fence that was never observed.
+        // Add two more grants: one may have created the lowest observed fence, and one a fence that was never observed.
         for (grant, _) in grants.into_iter().take(unexplained_fences(part, false).saturating_add(2)) {
             part.add(grant.from, Some(&grant.call), Step::Grant(Id::default()), None);
         }

@@ -6,7 +6,7 @@ use crate::history::Value;
 /// A response that differs from the model's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mismatch {
-    /// The invariant that it violates: `S1` to `S8`, or `L`.
+    /// The violated invariant: `S1` to `S8`, or `L` for linearizability.
     pub id: &'static str,
     pub what: String,
 }
@@ -16,10 +16,11 @@ pub type Checked = Result<(), Mismatch>;
 /// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Response<'a> {
-    /// The response, and the entry in which the mutation took effect. That is 0 if the service has forgotten it.
+    /// The response, and the index of the entry in which the mutation took effect. The index is 0 if the service no longer knows
+    /// it.
     Answer(&'a Value, u64),
     Refusal(&'a str),
-    /// It took effect, but no response arrived.
+    /// The mutation took effect, but no response arrived.
     Nothing,
 }
 

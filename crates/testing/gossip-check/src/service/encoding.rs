@@ -1,4 +1,4 @@
-//! Converts requests and responses to and from history values. All Rust recorders and the judge use it.
+//! Converts requests and responses to and from history values. All Rust recorders and the checker use this module.
 
 use super::request::{
     Answer, Bytes, Cursor, Id, LeaseId, Mutation, NewShard, Range, Request, Root, RunView, Status, Write,
@@ -6,7 +6,7 @@ use super::request::{
 use super::shard::Shard;
 use crate::history::{Call, HistoryError, Value};
 
-/// A key without which a call cannot be judged.
+/// A missing key, without which a call cannot be checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Missing(pub &'static str);
 
@@ -26,7 +26,7 @@ impl Missing {
 
 type Read<T> = Result<T, Missing>;
 
-/// Empty bytes, which are an unlimited bound, become `nil`.
+/// Empty bytes, which mean that the range is unbounded on that side, become `nil`.
 fn bytes(bytes: &[u8]) -> Value {
     if bytes.is_empty() { Value::Nil } else { Value::hex_key(bytes) }
 }
@@ -69,7 +69,7 @@ pub fn record(name: &str, shard: &Shard) -> Value {
 }
 
 impl Request {
-    /// The `:value` of its invocation.
+    /// The `:value` of the request's invocation.
     pub fn to_value(&self) -> Value {
         let value = Value::map([("run", &self.run[..]), ("op-id", &self.op_id[..])]);
         let leased = |value: Value, worker: &Id, lease_ms: u64| {
@@ -166,7 +166,7 @@ impl Mutation {
 }
 
 impl Answer {
-    /// The `:value` of its completion: `sent` plus the response's fields.
+    /// The `:value` of the completion: `sent` plus the response's fields.
     pub fn to_value(&self, sent: Value) -> Value {
         match self {
             Answer::Run(RunView { status, roots, counts }) => {

@@ -1,7 +1,7 @@
 //! A model of the service, written from the `.proto` files and the manual alone. It predicts the response to each log
 //! entry.
 //!
-//! It predicts rejections too. Histories do not record the cluster level, which decides the shard that a claim gets.
+//! The model predicts rejections too. Histories do not record the cluster level, which determines the shard that a claim gets.
 //! Without the level, any free shard is accepted.
 
 mod check;
@@ -87,12 +87,12 @@ impl Service {
         Service { quotas, ..Service::default() }
     }
 
-    /// Every run, with its tenant's name and its own.
+    /// Every run, with its tenant name and run name.
     pub fn runs(&self) -> impl Iterator<Item = ([&Id; 2], &Run)> {
         self.tenants.iter().flat_map(|(tenant, of)| of.runs.iter().map(move |(run, of)| ([tenant, run], of)))
     }
 
-    /// Every shard, with its tenant's name, its run's and its own.
+    /// Every shard, with its tenant name, run name and shard name.
     pub fn shards(&self) -> impl Iterator<Item = ([&Id; 3], &Shard)> {
         self.runs()
             .flat_map(|([tenant, run], of)| of.shards.iter().map(move |(name, shard)| ([tenant, run, name], shard)))

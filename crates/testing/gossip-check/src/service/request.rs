@@ -149,7 +149,7 @@ impl Range {
         *self.start <= *key && (self.end.is_empty() || *key < *self.end)
     }
 
-    /// Whether a cut there leaves keys on both sides.
+    /// Whether a split at this key leaves keys on both sides.
     pub fn is_cut_at(&self, at: &[u8]) -> bool {
         *self.start < *at && self.owns(at)
     }
@@ -181,7 +181,7 @@ impl Status {
 }
 
 impl Mutation {
-    /// Its name in histories.
+    /// The name used in histories.
     pub fn name(&self) -> &'static str {
         match self {
             Mutation::CreateRun { .. } => "create-run",
@@ -208,7 +208,7 @@ impl Mutation {
         }
     }
 
-    /// The target shard, if it has one.
+    /// The target shard, if the mutation has one.
     pub fn shard(&self) -> Option<&Id> {
         match self {
             Mutation::Acquire { shard, .. } | Mutation::Unpark { shard } | Mutation::Skip { shard } => Some(shard),

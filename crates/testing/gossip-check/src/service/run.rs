@@ -54,7 +54,7 @@ pub struct Run {
     children: u64,
     known: HashMap<Id, OpLogEntry>,
     rings: HashMap<Id, Ring>,
-    /// The number of grants since level 1, and the number of each shard's last grant.
+    /// The number of grants since cluster level 1, and the sequence number of each shard's last grant.
     grants: u64,
     turns: HashMap<Id, u64>,
 }
@@ -62,11 +62,11 @@ pub struct Run {
 /// The outcome that a mutation must have.
 #[derive(Clone, Debug)]
 pub enum Expected {
-    /// It is rejected for one of these reasons. Their order is unspecified.
+    /// The mutation is rejected for one of these reasons. Their order is unspecified.
     Refused(Vec<Refusal>),
-    /// It gets the original response from that entry.
+    /// The mutation is a retry, and gets the original response from the given log entry.
     Repeated(Answer, u64),
-    /// It takes effect.
+    /// The mutation takes effect.
     New,
 }
 
@@ -313,7 +313,7 @@ impl Run {
         Answer::Run(self.view())
     }
 
-    /// Checks a registration. All shards of an open run are roots, and they must not overlap.
+    /// Checks a registration. All shards of an open run are root shards, and they must not overlap.
     fn refuses_roots(&self, entry: &Entry<'_>, mutation: &Mutation) -> Vec<Refusal> {
         let Mutation::Register { shards: roots, .. } = mutation else { return Vec::new() };
         let many = self.roots as usize + roots.len() > ROOTS || roots.len() as u64 > entry.room;
@@ -353,7 +353,7 @@ impl Status {
 }
 
 impl Mutation {
-    /// Whether the op log can evict its response. Completions, skips and splits are never evicted.
+    /// Whether the op log can evict this mutation's response. Completions, skips and splits are never evicted.
     pub(crate) fn can_be_forgotten(&self) -> bool {
         match self {
             Mutation::Write(_, Write::Complete(_) | Write::SplitReplace { .. } | Write::SplitResidual { .. }) => false,

@@ -6,7 +6,7 @@ const KEY: usize = 4_096;
 const TOKEN: usize = 65_536;
 const METADATA: usize = 16_384;
 const REASON: usize = 1_024;
-/// The maximum number of roots in a run.
+/// The maximum number of root shards in a run.
 pub(super) const ROOTS: usize = 10_000;
 /// A split has 256 children at most.
 const CUTS: usize = 255;
@@ -17,7 +17,7 @@ const INVALID: Refusal = "invalid-argument";
 const TOO_LARGE: Refusal = "limit-exceeded";
 
 impl Mutation {
-    /// All reasons why it is malformed. The service may report any of them. The syntax of names is not checked.
+    /// All reasons why the request is malformed. The service may report any of them. The syntax of names is not checked.
     pub fn malformed(&self) -> Vec<Refusal> {
         let mut faults = Faults::default();
         match self {

@@ -11,7 +11,7 @@ pub struct Shard {
     pub lease: Option<Lease>,
     pub cursor: Option<Cursor>,
     pub metadata: Bytes,
-    /// Whether it is Done because it was skipped.
+    /// Whether the shard is Done because it was skipped.
     pub skipped: bool,
 }
 
@@ -20,7 +20,7 @@ pub struct Lease {
     pub worker: Id,
     pub granted: u64,
     pub deadline: u64,
-    /// An upper bound for the deadline, if a grant or renewal was lost. Otherwise equal to `deadline`.
+    /// An upper bound for the deadline, if a grant or renewal got no response. Otherwise equal to `deadline`.
     pub latest: u64,
 }
 
@@ -85,7 +85,7 @@ impl Shard {
         outside.into_iter().chain(back).collect()
     }
 
-    /// The reasons to reject a write's cursor or cuts, given a valid lease.
+    /// The reasons to reject a write's cursor or split points, given a valid lease.
     pub(crate) fn refuses_content(&self, write: &Write) -> Vec<Refusal> {
         if let Some(cursor) = write.cursor() {
             return self.refuses_cursor(cursor);
@@ -95,7 +95,7 @@ impl Shard {
         if fits { Vec::new() } else { vec!["split-point-invalid"] }
     }
 
-    /// A cut must leave keys on both sides, and all processed keys on the left.
+    /// A split point must leave keys on both sides, and all processed keys on the left.
     fn may_be_cut_at(&self, at: &[u8]) -> bool {
         self.range.is_cut_at(at) && self.cursor.as_ref().is_none_or(|cursor| *cursor.key < *at)
     }
@@ -140,7 +140,7 @@ impl Shard {
         lease.latest = lease.latest.max(at.latest.saturating_add(lease_ms));
     }
 
-    /// Returns the raised fence.
+    /// Unparks the shard, and returns the increased fence.
     pub(crate) fn unpark(&mut self) -> u64 {
         self.status = Status::Active;
         self.fence += 1;
@@ -175,7 +175,7 @@ impl Lease {
 }
 
 impl Write {
-    /// The keys at which it splits the shard.
+    /// The keys at which this write splits the shard.
     pub(crate) fn cuts(&self) -> &[Bytes] {
         match self {
             Write::SplitReplace { cuts } => cuts,
@@ -184,7 +184,7 @@ impl Write {
         }
     }
 
-    /// Its new cursor, if it has one.
+    /// The new cursor that this write sets, if any.
     pub(crate) fn cursor(&self) -> Option<&Cursor> {
         match self {
             Write::Checkpoint(cursor) | Write::Complete(Some(cursor)) => Some(cursor),

@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use super::{Exhausted, Limits};
 
-/// Operations examined between two readings of the clock.
+/// The number of operations examined between two readings of the clock.
 const CLOCK_INTERVAL: usize = 1024;
 
-/// Counts operations instead of steps, because one step can examine very many open operations.
+/// Counts operations instead of steps, because one step can examine very many unanswered operations.
 #[derive(Debug)]
 pub(super) struct Budget {
     deadline: Instant,

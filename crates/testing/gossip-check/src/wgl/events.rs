@@ -1,5 +1,5 @@
-//! The history as a doubly linked list of invocations and responses in real-time order. Operations can be lifted out
-//! and put back in constant time, in LIFO order.
+//! The history as a doubly linked list of invocations and responses in real-time order. Operations can be unlinked (lifted) and
+//! relinked in constant time, in LIFO order.
 
 use super::Entry;
 
@@ -30,7 +30,7 @@ impl Events {
                 order.push((answered, true, n + i));
             }
         }
-        // Invocations first among equal times: those operations are concurrent.
+        // At equal times, invocations sort before responses, so those operations count as concurrent.
         order.sort_unstable();
         let mut events = Self {
             operations: n,
@@ -86,7 +86,7 @@ impl Events {
         self.rank[operation]
     }
 
-    /// Whether every completed operation has been lifted.
+    /// Whether every completed operation has been unlinked from the list.
     pub(super) fn all_answers_lifted(&self) -> bool {
         self.answers == 0
     }

@@ -8,13 +8,14 @@ use hashbrown::HashTable;
 /// The id of an interned state.
 pub(super) type StateId = u32;
 
-/// The set of linearized operations. Completed ones are numbered in invocation order, so the bit set is all ones or all
-/// zeros outside a short window. Open ones are stored separately, because they would keep that window from advancing.
+/// The set of linearized operations. Completed operations are numbered in invocation order, so the bit set is all ones or all
+/// zeros outside a short window. Unanswered (open) operations are stored separately, because they would keep that window from
+/// advancing.
 #[derive(Debug)]
 pub(super) struct Linearized {
     answered: Vec<u64>,
     open: Vec<bool>,
-    /// The linearized open operations that are not spent ([`super::Model::is_spent`]), ascending.
+    /// The linearized unanswered operations that can still change the state ([`super::Model::is_spent`]), ascending.
     live: Vec<usize>,
     /// The first word of `answered` that is not full.
     base: usize,
@@ -64,12 +65,12 @@ impl Linearized {
         }
     }
 
-    /// The bits of the linearized open operations that are not spent.
+    /// The bits of the linearized unanswered operations that can still change the state.
     pub(super) fn live(&self) -> &[usize] {
         &self.live
     }
 
-    /// Writes a compact key for this set. Spent open operations are left out.
+    /// Writes a compact key for this set. Unanswered operations that can no longer change the state are left out.
     fn words(&self, out: &mut Vec<u64>) {
         out.push((self.base as u64) << 32 | u64::from(self.count));
         let mut left = self.count - 64 * self.base as u32;

@@ -76,7 +76,7 @@ pub enum Exhausted {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome<S> {
-    /// Entry indices in linearization order. Open operations that need not have taken effect are omitted.
+    /// Entry indices in linearization order. Unanswered operations that need not have taken effect are omitted.
     Linearizable(Vec<usize>),
     Illegal(Failure<S>),
     Unknown(Exhausted),
@@ -87,7 +87,7 @@ pub enum Outcome<S> {
 pub struct Failure<S> {
     /// The first operation whose response no order explains. The history is linearizable before this response.
     pub stuck: usize,
-    /// A linearization of the operations that completed before it.
+    /// A linearization of the operations that completed before that response.
     pub prefix: Vec<usize>,
     /// The last operation of `prefix` that made `stuck` impossible. `None` if it never was possible.
     pub blocker: Option<usize>,

@@ -15,7 +15,7 @@ use super::{Entry, Exhausted, Failure, MAX_STATES, Model, Outcome};
 struct Furthest {
     rank: u32,
     operation: usize,
-    /// The first path that led there.
+    /// The first search path that reached this response.
     prefix: Vec<usize>,
     /// How many steps of `prefix` the current path still shares.
     shared: usize,
@@ -26,7 +26,8 @@ struct Furthest {
 #[derive(Debug, Clone, Copy)]
 enum Bit {
     Answered(usize),
-    /// Also has the bit of the previous identical operation, if any. Identical operations are only tried in order.
+    /// An unanswered operation's bit, and the bit of the previous identical operation, if any. Identical operations are only
+    /// tried in order.
     Open(usize, Option<usize>),
 }
 
@@ -35,9 +36,9 @@ enum Bit {
 struct Step {
     operation: usize,
     before: StateId,
-    /// The bits of earlier open operations that this step made spent.
+    /// The bits of earlier unanswered operations that can no longer change the state after this step.
     spent: Vec<usize>,
-    /// How many open operations had been set aside before.
+    /// The number of unanswered operations that had been set aside before this step.
     aside: usize,
 }
 
@@ -46,13 +47,14 @@ pub(super) struct Search<'a, M: Model> {
     entries: &'a [Entry<M::Input, M::Output>],
     events: Events,
     bits: Vec<Bit>,
-    /// The open operations, by bit.
+    /// The unanswered operations, indexed by bit.
     open: Vec<usize>,
     linearized: Linearized,
     memo: Memo<M::State>,
     state: StateId,
     path: Vec<Step>,
-    /// Spent open operations that were never linearized. They are removed from the list, so that scans skip them.
+    /// Unanswered operations that were never linearized and can no longer change the state. They are removed from the list, so
+    /// that scans skip them.
     aside: Vec<usize>,
     budget: Budget,
     furthest: Furthest,
@@ -125,7 +127,7 @@ impl<'a, M: Model> Search<'a, M> {
             return Ok(false);
         }
         let Some(after) = self.model.step(before, &entry.input, entry.output.as_ref()) else { return Ok(false) };
-        // Linearizing an open operation that changes nothing cannot help.
+        // Linearizing an unanswered operation that changes nothing cannot help.
         if is_open && after == *before {
             return Ok(false);
         }
@@ -144,7 +146,8 @@ impl<'a, M: Model> Search<'a, M> {
         Ok(true)
     }
 
-    /// Marks the operation as linearized. Returns the bits of the open operations that are spent in the new state.
+    /// Marks the operation as linearized. Returns the bits of the unanswered operations that can have no effect from the new
+    /// state on.
     fn mark(&mut self, operation: usize, after: StateId) -> Result<Vec<usize>, Exhausted> {
         let mut spent = Vec::new();
         match self.bits[operation] {
@@ -177,7 +180,7 @@ impl<'a, M: Model> Search<'a, M> {
         loop {
             let step = self.path.pop()?;
             self.furthest.shared = self.furthest.shared.min(self.path.len());
-            // The list requires the reverse order of lifting.
+            // Operations must be relinked in the reverse order of their removal.
             while self.aside.len() > step.aside {
                 let operation = self.aside.pop()?;
                 self.events.put_back(operation);
@@ -234,7 +237,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 }
 
-/// Each operation's bit, the number of completed operations, and the open operations.
+/// Each operation's bit, the number of completed operations, and the unanswered operations.
 type Numbered = (Vec<Bit>, usize, Vec<usize>);
 
 /// Assigns each operation its bit, in invocation order.

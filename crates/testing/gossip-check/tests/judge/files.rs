@@ -7,7 +7,7 @@ use flate2::write::GzEncoder;
 use gossip_check::history::Op;
 use gossip_check::judge::{Options, Validity, Verdict, check_file};
 
-/// Two grants of one shard; the second one repeats the fence where `fence` is 1.
+/// Two grants of one shard. If `fence` is 1, the second grant repeats the first one's fence.
 fn grants(fence: i64) -> Vec<String> {
     let grant = |process: i64, worker: &str, fence: i64, at: i64| {
         let asked = format!(":shard \"s\", :worker \"{worker}\", :op-id \"{worker}\"");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use gossip_check::history::Value;
 use gossip_check::judge::{Options, Validity, Verdict, check_file};
 
-/// The bound that the tiers use.
+/// The gossip latency bound that the test tiers use.
 const GOSSIP_BOUND_NS: i64 = 4_000_000_000;
 
 fn folder() -> PathBuf {
@@ -83,8 +83,8 @@ fn an_error_names_the_line_of_the_file() {
     assert!(error.contains("line 4: :process 0 invokes :renew"), "{error}");
 }
 
-/// A bad history is named after the invariant that it violates. Each invariant with checks outside the model has at
-/// least five.
+/// A bad history is named after the invariant that it violates. Each invariant with checks outside the model has at least five
+/// such histories.
 #[test]
 fn each_invariant_is_violated_by_histories_named_for_it() {
     let mut named: BTreeMap<String, usize> = BTreeMap::new();

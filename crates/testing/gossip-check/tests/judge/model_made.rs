@@ -132,7 +132,7 @@ fn the_search_passes_whichever_answers_are_lost() {
     for seed in 0..300 {
         let mut ops = history(seed);
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        // Drop the deletion, after which a lost call could recreate the run.
+        // Drop the deletion, after which an unanswered call could recreate the run.
         ops.truncate(ops.len() - 2);
         for call in ops[6..].chunks_mut(2).filter(|_| random.random_range(0..5) == 0) {
             call[1] = Op { typ: OpType::Info, index: call[1].index, ..call[0].clone() };
@@ -187,7 +187,7 @@ fn each_wrong_response_violates_its_invariant() {
         ("read-run", "status", "S3"),
         ("acquire", "cursor", "S7"),
     ] {
-        // The search blames a child's wrong cursor on the split.
+        // The search attributes a child's wrong cursor to the split.
         let is_of_child = |op: &Op| key == "cursor" && op.value.get("shard").unwrap().to_string().contains('~');
         let is_one = |op: &Op| {
             op.typ == OpType::Ok && op.f == f && op.value.some(key).is_some() && !is_repeated(op) && !is_of_child(op)

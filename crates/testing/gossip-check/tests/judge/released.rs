@@ -1,4 +1,4 @@
-//! Histories of release db78c04 have no log indexes. They must keep the verdict that its checker gave.
+//! Histories of release db78c04 have no log indexes. They must keep the verdict that the checker of that release gave.
 
 use std::path::Path;
 

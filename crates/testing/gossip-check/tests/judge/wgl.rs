@@ -11,7 +11,7 @@ type Op = Entry<In, Out>;
 
 const REGISTER: Register = Register { init: Some(0) };
 
-/// A monotonic register, like a fence or cursor. A write at or below its value is spent.
+/// A monotonic register, like a fence or cursor. A write at or below the current value can never have an effect again.
 struct Rising;
 
 impl Model for Rising {
@@ -32,7 +32,7 @@ impl Model for Rising {
     }
 }
 
-/// Tries every order of every subset of the open operations.
+/// Tries every order of every subset of the unanswered operations.
 fn brute_force<M: Model<Input = In, Output = Out>>(model: &M, ops: &[Op], state: &M::State) -> bool {
     let Some(first_answer) = ops.iter().filter_map(|op| op.answered).min() else { return true };
     ops.iter().enumerate().filter(|(_, op)| op.invoked <= first_answer).any(|(i, op)| {
@@ -140,7 +140,7 @@ fn very_many_open_operations_are_decided_or_hit_a_limit() {
         check(&Rising, &ops, Limits { time: Duration::from_secs(seconds), memory })
     };
     assert!(matches!(judge(300_000, 600, 1 << 30), Outcome::Linearizable(_)));
-    // Any of the lost writes may have been the last, and the search has to try each.
+    // Any of the unanswered writes may have been the last, and the search has to try each.
     assert_eq!(judge(100_000, 1, 1 << 30), Outcome::Unknown(Exhausted::Time));
     assert_eq!(judge(100_000, 600, 1 << 20), Outcome::Unknown(Exhausted::Memory));
 }

@@ -81,7 +81,7 @@ fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
     format!("#{{{}}}", keywords.join(" "))
 }
 
-/// The file that holds a run's options and the other checkers' findings.
+/// The file that contains a run's options and the other checkers' findings.
 const NOTE: &str = "run.edn";
 
 struct Note(Value);
@@ -147,8 +147,8 @@ impl Note {
 /// Checks the history in a folder, adds the other checkers' findings from `run.edn`, and writes the reports, `verdict.edn` and
 /// `result.json`.
 ///
-/// A run that crashed has `:crash` in its note, and may have no history. It fails if there is evidence against the service, and is
-/// unknown otherwise.
+/// A run that crashed has `:crash` in its run.edn, and may have no history. Its verdict is a failure if there is evidence against
+/// the service, and unknown otherwise.
 pub(super) fn judge(path: &Path) -> Result<u8> {
     let note_path = path.join(NOTE);
     let note = fs::read_to_string(&note_path).with_context(|| format!("reading {}", note_path.display()))?;

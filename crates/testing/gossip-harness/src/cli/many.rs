@@ -1,4 +1,4 @@
-//! The commands that make many runs: `test-all` and `mutants`.
+//! The commands that execute multiple runs: `test-all` and `mutants`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::{Display, Write as _};
@@ -39,7 +39,7 @@ pub struct AllArgs {
     /// The seed from which each run's seed is derived [default: random, and printed]
     #[arg(long)]
     test_seed: Option<u64>,
-    /// The number of runs for each pair
+    /// The number of runs for each pair of workload and nemesis
     #[arg(long, default_value_t = 1)]
     test_count: u32,
     /// The number of concurrent runs
@@ -72,7 +72,7 @@ pub struct MutantArgs {
 /// One line of a summary.
 struct Row {
     spec: Spec,
-    /// `Err`: the harness could not run it.
+    /// `Err` if the harness could not execute the run.
     end: Result<Outcome, String>,
     seconds: f64,
 }
@@ -82,7 +82,7 @@ impl Row {
         self.end.as_ref().map_or(Validity::Unknown, |outcome| outcome.validity)
     }
 
-    /// Why it is not valid, in a few words.
+    /// Why the run is not valid, in a few words.
     fn why(&self) -> String {
         match &self.end {
             Err(problem) => format!("harness: {problem}"),
@@ -91,13 +91,13 @@ impl Row {
     }
 }
 
-/// The run's reasons, and the first file that could not be stored.
+/// The reasons for the run's verdict, and the first file that could not be stored.
 fn reasons(outcome: &Outcome) -> Vec<String> {
     let unwritten = outcome.unwritten.first().map(|line| format!("not stored: {line}"));
     outcome.result.reasons.iter().cloned().chain(unwritten).collect()
 }
 
-/// Writes the file of `--result-file`, if there is one.
+/// Writes the file given by `--result-file`, if any.
 fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), String> {
     let Some(file) = file else { return Ok(()) };
     std::fs::write(file, format!("{result:#}\n")).map_err(|error| format!("--result-file {}: {error}", file.display()))
@@ -123,7 +123,8 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     let mut specs = Vec::new();
     for workload in workloads {
         for &nemesis in &nemeses {
-            // Each pair has its own stream, so its seeds do not depend on which other pairs are selected.
+            // Each workload and nemesis pair has its own random stream, so its seeds do not depend on which other pairs are
+            // selected.
             let mut seeds = Stream::new(master, &format!("{}-{}", workload.name(), nemesis.name()));
             for _ in 0..args.test_count {
                 specs.push(args.common.spec(workload, nemesis, seeds.below(1 << 31))?);
@@ -133,7 +134,7 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     Ok(specs)
 }
 
-/// All runs of a command have the same binary.
+/// All runs of a command use the same binary.
 fn probe(spec: Option<&Spec>) -> Result<(), String> {
     spec.map_or(Ok(()), Spec::probe)
 }
@@ -321,9 +322,9 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
 
 /// The result of looking for a planted bug.
 enum Search {
-    /// With the guarantees that it violated.
+    /// The bug was caught. Contains the guarantees that it violated.
     Caught(Vec<String>),
-    /// Every seed was run, and none showed it.
+    /// Every seed was run, and none exposed the bug.
     Missed,
     /// Some seed could not be run, or no run had a verdict.
     Unknown(String),

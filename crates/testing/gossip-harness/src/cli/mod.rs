@@ -28,7 +28,7 @@ use crate::store::Unwritable;
 
 /// The exit code for bad arguments, the same as Jepsen's.
 pub const BAD_ARGUMENTS: u8 = 254;
-/// The harness crashed.
+/// The exit code for a crash of the harness.
 pub const CRASH: u8 = 255;
 
 const EXIT_CODES: &str = "Exit codes: 0 valid, 1 invalid, 2 unknown, 254 bad arguments, 255 the harness crashed.
@@ -240,7 +240,7 @@ fn list() -> u8 {
     for nemesis in crate::schedule::Nemesis::ALL {
         stdout::line(format_args!("  {}", nemesis.name()));
     }
-    // Indented, because `test-all` does not include it.
+    // Indented, because `test-all` does not include this nemesis.
     stdout::line("    upgrade (with --old-bin)");
     0
 }

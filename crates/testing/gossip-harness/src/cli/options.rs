@@ -55,10 +55,10 @@ pub struct CommonArgs {
     /// Schedule the nemeses of a list independently, so that their faults overlap
     #[arg(long)]
     pub overlap: bool,
-    /// Make some faults last 45 s, longer than log compaction and the failure detector take
+    /// Make some faults last 45 s, long enough for log compaction and failure detection to occur
     #[arg(long)]
     pub long_faults: bool,
-    /// The planner of `combined`; 1 repeats a seed from a reproduction line that names no planner
+    /// The planner version for `combined`; use 1 to repeat a seed whose reproduction command specifies no planner
     #[arg(long, value_name = "VERSION", default_value_t = Planner::NEWEST, value_parser = clap::value_parser!(u32).range(1..=i64::from(Planner::NEWEST)))]
     pub planner: u32,
     /// Inject the faults of this schedule.edn instead of planning them
@@ -73,7 +73,7 @@ pub struct CommonArgs {
     /// Plant this bug in every node or scanner; needs a gossip-worker or gossip-scan built with the feature `mutants`
     #[arg(long)]
     pub mutant: Option<String>,
-    /// The node's binary [default: gossip-worker beside this one]
+    /// The node's binary [default: gossip-worker next to this program]
     #[arg(long, env = "GOSSIP_WORKER")]
     pub worker: Option<PathBuf>,
     /// For --nemesis upgrade: the older build that the nodes start with
@@ -88,7 +88,7 @@ pub struct CommonArgs {
 }
 
 impl RunArgs {
-    /// Checks the options against each other. A missing seed is drawn.
+    /// Checks the options against each other. Picks a random seed if none is given.
     ///
     /// # Errors
     /// A one-line message that names the invalid option.

@@ -10,7 +10,8 @@ use super::CRASH;
 /// `timeout` and some shells send the same signal twice.
 const SAME: Duration = Duration::from_millis(300);
 
-/// Turns true at the first Ctrl-C or SIGTERM, or when the terminal is closed. A second Ctrl-C or SIGTERM ends the process at once.
+/// Returns a flag that becomes true at the first Ctrl-C or SIGTERM, or when the terminal is closed. A second Ctrl-C or SIGTERM
+/// ends the process at once.
 pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
     let (stop, stopped) = watch::channel(false);
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -49,6 +50,6 @@ async fn hung_up(hangup: &mut Option<Signal>) {
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // Bits count from SIGHUP, the first signal.
+    // The lowest bit of the mask is SIGHUP, signal 1.
     ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }

@@ -66,7 +66,7 @@ pub(super) async fn shrink(args: &RunArgs) -> Result<u8> {
     Ok(Validity::False.exit_code())
 }
 
-/// The attempts for one candidate.
+/// The number of attempts for each candidate.
 const TRIES: u32 = 3;
 
 /// The guarantees that a failing run violates. With `wanted`, a failure counts only if it violates one of those.
@@ -164,7 +164,8 @@ async fn index(State(store): State<PathBuf>) -> Html<String> {
     ))
 }
 
-/// A run with links to its files, unless it recorded nothing. A run without a report is in progress or was interrupted.
+/// The entry for a run, with links to its files, unless the run recorded nothing. A run without a report is in progress or was
+/// interrupted.
 fn row(run: &Path, path: &str) -> Option<String> {
     let entries = std::fs::read_dir(run).into_iter().flatten().flatten();
     let mut files: Vec<String> =

@@ -29,14 +29,14 @@ impl Certs {
         Ok(Certs(folder))
     }
 
-    /// The flags of this node.
+    /// The TLS flags for this node.
     pub(super) fn flags(&self, node: &str) -> Vec<String> {
         let flag = |flag: &str, file: &str| [flag.to_owned(), self.0.join(file).display().to_string()];
         let [cert, key] = ["crt", "key"].map(|ending| format!("{node}.{ending}"));
         [flag("--tls-ca", "ca.crt"), flag("--tls-cert", &cert), flag("--tls-key", &key)].concat()
     }
 
-    /// The variables that give our programs the operator's certificate.
+    /// The environment variables that pass the operator's certificate to our programs.
     pub(super) fn environment(&self) -> Environment {
         let files =
             [("GOSSIP_TLS_CA", "ca.crt"), ("GOSSIP_TLS_CERT", "operator.crt"), ("GOSSIP_TLS_KEY", "operator.key")];

@@ -11,9 +11,10 @@ use crate::schedule::Damage;
 /// What was damaged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damaged {
-    /// For the history and the report.
+    /// A description for the history and the report.
     pub what: String,
-    /// The node needs every damaged byte, so it must refuse to start. The database also holds dead pages, and the witness is only a hint.
+    /// Whether the node needs every damaged byte, and so must refuse to start. The database also contains unused pages, and the
+    /// witness file is only a hint.
     pub is_live: bool,
 }
 
@@ -42,7 +43,7 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
             format!("{name} was cut from {written} to {offset} bytes")
         }
     };
-    // Without the witness, damage at the journal's end looks like a write that was never acknowledged.
+    // Without the witness file, damage at the journal's end looks like a write that was never acknowledged.
     let is_live = kind == "identity" || (kind == "journal" && candidates.contains_key("witness"));
     Ok(Damaged { what, is_live })
 }
@@ -70,7 +71,7 @@ pub fn copy(folder: &Path) -> io::Result<tempfile::TempDir> {
     Ok(copy)
 }
 
-/// For each top-level entry, its file with the most written bytes, and their number.
+/// For each top-level entry, the file with the most written bytes, and that byte count.
 fn candidates(folder: &Path) -> io::Result<BTreeMap<String, (u64, PathBuf)>> {
     let mut candidates = BTreeMap::new();
     for entry in fs::read_dir(folder)? {
@@ -84,7 +85,7 @@ fn candidates(folder: &Path) -> io::Result<BTreeMap<String, (u64, PathBuf)>> {
 
 fn largest(path: PathBuf) -> io::Result<Option<(u64, PathBuf)>> {
     if !path.is_dir() {
-        // Files reserve room behind what they wrote.
+        // Files preallocate space after the written data.
         let written = fs::read(&path)?.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
         return Ok(Some((written, path)));
     }

@@ -63,19 +63,20 @@ pub struct Plan {
 pub struct Node {
     /// For example `n1`.
     pub name: String,
-    /// The address of its proxy for clients.
+    /// The address of the node's client proxy.
     pub address: SocketAddr,
     process: Process,
     port: Port,
     data: PathBuf,
-    /// Holds `data`, if the node can lose power.
+    /// The disk that contains `data`, if the node can lose power.
     disk: Option<Disk>,
     clock: PathBuf,
     membership: Membership,
 }
 
 impl Node {
-    /// Whether it is removed from the group, or about to be. It then stops by itself, and only [`Cluster::grow`] starts it.
+    /// Whether the node is removed from the group, or about to be. Such a node stops by itself, and only [`Cluster::grow`]
+    /// restarts it.
     fn is_out(&self) -> bool {
         self.membership != Membership::Member
     }
@@ -84,7 +85,7 @@ impl Node {
 /// The cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Its nodes, by number.
+    /// The cluster's nodes, by number.
     pub nodes: Vec<Node>,
     /// The links.
     pub wiring: Wiring,
@@ -241,7 +242,7 @@ impl Cluster {
         futures::future::join_all(asked).await.into_iter().flatten().max().map(|(_, number)| number)
     }
 
-    /// Waits until every node that runs can serve.
+    /// Waits until every running node can serve.
     ///
     /// # Errors
     /// A node did not serve in time, or exited.
@@ -314,7 +315,7 @@ impl Cluster {
     /// SIGKILL.
     ///
     /// # Errors
-    /// It does not run.
+    /// The node is not running.
     pub async fn kill(&mut self, number: usize) -> Result<()> {
         self.note_deaths();
         self.nodes[number].process.kill().await.map(drop)
@@ -323,7 +324,7 @@ impl Cluster {
     /// Starts every node of the group that is down, other than `except`. Returns those that it started.
     ///
     /// # Errors
-    /// One cannot be started.
+    /// A node cannot be started.
     pub fn start_all(&mut self, except: Option<usize>) -> Result<Vec<usize>> {
         self.note_deaths();
         let mut started = Vec::new();
@@ -339,7 +340,7 @@ impl Cluster {
     /// Sends SIGSTOP. Returns whether the process was then observed as stopped.
     ///
     /// # Errors
-    /// It does not run.
+    /// The node is not running.
     pub async fn pause(&mut self, number: usize) -> Result<bool> {
         let process = &mut self.nodes[number].process;
         process.pause()?;
@@ -381,7 +382,7 @@ impl Cluster {
         (0..self.nodes.len()).any(|number| !self.nodes[number].is_out() && !self.is_running(number))
     }
 
-    /// Whether this node runs and is not stopped.
+    /// Whether this node is running and not paused.
     pub fn is_running(&mut self, number: usize) -> bool {
         let process = &mut self.nodes[number].process;
         process.is_up() && !process.is_paused()

@@ -1,4 +1,4 @@
-//! Loopback ports that stay ours while a node is down.
+//! Loopback ports that stay reserved while a node is down.
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 

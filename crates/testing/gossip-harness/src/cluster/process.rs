@@ -63,7 +63,7 @@ impl Process {
     /// Starts it.
     ///
     /// # Errors
-    /// It is already running, or cannot be started.
+    /// The process is already running, or cannot be started.
     pub fn start(&mut self) -> Result<()> {
         if self.is_up() {
             bail!("{} is already running", self.name);
@@ -90,22 +90,22 @@ impl Process {
         Ok(())
     }
 
-    /// Replaces the program of the next start.
+    /// Sets the program for the next start.
     pub fn set_binary(&mut self, binary: PathBuf) {
         self.binary = binary;
     }
 
-    /// Replaces the environment of the next start.
+    /// Sets the environment for the next start.
     pub fn set_environment(&mut self, environment: Environment) {
         self.environment = environment;
     }
 
-    /// Replaces the arguments of the next start.
+    /// Sets the arguments for the next start.
     pub fn set_arguments(&mut self, arguments: Vec<String>) {
         self.arguments = arguments;
     }
 
-    /// Whether it is running. Also records an unexpected exit.
+    /// Whether the process is running. Also records an unexpected exit.
     pub fn is_up(&mut self) -> bool {
         let Some(child) = self.child.as_mut() else { return false };
         let pid = child.id();
@@ -155,7 +155,7 @@ impl Process {
     /// Sends SIGKILL and returns the exit status.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The process is not running.
     pub async fn kill(&mut self) -> Result<std::process::ExitStatus> {
         self.is_up();
         self.signal(Signal::SIGKILL)?;
@@ -171,7 +171,7 @@ impl Process {
     /// Sends SIGTERM and returns the exit status.
     ///
     /// # Errors
-    /// It is not running, or does not exit in time.
+    /// The process is not running, or does not exit in time.
     pub async fn terminate(&mut self, limit: Duration) -> Result<std::process::ExitStatus> {
         self.signal(Signal::SIGTERM)?;
         if self.paused {
@@ -193,7 +193,7 @@ impl Process {
     /// SIGSTOP.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The process is not running.
     pub fn pause(&mut self) -> Result<()> {
         self.signal(Signal::SIGSTOP)?;
         self.paused = true;
@@ -203,7 +203,7 @@ impl Process {
     /// SIGCONT.
     ///
     /// # Errors
-    /// When it does not run.
+    /// The process is not running.
     pub fn resume(&mut self) -> Result<()> {
         self.signal(Signal::SIGCONT)?;
         self.paused = false;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use crate::proxy::{Link, LinkState, Rule};
 use crate::schedule::How;
 
-/// A proxy for each directed pair of nodes: `(from, to)` carries what `from` dials.
+/// A proxy for each directed pair of nodes: `(from, to)` carries the connections that `from` opens.
 #[derive(Debug, Default)]
 pub struct Wiring {
     peers: BTreeMap<(usize, usize), Link>,
@@ -18,7 +18,7 @@ pub struct Wiring {
 }
 
 impl Wiring {
-    /// Opens a proxy on every peer link, if `peers`, and before every node, if `clients`.
+    /// Opens a proxy on every peer link if `peers` is set, and in front of every node if `clients` is set.
     ///
     /// # Errors
     /// A port cannot be bound.
@@ -35,12 +35,12 @@ impl Wiring {
         Ok(wiring)
     }
 
-    /// Where `from` dials to reach `to`, if not directly.
+    /// The proxy address through which `from` reaches `to`, if there is a proxy.
     pub fn via(&self, from: usize, to: usize) -> Option<SocketAddr> {
         self.peers.get(&(from, to)).map(Link::address)
     }
 
-    /// Where clients dial to reach `node`, if not directly.
+    /// The proxy address through which clients reach `node`, if there is a proxy.
     pub fn client_via(&self, node: usize) -> Option<SocketAddr> {
         self.clients.get(node).map(|link| link.address())
     }
@@ -63,7 +63,7 @@ impl Wiring {
         self.set_peers(LinkState::Pass, |_, _| false);
     }
 
-    /// Sets what happens between clients and `node`.
+    /// Sets the fault rule for the link between clients and `node`.
     pub fn set_client(&self, node: usize, rule: Rule) {
         if let Some(link) = self.clients.get(node) {
             link.set(rule);

@@ -47,11 +47,11 @@ pub fn binary(worker: &Path) -> PathBuf {
 pub struct Settings {
     /// The path of `gossipctl`.
     pub binary: PathBuf,
-    /// A bug to plant in it.
+    /// A bug to plant in gossipctl.
     pub mutant: Option<String>,
     /// The nodes' addresses.
     pub endpoints: Vec<String>,
-    /// The variables that give it its certificate.
+    /// The environment variables that pass gossipctl its certificate.
     pub environment: Environment,
     /// Whether all nodes support `run skip`.
     pub can_skip: bool,
@@ -59,7 +59,7 @@ pub struct Settings {
     pub recorder: Recorder,
     /// The process number in the history.
     pub process: i64,
-    /// The seed of the lists.
+    /// The seed for generating the lists.
     pub seed: u64,
     /// The folder for lists and logs.
     pub folder: PathBuf,
@@ -90,7 +90,7 @@ impl Settings {
 #[derive(Debug)]
 struct Job {
     list: List,
-    /// The first exit code that reported its outcome.
+    /// The first exit code that reported the job's outcome.
     exit_code: Option<i32>,
 }
 

@@ -17,7 +17,7 @@ mod tests;
 
 const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
 
-/// Planted bugs that need no special build: the recorder ignores the syncs of the paths that match.
+/// Planted bugs that need no special build: the sync recorder ignores syncs of the matching paths.
 const MISSING_SYNCS: [(&str, &str); 4] = [
     ("journal-no-sync", "*/journal/*"),
     ("journal-no-folder-sync", "*/journal"),
@@ -45,7 +45,7 @@ impl Disk {
     /// Creates an empty disk. Whatever was at `root` is deleted.
     ///
     /// # Errors
-    /// It cannot be written.
+    /// The disk cannot be written.
     pub fn create(root: &Path) -> Result<Self> {
         let create = || -> io::Result<Disk> {
             remove(root)?;
@@ -89,7 +89,7 @@ impl Disk {
         fs::write(&path, millis.to_string()).with_context(|| format!("writing {}", path.display()))
     }
 
-    /// Whether a process has run with the recorder since the disk was created or lost power.
+    /// Whether a process has run with the sync recorder since the disk was created or lost power.
     pub fn was_used(&self) -> bool {
         self.records().join("loaded").exists()
     }
@@ -97,7 +97,7 @@ impl Disk {
     /// Discards everything that was not synced. All writers must have exited.
     ///
     /// # Errors
-    /// The recorder did not run, or the tree cannot be rebuilt.
+    /// The sync recorder did not run, or the directory tree cannot be rebuilt.
     pub fn lose_power(&self) -> Result<()> {
         ensure!(
             self.was_used(),
@@ -114,7 +114,7 @@ impl Disk {
         rebuild().with_context(|| format!("rebuilding {}", self.root.display()))
     }
 
-    /// A file or directory that was listed but never synced is empty.
+    /// A file or directory is empty if its directory entry was synced but its content never was.
     fn rebuild(&self, id: &str, to: &Path) -> io::Result<()> {
         let content = match fs::read(self.records().join(id)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -132,7 +132,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Starts the records afresh: everything that is there now counts as synced.
+    /// Resets the sync records: everything now on the disk counts as synced.
     fn record_everything(&self) -> io::Result<()> {
         remove(&self.records())?;
         fs::create_dir(self.records())?;
@@ -158,7 +158,7 @@ impl Disk {
     }
 }
 
-/// As `identify` in `preload.c`.
+/// Must match `identify` in `preload.c`.
 fn identity(path: &Path) -> io::Result<String> {
     let metadata = fs::symlink_metadata(path)?;
     let born = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! A TCP proxy for one directed link. It can drop, cut, delay and throttle traffic, and counts the effects.
 //!
-//! It runs in user space, so it needs no privileges. A TCP stream cannot continue after losing bytes, so such a connection is reset
-//! when the link heals, as if it had timed out.
+//! The proxy runs in user space, so it needs no privileges. A TCP stream cannot continue after losing bytes, so such a connection
+//! is reset when the link is restored, as if it had timed out.
 
 mod pump;
 
@@ -29,12 +29,12 @@ pub enum LinkState {
     Drop,
     /// Each connection passes this many more bytes and is then reset. New connections hang.
     Tear {
-        /// Bytes that still pass.
+        /// The number of bytes forwarded before the reset.
         after: u64,
     },
-    /// They arrive late, in order.
+    /// Bytes arrive late, in order.
     Delay(Duration),
-    /// They arrive at this many bytes a second.
+    /// Throughput is limited to this many bytes per second.
     Throttle(u64),
 }
 
@@ -45,17 +45,17 @@ impl LinkState {
     }
 }
 
-/// The state of a link. `forward` is from the side that dials.
+/// The state of a link. `forward` is the direction from the connecting side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rule {
-    /// From the side that dials to the side that listens.
+    /// The direction from the connecting side to the listening side.
     pub forward: LinkState,
     /// Back.
     pub backward: LinkState,
 }
 
 impl Rule {
-    /// The same both ways.
+    /// The same fault in both directions.
     pub fn both(way: LinkState) -> Self {
         Rule { forward: way, backward: way }
     }
@@ -112,7 +112,7 @@ impl Link {
         Ok(Link { address, rule, counters, accepting })
     }
 
-    /// Where to dial instead of the target.
+    /// The address to connect to instead of the target.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -135,13 +135,13 @@ impl Drop for Link {
 }
 
 async fn accept(listener: TcpListener, target: SocketAddr, rule: watch::Sender<Rule>, counters: Arc<Counters>) {
-    // Dropped with this task, and with it every connection.
+    // Dropped with this task, which closes every connection.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept() => {
                 let Ok((stream, _)) = accepted else {
-                    // Out of file descriptors, most likely: others may close theirs.
+                    // Most likely out of file descriptors. Wait, since other tasks may close some.
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
                 };

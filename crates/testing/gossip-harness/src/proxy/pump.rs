@@ -25,7 +25,7 @@ impl DataLoss {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    /// Resolves when the connection must be reset: it has lost bytes, and the link has healed.
+    /// Resolves when the connection must be reset: it has lost bytes, and the link has been restored.
     pub(super) async fn must_reset(&self, mut rule: watch::Receiver<Rule>) {
         loop {
             let now = *rule.borrow_and_update();
@@ -47,7 +47,7 @@ struct Chunk {
 /// How one direction of a connection ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// The sender closed it, and all buffered data was delivered. The other direction continues.
+    /// The sender closed this direction, and all buffered data was delivered. The other direction continues.
     Closed,
     /// A fault or an error ended both directions.
     Broken,
@@ -72,7 +72,8 @@ pub(super) async fn pump(
         loop {
             let n = match from.read(&mut buffer).await {
                 Ok(0) => {
-                    // A cut link also delays the close until it heals. Then the queue is delivered and the writer ends.
+                    // A cut link also delays the close until the link is restored. Then the queue is delivered and the writer
+                    // ends.
                     let _ = ruled.wait_for(|rule| way(*rule) != LinkState::Drop).await;
                     return Ended::Closed;
                 }
@@ -137,7 +138,7 @@ async fn writing(
             let now = way(*rule.borrow());
             let part = match now {
                 LinkState::Throttle(rate) => {
-                    // Fiftieths of a second.
+                    // Each chunk holds the bytes for 1/50 of a second.
                     let part = rest.len().min((rate / 50).max(1) as usize);
                     Counters::add(&counters.slowed, part);
                     sleep(Duration::from_secs_f64(part as f64 / rate.max(1) as f64)).await;
@@ -152,11 +153,11 @@ async fn writing(
             rest = &rest[part..];
         }
     }
-    // Only this direction: a client that has finished sending may still wait for the response.
+    // Close only this direction: a client that has finished sending may still wait for the response.
     if to.shutdown().await.is_err() { Ended::Broken } else { Ended::Closed }
 }
 
-/// Holds a connection that never gets an answer, until the link heals or the caller gives up.
+/// Keeps a connection open without answering, until the link is restored or the caller gives up.
 pub(super) async fn swallow(mut near: TcpStream, rule: &mut watch::Receiver<Rule>, counters: &Counters) {
     let mut buffer = vec![0; CHUNK];
     loop {

@@ -18,8 +18,8 @@ pub(super) struct FinalPhase<'a> {
 }
 
 impl FinalPhase<'_> {
-    /// Drives every shard to a terminal state, and ends the runs. Anything left over shows in the final reads. The closers share the
-    /// runs, whose number grows with the load.
+    /// Drives every shard to a terminal state, and ends the runs. Anything left over shows in the final reads. The runs are
+    /// divided among the clients, because their number grows with the load.
     pub(super) async fn drive(&self, closers: &mut [Caller]) {
         let until = Instant::now() + self.limit;
         let left = Mutex::new(VecDeque::from(self.rotation.runs()));

@@ -15,7 +15,7 @@ use crate::recorder::Recorder;
 use crate::spec::Spec;
 use crate::workload::Kind;
 
-/// Dropping it kills the jobs' processes.
+/// The background task for the jobs. Dropping it kills the jobs' processes.
 pub(super) struct JobTask {
     task: JoinSet<Result<Jobs>>,
     over: watch::Sender<bool>,

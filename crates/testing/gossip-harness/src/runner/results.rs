@@ -129,7 +129,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         rate: note.rate,
         seed: note.seed,
         faults: note.faults,
-        // Only a run without a stored reproduction line needs it.
+        // Only a run without a stored reproduction command needs the planner.
         planner: Planner { version: 1, ..Planner::default() },
         replay: None,
         mutant: note.mutant,
@@ -184,7 +184,7 @@ impl Store {
         let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
         store.put("run.json", note(run, &store.conditions, &Diagnostics::default(), Times::new(0.0, wall), false));
         store.folder.point_latest();
-        // It is written once more at the end.
+        // The file is written again at the end of the run.
         store.unwritten.clear();
         store
     }
@@ -206,7 +206,7 @@ impl Store {
         self.unwritten.extend(written.err().map(|error| format!("{error:#}")));
     }
 
-    /// Judges, and writes the reports.
+    /// Checks the history, and writes the reports.
     pub(super) fn judge(
         mut self,
         run: &Run,

@@ -135,7 +135,7 @@ impl<'a> Stage<'a> {
         nemesis.healed(unended.as_deref());
         shared.over.send_replace(true);
         let watcher = load.end(&mut self.diagnostics).await;
-        // A duplicate may be delayed by one and a half leases, and is then retried.
+        // A duplicate may be delayed by 1.5 lease durations, and is then retried.
         self.diagnostics.harness.extend(shared.duplicates.end(timeout).await);
         progress.print("finishing all shards and reading every node");
         let closing = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
@@ -160,7 +160,7 @@ impl<'a> Stage<'a> {
             progress.print("restoring a second cluster from a backup");
             self.restore().await;
         }
-        // Last, because views differ while anything writes.
+        // Done last, because gossip views differ while any writes are in progress.
         if let Some(watcher) = watcher {
             self.settle(watcher, timeout.min(GOSSIP_TIMEOUT)).await;
         }
@@ -208,7 +208,7 @@ impl<'a> Stage<'a> {
         Scanning::new(setting).map(Some)
     }
 
-    /// Waits for a grant after the faults. The judge checks that there was one.
+    /// Waits for a lease grant after the faults. The checker verifies that there was one.
     async fn until_a_grant(&self) {
         let lease = Duration::from_millis(self.run.spec.workload.lease_ms());
         let before = self.recorder.len();

@@ -28,7 +28,7 @@ const WORDS: [&str; 12] =
 /// The input of one scan: a folder, or git repositories.
 #[derive(Debug)]
 pub(super) struct Corpus {
-    /// The arguments that name it in `gossip-scan start`.
+    /// The arguments that specify this input in `gossip-scan start`.
     pub(super) source: Vec<String>,
     /// The versions of each file or commit, each with the locations of its secrets.
     pub(super) truth: BTreeMap<String, Vec<Vec<String>>>,

@@ -27,7 +27,7 @@ use crate::power_loss::{self, Disk};
 use crate::proxy::Link;
 use crate::recorder::Recorder;
 
-/// Each scanner's read rate in MB/s. At this rate a scan takes several leases on any machine, and uses little CPU.
+/// Each scanner's read rate in MB/s. At this rate a scan takes several lease durations on any machine, and uses little CPU.
 const RATE: &str = "0.5";
 /// How often the scanners are checked.
 const TICK: Duration = Duration::from_millis(50);
@@ -49,7 +49,7 @@ pub fn binary(worker: &Path) -> PathBuf {
 pub struct Setting {
     /// The scanner.
     pub binary: PathBuf,
-    /// A bug to plant in it.
+    /// A bug to plant in the scanner.
     pub mutant: Option<String>,
     /// Where clients reach the nodes.
     pub endpoints: Vec<String>,
@@ -60,11 +60,11 @@ pub struct Setting {
     pub links: Vec<Arc<Link>>,
     /// Records the planted secrets and the reports.
     pub recorder: Recorder,
-    /// The process number of those records.
+    /// The process number under which the secrets and reports are recorded.
     pub process: i64,
     /// The seed of corpora and faults.
     pub seed: u64,
-    /// Whether the scanners' results can lose power.
+    /// Whether the disk with the scanners' results can lose power.
     pub loses_power: bool,
     /// The folder for results and logs.
     pub folder: PathBuf,
@@ -154,7 +154,8 @@ impl Scanning {
         let name = format!("scan-{number}");
         let root = self.files.path().join(&name);
         let seed = self.setting.seed;
-        // The seed selects the first kind, so that short runs cover both. Some planted bugs affect only folders.
+        // The seed selects whether the first scan uses git or a folder, so that short runs cover both. Some planted bugs affect
+        // only folders.
         let starts_with_git = self.setting.mutant.is_none() && seed % 2 == 1;
         let generate =
             if number.is_multiple_of(2) == starts_with_git { repositories::generate } else { Corpus::generate };

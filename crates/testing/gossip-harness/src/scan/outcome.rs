@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs the scanner and returns its output.
 ///
 /// # Errors
-/// Its last error message, if its exit code is not in `codes`.
+/// The scanner's last error message, if its exit code is not in `codes`.
 pub(super) async fn output(
     binary: &Path,
     environment: &Environment,
@@ -89,7 +89,7 @@ fn text(json: &Json) -> String {
 /// The file name extension of a page.
 const PAGE: &str = ".jsonl.gz";
 
-/// The stored pages that no checkpoint reaches. Their writers lost their leases before committing them.
+/// The stored pages that are not reachable from any checkpoint. Their writers lost their leases before committing them.
 pub(super) async fn stranded(client: &Client, run: &str, pages: &Path) -> Result<Vec<String>> {
     let mut committed = BTreeSet::new();
     let mut after = None;

@@ -18,7 +18,7 @@ const COMMITS: usize = 40;
 /// Each file's text, and the locations of its secrets.
 type Tree = BTreeMap<String, (String, Vec<String>)>;
 
-/// The name of a commit in a history. An empty `id` names the entry for the repository itself.
+/// The name of a commit in a history. An empty `id` refers to the entry for the repository itself.
 pub(super) fn entry_name(repository: &str, id: &str) -> String {
     format!("{}@{id}", repository.trim_end_matches(".git/").rsplit('/').next().unwrap_or_default())
 }

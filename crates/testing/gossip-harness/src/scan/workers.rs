@@ -15,7 +15,7 @@ use crate::rng::Stream;
 
 /// The lease duration of a shard.
 pub(super) const LEASE: Duration = Duration::from_secs(2);
-/// Enough that one worker waits for a shard while a fault hits another.
+/// Enough workers that one waits for a shard while a fault hits another.
 const WORKERS: usize = 3;
 /// The delay before a scanner that exited is restarted.
 const RESTART: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ const PANIC: i32 = 101;
 struct Worker {
     name: String,
     process: Process,
-    /// When to restart or resume it.
+    /// When to restart or resume the scanner.
     recovers_at: Option<Instant>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Workers {
     workers: Vec<Worker>,
     /// The links from all clients to the nodes. Empty if the nemesis controls them.
     links: Vec<Arc<Link>>,
-    /// Holds their results, if these can lose power.
+    /// The disk with the scanners' results, if it can lose power.
     pub(super) disk: Option<Disk>,
     /// The scanners are disconnected from the nodes until this time.
     cut: Option<Instant>,
@@ -148,7 +148,8 @@ impl Workers {
             return self.lose_power().await;
         }
         let victim = self.random.below(WORKERS as u64) as usize;
-        // Each scan's first fault pauses a holder past its lease. That leaves an uncommitted page, which the report must ignore.
+        // Each scan's first fault pauses a holder until its lease has expired. That leaves an uncommitted page, which the report
+        // must ignore.
         let is_first = std::mem::take(&mut self.is_fresh);
         let all = is_first || self.random.chance(30);
         let kind = if is_first { 2 } else { self.random.below(if self.links.is_empty() { 4 } else { 5 }) };

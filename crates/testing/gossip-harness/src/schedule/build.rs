@@ -1,4 +1,4 @@
-//! Draws single faults from a seed. Stored seeds depend on the order of the draws.
+//! Generates single faults from a seed. Stored seeds depend on the order of the random choices.
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
@@ -14,7 +14,7 @@ pub struct Shape {
     pub workers: usize,
     /// Milliseconds of load.
     pub time_limit_ms: u64,
-    /// The workload's lease: faults that must outlast a lease are made longer.
+    /// The workload's lease duration. Faults that must last longer than a lease are extended.
     pub lease_ms: u64,
 }
 
@@ -27,11 +27,11 @@ const _: () = assert!(STRONG_SKEW_PPM < 1_000_000, "a slow clock must still move
 /// The longest default time between two faults.
 pub(super) const LONGEST_CALM_MS: u64 = 3_500;
 
-/// Outlasts the failure detector, which needs 30 s for a suspicion that no other node confirms. At the default rates it also
-/// outlasts log compaction, so that the node returns through a snapshot.
+/// Longer than the failure detector needs: 30 s for a suspicion that no other node confirms. At the default rates it is also long
+/// enough for log compaction, so that the node catches up from a snapshot.
 pub(super) const LONG_FAULT_MS: u64 = 45_000;
 
-/// A sequence of faults that is being drawn.
+/// A sequence of faults that is being generated.
 pub(super) struct Plan {
     pub(super) rng: Stream,
     pub(super) shape: Shape,
@@ -65,7 +65,7 @@ impl Plan {
         self.steps.push(Step { at_ms, action });
     }
 
-    /// Time to recover: elections, and for a group that changed its members, to catch up.
+    /// The recovery time after a fault: for elections, and for catching up after a membership change.
     pub(super) fn calm(&mut self, nemesis: Nemesis) -> u64 {
         if let Some(calm) = self.around_interval() {
             return calm;
@@ -77,7 +77,7 @@ impl Plan {
         }
     }
 
-    /// Longer than a lease.
+    /// A duration longer than a lease.
     pub(super) fn past_a_lease(&mut self) -> u64 {
         let lease = self.shape.lease_ms;
         self.length(lease + lease / 4)
@@ -147,7 +147,7 @@ impl Plan {
 
     fn asymmetric(&mut self, at: u64) -> u64 {
         let who = self.who();
-        // The shapes alternate, so that even a short run has each.
+        // The partition shapes alternate, so that even a short run has each of them.
         let cut = match (self.round + self.rng.below(2)) % 3 {
             0 => PartitionShape::Deaf(who),
             1 => PartitionShape::Mute(who),
@@ -159,7 +159,7 @@ impl Plan {
 
     fn kill(&mut self, at: u64) -> u64 {
         let victims = match self.rng.below(5) {
-            // The others must keep writing, or no log is compacted.
+            // The other nodes must keep writing, or no log is compacted.
             _ if self.is_long => vec![self.who()],
             0 => (0..self.shape.nodes).map(Who::Node).collect(),
             1 if self.shape.nodes > 4 => vec![Who::Node(0), Who::Leader(self.shape.nodes - 1)],
@@ -177,8 +177,8 @@ impl Plan {
         nodes
     }
 
-    /// Slow syncs leave more writes unsynced at the moment of the loss. A follower that acknowledges too early shows only if the
-    /// leader, which has the write, stays down.
+    /// Slow syncs leave more writes unsynced at the moment of the power loss. A follower that acknowledges too early is detected
+    /// only if the leader, which has the write, stays down.
     fn power_loss(&mut self, at: u64) -> u64 {
         let all: Vec<Who> = (0..self.shape.nodes).map(Who::Node).collect();
         let (slow, victims) = match self.round % 4 {
@@ -197,7 +197,7 @@ impl Plan {
         if slow == SlowNodes::Followers {
             self.step(at + slow_for, Action::StartFollowers);
         }
-        // A long fault is long without its slow syncs.
+        // The period of slow syncs does not count toward a long fault's length.
         let length = if self.is_long { length + 500 } else { length };
         self.step(at + length, Action::Start);
         length
@@ -222,7 +222,7 @@ impl Plan {
         self.rng.shuffle(&mut workers);
         workers.truncate((self.shape.workers / 2).max(1));
         workers.sort_unstable();
-        // A longer pause shows nothing more, and reduces the load.
+        // A longer pause reveals nothing more, and reduces the load.
         self.during(at, length.min(self.shape.lease_ms * 2), Action::PauseWorkers(workers), Action::ResumeWorkers);
     }
 
@@ -296,7 +296,7 @@ impl Plan {
         length
     }
 
-    /// `combined` of planner 1: one node fault, and one fault of clocks or clients.
+    /// `combined` in planner version 1: one node fault, and one clock or client fault.
     fn combined(&mut self, at: u64) -> u64 {
         let first = match (self.round + self.rng.below(3)) % 6 {
             0 => self.kill(at),

@@ -119,7 +119,7 @@ impl PartitionShape {
 }
 
 impl How {
-    /// As in the schedule.
+    /// The EDN form used in the schedule.
     pub fn edn(self) -> String {
         match self {
             How::Drop => ":drop".into(),
@@ -131,7 +131,7 @@ impl How {
 }
 
 impl ClientFault {
-    /// As in the schedule.
+    /// The EDN form used in the schedule.
     pub fn edn(self) -> String {
         match self {
             ClientFault::LoseAnswers => ":lose-answers".into(),
@@ -143,7 +143,7 @@ impl ClientFault {
 }
 
 impl Damage {
-    /// As in the schedule.
+    /// The EDN form used in the schedule.
     pub fn edn(self) -> String {
         match self {
             Damage::Flip { at } => format!("[:flip {at}]"),
@@ -153,7 +153,7 @@ impl Damage {
 }
 
 impl Skew {
-    /// As in the schedule.
+    /// The EDN form used in the schedule.
     pub fn edn(self) -> String {
         format!("{{:wall-ms {} :rate-ppm {}}}", self.wall_ms, self.rate_ppm)
     }

@@ -1,4 +1,4 @@
-//! Names the nemeses of a stored schedule, so that a report never claims a fault that the run did not have.
+//! Infers the nemeses of a stored schedule, so that a report never claims a fault that the run did not have.
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
@@ -31,12 +31,12 @@ impl Action {
 }
 
 impl Schedule {
-    /// The list of the nemeses whose faults it has.
+    /// The list of the nemeses whose faults occur in this schedule.
     pub fn nemesis(&self) -> Nemesis {
         Nemesis::turns(&self.steps.iter().filter_map(|step| step.action.nemesis()).collect::<Vec<_>>())
     }
 
-    /// Whether a run of this schedule may be reported under that name.
+    /// Whether a run of this schedule may be reported under this nemesis's name.
     pub fn is_of(&self, nemesis: Nemesis) -> bool {
         let own = self.nemesis();
         own == nemesis || (nemesis.parts().contains(&Nemesis::Combined) && own.parts().len() > 1)

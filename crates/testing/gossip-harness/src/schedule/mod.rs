@@ -1,7 +1,7 @@
 //! The fault schedule: a list of (offset, action, nodes) that depends only on the seed.
 //!
-//! The leader is not known in advance, so a step may target [`Who::Leader`]. The history names the actual target, and the schedule
-//! names a fallback for when there is no leader.
+//! The leader is not known in advance, so a step may target [`Who::Leader`]. The history records the actual target, and the
+//! schedule specifies a fallback for when there is no leader.
 
 mod build;
 mod edn;
@@ -21,13 +21,13 @@ pub use planner::Planner;
 /// The nemeses. Their names are the same in the local and the Jepsen tier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Nemesis {
-    /// Nothing: the control run.
+    /// No faults: the control run.
     None,
-    /// A random majority against the rest.
+    /// A random majority is partitioned from the other nodes.
     PartitionRandomHalves,
     /// One node is isolated.
     PartitionRandomNode,
-    /// Messages pass one way only between two sides, or one node sees two sides that do not see each other.
+    /// Messages pass only one way between two sides, or one node can reach two sides that cannot reach each other.
     PartitionAsymmetric,
     /// SIGKILL, later a restart on the same data.
     KillRandomNode,
@@ -35,7 +35,8 @@ pub enum Nemesis {
     PauseRandomNode,
     /// Wall clocks jump, monotonic rates are off by less than the drift margin.
     ClockSkew,
-    /// Wall clocks jump, monotonic rates are off by more than the drift margin: beliefs may overlap, fences must hold.
+    /// Wall clocks jump, and monotonic rates are off by more than the drift margin: two holders may rely on their leases at once,
+    /// but fencing must still work.
     ClockSkewStrong,
     /// Nodes are removed and added again.
     Membership,
@@ -90,7 +91,7 @@ impl Nemesis {
         ("disk", Nemesis::DamageDisk),
     ];
 
-    /// As on the command line.
+    /// The name used on the command line.
     pub fn name(self) -> Cow<'static, str> {
         let name = match self {
             Nemesis::None => "none",
@@ -137,7 +138,7 @@ impl Nemesis {
         }
     }
 
-    /// The nemeses that it alternates, or only itself.
+    /// The nemeses that this one alternates between, or only itself.
     pub fn parts(self) -> Vec<Nemesis> {
         let Nemesis::Turns(Set(places)) = self else { return vec![self] };
         (0..).zip(Nemesis::single()).filter(|(place, _)| places & (1 << place) != 0).map(|(_, part)| part).collect()
@@ -160,7 +161,7 @@ impl Nemesis {
         })
     }
 
-    /// Whether monotonic rates stay within the drift margin, so that holders' beliefs must not overlap.
+    /// Whether monotonic rates stay within the drift margin, so that two holders must never rely on their leases at once.
     pub fn rates_are_sane(self) -> bool {
         !self.parts().contains(&Nemesis::ClockSkewStrong)
     }
@@ -178,36 +179,36 @@ pub enum Who {
 /// Which links a partition cuts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionShape {
-    /// These nodes against all others.
+    /// Separates these nodes from all others.
     Halves(Vec<usize>),
-    /// One node against all others.
+    /// Separates one node from all others.
     Isolate(Who),
     /// The node can send but not receive.
     Deaf(Who),
     /// The node can receive but not send.
     Mute(Who),
-    /// The node sees both sides, which do not see each other.
+    /// The node can reach both sides, which cannot reach each other.
     Bridge(Who),
 }
 
 /// How a cut link treats traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum How {
-    /// Bytes are dropped. A connection that lost some is reset when the link heals.
+    /// Bytes are dropped. A connection that lost some is reset when the link is restored.
     Drop,
     /// Like [`How::Drop`], but each connection is first cut in the middle of a message.
     Tear {
-        /// Bytes that still pass.
+        /// The number of bytes forwarded before the cut.
         after: u64,
     },
-    /// They arrive late.
+    /// Bytes arrive late.
     Delay {
         /// The delay.
         millis: u64,
     },
-    /// They arrive slowly.
+    /// Throughput is limited.
     Throttle {
-        /// At this rate.
+        /// The throughput limit.
         bytes_per_second: u64,
     },
 }
@@ -272,11 +273,11 @@ pub enum Action {
     StopPartition,
     /// SIGKILL.
     Kill(Vec<Who>),
-    /// Starts every node that is down, on its data.
+    /// Starts every node that is down, with its existing data.
     Start,
     /// SIGKILL, and the loss of everything unsynced.
     PowerLoss(Vec<Who>),
-    /// Like [`Action::Start`], but the node that led at the last power loss stays down.
+    /// Like [`Action::Start`], but the node that was leader at the last power loss stays down.
     StartFollowers,
     /// Each sync of these nodes takes this many milliseconds longer.
     SlowSync(SlowNodes, u64),
@@ -296,13 +297,13 @@ pub enum Action {
     ResetClock,
     /// Removes a node from the group and wipes it.
     Shrink(Who),
-    /// Restarts these nodes one by one on their data, with the newer build.
+    /// Restarts these nodes one by one with the newer build, keeping their data.
     Upgrade(Vec<Who>),
-    /// The same with the older build.
+    /// Restarts these nodes one by one with the older build.
     Downgrade(Vec<Who>),
     /// Damages a node's disk while it is down. The node is then removed until [`Action::Grow`].
     DamageDisk(Who, Damage),
-    /// Adds removed nodes again, empty.
+    /// Adds the removed nodes again, without data.
     Grow,
     /// Injects a fault between clients and a node.
     StartClientFault(Who, ClientFault),
@@ -322,7 +323,7 @@ pub struct Step {
 /// The whole plan of one run's faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
-    /// In order of time.
+    /// The steps, in order of time.
     pub steps: Vec<Step>,
 }
 
@@ -363,7 +364,7 @@ impl Action {
 }
 
 impl Schedule {
-    /// How many faults it has.
+    /// The number of faults in the schedule.
     pub fn faults(&self) -> usize {
         self.steps.iter().filter(|step| step.action.begins()).count()
     }

@@ -11,7 +11,7 @@ use super::build::{LONG_FAULT_MS, Plan, Shape};
 use super::{Action, Nemesis, PartitionShape, Schedule, Step};
 use crate::rng::Stream;
 
-/// A `combined` run of this length gets a long fault without being asked.
+/// A `combined` run of this length gets a long fault even if none was requested.
 const LONG_RUN_MS: u64 = 120_000;
 /// The time that the cluster gets to elect a leader before a membership change.
 const ELECTION_MS: u64 = 1_000;
@@ -102,7 +102,7 @@ struct Program {
     turns: Vec<Turn>,
     /// When its first fault begins.
     start: u64,
-    /// The round in which its fault is long. With `long_faults`, every fourth round from then on.
+    /// The round in which the track's fault is long. With `long_faults`, also every fourth round after that.
     long_round: Option<u64>,
 }
 
@@ -110,7 +110,7 @@ struct Program {
 pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
     let mut rng = Stream::new(seed, "combined-2");
     let mut programs = programs(nemesis, &mut rng, period.start);
-    // It disturbs the clients too.
+    // The flaky-links nemesis disturbs the clients too.
     let has_flaky_links = nemesis.parts().contains(&Nemesis::FlakyLinks);
     let mut own = vec![
         (Track::Links, Turn::AnyPartition),
@@ -205,7 +205,7 @@ fn draw(options: Options, programs: &BTreeMap<Track, Program>, seed: u64, shape:
     steps
 }
 
-/// The periods in which faults take nodes away, each with the number of nodes.
+/// The periods in which faults make nodes unavailable, each with the number of nodes.
 fn outages(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
     let mut schedule = Schedule { steps: steps.to_vec() };
     schedule.steps.sort_by_key(|step| step.at_ms);
@@ -223,7 +223,7 @@ fn outages(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
     schedule.steps.iter().zip(schedule.beginnings()).filter_map(outage).collect()
 }
 
-/// The first moment from `at` on at which no more than `tolerated` nodes are away.
+/// The first moment at or after `at` at which no more than `tolerated` nodes are unavailable.
 fn next_moment(outages: &[(Range<u64>, usize)], tolerated: usize, mut at: u64) -> u64 {
     loop {
         let active = || outages.iter().filter(|(period, _)| period.contains(&at));

@@ -19,7 +19,7 @@ pub struct Planner {
     pub interval_ms: Option<u64>,
     /// Whether the nemeses of a list overlap instead of alternating.
     pub overlap: bool,
-    /// Whether some faults outlast log compaction and the failure detector.
+    /// Whether some faults last long enough for log compaction and failure detection.
     pub long_faults: bool,
 }
 
@@ -71,7 +71,7 @@ impl Planner {
         } else {
             self.in_turns(nemesis, seed, shape, period.end)
         };
-        // Stable: a fault's end stays before a new one's beginning at the same offset.
+        // A stable sort: a fault's end stays before the next fault's start at the same offset.
         steps.sort_by_key(|step| step.at_ms);
         Schedule { steps }
     }
@@ -113,7 +113,7 @@ mod tests {
         Planner::default().cycle_ms(nemesis, lease_ms)
     }
 
-    /// The length of each fault that is not one of the workers.
+    /// The length of each fault, excluding faults of the workers.
     fn lengths(schedule: &Schedule) -> Vec<u64> {
         let ends =
             schedule.steps.iter().zip(schedule.beginnings()).filter(|(end, _)| end.action != Action::ResumeWorkers);

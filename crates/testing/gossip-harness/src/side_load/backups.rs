@@ -22,7 +22,7 @@ pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Res
         let downloads = context.nodes.iter().map(|node| download(client.pinned(&node.address)));
         let backups = futures::future::join_all(downloads).await;
         for (node, backup) in context.nodes.iter().zip(backups) {
-            // A node that is down or cut off fails, as it should.
+            // The backup fails on a node that is down or partitioned, as it should.
             match backup.map_or(Ok(false), |backup| check(&backup, committed)) {
                 Ok(true) => context.events.add(Event::BackupTaken),
                 Ok(false) => {}

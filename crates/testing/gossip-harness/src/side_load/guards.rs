@@ -1,8 +1,8 @@
 //! Workers that rely on `LeaseGuard` and `Client::work`. There are more workers than shards, so one always waits for a lease.
 //!
-//! The time during which a guard reports its lease as valid is recorded as a `section`, and sections must not overlap (S1). Some
-//! holders are disconnected in the middle of their work, and continue for as long as their guard allows. Finally, every key of a
-//! completed shard must have been processed.
+//! The time during which a guard reports its lease as valid is recorded as a `section`, and sections must not overlap (invariant
+//! S1). Some holders are disconnected in the middle of their work, and continue for as long as their guard allows. Finally, every
+//! key of a completed shard must have been processed.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,7 +31,7 @@ const KEYS: u8 = 8;
 const TIME_PER_KEY: Duration = Duration::from_millis(150);
 /// How often a holder checks its guard.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
-/// The history's process of the first worker. The workload's own processes stay below it.
+/// The first worker's process number in the history. The workload's own process numbers stay below it.
 const FIRST_PROCESS: i64 = 900_000_000;
 
 /// The run and key of all processed work.
@@ -250,7 +250,7 @@ impl Drop for Section<'_> {
             events.add(Event::GuardLost);
         }
         if let Some(call) = self.call.take() {
-            // The judge ignores work after `believed-until`. Here the guard itself has allowed that work.
+            // The checker ignores work after `believed-until`, but here the guard itself has allowed that work.
             let until = recorder.clock().place(belief.as_nanos());
             call.ok(|sent| sent.with("entered", self.entered).with("left", self.last_valid).with("guard-until", until));
         }

@@ -1,6 +1,6 @@
 //! Load that runs beside every workload, and uses the client library as applications do.
 //!
-//! Each part has its own tenant, so the calls that the history lacks cannot affect the runs that it has.
+//! Each part has its own tenant, so unrecorded calls cannot affect the runs that the history records.
 
 mod backups;
 mod guards;
@@ -19,7 +19,7 @@ use crate::events::Events;
 use crate::recorder::Recorder;
 use crate::workload::NodeAddress;
 
-/// What the parts share.
+/// The state shared by all parts of the side load.
 #[derive(Clone, Debug)]
 pub struct Context {
     /// The client that half of the workload's workers also use.
@@ -41,7 +41,7 @@ pub struct Context {
 struct Violations(Arc<Mutex<Vec<String>>>);
 
 impl Violations {
-    /// A bug may show in every call, so only the first few are kept.
+    /// A bug may affect every call, so only the first few violations are kept.
     const KEPT: usize = 5;
 
     fn add(&self, violation: String) {

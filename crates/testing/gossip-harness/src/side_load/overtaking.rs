@@ -1,6 +1,6 @@
 //! Makes responses overtake each other on the shared client's pipeline. Each must still reach its own caller.
 //!
-//! A node rejects a malformed request at once, but decides a well-formed one in the log.
+//! A node rejects a malformed request at once, but a well-formed one must go through the log.
 
 use std::time::Duration;
 

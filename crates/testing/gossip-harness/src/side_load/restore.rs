@@ -20,10 +20,11 @@ pub const FOLDER: &str = "restored";
 const TENANT: &str = "backup";
 const RUN: &str = "restore";
 const SHARD: &str = "all";
-/// Outlasts the check.
+/// Long enough not to expire during the check.
 const LEASE: Duration = Duration::from_secs(300);
 
-/// Grants after the backup. They put the original further ahead than the restored cluster gets by its own first entries.
+/// The number of grants after the backup. They put the original cluster further ahead than the restored cluster gets through its
+/// own first log entries.
 const LATER_GRANTS: usize = 16;
 
 /// A description of each run and shard, by its path.
@@ -83,7 +84,8 @@ async fn acquire(client: &Client) -> Result<Grant> {
     Ok(client.acquire(client.op_id(), RUN, SHARD, "restorer", LEASE, Duration::ZERO).await?)
 }
 
-/// A backup, and the contents that it must have. A late request of the load may still change them, which takes another attempt.
+/// A backup, and the contents that it must have. A late request from the load may still change the contents, which requires
+/// another attempt.
 async fn consistent_backup(client: &Client) -> Result<(Contents, Vec<u8>)> {
     let mut before = contents(client).await?;
     for _ in 0..5 {

@@ -4,8 +4,8 @@
 //! lost. So this workload writes more and waits less than `full-partition`. It finishes shards, and retries lost requests at any
 //! node.
 //!
-//! Violations: two holders (S1), an op id applied twice after a lost response (S5), a change to a finished shard (S3), or a stale read
-//! from a deposed leader (L).
+//! Violations: two holders (invariant S1), an op id applied twice after a lost response (S5), a change to a finished shard (S3),
+//! or a stale read from a deposed leader (linearizability).
 
 use super::Workload;
 use super::session::{Extra, Finish, Mix};

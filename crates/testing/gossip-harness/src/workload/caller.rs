@@ -34,11 +34,11 @@ pub struct Start {
     pub tls: Option<Tls>,
     /// The history.
     pub recorder: Recorder,
-    /// Its first process; the worker is named after it.
+    /// The caller's first process number. The worker is named after it.
     pub process: i64,
     /// Added to the process number after a call whose outcome is unknown.
     pub step: i64,
-    /// The length of its leases.
+    /// The caller's lease duration.
     pub lease: Duration,
     /// The run's seed.
     pub seed: u64,
@@ -52,7 +52,8 @@ pub struct Start {
 #[derive(Clone, Debug)]
 pub struct Caller {
     pub(super) client: Client,
-    /// Sends duplicates. It has its own connections and prefers another node, so that they take a different route.
+    /// The client that sends duplicates. It has its own connections and prefers another node, so that duplicates take a different
+    /// route.
     duplicate: Client,
     endpoints: Vec<String>,
     recorder: Recorder,
@@ -100,7 +101,7 @@ impl Caller {
         Caller { client, ..self }
     }
 
-    /// Starts a new stream of op ids, because the number that the last session used depends on its responses.
+    /// Starts a new stream of op ids, because how many ids the last session used depends on its responses.
     pub(super) fn begin_session(&mut self, worker: usize, session: u64) {
         self.op_ids = Stream::new(self.seed, &format!("op-ids-{worker}-{session}"));
     }
@@ -180,7 +181,7 @@ impl Caller {
         self.end(call, answer)
     }
 
-    /// Sends a call again under its op id until it is answered.
+    /// Resends a call with the same op id until it is answered.
     fn learn<T, F>(&self, f: &'static str, value: Value, request: Arc<impl Fn(Client) -> F + Send + Sync + 'static>)
     where
         T: Answered + Send + 'static,

@@ -12,7 +12,7 @@ use super::reads::NodeAddress;
 use super::rotation::run_of;
 use super::values::{cursor, millis, range};
 
-/// A request that owns what it carries, so that it can be sent twice.
+/// A request that owns its data, so that it can be sent twice.
 macro_rules! request {
     ($($owned:ident),*; $client:ident => $call:expr) => {
         move |$client: Client| {
@@ -22,7 +22,7 @@ macro_rules! request {
     };
 }
 
-/// Bytes of a cursor's token.
+/// The length of a cursor's token, in bytes.
 const TOKEN: usize = 4;
 
 fn asked(run: &str, op: OpId, mutation: Mutation) -> Request {
@@ -64,7 +64,7 @@ impl Caller {
         self.send(&asked, Late::Soon, request).await
     }
 
-    /// Renews the lease. Returns the end of the holder's belief.
+    /// Renews the lease. Returns the time until which the holder may rely on it.
     ///
     /// # Errors
     /// The reason.
@@ -161,7 +161,7 @@ impl Caller {
     /// Creates and starts a run with these shards.
     ///
     /// # Errors
-    /// The reason of a refusal.
+    /// The reason for the rejection.
     pub async fn register(&mut self, run: &str, shards: Vec<ShardSpec>) -> Outcome<()> {
         let create = self.op_id();
         let name = run.to_owned();
@@ -174,7 +174,7 @@ impl Caller {
     /// Creates an empty run with a request that is never retried or duplicated. A late copy could recreate the run after its deletion.
     ///
     /// # Errors
-    /// The reason. The run may exist.
+    /// The reason for the failure. The run may still have been created.
     pub(super) async fn create_once(&mut self, run: &str, nodes: &[NodeAddress]) -> Outcome<()> {
         let create = self.op_id();
         let value = asked(run, create, Mutation::CreateRun { metadata: [].into() }).to_value();

@@ -1,8 +1,8 @@
 //! Duplicated requests: while the fault is active, every mutation is sent twice.
 //!
-//! A duplicate has the same op id and payload. It uses its own connection, goes first to a random node, and may be delayed beyond the
-//! lease. The history records it as a separate call by a separate process. The judge compares the two responses (S5), and treats both
-//! calls as one operation (L).
+//! A duplicate has the same op id and payload. It uses its own connection, goes first to a random node, and may be delayed beyond
+//! the lease. The history records it as a separate call by a separate process. The checker compares the two responses (invariant
+//! S5), and treats both calls as one operation (linearizability).
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-/// The first process number of duplicates. Those of workers are lower.
+/// The first process number for duplicates. Workers' process numbers are lower.
 pub(super) const FIRST_PROCESS: i64 = 1_000_000_000;
 
 /// The state and counters of the fault. Clones share them.
@@ -32,17 +32,17 @@ impl Duplicates {
         self.0.on.store(on, Ordering::Relaxed);
     }
 
-    /// Whether mutations have duplicates now.
+    /// Whether mutations are currently duplicated.
     pub fn wanted(&self) -> bool {
         self.0.on.load(Ordering::Relaxed)
     }
 
-    /// How many were sent, and how many of these the service answered, so far.
+    /// How many duplicates were sent so far, and how many of them the service answered.
     pub fn counts(&self) -> [u64; 2] {
         [&self.0.sent, &self.0.answered].map(|count| count.load(Ordering::Relaxed))
     }
 
-    /// A process for one duplicate.
+    /// A new process number for one duplicate.
     pub(super) fn process(&self) -> i64 {
         FIRST_PROCESS + self.0.processes.fetch_add(1, Ordering::Relaxed)
     }
@@ -79,9 +79,9 @@ impl Duplicates {
 /// How late a duplicate may come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Late {
-    /// While the service still remembers the op id. Later, a request without a fence would count as a new one.
+    /// Only while the service still remembers the op id. Later, a request without a fence would count as a new request.
     Soon,
-    /// Even after the lease has ended: its fence is stale by then.
+    /// Possibly after the lease has ended: the duplicate's fence is stale by then.
     PastTheLease,
 }
 

@@ -6,8 +6,8 @@
 //!
 //! Operations: read-job, which has a job's items and its outcome; acquire, claim, checkpoint, release, replays, reads.
 //!
-//! A violation (S4, S6): a good item is not processed, `run failed` does not name exactly the bad items, or `wait` has the
-//! wrong exit code. The result is unknown unless slow items were split and the broken worker ran a command.
+//! Violations (invariants S4, S6): a good item is not processed, `run failed` does not list exactly the bad items, or `wait` has
+//! the wrong exit code. The verdict is unknown unless slow items were split and the broken worker ran a command.
 
 use super::{Workload, scan_exactly_once};
 

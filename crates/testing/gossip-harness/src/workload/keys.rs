@@ -2,7 +2,7 @@
 
 use gossip_client::Range;
 
-/// The number of positions in one root.
+/// The number of positions in one root shard.
 pub(super) const SPAN: u64 = 1 << 32;
 
 /// The range of root number `root` out of `roots`. Together they cover all keys.

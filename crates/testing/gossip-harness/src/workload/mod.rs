@@ -40,9 +40,9 @@ use crate::schedule::Nemesis;
 /// A workload. The header of its file describes its operations and violations.
 #[derive(Clone, Copy, Debug)]
 struct Workload {
-    /// As on the command line.
+    /// The name used on the command line.
     name: &'static str,
-    /// The nemesis that runs when none is named.
+    /// The nemesis that runs when none is specified.
     nemesis: Nemesis,
     /// The minimum number of workers.
     least_workers: usize,
@@ -52,7 +52,7 @@ struct Workload {
     leases_run_out: bool,
     /// Whether a second cluster is restored from a backup at the end.
     restores: bool,
-    /// The length of its longest leases. Faults are drawn to outlast one.
+    /// The workload's longest lease duration. Faults are planned to last longer than that.
     lease_ms: u64,
     mix: Mix,
 }
@@ -70,7 +70,7 @@ impl Workload {
     };
 }
 
-/// To add a workload, write its file, and name it here and among the modules.
+/// To add a workload, write its file, and list it here and in the module declarations.
 macro_rules! workloads {
     ($($kind:ident: $file:ident,)*) => {
         /// Every workload.
@@ -80,7 +80,7 @@ macro_rules! workloads {
         }
 
         impl Kind {
-            /// All of them.
+            /// All workloads.
             pub const ALL: &[Kind] = &[$(Kind::$kind),*];
 
             fn workload(self) -> &'static Workload {
@@ -107,7 +107,7 @@ workloads! {
 }
 
 impl Kind {
-    /// As on the command line.
+    /// The name used on the command line.
     pub fn name(self) -> &'static str {
         self.workload().name
     }
@@ -117,7 +117,7 @@ impl Kind {
         Kind::ALL.iter().copied().find(|kind| kind.name() == name)
     }
 
-    /// The nemesis that runs when none is named.
+    /// The nemesis that runs when none is specified.
     pub fn default_nemesis(self) -> Nemesis {
         self.workload().nemesis
     }
@@ -132,13 +132,13 @@ impl Kind {
         self.workload().mix
     }
 
-    /// The checks that must have data, or the run is unknown.
+    /// The checks that must have data, or the verdict is unknown.
     pub fn required(self) -> Vec<Invariant> {
         use Invariant as I;
         [&[I::S1, I::S2, I::S4, I::S6, I::S7, I::S8][..], self.workload().required].concat()
     }
 
-    /// Whether the run is unknown unless a lease expires.
+    /// Whether the verdict is unknown unless a lease expires.
     pub fn lets_leases_run_out(self) -> bool {
         self.workload().leases_run_out
     }
@@ -148,7 +148,7 @@ impl Kind {
         self.workload().restores
     }
 
-    /// The length of its longest leases. Faults are drawn to outlast one.
+    /// The workload's longest lease duration. Faults are planned to last longer than that.
     pub fn lease_ms(self) -> u64 {
         self.workload().lease_ms
     }

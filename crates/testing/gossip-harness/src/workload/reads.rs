@@ -52,7 +52,7 @@ impl Caller {
         .map(|(_, _, shards)| shards)
     }
 
-    /// One node's view of the cluster, as its gossip has it.
+    /// Reads one node's gossip view of the cluster.
     ///
     /// # Errors
     /// The reason.

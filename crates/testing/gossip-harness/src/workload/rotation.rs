@@ -23,13 +23,13 @@ pub(super) fn root_name(run: &str, root: u64) -> String {
     format!("{run}-{root}")
 }
 
-/// The run of a shard, by its name; the service names children after their root.
+/// The run of a shard, derived from the shard's name. The service names child shards after their root.
 pub fn run_of(shard: &str) -> &str {
     let root = shard.split_once('~').map_or(shard, |(root, _)| root);
     root.rsplit_once('-').map_or(root, |(run, _)| run)
 }
 
-/// The roots with which a run begins.
+/// The root shards with which a run begins.
 pub(super) fn roots(run: &str, count: usize) -> Vec<ShardSpec> {
     let spec = |root| {
         let Range { start, end } = root_range(root, count);
@@ -99,7 +99,7 @@ impl Line {
 struct State {
     main: Line,
     side: Option<Line>,
-    /// Every shard that a response has named.
+    /// Every shard that has appeared in a response.
     shards: BTreeSet<String>,
     parked: BTreeSet<String>,
     /// The throwaway runs that are not known to be deleted.
@@ -157,7 +157,7 @@ impl Rotation {
         self.state().throwaway.insert(run.to_owned());
     }
 
-    /// This run was deleted.
+    /// Records that this run was deleted.
     pub(super) fn deleted(&self, run: &str) {
         let mut state = self.state();
         state.throwaway.remove(run);
@@ -175,7 +175,7 @@ impl Rotation {
         lasting.chain(state.throwaway.iter().cloned()).chain(state.deleted.iter().cloned()).collect()
     }
 
-    /// Records a shard that a response named.
+    /// Records a shard that appeared in a response.
     pub(super) fn saw(&self, shard: &str) {
         let mut state = self.state();
         if !state.shards.contains(shard) {

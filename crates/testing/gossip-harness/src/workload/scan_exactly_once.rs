@@ -1,13 +1,15 @@
-//! `scan-exactly-once`: real scanners share scans of generated files; killed, stopped and cut off, they must report each secret once.
+//! `scan-exactly-once`: real scanners share scans of generated files. Even when killed, paused or disconnected, they must report
+//! each secret exactly once.
 //!
-//! Three `gossip-scan work` processes scan one corpus after another (`crate::scan`). On top of what the nemesis does to the nodes
-//! they are killed, stopped for longer than their leases, and cut off from all nodes, while files change. Beside them some workers
-//! take leases as in other workloads, so that the service is judged as well.
+//! Three `gossip-scan work` processes scan one corpus after another (`crate::scan`). In addition to the nemesis's faults on the
+//! nodes, the scanners are killed, paused for longer than their leases, and disconnected from all nodes, while files change.
+//! Meanwhile some workers take leases as in other workloads, so that the service is checked as well.
 //!
-//! Operations: plant, which tells the truth about a corpus, and read-report; acquire, claim, checkpoint, release, replays, reads.
-//! A violation: a file that is not scanned or twice, a secret that is missed, reported twice or invented, a report that never comes (S9).
-//! Phases: the usual ones; then the last scan is driven to its end, and all reports are read. A page must have been stored whose lease was
-//! lost before it was committed, or the run is unknown: only such a page can be counted by mistake.
+//! Operations: plant, which records the expected findings of a corpus, and read-report; acquire, claim, checkpoint, release,
+//! replays, reads. Violations: a file that is skipped or scanned twice, a secret that is missed, reported twice or falsely
+//! reported, or a missing report (invariant S9). After the usual phases, the last scan is completed and all reports are read. The
+//! verdict is unknown unless some page was stored but its lease was lost before the commit: only such a page can be counted by
+//! mistake.
 
 use gossip_check::invariants::Invariant;
 

@@ -1,8 +1,8 @@
-//! A worker's planned operations: sessions that are drawn from the seed.
+//! A worker's planned operations: sessions that are generated from the seed.
 //!
-//! A session takes one lease, works under it and ends it. Its results depend on the service and the faults. Its plan does not, and is
-//! part of the schedule's digest. Each session has its own random stream, because the number of values that it draws depends on its
-//! results.
+//! A session takes one lease, works under it and ends it. Its results depend on the service and the faults. Its plan does not,
+//! and is part of the schedule's digest. Each session has its own random stream, because how many random values it consumes
+//! depends on its results.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ use crate::rng::Stream;
 pub enum Finish {
     /// Releases it.
     Release,
-    /// Lets it expire, and then writes once more.
+    /// Lets the lease expire, and then writes once more.
     Zombie,
     /// Finishes the shard.
     Complete,
@@ -49,7 +49,7 @@ pub enum Extra {
 /// One session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// The root to acquire; `None`: claim whatever is free.
+    /// The root shard to acquire, or `None` to claim any free shard.
     pub root: Option<u64>,
     /// Whether it uses the side run.
     pub side: bool,
@@ -61,26 +61,26 @@ pub struct Session {
     pub section: bool,
     /// Whether it renews the lease.
     pub renew: bool,
-    /// How it ends.
+    /// How the session ends its lease.
     pub finish: Finish,
     /// Its additional operation.
     pub extra: Extra,
-    /// The stream for its remaining choices: cursor steps, split points and nodes.
+    /// The random stream for the session's remaining choices: cursor steps, split points and nodes.
     pub dice: Stream,
 }
 
 /// The distribution of sessions. Numbers are weights or percentages.
 #[derive(Clone, Copy, Debug)]
 pub struct Mix {
-    /// Roots of a main run.
+    /// The number of root shards in a main run.
     pub roots: usize,
     /// The number of sessions, over all workers, after which the main run is replaced. It is 0 if shards are never finished.
     pub sessions: u64,
-    /// Roots of a side run; 0: there is none.
+    /// The number of root shards in a side run, or 0 for no side run.
     pub side_roots: usize,
     /// Sessions after which a side run is ended and another one begins.
     pub side_sessions: u64,
-    /// Sessions that claim instead of naming a root, in percent.
+    /// Sessions that claim any free shard instead of a specific root, in percent.
     pub claim: u64,
     /// Sessions that queue, in percent.
     pub wait: u64,
@@ -92,7 +92,7 @@ pub struct Mix {
     pub renew: u64,
     /// How sessions end, by weight.
     pub finish: &'static [(u64, Finish)],
-    /// Their additional operations, by weight.
+    /// The sessions' additional operations, by weight.
     pub extra: &'static [(u64, Extra)],
 }
 
@@ -196,7 +196,7 @@ mod tests {
             let ends = weight(|finish| matches!(finish, Finish::Complete | Finish::Park | Finish::SplitReplace));
             assert_eq!(mix.sessions > 0, ends > 0, "{}", kind.name());
             assert_eq!(mix.side_sessions > 0, mix.side_roots > 0, "{}", kind.name());
-            // The load must move on before all roots are finished.
+            // The load must move to the next run before all root shards are finished.
             let spent = mix.sessions * ends / weight(|_| true);
             let split = weight(|finish| finish == Finish::SplitReplace) > 0;
             assert!(spent < mix.roots as u64 || split, "{}: {spent} of {}", kind.name(), mix.roots);

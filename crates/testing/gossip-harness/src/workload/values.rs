@@ -1,4 +1,4 @@
-//! Converts the client's types to the judge's, which write themselves into the history.
+//! Converts the client's types to the checker's types, which are serialized into the history.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ pub(super) trait Answered {
         Answer::Done
     }
 
-    /// The end of the holder's belief, if the response grants or renews a lease.
+    /// The time until which the holder relies on its lease, if the response grants or renews one.
     fn believed_until(&self) -> Option<Moment> {
         None
     }
@@ -142,13 +142,13 @@ pub(super) fn record(info: &ShardInfo) -> Value {
         lease: info.lease.as_ref().map(lease),
         cursor: info.cursor.as_ref().map(cursor),
         metadata: info.metadata[..].into(),
-        // Histories do not record it.
+        // Histories do not record this field.
         skipped: false,
     };
     service::record(&info.shard, &shard)
 }
 
-/// The facts that stop changing when writes stop. Load figures never do.
+/// The facts that stop changing when writes stop. Load figures never stop changing.
 const SETTLED: [&str; 4] = ["role", "leader", "build", "applied"];
 
 /// The version of a fact whose value only increases: its owner's applied log index, or the term of its owner's leader.

@@ -1,8 +1,8 @@
 //! Records what each node reports about itself, and what it knows about the others through gossip.
 //!
 //! Clients cannot publish facts, so the applied log index in a node's `Status` is recorded as its publication. The leader fact is
-//! withdrawn while a node knows no leader. Views therefore need not show it, but it must not go back in them either. Views are read
-//! from `Members`.
+//! withdrawn while a node knows no leader. Views therefore need not show that fact, but its version must never decrease in them.
+//! Views are read from `Members`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl Watcher {
             let Some(status) = self.caller.status(node).await else { continue };
             let applied = i64::try_from(status.applied_index).unwrap_or(i64::MAX);
             let known = self.published.entry((status.node.clone(), APPLIED.to_owned())).or_default();
-            // It is lower after a restart.
+            // The applied index can be lower after a restart.
             if *known != applied {
                 *known = applied;
                 self.caller.published(&status.node, APPLIED, applied);

@@ -35,14 +35,14 @@ pub struct Worker {
     pub gate: PauseBarrier,
     /// Turns true when the load is over.
     pub over: watch::Receiver<bool>,
-    /// The length of its longest leases.
+    /// The worker's longest lease duration.
     pub lease: Duration,
 }
 
 /// Creates the initial runs.
 ///
 /// # Errors
-/// The reason of a refusal.
+/// The reason for the rejection.
 pub async fn register(caller: &mut Caller, rotation: &Rotation) -> Outcome<()> {
     for (run, count) in rotation.first() {
         caller.register(&run, roots(&run, count)).await?;
@@ -55,7 +55,7 @@ struct Holding {
     lease: LeaseRef,
     believed_until: Moment,
     rest: Rest,
-    /// The op id of the newest checkpoint, of the grant before there is one.
+    /// The op id of the newest checkpoint, or of the grant if there is no checkpoint yet.
     op: OpId,
 }
 
@@ -65,7 +65,7 @@ impl Holding {
         Holding { lease: grant.lease.clone(), believed_until: grant.believed_until, rest, op }
     }
 
-    /// The time until the holder's belief ends.
+    /// How much longer the holder may rely on its lease.
     fn left(&self) -> Duration {
         self.believed_until.since(Moment::now())
     }
@@ -239,9 +239,9 @@ impl Worker {
         }
     }
 
-    /// Works in steps, and checks the belief after each step and before leaving. The worker can be paused inside. The section's true
-    /// times are recorded, and it must not overlap another. A section that outlasts the belief is recorded as failed, because work
-    /// after the last check is at the holder's risk.
+    /// Works in steps, and checks the local lease deadline after each step and before leaving. The worker can be paused inside.
+    /// The section's true times are recorded, and it must not overlap another. A section that runs past the deadline is recorded
+    /// as failed, because work after the last check is at the holder's risk.
     async fn section(&mut self, holding: &Holding) {
         const STEPS: u32 = 4;
         let left = holding.left();

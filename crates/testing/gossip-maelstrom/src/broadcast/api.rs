@@ -9,7 +9,7 @@ use super::versions::{Origin, Versions};
 /// A node's index in the node list, which is the same on every node.
 pub type NodeIndex = u32;
 
-/// The current hub. The view with the higher epoch wins; on a tie, the one with the lower hub.
+/// The current hub. The view with the higher epoch wins; on a tie, the view with the lower hub index wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct View {
     /// Incremented by each node that becomes the hub. 0 means that there is no hub yet.
@@ -33,7 +33,7 @@ pub enum Solicit {
     None,
     /// Any response, to show that the receiver is alive.
     Reply,
-    /// The payloads that the sender is missing. Its version vector overrides the receiver's record of what was sent.
+    /// The payloads that the sender is missing. The sender's version vector overrides the receiver's record of what was sent.
     Pull,
     /// Whether the receiver is in contact with the hub.
     Hub,
@@ -44,7 +44,7 @@ pub enum Solicit {
 pub struct Run<P> {
     /// The publisher.
     pub origin: Origin,
-    /// The version of the first one.
+    /// The version of the first payload.
     pub first: u64,
     /// At least one payload, in version order.
     pub payloads: Vec<P>,
@@ -61,7 +61,7 @@ pub struct Message<P> {
     pub view: View,
     /// Whether the sender is the hub or recently received a message from it.
     pub hears_hub: bool,
-    /// Whether the receiver is the sender's parent, which forwards all payloads to it.
+    /// Whether the receiver is the sender's parent, which forwards all payloads to the sender.
     pub parent: bool,
     /// The requested response.
     pub ask: Solicit,
@@ -85,7 +85,7 @@ pub enum History {
 pub struct Config {
     /// The total batching delay of a payload: one fifth at the leaf, and the rest at the hub.
     pub batch: Duration,
-    /// A leaf sends a separate acknowledgement if it had no message to piggyback it on for this long.
+    /// A leaf sends a separate acknowledgement if, for this long, it had no outgoing message to piggyback one on.
     pub ack_delay: Duration,
     /// The minimum time, in addition to [`Config::batch`], that a leaf waits for the hub's acknowledgement before
     /// failover.
@@ -112,8 +112,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The longest time after a partition heals until a node tries again to reach another one: at its next probe, or
-    /// when a message that the partition dropped times out.
+    /// The longest time after a partition ends until a node tries again to reach another node: at its next probe, or when a
+    /// message that the partition dropped times out.
     pub fn reconnect_time(&self) -> Duration {
         self.max_probe.max(self.min_failover + self.batch + self.ack_delay)
     }

@@ -45,8 +45,8 @@ pub struct Broadcast<P> {
 }
 
 impl<P: Clone + Debug> Broadcast<P> {
-    /// Creates node `me` of `nodes`. `incarnation` must differ from all its earlier incarnations, and also seeds its
-    /// randomness.
+    /// Creates node `me` of `nodes`. `incarnation` must differ from all of the node's earlier incarnations, and also seeds its
+    /// random generator.
     ///
     /// # Panics
     /// When `me` is not below `nodes`.
@@ -122,7 +122,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         (self.config.min_failover + self.config.batch).max(self.ack_delay.timeout())
     }
 
-    /// How long it then waits for a peer that can reach the hub. Such responses are not delayed by batching.
+    /// How long this node waits during a failover for a peer that can reach the hub. Such responses are not delayed by batching.
     pub(super) fn asking_time(&self) -> Duration {
         (self.config.min_failover / 2).max(self.ack_delay.timeout().saturating_sub(self.config.batch))
     }
@@ -170,7 +170,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         }
         self.peer_mut(from).child = parent;
         let has_payloads = !runs.is_empty();
-        // No peer can have newer payloads of this node than the node itself.
+        // No peer can have newer payloads from this node than the node itself has.
         for run in runs.into_iter().filter(|run| run.origin != self.me) {
             let origin = run.origin;
             for (version, payload) in self.store.merge(run) {
@@ -214,7 +214,7 @@ impl<P: Clone + Debug> Broadcast<P> {
     }
 
     fn schedule_ack(&mut self, to: NodeIndex) {
-        // Acknowledge to a leaf within one window, or it would assume that the hub has failed.
+        // Send a leaf its acknowledgement within one batching window, or the leaf would assume that the hub has failed.
         let delay =
             if self.linked(to) && self.parent != Some(to) { self.config.hub_window() } else { self.config.ack_delay };
         let at = self.now + delay;
@@ -232,7 +232,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         self.peer(p).known.as_ref().is_none_or(|(_, known)| self.store.versions().covers(known))
     }
 
-    /// Whether `p` is responsive and has payloads that were not sent to it yet.
+    /// Whether `p` is responsive and some payloads have not been sent to it yet.
     fn lacks(&self, p: NodeIndex) -> bool {
         let peer = self.peer(p);
         peer.known.is_some() && peer.probe.is_none() && !peer.sent.covers(self.store.versions())
@@ -321,7 +321,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         from
     }
 
-    /// Sends the payloads that `to` is missing, or only the header if there are none or its state is unknown.
+    /// Sends the payloads that `to` is missing, or only the header if there are none or the state of `to` is unknown.
     pub(super) fn send(&mut self, to: NodeIndex, ask: Solicit) {
         let peer = self.peer(to);
         let runs = if peer.known.is_some() { self.store.beyond(&peer.sent) } else { Vec::new() };

@@ -17,7 +17,7 @@ const AVOID: Duration = Duration::from_secs(5);
 pub(super) enum ParentCheck {
     #[default]
     None,
-    /// The parent sent payloads. Probe it if it stays silent until this time.
+    /// The parent sent payloads. Probe the parent if it stays silent until this time.
     Listening(Time),
     /// The parent was probed, and must respond by this time.
     Waiting(Time),
@@ -46,7 +46,7 @@ pub(super) struct Received {
 
 impl<P: Clone + Debug> Broadcast<P> {
     pub(super) fn hears_hub(&self) -> bool {
-        // Under load the hub sends once per window. Counting older messages as contact would delay a failover.
+        // Under load the hub sends once per batching window. Counting older messages as contact would delay a failover.
         let recent = self.config.hub_window() + self.config.min_failover / 2;
         let hub = self.view.hub;
         self.is_hub() || (self.view.epoch > 0 && self.peer(hub).heard.is_some_and(|at| self.now < at + recent))

@@ -9,7 +9,7 @@ use gossip_core::time::Time;
 pub(super) struct Peer {
     /// The peer's incarnation and version vector, from its messages. `None` before the first one.
     pub(super) known: Option<(u64, Versions)>,
-    /// The peer's version vector if no message to it was lost. Never behind `known`.
+    /// The version vector that the peer has if no message to it was lost. Never behind `known`.
     pub(super) sent: Versions,
     /// The time of the oldest unacknowledged push, and the vector that would acknowledge it.
     pub(super) unacked: Option<(Time, Versions)>,
@@ -52,7 +52,7 @@ impl Peer {
             return None;
         }
         let delay = now - *since;
-        // Time later pushes from now. That makes their timeout slightly late, but never early.
+        // Start the timer for later pushes now. That makes their timeout slightly late, but never early.
         self.unacked = (!known.covers(&self.sent)).then(|| (now, self.sent.clone()));
         Some(delay)
     }

@@ -35,8 +35,8 @@ impl<P: Clone> Store<P> {
         self.append(origin, version, payload);
     }
 
-    /// Stores the new payloads of a run, and returns them with their versions. A run after a gap is left for a later
-    /// pull.
+    /// Stores the new payloads of a run of consecutive versions, and returns them with their versions. A run after a gap is left
+    /// for a later pull.
     pub(super) fn merge(&mut self, run: Run<P>) -> Vec<(u64, P)> {
         let first = run.first.max(1);
         // The version after the last one must also fit into a `u64`, because later code computes it.

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// A period without a partition.
 #[derive(Clone, Copy, Debug)]
 struct Period {
-    /// When the previous partition healed. `None` for the period before the first partition.
+    /// When the previous partition ended. `None` for the period before the first partition.
     healed: Option<i64>,
     /// When the next partition was requested.
     end: Option<i64>,
@@ -17,9 +17,9 @@ struct Period {
 #[derive(Clone, Copy, Debug)]
 struct Read {
     began: i64,
-    /// The heal that started this read's period.
+    /// The end time of the partition that preceded this read's period.
     healed: Option<i64>,
-    /// When the oldest value that it lacks was acknowledged.
+    /// When the oldest value that the read lacks was acknowledged.
     oldest_missing: Option<i64>,
 }
 
@@ -45,7 +45,7 @@ impl Convergence {
         }
     }
 
-    /// Maelstrom also heals when there is no partition. That does not start a new period.
+    /// Maelstrom also records the end of a partition when there is none. That does not start a new period.
     pub(super) fn healed(&mut self, time: i64) {
         if self.periods.last().is_some_and(|period| period.end.is_some()) {
             self.periods.push(Period { healed: Some(time), end: None });
@@ -66,13 +66,13 @@ impl Convergence {
         }
     }
 
-    /// For each read after a heal, the time from that heal to the read.
+    /// For each read after a partition, the time from the end of that partition to the read.
     pub(super) fn reads_after_heals(&self) -> impl Iterator<Item = Duration> {
         self.reads.iter().filter_map(|read| Some(between(read.healed?, read.began)))
     }
 
-    /// The longest time for which a read shows a value to be overdue. A value is due once it is acknowledged, but not
-    /// before the nodes have had `reconnect` to find each other after a heal. `None` if nothing was read after a heal.
+    /// The longest time for which a read shows a value to be overdue. A value is due once it is acknowledged, but not before the
+    /// nodes have had `reconnect` to find each other after a partition ends. `None` if nothing was read after a partition.
     pub(super) fn slowest(&self, reconnect: Duration) -> Option<Duration> {
         self.reads_after_heals().next()?;
         let overdue = |read: &Read| {

@@ -27,7 +27,7 @@ pub struct Bounds {
     pub messages_below: Option<f64>,
     /// The median of the time until a value is stable must be below this, in milliseconds.
     pub median_ms: Option<f64>,
-    /// The longest such time must be below this.
+    /// The longest time until a value is stable must be below this.
     pub max_ms: Option<f64>,
 }
 
@@ -119,7 +119,7 @@ pub struct Report {
     silent: Vec<String>,
     /// The hub's batching delay plus one network hop.
     window: Option<Duration>,
-    /// How long the nodes may take to find each other after a heal.
+    /// How long the nodes may take to reconnect after a partition ends.
     reconnect: Duration,
     convergence: Convergence,
     requests: Option<Quantiles>,
@@ -200,7 +200,7 @@ impl Report {
         bounds.into_iter().filter_map(bound).collect()
     }
 
-    /// The bound on convergence, in windows: the logarithm of the number of nodes. It does not apply after a fault from
+    /// The bound on convergence, in batching windows: the logarithm of the number of nodes. It does not apply after a fault from
     /// outside Maelstrom, because the history does not say when that fault ended.
     fn windows_bound(&self) -> Option<Bound> {
         let applies = self.settings.nemesis.is_none() && self.values.is_some() && self.window().is_some();
@@ -209,7 +209,7 @@ impl Report {
         applies.then_some(Bound { name, limit: self.max_windows() as f64, strict: false, figure })
     }
 
-    /// A run that did not test what it is meant to test is unknown.
+    /// A run that did not test what it is meant to test gets the verdict unknown.
     fn check_coverage(&mut self) {
         let spreads = ["broadcast", "g-set"].iter().any(|kind| self.title.starts_with(kind));
         let silent = format!("{} did not respond at the end", self.silent.join(", "));
@@ -262,7 +262,7 @@ impl Report {
         (self.nodes.max(2) as f64).log2().ceil() as u64
     }
 
-    /// How many windows the slowest value took until every read returned it. Partitions, and the reconnection after
+    /// How many batching windows the slowest value took until every read returned it. Partitions, and the reconnection after
     /// them, do not count.
     fn windows(&self) -> Option<u64> {
         let values = self.values.as_ref()?;
@@ -401,7 +401,7 @@ fn nodes(folder: &Path) -> usize {
     fs::read_dir(folder.join("node-logs")).map_or(0, Iterator::count)
 }
 
-/// The nodes' batching delay, which each logs at startup.
+/// The nodes' batching delay, which each node logs at startup.
 fn batch(folder: &Path) -> Option<Duration> {
     let log = fs::read_dir(folder.join("node-logs")).ok()?.find_map(Result::ok)?;
     let log = fs::read_to_string(log.path()).ok()?;

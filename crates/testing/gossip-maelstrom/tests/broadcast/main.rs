@@ -112,7 +112,7 @@ fn payloads_reach_all_nodes_despite_cut_links() {
         net.load(0, 50, 3);
         for a in 0..25 {
             for b in 0..25 {
-                // A sixth of the directed links, so some work one way only.
+                // Cuts about a sixth of the directed links, so some links work one way only.
                 if a != b && net.draw(6) == 0 {
                     net.cut.insert((a, b));
                 }
@@ -145,8 +145,8 @@ fn overlapping_majorities_send_at_a_bounded_rate_and_converge_after_healing() {
     }
 }
 
-/// Partitions and heals a loaded network like Maelstrom's nemesis. Returns the longest time for which a payload was
-/// missing on a node outside partitions, excluding the time to reconnect.
+/// Repeatedly partitions and reconnects a network under load, like Maelstrom's nemesis. Returns the longest time for which a
+/// payload was missing on a node outside partitions, excluding the time to reconnect.
 fn slowest_after_heals(nodes: u32, latency: u64, rate: u64, config: &Config, seed: u64) -> Duration {
     let mut net = Net::new(nodes, seed, History::All, config.clone());
     net.latency = (latency, 0);
@@ -167,7 +167,7 @@ fn slowest_after_heals(nodes: u32, latency: u64, rate: u64, config: &Config, see
         net.load(10_000 * round, rate, seconds);
         net.cut.clear();
         let healed = net.now;
-        // As in Maelstrom, the last heal is followed by no load.
+        // As in Maelstrom, there is no load after the last partition ends.
         let seconds = 1 + net.draw(12);
         if round < 2 {
             net.load(10_000 * round + 5000, rate, seconds)

@@ -16,7 +16,7 @@ fn broadcasts(net: &mut Net, rate: u64, seconds: u64) -> Figures {
     broadcasts_under(net, rate, seconds, |_, _| {})
 }
 
-/// Like [`broadcasts`], and calls `fault` with each operation's number before it.
+/// Like [`broadcasts`], but calls `fault` before each operation, with the operation's number.
 fn broadcasts_under(net: &mut Net, rate: u64, seconds: u64, mut fault: impl FnMut(&mut Net, u64)) -> Figures {
     for node in 0..net.nodes.len() {
         net.call(node, json!({ "type": "topology", "topology": {} }));

@@ -23,7 +23,7 @@ pub(crate) struct Call {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Done,
-    /// It definitely had no effect. Holds the error code.
+    /// The request definitely had no effect. Holds the error code.
     Refused(u64),
     Unknown,
 }
@@ -85,9 +85,9 @@ struct Client {
     at: Time,
 }
 
-/// Runs `clients` clients, assigned to nodes round-robin, for `length`. `next` builds each request from the client's
-/// number and its previous call. `pause` is the maximum think time in milliseconds. Finally heals the network and lets
-/// it settle.
+/// Runs `clients` clients, assigned to nodes round-robin, for `length`. `next` builds each request from the client's number and
+/// its previous call. `pause` is the maximum think time in milliseconds. Finally ends all network faults and lets the nodes
+/// settle.
 pub(crate) fn run(
     net: &mut Net,
     (clients, pause, length): (usize, u64, Duration),

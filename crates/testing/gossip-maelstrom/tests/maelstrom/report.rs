@@ -115,7 +115,7 @@ fn only_the_inclusive_bound_accepts_its_limit() {
 
 #[test]
 fn convergence_slower_than_log_n_windows_fails() {
-    // A window is 0.8 * 300 + 100 ms, the bound for 25 nodes is 5 of them.
+    // A batching window is 0.8 * 300 + 100 ms, and the bound for 25 nodes is 5 windows.
     let slowest = |ms: u64| RESULTS.replace("1 571", &format!("1 {ms}"));
     let within = read(&folder(&slowest(1700), HISTORY), Bounds::default()).expect("a report");
     assert_eq!(within.verdict, Verdict::Pass, "{within}");
@@ -231,7 +231,7 @@ fn bound_applies_to_every_period_without_a_partition() {
         (vec![broadcast(0, "7"), reading(1701, "[]")], Verdict::Fail),
         (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_700, "[]")], Verdict::Pass),
         (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_701, "[]")], Verdict::Fail),
-        // A second heal gives no extra time, but a second partition does.
+        // Ending a partition a second time gives no extra time, but a second partition does.
         (vec![cut(0), broadcast(1, "7"), heal(1000), heal(9000), reading(9001, "[]")], Verdict::Fail),
         (vec![cut(0), broadcast(1, "7"), heal(1000), cut(2000), heal(9000), reading(9001, "[]")], Verdict::Pass),
     ] {

@@ -1,7 +1,7 @@
 //! Checks that `txn-list-append` is strictly serializable under generated loads and faults.
 //!
-//! The final lists give the order of all appends. For each key that a transaction touched, that determines the append
-//! before it and the one after it. With the real-time order these edges form a graph, which must be acyclic.
+//! The final lists give the order of all appends. For each key that a transaction touched, that order determines the appends just
+//! before and just after the transaction. With the real-time order these edges form a graph, which must be acyclic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -61,7 +61,7 @@ fn committed(calls: &[Call], last: &Lists) -> Result<Vec<Txn>, String> {
     Ok(txns)
 }
 
-/// For each key that a transaction touched, the length of the list before and after it.
+/// For each key that a transaction touched, the length of the list before and after the transaction.
 fn span(txn: &Txn, last: &Lists) -> Result<BTreeMap<u64, (usize, usize)>, String> {
     let mut spans: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
     for op in &txn.ops {

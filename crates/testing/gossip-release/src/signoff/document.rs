@@ -12,7 +12,7 @@ use crate::settings::Tier;
 pub(super) struct Document<'a> {
     pub(super) version: &'a str,
     pub(super) rows: &'a [Row],
-    /// Of all machines.
+    /// The environment facts of all machines.
     pub(super) facts: &'a Facts,
     /// What is required but was not run.
     pub(super) gaps: &'a [String],
@@ -66,7 +66,7 @@ impl fmt::Display for Document<'_> {
             let seconds = rows.iter().filter_map(|row| row.seconds).fold(0, u64::saturating_add);
             writeln!(f, "| {} | {} | {seconds} |", tier.name(), rows::tally(&rows))?;
         }
-        // The release workflow cuts its notes at this marker.
+        // The release workflow truncates the release notes at this marker.
         writeln!(f, "\n<!-- rows -->\n")?;
         writeln!(
             f,

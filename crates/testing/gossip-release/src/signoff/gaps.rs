@@ -1,4 +1,4 @@
-//! What a valid sign-off requires and the rows do not show.
+//! Finds what a valid sign-off requires but the result rows lack.
 
 use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};
@@ -72,7 +72,7 @@ fn pair_name(run: &Run) -> String {
     format!("{} {}{}", run.workload, run.nemesis, if run.tls { " with TLS" } else { "" })
 }
 
-/// Whether the row is of this run, with at least as much load. The row's command has its options.
+/// Whether the row is for this run, with at least as much load. The row's command contains its options.
 fn covers(row: &Row, run: &Run) -> bool {
     let words = || row.command.split(' ');
     let seconds = words().skip_while(|word| *word != "--time-limit").nth(1).and_then(|word| word.parse().ok());

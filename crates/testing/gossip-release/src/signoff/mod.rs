@@ -56,7 +56,7 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
     }
     gaps.extend(gaps::find(&rows));
 
-    // Only now, so that a refused command leaves the previous document and its rows unchanged.
+    // Files are written only now, so that a rejected command leaves the previous document and its rows unchanged.
     let document = Document { version: &version, rows: &rows, facts: &facts, gaps: &gaps };
     let file = format!("signoff-{version}.md");
     process::create_folder(&work)?;

@@ -1,4 +1,4 @@
-//! The tier `cargo-mutants`: measures the tests on a seeded sample of mutations that nobody chose.
+//! The tier `cargo-mutants`: evaluates the tests on a seeded random sample of generated mutations.
 
 use std::fs;
 
@@ -53,7 +53,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
             ..Row::new(Tier::CargoMutants, name, Verdict::Mutant(status), note)
         }));
     }
-    // If the tests fail without a mutation, none is tried.
+    // If the tests fail without a mutation, no mutation is tried.
     rows.extend(missing_runs(Tier::CargoMutants, sample.len(), rows.len()));
     rows.into_iter().try_for_each(|row| record.add(row))
 }

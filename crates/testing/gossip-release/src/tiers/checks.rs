@@ -22,7 +22,7 @@ struct Steps {
 struct Step {
     name: String,
     result: StepResult,
-    /// The exit code, or why it was skipped.
+    /// The exit code, or why the step was skipped.
     detail: String,
     seconds: u64,
 }
@@ -37,7 +37,7 @@ enum StepResult {
 
 pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
     let file = record.new_path("test.json")?;
-    // Not through make, which has one exit code for every failure.
+    // Not run through make, which uses the same exit code for every failure.
     let mut command = process::command("tools/test");
     command.arg("--result-file").arg(&file);
     let exit = process::run_logged(command, &record.new_path("test.log")?)?;
@@ -81,7 +81,7 @@ pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
         let (verdict, note) = match exit.0 {
             Some(0) => (Verdict::Test(Status::Pass), String::new()),
             Some(127) => (Verdict::Skipped, format!("its tool or the last release's commit is missing; see {log}")),
-            // The linters' code for a breaking change.
+            // The linters' exit code for a breaking change.
             Some(100) => (Verdict::Test(Status::Fail), format!("{exit}; see {log}")),
             _ => (Verdict::Test(exit.status()), format!("{exit}; see {log}")),
         };

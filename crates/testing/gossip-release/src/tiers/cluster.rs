@@ -83,7 +83,8 @@ fn local_row(run: SummaryRun) -> Row {
     }
 }
 
-/// Builds the last release if the run needs it. If that fails, the run gets an unknown row and the result is false.
+/// Builds the last release if the run needs it. If that fails, the run gets a row with an unknown verdict and the result is
+/// false.
 fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
     if !run.is_upgrade() {
         return Ok(true);
@@ -98,7 +99,7 @@ fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
     Ok(false)
 }
 
-/// The selected part of Jepsen's runs. Neighbours go to different parts, so no part gets all runs of a slow workload.
+/// The selected part of Jepsen's runs. Consecutive runs go to different parts, so no part gets all runs of a slow workload.
 fn jepsen_runs(settings: &Settings) -> impl Iterator<Item = Run> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
     let mut runs = plan::matrix(&selection.workload, &selection.nemesis, *time_limit);

@@ -31,7 +31,7 @@ pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
     process::copy_folder(&searcher.out, &record.new_path("jepsen-mutants")?)
 }
 
-/// `repeat`, followed by a bug's name, repeats the search for that bug.
+/// `repeat`, followed by a bug's name, is the command that repeats the search for that bug.
 fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
     let row = |search: &Search| {
         let (what, verdict, command) = match search.name.as_str() {

@@ -31,7 +31,7 @@ impl<'a> Record<'a> {
         &self.rows
     }
 
-    /// A path in the results folder at which nothing of an earlier run is left.
+    /// A path in the results folder, cleared of anything left by an earlier run.
     pub(super) fn new_path(&self, name: &str) -> Result<PathBuf> {
         let path = std::path::absolute(self.settings.out.join(name))?;
         process::remove(&path)?;
@@ -66,7 +66,7 @@ impl<'a> Record<'a> {
         self.save()
     }
 
-    /// The worst verdict. It is at best unknown until the end, and if a tier that was named skipped anything.
+    /// The worst verdict. It is at best unknown before the end, and also if an explicitly selected tier skipped anything.
     pub(crate) fn status(&self) -> Status {
         let named = !self.settings.selection.tiers.is_empty();
         let skipped = self.rows.iter().any(|row| row.verdict == Verdict::Skipped);

@@ -39,7 +39,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
         let file = record.new_path(&format!("simulation-{level}.json"))?;
         let mut command = process::command("target/release/gossip-sim");
         command.args(["sweep", "--levels", level, "--seed", &seed.to_string(), "--seconds", &seconds.to_string()]);
-        // Missing coverage means that the sweep was too short. That is unknown, and not a violation.
+        // Missing coverage means that the sweep was too short. That is an unknown verdict, not a violation.
         command.arg("--any-coverage").env("SIM_RESULT_FILE", &file);
         let exit = process::run_logged(command, &record.new_path(&log)?)?;
         let rows = process::read_result(&file).map(|Sweep { levels }| levels.into_iter().map(row).collect());

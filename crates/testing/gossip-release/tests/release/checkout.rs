@@ -54,8 +54,8 @@ impl Checkout {
         fs::write(path, text).expect("written");
     }
 
-    /// Creates or replaces a program. Another process writes the file: one that this process has open cannot be run while a
-    /// concurrent test is between fork and exec.
+    /// Creates or replaces a program. Another process writes the file, because a file that this process has open cannot be run
+    /// while a concurrent test is between fork and exec.
     pub(crate) fn script(&self, name: &str, body: &str) {
         self.write(&format!("{name}.new"), &format!("#!/usr/bin/env bash\n{body}\n"));
         self.expect(0, &format!("rm -f {name} && install {name}.new {name}"));
@@ -89,14 +89,14 @@ impl Checkout {
         self.read(&format!("{folder}/rows.tsv")).lines().map(row).collect()
     }
 
-    /// Checks that a row of the last nightly run matches a pattern in which `*` stands for any text.
+    /// Checks that a row of the last nightly run matches a pattern in which `*` matches any text.
     #[track_caller]
     pub(crate) fn assert_row(&self, pattern: &str) {
         assert_line(&self.rows_in("out").join("\n"), pattern);
     }
 }
 
-/// Checks that a whole line matches a pattern in which `*` stands for any text.
+/// Checks that a whole line matches a pattern in which `*` matches any text.
 #[track_caller]
 pub(crate) fn assert_line(text: &str, pattern: &str) {
     assert!(text.lines().any(|line| matches(line, pattern)), "no line matches\n{pattern}\nin\n{text}");

@@ -4,9 +4,9 @@ use gossip_harness::result::RunResult;
 
 use crate::checkout::{Checkout, assert_line, program};
 
-/// A node whose run fails.
+/// A node script that makes the run fail.
 pub(crate) const CRASHES: &str = "echo 'the disk is damaged' >&2; exit 3";
-/// A node whose run is unknown.
+/// A node script that makes the run's verdict unknown.
 pub(crate) const DISK_FULL: &str = "echo 'gossip-worker: No space left on device (os error 28)' >&2; exit 3";
 
 const PAIR: &str = "--workload crash-recovery --nemesis none";
@@ -34,7 +34,7 @@ fn checkout(node: &str) -> Checkout {
     checkout
 }
 
-/// What `gossip-verify` writes about such a node.
+/// The result that `gossip-verify` writes for a run with this node script.
 pub(crate) fn real_result(node: &str) -> RunResult {
     let checkout = checkout(node);
     checkout.expect(2, &format!("make verify ARGS='{PAIR}'"));

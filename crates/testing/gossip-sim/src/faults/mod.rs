@@ -94,7 +94,7 @@ faults! {
 }
 
 impl Fault {
-    /// These kinds have their own random streams. Omitting them leaves all other draws of a seed unchanged.
+    /// These kinds have their own random streams. Omitting them leaves all other random choices of a seed unchanged.
     pub const DELAYS: [Fault; 3] = [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog];
 
     /// What a power loss may do to unsynced data.

@@ -74,7 +74,7 @@ pub enum Length {
     Long(u64),
 }
 
-/// How a worker causes evictions from the op log. A temporary run does not live long enough for that.
+/// How a worker causes evictions from the op log. A temporary run does not exist long enough to cause any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
     /// By many writes, in a run that the history records.
@@ -90,7 +90,7 @@ pub enum EvictionBy {
 pub enum Builds {
     /// The current build throughout.
     New,
-    /// The previous release throughout. No feature of a later level may appear.
+    /// The previous release throughout. No feature of a later cluster level may appear.
     Old,
     /// The previous release at first. Each node is upgraded to the current build under load.
     Upgraded,
@@ -263,7 +263,7 @@ pub fn sane_rate(rng: &mut Rng) -> u64 {
     rng.within(TRUE_RATE - MAX_SANE_SKEW, TRUE_RATE + MAX_SANE_SKEW)
 }
 
-/// A rate beyond the drift margin. History checkers see it, and then allow workers' views of their leases to overlap.
+/// A rate beyond the drift margin. History checkers see this rate, and then allow two workers to rely on the same lease at once.
 pub fn wild_rate(rng: &mut Rng) -> u64 {
     const BEYOND: u64 = DRIFT_MARGIN + 1;
     if rng.chance(500_000) {
@@ -292,7 +292,7 @@ fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     Some(kinds[rng.weighted(&[40, 40, 20])])
 }
 
-/// An upgrade kills nodes, so level 1 has none.
+/// An upgrade kills nodes, so fault level 1 has no upgrades.
 fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
     let quiet = level == Level::Sunny || length == Length::Short;
     let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance(300_000);
@@ -315,7 +315,7 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     }
     // The probability varies by seed, so that some seeds have a single kind of fault and some have nearly all.
     let share = rng.within(1, 9) as u32 * 100_000;
-    // Some are drawn separately, so that they do not change the seed's other faults.
+    // Some fault kinds use a separate random stream, so that they do not change the seed's other faults.
     let mut separate = Rng::stream(seed, Subject::SwarmDelays);
     let exists = |fault: &Fault| match fault {
         Fault::SetBackDisk => true,

@@ -78,12 +78,12 @@ impl Planned {
         self.lasts = 0;
     }
 
-    /// Whether it belongs to one of these kinds.
+    /// Whether the fault belongs to one of these kinds.
     pub fn is_among(&self, kinds: FaultSet) -> bool {
         kinds.has(self.fault) || (kinds.has(Fault::Triggered) && matches!(self.action, Action::Triggered(_)))
     }
 
-    /// Whether the workers that it names exist.
+    /// Whether the workers that the fault refers to exist.
     pub fn fits(&self, options: &Options) -> bool {
         match self.action {
             Action::CutWorker(worker) | Action::PauseWorker(worker) | Action::WorkerRate(worker, _) => {

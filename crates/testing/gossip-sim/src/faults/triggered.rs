@@ -34,7 +34,7 @@ pub enum Trigger {
 }
 
 impl Trigger {
-    /// Each trigger and its weight. Reads get the most, because the log does not protect them.
+    /// Each trigger and its weight. Reads have the highest weights, because the log does not protect them.
     const WEIGHTS: [(Trigger, u32); 9] = [
         (Trigger::ReadRequest, 35),
         (Trigger::ReadResponse, 5),
@@ -47,7 +47,7 @@ impl Trigger {
         (Trigger::LeaderTransfer, 5),
     ];
 
-    /// The trigger that this message is, if any.
+    /// The trigger that this message matches, if any.
     pub fn of(message: &Message) -> Option<Trigger> {
         let changes_members = || message.entries.iter().any(|entry| entry.entry_type != EntryType::EntryNormal);
         Some(match message.get_msg_type() {
@@ -68,22 +68,22 @@ impl Trigger {
 /// One end of the triggering message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// The node that sent it.
+    /// The node that sent the message.
     Sender,
-    /// The node that received it.
+    /// The node that received the message.
     Receiver,
 }
 
 /// What a triggered fault does to one end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Holds its messages to the other end.
+    /// Holds back the node's messages to the other end.
     HoldLink,
-    /// Holds all messages to it.
+    /// Holds back all messages to the node.
     HoldInbound,
-    /// Pauses its process.
+    /// Pauses the node's process.
     Pause,
-    /// Kills its process.
+    /// Kills the node's process.
     Kill,
 }
 
@@ -131,7 +131,7 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
     if !options.faults.has(Fault::Triggered) || !rng.chance(500_000) {
         return schedule;
     }
-    // A seed concentrates on a few triggers.
+    // Each seed enables only a few triggers.
     let weights = Trigger::WEIGHTS.map(|(_, weight)| weight);
     let triggers: Vec<Trigger> = (0..=rng.index(3)).map(|_| Trigger::WEIGHTS[rng.weighted(&weights)].0).collect();
     let mut at = rng.within(0, 1_000 * MILLI);
@@ -139,10 +139,11 @@ pub(super) fn draw(options: &Options) -> Vec<Planned> {
         let trigger = triggers[rng.index(triggers.len())];
         for end in [End::Sender, End::Receiver] {
             for (effect, fault, ppm) in EFFECTS {
-                // A hold should catch the response to the trigger. A process should also have time to handle the trigger first.
+                // A held link should delay the response to the trigger. A process should also have time to handle the trigger
+                // first.
                 let at_once = if fault == Fault::HoldLink { 800_000 } else { 250_000 };
                 let delay = if rng.chance(at_once) { 0 } else { duration(&mut rng, MILLI, 8) };
-                // Most pauses should outlast an election and a client's timeout.
+                // Most pauses should last longer than an election and a client's timeout.
                 let lasts = if effect == Effect::Pause {
                     duration(&mut rng, 300 * MILLI, 3)
                 } else {

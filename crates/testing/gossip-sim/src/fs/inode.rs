@@ -29,7 +29,7 @@ impl Inode {
         }
     }
 
-    /// Linux marks the pages as clean. They stay readable, and no later sync writes them.
+    /// After a failed sync, Linux marks the pages as clean. They stay readable, and no later sync writes them.
     pub(super) fn fail_sync(&mut self) {
         match self {
             Inode::File(file) => file.unsynced.clear(),

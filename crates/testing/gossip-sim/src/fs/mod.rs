@@ -31,9 +31,9 @@ const EIO: i32 = 5;
 pub enum Failure {
     /// The process dies: neither this operation nor any later one has an effect.
     Crash,
-    /// EIO. A write stores half of its bytes. After a sync of a file, its cached writes never reach the disk, as on Linux.
+    /// EIO. A write stores half of its bytes. After a failed sync of a file, its cached writes never reach the disk, as on Linux.
     Io,
-    /// ENOSPC, with the same effects.
+    /// ENOSPC, with the same effects as EIO.
     NoSpace,
 }
 
@@ -137,7 +137,7 @@ impl SimFs {
 }
 
 impl State {
-    /// Counts an operation, and returns how it fails.
+    /// Counts an operation, and returns its injected failure, if any.
     fn begin(&mut self) -> Result<(), Failure> {
         self.operations += 1;
         match self.failure {

@@ -1,5 +1,5 @@
-//! Checks that all nodes apply the same entries. The first node to apply an index records it in the ledger. Every other
-//! node must apply the same command with the same stamp and get the same result, even after restarts.
+//! Checks that all nodes apply the same entries. The first node to apply an index records it in the ledger. Every other node must
+//! apply the same command with the same timestamp and get the same result, even after restarts.
 //!
 //! [`Watched`] wraps the real state machine, and reports each node's entries to the ledger.
 
@@ -25,7 +25,7 @@ type Outcome = Result<Answer, Rejection>;
 
 #[derive(Debug)]
 struct Record {
-    /// The index of the command before it.
+    /// The log index of the previous command.
     previous: u64,
     stamp: Stamp,
     command: Command,
@@ -39,9 +39,9 @@ pub struct Effect {
     pub run: RunId,
     /// Its op id.
     pub op_id: OpId,
-    /// The lease clock at its entry.
+    /// The lease clock's value at the mutation's log entry.
     pub stamp: Stamp,
-    /// The shard that it was granted, if any.
+    /// The shard that the mutation granted, if any.
     pub granted: Option<ShardId>,
 }
 
@@ -50,7 +50,7 @@ pub struct Effect {
 pub struct Ledger {
     /// By log index. `None` for entries without a command.
     records: Vec<Option<Record>>,
-    /// The newest index in it.
+    /// The newest log index in the ledger.
     newest: u64,
     /// By index.
     effects: BTreeMap<u64, Effect>,
@@ -60,7 +60,7 @@ pub struct Ledger {
     applies: u64,
     /// How often a restored or final state was compared.
     compared: u64,
-    /// Fingerprints of whole states, by the index that they had applied and the level at which they were written.
+    /// Fingerprints of whole states, by their applied index and the cluster level at which they were written.
     digests: BTreeMap<(u64, Known), u64>,
     /// Disables the ledger's checks, to test the history checker alone.
     blind: bool,
@@ -70,7 +70,7 @@ pub struct Ledger {
 const DIGEST_EVERY: u64 = 16;
 
 impl Ledger {
-    /// A ledger for a cluster with these quotas. A `blind` one checks nothing.
+    /// A ledger for a cluster with these quotas. A `blind` ledger checks nothing.
     pub fn new(quotas: Quotas, blind: bool) -> Self {
         Ledger {
             records: Vec::new(),
@@ -144,7 +144,7 @@ impl Ledger {
         }
     }
 
-    /// Compares the whole state at this index, given as the snapshot `bytes`, with that of every other node there.
+    /// Compares the whole state at this index, given as the snapshot `bytes`, with that of every other node at the same index.
     fn check_digest(&mut self, index: u64, bytes: &[u8], state: &State) {
         if self.blind {
             return;
@@ -221,7 +221,7 @@ impl Record {
 #[derive(Debug)]
 pub struct Watched {
     state: State,
-    /// The last index of a command that it applied.
+    /// The log index of the last applied command.
     applied: u64,
     ledger: Rc<RefCell<Ledger>>,
 }

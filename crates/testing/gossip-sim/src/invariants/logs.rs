@@ -1,5 +1,5 @@
-//! Log matching: an entry is known by its index and term. Two entries with the same index and term hold the same, and follow an
-//! entry of the same term; by induction the logs before them are equal.
+//! Log matching: an entry is identified by its index and term. Two entries with the same index and term have the same content,
+//! and follow entries of the same term; by induction the logs before them are equal.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::rng::mix;
 struct Known {
     term: u64,
     digest: u64,
-    /// The term of the entry before it, where a node had it.
+    /// The term of the previous entry, if the writing node knew it.
     after: Option<u64>,
 }
 
@@ -23,7 +23,7 @@ pub struct Logs {
 }
 
 impl Logs {
-    /// A node writes `entries` behind an entry of `previous_term`, where it is known.
+    /// Records that a node writes `entries` after an entry of `previous_term`, if that term is known.
     ///
     /// # Errors
     /// Another node wrote something else under the same index and term.
@@ -49,7 +49,7 @@ impl Logs {
     }
 }
 
-/// Takes bytes into a fingerprint.
+/// Mixes bytes into a fingerprint.
 pub(super) fn fold(hash: u64, bytes: &[u8]) -> u64 {
     let mut words = bytes.chunks_exact(8);
     let hash = words.by_ref().fold(hash, |hash, word| {

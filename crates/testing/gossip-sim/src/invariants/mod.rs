@@ -41,7 +41,7 @@ pub enum Rule {
     LogMatching,
     /// All nodes apply the same commands.
     AppliedPrefix,
-    /// Stamps never fall.
+    /// Lease clock timestamps never decrease.
     LeaseClock,
     /// Lease exclusivity.
     S1,
@@ -57,7 +57,7 @@ pub enum Rule {
     S6,
     /// Cursors.
     S7,
-    /// Scanned exactly once.
+    /// Everything is scanned exactly once.
     S9,
     /// The records match the responses.
     State,

@@ -1,5 +1,5 @@
-//! Runs each log entry through the judge's model, and compares the core's response and records with it. For a rejection,
-//! only the reason is compared.
+//! Runs each log entry through the history checker's model, and compares the core's response and records with the model's. For a
+//! rejection, only the reason is compared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ fn broken(Mismatch { id, what }: Mismatch, about: impl std::fmt::Debug) -> Viola
     Violation::new(rule(id), format!("{about:?}: {what}"))
 }
 
-/// Whether the op log can evict its response.
+/// Whether the op log can evict this operation's response.
 fn is_forgettable(op: &Op) -> bool {
     let stays =
         matches!(op, Op::Complete { .. } | Op::Skip { .. } | Op::SplitReplace { .. } | Op::SplitResidual { .. });
@@ -233,7 +233,7 @@ fn compare(tenant: &str, name: &str, run: &service::Run, state: &State) -> Check
 
 /// Compares a run's limit, live leases and skipped shards. Histories do not record them.
 fn compare_load(tenant: TenantId, name: RunId, run: &service::Run, state: &State) -> Checked {
-    // The judge checks that a run which exists can be read.
+    // The history checker verifies that an existing run can be read.
     let Ok(View::Run(summary)) = state.read(&TenantQuery { tenant, query: Query::Run { run: name } }) else {
         return Ok(());
     };

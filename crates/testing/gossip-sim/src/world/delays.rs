@@ -25,7 +25,7 @@ type Link = (usize, usize);
 
 #[derive(Debug, Default)]
 struct HeldLink {
-    /// The number of faults that hold it.
+    /// The number of active faults that hold back this link's messages.
     faults: u32,
     messages: VecDeque<Box<Message>>,
 }
@@ -111,7 +111,8 @@ impl World {
         self.trace.line(now, || format!("TRIGGER {trigger:?} from n{} to n{}", from + 1, to + 1));
     }
 
-    /// Delivers a burst of the messages that fault `number` holds. Returns whether the fault has ended; otherwise another burst follows.
+    /// Delivers a burst of the messages that fault `number` holds back. Returns whether the fault has ended; otherwise another
+    /// burst follows.
     pub(super) fn release_burst(&mut self, number: usize, links: &[Link]) -> bool {
         let last = self.delays.rng.chance(500_000);
         for &(from, to) in links {
@@ -131,7 +132,7 @@ impl World {
         last
     }
 
-    /// Ends all holds, and cancels the faults that still wait for a trigger.
+    /// Releases all held links, and cancels the faults that still wait for a trigger.
     pub(super) fn release_all(&mut self) {
         self.delays.armed.clear();
         for ((from, to), link) in std::mem::take(&mut self.delays.held) {
@@ -177,7 +178,7 @@ impl World {
         batches
     }
 
-    /// A paused node that will resume soon. Reads that are sent to it now are still in its backlog then.
+    /// A paused node that will resume soon. Reads sent to it now will still be in its backlog when it resumes.
     pub(super) fn about_to_resume(&self) -> Option<usize> {
         let now = self.queue.now();
         let soon = self.delays.resumes.iter().find(|(_, at)| (now..now + BEFORE_RESUME).contains(at));

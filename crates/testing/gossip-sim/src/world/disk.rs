@@ -1,7 +1,7 @@
 //! A node's disk: the service's own storage code on a simulated file system.
 //!
-//! It is driven like the service's storage thread. Writes that arrive during a sync form the next batch. A batch is
-//! written when its sync ends, or partly when the process dies before that.
+//! The store is driven as by the service's storage thread. Writes that arrive during a sync form the next batch. A batch is
+//! written when its sync ends, or partly if the process dies before that.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ impl Disk {
         Ok(recovered)
     }
 
-    /// Writes the first snapshot of a founder.
+    /// Writes the first snapshot of an initial cluster member.
     pub fn format(&mut self, snapshot: &SnapshotRecord) {
         self.open(&self.fs).and_then(|mut opened| opened.disk.found(snapshot)).expect("a new disk has no faults");
     }
@@ -134,10 +134,10 @@ impl Disk {
         Some(self.rng.within(self.options.sync.0, self.options.sync.1) * self.slowness)
     }
 
-    /// Writes the batch in progress, for a cluster at `level`. Returns the last ticket that is done.
+    /// Writes the batch in progress, for a cluster at `level`. Returns the ticket of the last completed write.
     ///
     /// # Errors
-    /// The process must end.
+    /// The write failed, and the process must exit.
     pub fn end_sync(&mut self, level: Level, reach: &mut Reach) -> Result<Ticket, StoreError> {
         if std::mem::take(&mut self.fail_next) {
             reach.fault(Fault::FailedSync);
@@ -168,12 +168,13 @@ impl Disk {
             if !batch.is_empty() {
                 let operations = if self.rng.chance(700_000) { self.rng.below(3) } else { self.rng.below(16) };
                 self.fs.fail_after(operations, Failure::Crash);
-                // It fails unless it needs fewer operations.
+                // The write fails unless it finishes before the injected crash.
                 let _ = store.disk.write(&batch);
             }
         }
         self.fs.lose_power(&mut self.rng, self.faults, reach);
-        // Without the cache, the folder is consistent again after a failed sync, so the operator may remove the marker.
+        // Once the cache is lost, the folder is consistent again after a failed sync, so the operator may remove the failure
+        // marker.
         if self.fs.remove("/data/failed".as_ref()).is_ok() {
             self.fs.sync_dir("/data".as_ref()).expect("no failure is planned");
         }
@@ -184,7 +185,7 @@ impl Disk {
         self.fs.copy()
     }
 
-    /// Restores an older copy. Only other nodes can detect that.
+    /// Restores an older copy of the disk. Only other nodes can detect that.
     pub(super) fn set_back(&mut self, copy: SimFs) {
         self.fs = copy;
     }
@@ -201,8 +202,8 @@ impl Disk {
 
     /// Corrupts a file of a stopped node. Returns whether that changes what the node would recover.
     pub fn spoil(&mut self) -> bool {
-        // A corrupt last write looks like a torn one until a start has updated the witness, which a power loss may have
-        // reverted.
+        // A corrupt last write looks like a torn write until a startup has updated the witness file, and a power loss may have
+        // reverted that update.
         let Ok(before) = self.open(&self.fs) else { return false };
         self.fs.corrupt(&mut self.rng);
         let spoiled = !self.open(&self.fs.copy()).is_ok_and(|after| after.recovered == before.recovered);

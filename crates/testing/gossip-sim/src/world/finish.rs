@@ -1,4 +1,4 @@
-//! The final phase of a run: heal all faults, finish every shard, and read all runs at every node.
+//! The final phase of a run: end all faults, finish every shard, and read all runs at every node.
 
 use std::collections::VecDeque;
 
@@ -157,7 +157,7 @@ impl World {
         };
         let Some(finish) = &mut self.finish else { return };
         finish.recorded_runs = runs.iter().map(|run| run.run.clone()).filter(is_recorded_run).collect();
-        // The service would not list a run that it has lost.
+        // The service would not list a run that it has lost, so add the runs from the history.
         finish.recorded_runs.extend(self.history.standing_runs());
         finish.recorded_runs.sort();
         finish.recorded_runs.dedup();
@@ -234,7 +234,7 @@ impl World {
         }
     }
 
-    /// Waits until every node is ready, has applied the same entries, and is at the highest common level.
+    /// Waits until every node is ready, has applied the same entries, and is at the highest common cluster level.
     fn settle(&mut self) {
         let applied: Vec<Option<(u64, bool)>> = self
             .machines
@@ -296,7 +296,7 @@ impl World {
         self.read_next(run, place + 1);
     }
 
-    /// Retries a read until it gets a response. "Not found" counts as one, and goes into the history.
+    /// Retries a read until it gets a response. "Not found" counts as a response, and goes into the history.
     fn not_read(&mut self, run: usize, place: usize, name: RunId, heard: LastResult) {
         let Some(Err(Failure { reason: reason @ "RUN_NOT_FOUND", place: at, .. })) = heard else {
             return self.ask_run(run, place, name);

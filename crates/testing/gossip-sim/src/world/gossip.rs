@@ -1,7 +1,7 @@
 //! Runs the gossip protocol in each process, over the same simulated network as consensus.
 //!
-//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own facts.
-//! The incarnation is the wall clock at the start, which may have jumped.
+//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own facts. The
+//! incarnation number is the wall-clock time at process start, and that clock may have jumped.
 
 use std::time::Duration;
 
@@ -171,7 +171,7 @@ impl World {
 
     pub(super) fn packet(&mut self, to: usize, packet: Packet) {
         let Packet { from, to: id, message } = packet;
-        // Gossip shares its connection with consensus, so a rejected peer cannot send it.
+        // Gossip shares its connection with consensus, so a rejected peer cannot send gossip.
         if self.machines[to].process.is_none() || self.place_of(from).is_some_and(|place| !self.takes(to, place, from))
         {
             return;

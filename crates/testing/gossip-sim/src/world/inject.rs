@@ -56,7 +56,7 @@ impl World {
             action => place.is_some_and(|place| self.start_machine_fault(place, action)),
         };
         if !took_effect {
-            // A machine keeps its new rate for its next process, so the history checker must know it.
+            // A machine keeps its new clock rate for its next process, so the history checker must know the rate.
             if matches!(planned.action, Action::Rate(..)) {
                 self.record_fault(&planned, place);
             }
@@ -133,8 +133,8 @@ impl World {
     /// Whether a majority keeps its data if this node loses its own.
     pub(super) fn may_lose(&self, place: usize) -> bool {
         let any_damaged = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
-        // A node may not have applied the newest voter yet, or may lose that entry in a crash. For that node, the
-        // damaged one may be half of all votes.
+        // A node may not have applied the entry that adds the newest voter yet, or may lose it in a crash. In that node's view,
+        // the damaged node may hold half of all votes.
         let up_to_date = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let up_to_date = up_to_date.filter(|process| process.group.status().applied >= self.settled_at).count();
         !any_damaged

@@ -54,7 +54,7 @@ use queue::{MILLI, Nanos, Queue, SECOND};
 use request::{Reply, Request};
 use workers::Worker;
 
-/// After the heal, every shard must reach a terminal state within this time.
+/// After all faults end, every shard must reach a terminal state within this time.
 const LIVENESS: Nanos = 40 * SECOND;
 
 /// A scheduled simulation event.
@@ -168,7 +168,7 @@ pub struct Stats {
     pub applies: u64,
     /// The number of full state comparisons.
     pub compared: u64,
-    /// Terms that had a leader.
+    /// The number of terms that had a leader.
     pub terms: u64,
     /// The number of gossip packets received.
     pub packets: u64,
@@ -187,7 +187,7 @@ pub struct World {
     machines: Vec<Machine>,
     /// The machine index of each node, by Raft id.
     places: Vec<usize>,
-    /// The last one is the operator.
+    /// The last worker is the operator.
     workers: Vec<Worker>,
     directory: workers::Directory,
     /// The folder that the scanners share.
@@ -214,10 +214,10 @@ pub struct World {
     /// The nodes whose disks were rolled back.
     rolled_back: BTreeSet<NodeId>,
     backup: Option<SnapshotRecord>,
-    /// A node that has applied this index cannot forget the last replacement.
+    /// A node that has applied this index cannot lose the last replacement in a crash.
     settled_at: u64,
     finish: Option<Finish>,
-    /// Workers that have steps left.
+    /// The number of workers that have steps left.
     busy: usize,
     /// When the last scheduled fault ends.
     calm_at: Nanos,

@@ -20,7 +20,7 @@ struct Link {
     rng: Rng,
     /// The scheduled faults that currently cut the link.
     cuts: Vec<Fault>,
-    /// The factor on its latency.
+    /// The multiplier for the link's latency.
     slowness: u64,
     /// The arrival time of its latest message. Later messages arrive after it, unless they are reordered.
     latest: Nanos,
@@ -91,8 +91,8 @@ impl Net {
         Delivery { first: Some(delay), copy }
     }
 
-    /// The latency of a client's request or of its response, or `None` if it is lost. These are never duplicated,
-    /// because they use connections.
+    /// The latency of a client's request or of its response, or `None` if it is lost. These messages are never duplicated,
+    /// because they are sent over connections.
     pub fn call(&mut self, client: usize, reach: &mut Reach) -> Option<Nanos> {
         let options = self.options;
         if self.worker_cuts[client] > 0 {

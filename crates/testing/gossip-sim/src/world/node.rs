@@ -52,7 +52,7 @@ pub(super) struct Process {
     pub(super) calls: BTreeMap<Token, Caller>,
     /// The inputs that arrived during a pause. `None` if the process is running.
     pub(super) stopped: Option<Vec<Input<Watched>>>,
-    /// The last messages that it has handled. The network may deliver them again.
+    /// The last messages that the process has handled. The network may deliver them again.
     pub(super) received: VecDeque<Message>,
     /// The number of outputs left before the process is killed.
     pub(super) outputs_until_crash: Option<u32>,
@@ -75,11 +75,11 @@ pub(super) struct Machine {
     pub(super) process: Option<Process>,
     /// The number of processes started on this machine.
     pub(super) generation: u32,
-    /// The installed build, identified by the highest level that it supports.
+    /// The installed build, identified by the highest cluster level that it supports.
     pub(super) build: Known,
-    /// It must rejoin before it is started again.
+    /// The node must rejoin before it is started again.
     pub(super) retired: bool,
-    /// The process starts recorded on its disk.
+    /// The record of process starts on the machine's disk.
     pub(super) starts: Starts,
     pub(super) copies: Copies,
     /// The disk was rolled back to an older copy, and the node has not detected it yet.
@@ -138,7 +138,7 @@ impl Machine {
         }
     }
 
-    /// Whether its process runs and is not stopped.
+    /// Whether the machine's process is running and not paused.
     pub(super) fn is_up(&self) -> bool {
         self.process.as_ref().is_some_and(|process| process.stopped.is_none())
     }

@@ -13,7 +13,7 @@ use crate::invariants::{Rule, Violation, Watched};
 
 /// How often the operator checks the replacement's progress.
 const POLL_INTERVAL: Nanos = 60 * MILLI;
-/// After applying this many more entries, a node has certainly stored that the earlier ones are committed.
+/// After applying this many more entries, a node has certainly persisted that the earlier entries are committed.
 const COMMIT_MARGIN: u64 = 8;
 
 /// A replacement in progress.
@@ -85,14 +85,14 @@ impl World {
                 self.reach.fault(Fault::Membership);
                 self.trace.line(self.queue.now(), || format!("n{} votes again", place + 1));
             }
-            // It cannot lead yet, so this transfer must be rejected without side effects.
+            // The new node cannot be the leader yet, so this transfer must be rejected without side effects.
             (Stage::CatchesUp, _, Some(_)) => self.change(leader, Change::TransferLeader { to: Some(name) }),
             // A deposed leader may report an old membership, so check again later.
             _ => {}
         }
     }
 
-    /// A new voter counts for the majority. If it has no data, the cluster cannot afford to lose another node.
+    /// A new voter counts toward the majority. If it has no data, the cluster cannot afford to lose another node.
     pub(super) fn look_at_newcomer(&mut self, leader: usize) {
         let Some(Replacement { place, stage: Stage::CatchesUp, .. }) = self.replacement else { return };
         let group = |place: usize| self.machines[place].process.as_ref().map(|process| &process.group);

@@ -1,4 +1,5 @@
-//! The simulator's driver. It passes inputs to a node and handles its outputs, holding each until its write is durable.
+//! The simulator's driver. It passes inputs to a node and handles its outputs, holding back each output until its write is
+//! durable.
 
 use gossip_core::consensus::{Frozen, Input, NodeId, Output, Persist, Role, Ticket, Token};
 use gossip_core::coordination::{Command, Rejection};
@@ -54,7 +55,7 @@ impl World {
             match output {
                 Output::Persist(write) => done = self.write(place, *write).or(done),
                 Output::Encode(frozen) => {
-                    // 1 to 512 ms: long enough for a leader's snapshot to overtake it.
+                    // 1 to 512 ms: long enough for a leader's snapshot to overtake the local one.
                     let takes = MILLI << (self.queue.planned() % 10);
                     let generation = self.machines[place].generation;
                     self.queue.after(takes, Event::Encoded { place, generation, frozen });
@@ -70,7 +71,7 @@ impl World {
                 Output::Read { token, applied, view } => self.respond(place, token, Reply::Read { applied, view }),
                 Output::Changed { token, .. } => self.respond(place, token, Reply::Changed),
                 Output::Refused { token, refusal } => self.respond(place, token, Reply::Refused(refusal)),
-                // The simulated network never alters a message, so the core has refused one of its own.
+                // The simulated network never alters a message, so the core has rejected a message that the core itself produced.
                 Output::BadMessage { from, problem } => self.fatal(place, &format!("a message of {from}: {problem}")),
                 Output::Fatal(line) => self.fatal(place, &line),
             }
@@ -284,7 +285,7 @@ impl World {
         self.input(place, input);
     }
 
-    /// Validates a request before it enters the log. The ledger never sees such a refusal, so the model checks it here.
+    /// Validates a request before it enters the log. The ledger never sees such a rejection, so the model checks it here.
     fn edge(&mut self, command: &Command) -> Option<Rejection> {
         let refused = command.check_with(self.planted).err();
         if !self.blind

@@ -44,7 +44,7 @@ pub(super) struct Failure {
     /// Whether a retry on another node may succeed.
     pub(super) elsewhere: bool,
     pub(super) leader: Option<NodeId>,
-    /// The log position at which it was rejected.
+    /// The log position at which the request was rejected.
     pub(super) place: Option<Position>,
 }
 

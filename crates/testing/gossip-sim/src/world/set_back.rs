@@ -1,5 +1,5 @@
-//! Rolls a disk back to an older copy, as restoring a virtual machine snapshot would. The node forgets the entries that
-//! it has acknowledged since. Its peers have seen a later start of it, so they reject its messages: see
+//! Rolls a disk back to an older copy, as restoring a virtual machine snapshot would. The node loses the entries that it has
+//! acknowledged since. Its peers have seen a later process start of that node, so they reject its messages: see
 //! [`gossip_core::starts`].
 
 use gossip_core::consensus::NodeId;
@@ -65,7 +65,7 @@ impl World {
         true
     }
 
-    /// Whether the receiver accepts messages from the sender. It checks each new start of the sender.
+    /// Whether the receiver accepts messages from the sender. The receiver checks each new process start of the sender.
     pub(super) fn takes(&mut self, to: usize, from: usize, node: NodeId) -> bool {
         if self.machines[from].id != node {
             // The sender was replaced while this message was in transit.

@@ -1,4 +1,4 @@
-//! Restores a new cluster from a backup taken under load. No lease of the lost cluster may be valid there, whether it
+//! Restores a new cluster from a backup taken under load. No lease of the lost cluster may be valid in the new one, whether it
 //! was granted before or after the backup.
 
 use std::cell::RefCell;

@@ -14,12 +14,12 @@ use crate::rng::{Rng, Subject};
 const RESTART_DELAY: Nanos = 150 * MILLI;
 
 impl Builds {
-    /// The level that every node supports at the start.
+    /// The cluster level that every node supports at the start.
     pub(super) fn first(self) -> ClusterLevel {
         if self == Builds::New { ClusterLevel::NEWEST } else { ClusterLevel::default() }
     }
 
-    /// The level that every node supports at the end.
+    /// The cluster level that every node supports at the end.
     pub(super) fn last(self) -> ClusterLevel {
         if self == Builds::Old { ClusterLevel::default() } else { ClusterLevel::NEWEST }
     }
@@ -36,7 +36,7 @@ impl World {
         rng.shuffle(&mut places);
         let mut steps: Vec<(usize, ClusterLevel)> = places.iter().map(|&place| (place, ClusterLevel::NEWEST)).collect();
         if rng.chance(500_000) {
-            // The level cannot rise while the others run the old build, so a rollback is possible.
+            // The cluster level cannot rise while the other nodes run the old build, so a rollback is possible.
             steps.insert(1, (places[0], ClusterLevel::default()));
             steps.push((places[0], ClusterLevel::NEWEST));
         }
@@ -48,11 +48,11 @@ impl World {
 
     /// Restarts a node with another build.
     pub(super) fn install(&mut self, place: usize, build: ClusterLevel) {
-        // A machine that was replaced meanwhile has the newest one already, and keeps it.
+        // A machine that was replaced meanwhile already has the newest build, and keeps it.
         if self.finish.is_some() || self.replacement.is_some_and(|replacement| replacement.is_of(place)) {
             return;
         }
-        // Replacing the nodes that run the old build lets the level rise, which rules out a rollback.
+        // Replacing the nodes that run the old build lets the cluster level rise, which rules out a rollback.
         let replaced = self.replacement.is_some() || self.places.len() > self.options.nodes + 1;
         if replaced && build < self.machines[place].build {
             return;
@@ -78,7 +78,7 @@ impl World {
         (0..self.machines.len()).for_each(|place| self.change_build(place, last));
     }
 
-    /// A new connection first announces its build. A paused process gets that when it resumes.
+    /// On a new connection, the sender first announces its build. A paused process receives the announcement when it resumes.
     pub(super) fn introduce(&mut self, from: usize, to: usize) {
         let node = self.machines[from].id;
         let build = self.machines[from].build;

@@ -14,7 +14,7 @@ use gossip_storage::backend::OpenMode;
 use gossip_storage::{Backend, DataDir, Disk, Identity, Opened, Sizes, StoreError, clear, look, salvage};
 use raft::eraftpb::{Entry, HardState};
 
-/// Random outcomes of each power loss.
+/// The number of random outcomes tried for each power loss.
 const OUTCOMES: u64 = 24;
 
 const JOURNAL: &str = "/var/data/journal";
@@ -107,8 +107,8 @@ fn recovered(fs: &SimFs, context: &str) -> Recovered {
     without_covered_entries(open(fs).unwrap_or_else(|error| panic!("{context}: {error}")).recovered)
 }
 
-/// After `done` steps were acknowledged, the store holds those, and all or nothing of the next one. A start makes that durable, and the
-/// remaining steps can follow.
+/// After `done` steps were acknowledged, the store contains those, and all or nothing of the next step. Opening the store makes
+/// that state durable, and the remaining steps can follow.
 fn check_recovery(fs: &SimFs, steps: &[Step], done: usize, seed: u64, context: &str) {
     let found = recovered(fs, context);
     let next = (done + 1).min(steps.len());
@@ -222,7 +222,7 @@ fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_report
     let whole = expected(&steps);
     let intact = SimFs::default();
     run(&intact, &steps);
-    // A start truncates the zeros behind the last frame.
+    // Opening the store truncates the zeros after the last frame.
     open(&intact).unwrap();
     let mut complete = 0;
     let mut incomplete = 0;
@@ -234,7 +234,7 @@ fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_report
             fs.open(&path, OpenMode::Existing).unwrap().write_at(&[byte ^ 1 << (at % 8)], at as u64).unwrap();
             let found = salvage(dir(&fs)).unwrap_or_else(|error| panic!("{context}: {error}"));
             match open(&fs) {
-                // The zeros behind the last frame of an older segment.
+                // The zeros after the last frame of an older segment.
                 Ok(opened) => assert!(byte == 0 && without_covered_entries(opened.recovered) == whole, "{context}"),
                 Err(error) => assert!(matches!(error, StoreError::Damaged(_)) && !found.damage.is_empty(), "{context}"),
             }

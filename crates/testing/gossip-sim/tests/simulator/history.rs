@@ -50,7 +50,7 @@ fn faults_are_recorded_under_the_names_that_all_tiers_use() {
     }
 }
 
-/// The operation and run of a successful response that names a run.
+/// The operation and run of a successful response that refers to a run.
 fn answered(op: &Op) -> Option<(&str, &str)> {
     let run = op.value.get("run").and_then(Value::as_str).filter(|_| op.typ == OpType::Ok)?;
     Some((op.f.as_str(), run))

@@ -1,5 +1,5 @@
-//! Regression seeds for fixed bugs. A build with planted bugs checks that each seed still fails with its bug put back,
-//! because a change to the random draws can make a seed miss it.
+//! Regression seeds for fixed bugs. A build with planted bugs checks that each seed still fails with its bug reintroduced,
+//! because a change to the random choices can make a seed miss the bug.
 //!
 //! To find new seeds, run this for a few minutes:
 //! `gossip-sim sweep --unjudged --length normal --levels LEVEL --mutant NAME`.
@@ -63,7 +63,7 @@ fn a_node_is_not_downgraded_after_a_replacement_has_let_the_level_rise() {
 mod mutants {
     use super::*;
 
-    /// About one normal seed in a hundred at level 2 finds it.
+    /// About one normal-length seed in a hundred finds this bug at fault level 2.
     #[test]
     fn a_reused_read_context_causes_a_stale_read() {
         for seed in [91_000_095, 91_000_176, 91_000_280] {

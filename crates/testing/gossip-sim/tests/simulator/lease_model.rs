@@ -29,9 +29,9 @@ struct Design {
     counts_from_request: bool,
     /// The total number of ticks by which a worker's clock may fall behind.
     drift: u8,
-    /// How far a new leader's clock is ahead of the last stamp. It is 0 unless the leader uses its wall clock.
+    /// How far a new leader's clock is ahead of the last timestamp. It is 0 unless the leader uses its wall clock.
     jump: i8,
-    /// A new leader continues from the last stamp, instead of from zero.
+    /// A new leader continues from the last timestamp, instead of from zero.
     continues_clock: bool,
 }
 
@@ -43,7 +43,7 @@ struct State {
     /// True time.
     now: u8,
     shard: Shard,
-    /// The offset of the leader's clock from true time. The clock continues from the stamp at the start of the term.
+    /// The offset of the leader's clock from true time. The clock continues from the timestamp at the start of the term.
     ahead: i8,
     workers: [Worker; 2],
     /// The number of accepted writes.
@@ -57,13 +57,13 @@ struct Shard {
     fence: u8,
     deadline: u8,
     cursor: u8,
-    /// The last stamp applied.
+    /// The last timestamp applied.
     stamp: u8,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Worker {
-    /// The number of ticks by which its clock is behind.
+    /// The number of ticks by which the worker's clock is behind.
     behind: u8,
     /// For a request in flight: the worker's clock when it was sent.
     requested_at: Option<u8>,

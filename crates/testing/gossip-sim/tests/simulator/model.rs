@@ -1,4 +1,4 @@
-//! The model accepts each response of the real state machine, and fails on every wrong rejection in its place.
+//! The model accepts each response of the real state machine, and fails if any wrong rejection is substituted for it.
 
 use gossip_check::service::Quotas as Allowed;
 use gossip_core::consensus::StateMachine;
@@ -185,7 +185,7 @@ fn the_model_accepts_real_responses_and_detects_wrong_rejections() {
         let reason = answer.as_ref().err().map_or("", Rejection::reason);
         assert_eq!(reason, expected, "{command:?}: {answer:?}");
         reached.insert(reason);
-        // The quota is full when the bad cuts are sent, so both reasons are right.
+        // The quota is exhausted when the invalid split points are sent, so both reasons are correct.
         let due = if reason == "SPLIT_POINT_INVALID" { "LIMIT_EXCEEDED" } else { reason };
         for wrong in refusals().into_iter().filter(|why| ![reason, due].contains(&why.reason())) {
             let verdict = model.clone().applied(index, stamp, &command, &Err(wrong.clone()), 0);

@@ -14,7 +14,7 @@ type Row = (Mutant, Level, &'static [&'static str]);
 use Level::{Radioactive, Stormy, Sunny};
 use Mutant as M;
 
-/// With all checks.
+/// The bugs to catch with all checks enabled.
 const ALL: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, Sunny, &["S2"]),
     (M::FenceUnchecked, Sunny, &["S2"]),

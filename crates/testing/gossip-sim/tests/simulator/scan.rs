@@ -1,4 +1,4 @@
-//! Scanners in the storm: each file is in the report once, and each planted bug of a scan is seen.
+//! Scanners under faults: each file appears in the report exactly once, and each planted scanner bug is caught.
 
 use gossip_core::mutants::Planted;
 use gossip_sim::faults::options::Level::{self, Radioactive, Stormy, Sunny};

@@ -28,7 +28,7 @@ struct Step {
     /// Selects one of the existing shards.
     shard: prop::sample::Index,
     worker: &'static str,
-    /// Uses the lease under the name of `worker` instead of its holder's.
+    /// Uses the lease under the name of `worker` instead of its holder's name.
     wrong_worker: bool,
     /// An offset from the current fence.
     fence: i64,
@@ -316,7 +316,7 @@ fn run_history(steps: &[Step]) -> OutcomeCounts {
         let op = op_of(step, Records::read(&pair.state, &tenant, &run).as_ref());
         let mut command = Command { tenant, run, op_id: OpId(index.into()), op };
         if pair.state.required_level(&command) > pair.state.level() {
-            // The leader rejects it before it enters the log.
+            // The leader rejects the command before it enters the log.
             continue;
         }
         if let Some((which, same)) = &step.reuse

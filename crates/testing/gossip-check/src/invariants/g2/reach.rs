@@ -1,7 +1,7 @@
 //! Which nodes reach each other, and since when.
 //!
-//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. After a fault ends,
-//! the nodes that it separated get the bound a second time, to start and reconnect.
+//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. After a fault ends, the nodes
+//! that it separated get twice the time bound, so that they can start and reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,10 +15,11 @@ pub(super) struct Reachability<'a> {
     nodes: BTreeSet<Name<'a>>,
     bounds: Bounds,
     cut: BTreeSet<Pair<'a>>,
-    /// Killed or removed.
+    /// Nodes that were killed or removed.
     stopped: BTreeSet<Name<'a>>,
     paused: BTreeSet<Name<'a>>,
-    /// Added again. A view lists the new member only once the Raft log has reached it, which a fault can prevent.
+    /// Nodes that were added again. A node's view lists the new member only once the Raft log has reached that node, which a
+    /// fault can prevent.
     joining: BTreeSet<Name<'a>>,
     /// When each node's process last started.
     started: BTreeMap<Name<'a>, i64>,
@@ -58,12 +59,12 @@ impl<'a> Reachability<'a> {
             "start-partition" => {
                 let links = op.value.get("cut").and_then(Value::items).unwrap_or_default();
                 let pair = |link: &'a Value| Some((name(link.items()?.first()?), name(link.items()?.get(1)?)));
-                // A failed stop may have left earlier cuts in place.
+                // A failed stop op may have left earlier links cut.
                 self.cut.extend(links.iter().filter_map(pair));
             }
             "stop-partition" => self.cut.clear(),
             "pause" => self.paused.extend(names),
-            // Without a list, it resumes all paused nodes.
+            // Without a list of nodes, the op resumes all paused nodes.
             "resume" if op.value.is_nil() => self.paused.clear(),
             "resume" => self.paused.retain(|node| !names.contains(node)),
             "kill" | "power-loss" | "shrink" => self.stopped.extend(names),
@@ -151,7 +152,7 @@ impl<'a> Reachability<'a> {
         reached.contains(b)
     }
 
-    /// From when `reader` must receive the facts of `owner`. `None` if they do not reach each other.
+    /// The time from which `reader` must receive the facts of `owner`. `None` if they do not reach each other.
     pub(super) fn since(&self, owner: &Name<'a>, reader: &Name<'a>) -> Option<i64> {
         self.since.get(&(owner.clone(), reader.clone())).copied()
     }
@@ -161,11 +162,11 @@ impl<'a> Reachability<'a> {
         self.started.get(node).copied().unwrap_or(i64::MIN)
     }
 
-    /// The bound for a fact that was `published` and must travel since `from`.
+    /// The time bound for a fact that was published at `published` and could propagate from time `from`.
     pub(super) fn bound(&self, published: i64, from: i64) -> i64 {
         let Bounds { healthy, degraded } = self.bounds;
         let was_healthy = self.healthy_since.is_some_and(|since| since <= from);
-        // The time to reconnect counts towards the longer bound. Together they would outlast most faults.
+        // The time to reconnect counts towards the longer bound. Added together, they would be longer than most faults.
         let reconnecting = from.saturating_sub(published).min(healthy);
         degraded.filter(|_| !was_healthy).map_or(healthy, |degraded| healthy.max(degraded - reconnecting))
     }

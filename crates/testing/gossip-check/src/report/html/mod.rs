@@ -181,7 +181,7 @@ fn article(n: usize, id: &str, violation: &Violation, verdict: &Verdict, ops: &[
     out
 }
 
-/// Each node's log lines in a time span. Only the last are kept, because they are nearest to the offending op.
+/// Each node's log lines in a time span. Only the last lines are kept, because they are nearest to the offending op.
 fn logged(logs: &[NodeLog], from: i64, to: i64) -> String {
     let mut out = String::new();
     for log in logs {

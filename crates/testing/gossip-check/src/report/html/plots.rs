@@ -9,7 +9,7 @@ use super::faults::Fault;
 use crate::history::Call;
 
 const SIZE: (u32, u32) = (1000, 280);
-/// Above this many points, only a sample is drawn.
+/// Above this many points, only a sample is plotted.
 const MAX_POINTS: usize = 4000;
 const WINDOWS: usize = 60;
 

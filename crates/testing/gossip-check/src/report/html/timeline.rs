@@ -1,4 +1,4 @@
-//! Each shard's timeline: leases as granted and as seen by their holders, with sections, faults and violations.
+//! Each shard's timeline: leases as granted and as seen by their holders, with critical sections, faults and violations.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;

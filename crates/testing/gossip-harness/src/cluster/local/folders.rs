@@ -14,11 +14,11 @@ use crate::schedule::Damage;
 
 /// How long a node with a damaged disk gets to exit or to serve.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The exit code for it.
+/// The exit code of a node that detects a damaged disk.
 const DAMAGED: i32 = 3;
 
 impl Cluster {
-    /// Creates a founder's data folder from the plan's backup, if it has one.
+    /// Creates an initial member's data folder from the plan's backup, if there is one.
     pub(super) async fn restore(&self, number: usize, founders: &str) -> Result<()> {
         let Some(backup) = &self.plan.backup else { return Ok(()) };
         let node = &self.nodes[number];
@@ -40,7 +40,7 @@ impl Cluster {
     /// Restarts a node on its data with the `newer` build or the older one. A node that is down gets that build at its next start.
     ///
     /// # Errors
-    /// It did not stop, or could not be started.
+    /// The node did not stop, or could not be started.
     pub async fn change_build(&mut self, number: usize, newer: bool) -> Result<()> {
         self.note_deaths();
         let binary = self.plan.older.as_ref().filter(|_| !newer).unwrap_or(&self.plan.binary).clone();
@@ -61,7 +61,7 @@ impl Cluster {
     /// Kills these nodes at the same moment, and discards everything that they have not synced.
     ///
     /// # Errors
-    /// A node does not run, or its disk could not be rebuilt.
+    /// A node is not running, or its disk could not be rebuilt.
     pub async fn lose_power(&mut self, numbers: &[usize]) -> Result<()> {
         for &number in numbers {
             self.nodes[number].process.pause()?;
@@ -69,7 +69,7 @@ impl Cluster {
         for &number in numbers {
             self.kill(number).await?;
         }
-        // A process that had only just been started may not have loaded the recorder. It has then written nothing.
+        // A process that had only just been started may not have loaded the sync recorder. In that case it has written nothing.
         let disks = numbers.iter().filter_map(|&number| self.nodes[number].disk.clone());
         let (used, unused): (Vec<Disk>, Vec<Disk>) = disks.partition(Disk::was_used);
         let disks = if used.is_empty() { unused } else { used };
@@ -85,12 +85,12 @@ impl Cluster {
         disks.try_for_each(|disk| disk.delay_syncs(millis))
     }
 
-    /// Kills a node, damages one of its files and starts it again. Returns what was damaged, and whether the node refused its disk. A
-    /// node that serves although live data was damaged has failed. For the database, exports before and after the damage decide that.
-    /// The caller must then remove the node in any case.
+    /// Kills a node, damages one of its files and starts it again. Returns what was damaged, and whether the node refused to
+    /// start. Serving with damaged live data is a failure. For the database, comparing exports from before and after the damage
+    /// shows whether live data was hit. The caller must then remove the node in any case.
     ///
     /// # Errors
-    /// The disk could not be damaged, or the node not be started.
+    /// The disk could not be damaged, or the node could not be started.
     pub async fn damage_disk(&mut self, number: usize, damage: Damage) -> Result<(String, bool)> {
         if self.is_up(number) {
             self.kill(number).await?;

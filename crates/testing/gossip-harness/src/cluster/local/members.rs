@@ -12,13 +12,13 @@ use crate::power_loss::Disk;
 /// The pause before a change is retried.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// How far a node is in being replaced.
+/// The progress of a node's replacement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Membership {
     Member,
-    /// Its removal was requested, and may still take effect.
+    /// The node's removal was requested, and may still take effect.
     Leaving,
-    /// It was removed, and its data is deleted.
+    /// The node was removed, and its data is deleted.
     Removed,
 }
 
@@ -55,14 +55,14 @@ impl Cluster {
     /// Removes a node from the group, stops it and deletes its data.
     ///
     /// # Errors
-    /// The group did not remove it within `limit`.
+    /// The group did not remove the node within `limit`.
     pub async fn shrink(&mut self, number: usize, limit: Duration) -> Result<()> {
         self.note_deaths();
         self.nodes[number].membership = Membership::Leaving;
         self.change(number, false, limit).await.with_context(|| format!("removing {}", self.nodes[number].name))?;
         let node = &mut self.nodes[number];
         if node.process.is_up() && node.process.terminate(Duration::from_secs(5)).await.is_err() {
-            // It fails only if the node has just stopped by itself.
+            // The kill fails only if the node has just stopped by itself.
             let _ = node.process.kill().await;
         }
         let _ = node.process.take_death();
@@ -100,10 +100,10 @@ impl Cluster {
         Ok(out)
     }
 
-    /// Waits until every node votes. Before that, the loss of another node's data could destroy the majority.
+    /// Waits until every node is a voter. Before that, the loss of another node's data could destroy the majority.
     ///
     /// # Errors
-    /// Names the nodes that do not vote after `limit`.
+    /// Lists the nodes that are still not voters after `limit`.
     pub async fn await_voters(&self, limit: Duration) -> Result<()> {
         let begun = Instant::now();
         loop {

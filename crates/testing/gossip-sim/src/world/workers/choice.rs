@@ -18,7 +18,7 @@ const MAX_LEASES: usize = 2;
 const FRESH: u64 = 40;
 
 impl World {
-    /// Draws the next operation. Returns `None` if the worker idles.
+    /// Picks the next operation at random. Returns `None` if the worker idles.
     pub(super) fn choose(&mut self, place: usize) -> Option<Draft> {
         let now = self.queue.now();
         let worker = &mut self.workers[place];
@@ -49,7 +49,7 @@ impl World {
         let at = worker.rng.index(worker.held.len());
         let lease = worker.held[at].clone();
         if worker.rng.chance(40_000) {
-            // It sleeps past its deadline, and then writes anyway.
+            // The worker sleeps past its deadline, and then writes anyway.
             let late = worker.clock.when(lease.believed_until, now).unwrap_or(now) - now + 30 * MILLI;
             if late < self.options.fault_phase {
                 worker.rest = Some(late);
@@ -135,7 +135,7 @@ impl World {
         }
     }
 
-    /// Ends a run that workers are using. This is rare, or they would run out of work.
+    /// Ends a run that workers are using. This is rare, because otherwise they would run out of work.
     fn end_run(&mut self, place: usize, run: &RunId) -> Option<Draft> {
         let worker = &mut self.workers[place];
         if !worker.rng.chance(200_000) {
@@ -244,7 +244,7 @@ impl Worker {
         Cursor { key: key(at), token: Vec::new() }
     }
 
-    /// One to three cuts beyond the cursor.
+    /// One to three split points after the cursor.
     fn cuts(&mut self, held: &Lease) -> Vec<Box<[u8]>> {
         let (from, end) = self.rest(held);
         let count = self.rng.within(1, 3);

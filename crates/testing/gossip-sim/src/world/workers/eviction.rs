@@ -16,28 +16,28 @@ use crate::rng::Rng;
 use crate::world::World;
 use crate::world::queue::MILLI;
 
-/// Its extra steps, compared with other workers.
+/// The number of extra steps that an evicting worker takes.
 pub(super) const STEPS: u32 = 170;
 /// The maximum number of attempts to get a lease. Other workers may be faster, or the run may have ended.
 const MAX_ATTEMPTS: u32 = 12;
-/// Long enough for all its writes.
+/// Long enough not to expire during the worker's writes.
 const LEASE_MS: u64 = 10_000;
 /// The number of successive leases with large cursors. The op log has room for four.
 const LARGE: usize = 8;
-/// Slack for unanswered writes of other workers, which a judge cannot count exactly.
+/// Slack for unanswered writes of other workers, which a history checker cannot count exactly.
 const SLACK: usize = 16;
 
 /// The progress of an evicting worker.
 #[derive(Debug)]
 pub(super) struct Eviction {
     kind: EvictionBy,
-    /// The shard, once it has one.
+    /// The target shard, once the worker has one.
     target: Option<(RunId, ShardId)>,
     created: bool,
     tried: u32,
-    /// Its successful commands, in order, with the time of their first sending.
+    /// The worker's successful commands, in order, each with the time it was first sent.
     wrote: Vec<(Command, Time)>,
-    /// Which of them it will send again.
+    /// Which of those commands the worker will resend.
     late: Option<VecDeque<usize>>,
 }
 
@@ -105,7 +105,7 @@ impl World {
 
     fn continue_eviction(&mut self, place: usize, eviction: &mut Eviction) -> Option<Draft> {
         let worker = &mut self.workers[place];
-        // Use short delays, so that it finishes in time.
+        // Use short delays, so that the worker finishes in time.
         worker.rest = Some(worker.rng.within(0, 3 * MILLI));
         if !std::mem::replace(&mut eviction.created, true) {
             let (creation, target) = script::single_shard_run(&mut worker.rng, &worker.name);
@@ -141,7 +141,7 @@ impl World {
 }
 
 impl Worker {
-    /// Its next operation under the lease.
+    /// The evicting worker's next operation under the lease.
     fn eviction_op(&mut self, eviction: &Eviction, held: &Lease) -> Op {
         let lease = held.token.clone();
         let next = self.smallest_advance(held);

@@ -80,8 +80,8 @@ impl Worker {
         }
     }
 
-    /// Retries a failed creation of a run, or the workers would have nothing to do. The retry costs no step, because a
-    /// cluster without a leader would soon use them all up.
+    /// Retries a failed creation of a run, or the workers would have nothing to do. The retry does not count as a step, because
+    /// without a leader the worker would soon use up all its steps.
     pub(super) fn retry_creation(&mut self, command: &Command, failure: Failure) {
         let creation = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
         let there = ["RUN_EXISTS", "RUN_NOT_OPEN", "RUN_ENDED", "OP_ID_CONFLICT"].contains(&failure.reason);
@@ -121,7 +121,7 @@ fn ends_lease(op: &Op) -> bool {
 }
 
 impl World {
-    /// Handles a success. Returns the real time until which the worker believes in the granted lease.
+    /// Handles a success. Returns the real time until which the worker relies on the granted lease.
     pub(super) fn learn(&mut self, place: usize, command: &Command, answer: &Answer, first: Time) -> Nanos {
         if self.workers[place].scanner.is_some() && !is_recorded_run(&command.run) {
             // Only scanners use a scan's shards.

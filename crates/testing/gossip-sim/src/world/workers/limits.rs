@@ -1,6 +1,6 @@
 //! An operator's requests under load: lease limits and skips.
 //!
-//! They occur in a share of seeds. A separate random stream picks those, so the other seeds are unaffected.
+//! These requests occur in only some seeds. A separate random stream picks those seeds, so the others are unaffected.
 
 use gossip_core::coordination::{Answer, Op, Rejection};
 
@@ -13,7 +13,7 @@ use crate::world::request::{Failure, Reply};
 
 /// The share of seeds with these requests, in ppm.
 const SEEDS: u32 = 300_000;
-/// The share of steps that they replace in such a seed, in ppm.
+/// The share of steps that these requests replace in such a seed, in ppm.
 const STEPS: u32 = 200_000;
 /// The limits to choose from. Most are small enough to be reached.
 const LIMITS: [Option<u32>; 8] = [None, None, Some(0), Some(1), Some(1), Some(2), Some(3), Some(u32::MAX)];

@@ -1,7 +1,7 @@
 //! The workers: clients that take leases, do the work under them, and misbehave in every way that a client may.
 //!
-//! A worker has one operation in progress at a time. It sends it to the presumed leader, follows redirects, and retries
-//! with the same op id after a lost response. An operation is indefinite if any of its attempts was.
+//! A worker has one operation in progress at a time. It sends the operation to the presumed leader, follows redirects, and
+//! retries with the same op id after a lost response. An operation is indefinite if any of its attempts was.
 
 mod choice;
 mod eviction;
@@ -53,7 +53,7 @@ struct Lease {
     token: LeaseRef,
     range: Range,
     cursor: Option<Cursor>,
-    /// On the worker's own clock.
+    /// The time until which the worker relies on the lease, on its own clock.
     believed_until: Time,
 }
 
@@ -89,7 +89,7 @@ pub(super) struct Worker {
     scanner: Option<Scanner>,
     /// The number of steps taken.
     taken: u32,
-    /// Its clock when it was paused.
+    /// The worker's clock reading when it was paused.
     stopped_at: Time,
 }
 
@@ -117,7 +117,7 @@ pub(super) struct Draft {
     at: Option<usize>,
     /// For a replay, when its op id was first sent.
     first: Option<Time>,
-    /// Not recorded here: it is malformed, or its caller records it.
+    /// Not recorded here: the operation is malformed, or its caller records it.
     unrecorded: bool,
 }
 
@@ -143,7 +143,7 @@ struct Call {
     ask: Request,
     /// Its value in the history, if it is recorded.
     value: Option<Value>,
-    /// Before the first attempt, on the worker's own clock.
+    /// The time just before the first attempt, on the worker's own clock.
     first: Time,
     asked: usize,
     pinned: bool,
@@ -160,7 +160,7 @@ impl Worker {
         let rate = options.draw_rate(&mut rng, Fault::WorkerRate);
         let reading = rng.below(1 << 42);
         let name = format!("w{place}");
-        // Only the last worker evicts, so shrinking the number of workers removes it.
+        // Only the last worker causes evictions, so reducing the number of workers removes that behavior.
         let eviction = options.eviction.filter(|_| place + 1 == options.workers).map(Eviction::new);
         let extra = if eviction.is_some() { eviction::STEPS } else { 0 };
         let mut worker = Worker {
@@ -229,7 +229,7 @@ impl Worker {
     }
 }
 
-/// The tenant of a run. Side runs have their own, because they are not recorded and deleting them raises the fences of
+/// The tenant of a run. Side runs have their own tenant, because they are not recorded and deleting them raises the fences of
 /// later shards.
 fn tenant_of(run: &RunId) -> TenantId {
     let name = if is_recorded_run(run) { "main" } else { "side" };
@@ -289,7 +289,7 @@ impl World {
         self.queue.after(pause, Event::Step { worker: place });
     }
 
-    /// The next step, for workers and for the operator after the heal.
+    /// Schedules the next step of a worker, or of the operator after all faults have ended.
     fn schedule_next(&mut self, place: usize) {
         if place == self.options.workers {
             self.queue.after(0, Event::Finish);
@@ -333,7 +333,7 @@ impl World {
         let ask = call.ask.clone();
         let doubled = matches!(ask, Request::Submit { .. }) && worker.rng.chance(20_000);
         if doubled {
-            // No caller waits for the copy. It may arrive much later, and take effect if the original did not.
+            // No caller waits for the duplicate. It may arrive much later, and take effect if the original did not.
             call.indefinite = true;
             let late = worker.rng.within(0, 400) * MILLI;
             let no_caller = Caller { party: place, attempt: 0 };
@@ -412,7 +412,7 @@ impl World {
             if failure.reason == "RUN_NOT_ENDED" && call.value.is_some() {
                 self.reach.event(Rare::DeletionRefused);
             }
-            // An unrecorded command is never resent, because the judge could not check the response.
+            // An unrecorded command is never resent, because the history checker could not verify the response.
             let hidden = call.value.is_none() && is_recorded(&call.ask);
             if !hidden {
                 worker.retry_creation(command, failure);

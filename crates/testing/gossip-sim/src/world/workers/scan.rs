@@ -1,7 +1,7 @@
 //! Workers that run the commit loop and page store of `gossip-scan`, on a simulated file server.
 //!
-//! A scanner may crash between any two steps. The file server may fail a write, or lose power in the middle of one. In the end, the
-//! pages that the shards' cursors reach must contain each file once (S9).
+//! A scanner may crash between any two steps. The file server may fail a write, or lose power in the middle of one. In the end,
+//! the pages reachable from the shards' cursors must contain each file once (invariant S9).
 
 mod shard;
 
@@ -80,7 +80,7 @@ enum State {
 }
 
 impl Worker {
-    /// Makes it a scanner.
+    /// Makes this worker a scanner.
     pub(super) fn scans(&mut self) {
         if self.place == 0 {
             let (creation, _) = super::script::single_shard_run(&mut self.rng, &self.name);
@@ -128,7 +128,7 @@ impl World {
     }
 
     fn cut_file_server_power(&mut self, place: usize) {
-        // It must not count as a fault of a node's disk.
+        // This power loss must not count as a fault of a node's disk.
         self.folder.fs.lose_power(&mut self.workers[place].rng, self.options.faults, &mut Reach::default());
     }
 

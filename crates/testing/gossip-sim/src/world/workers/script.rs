@@ -41,7 +41,7 @@ pub(super) fn registration(rng: &mut Rng, mut shards: Vec<ShardSpec>) -> Vec<Op>
     lists.map(|shards| Op::RegisterShards { shards, start: false }).chain([Op::StartRun]).collect()
 }
 
-/// Roots that cover the whole key space, sometimes with gaps.
+/// Root shards that span the whole key space, sometimes with gaps.
 pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
     let count = rng.within(1, most);
     let cut = |place: u64| {
@@ -103,7 +103,7 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
     if rng.chance(300_000) {
         commands.truncate(rng.within(3, 15) as usize);
     }
-    // Some are sent twice in a row.
+    // Some commands are sent twice in a row.
     if let Some(again) = rng.pick(commands.make_contiguous()).cloned() {
         let at = commands.iter().position(|known| *known == again).unwrap_or(0);
         commands.insert(at + 1, again);

@@ -1,8 +1,8 @@
-//! Throwaway runs: a worker creates one under load, ends it and deletes it, all in the history. Other workers use its
+//! Throwaway runs: a worker creates one under load, ends it and deletes it, all recorded in the history. Other workers use its
 //! shards meanwhile, and their calls arrive late.
 //!
-//! Each run has a unique name, and continues only if every attempt to create it was answered. A copy that arrived after
-//! the deletion would create a second run of that name, and make the history ambiguous.
+//! Each run has a unique name, and continues only if every attempt to create it was answered. A duplicate request that arrived
+//! after the deletion would create a second run of that name, and make the history ambiguous.
 
 use std::collections::VecDeque;
 
@@ -12,12 +12,12 @@ use super::Worker;
 use super::script::{command, registration, roots};
 use crate::rng::Rng;
 
-/// The prefix of their names.
+/// The name prefix of throwaway runs.
 pub(super) const INITIAL: char = 'd';
 /// The maximum number of throwaway runs at a time, which keeps the tenant below its quota.
 pub(super) const MOST: usize = 6;
 
-/// The length of its leases.
+/// The lease duration in a throwaway run.
 const LEASE_MS: u64 = 500;
 
 /// The name of the throwaway run that a worker creates in one of its steps.
@@ -65,7 +65,7 @@ fn is_creation(command: &Command) -> bool {
 }
 
 impl Worker {
-    /// Abandons a throwaway run if its creation failed or a copy may still arrive.
+    /// Abandons a throwaway run if its creation failed or a duplicate request may still arrive.
     pub(super) fn abandon_if_uncertain(&mut self, command: &Command, unsure: bool) {
         if unsure && is_creation(command) {
             self.intents.retain(|next| next.run != command.run);

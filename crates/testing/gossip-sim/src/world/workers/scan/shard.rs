@@ -20,14 +20,14 @@ pub(super) const FILES: u32 = 60;
 
 /// What a step of the scan leads to.
 pub(super) enum Step {
-    /// It made progress and needs nothing.
+    /// The scan made progress and has no request.
     Working,
-    /// It waits for the outcome of this operation.
+    /// The scan waits for the outcome of this operation.
     Request(Op),
     Ended(Result<(), Stop>),
 }
 
-/// A scan in progress. Dropping it is a crash of the scanner.
+/// A scan in progress. Dropping it simulates a crash of the scanner.
 pub(super) struct ShardScan {
     lease: Rc<SimLease>,
     future: Pin<Box<dyn Future<Output = Result<(), Stop>>>>,
