@@ -129,7 +129,7 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Tenants => Call::Tenants,
         Command::Shard(command) => {
             if let ShardCommand::Register { shards, .. } = &command {
-                for warning in ranges::check(shards).map_err(Failure::Usage)? {
+                for warning in ranges::validate(shards).map_err(Failure::Usage)? {
                     // With --json, stderr has only an error.
                     let _ = (!global.json).then(|| writeln!(io::stderr(), "gossipctl: {warning}"));
                 }

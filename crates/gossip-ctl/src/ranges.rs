@@ -8,7 +8,7 @@ const NUMBERS: &str = "Keys are compared as bytes, not as numbers, so 9 is after
                        `gossipctl run create RUN --ids FROM..TO`";
 
 /// Returns warnings, or an error for an argument that would most likely be misread.
-pub(crate) fn check(shards: &[ShardArg]) -> Result<Vec<String>, String> {
+pub(crate) fn validate(shards: &[ShardArg]) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
     for shard in shards {
         warnings.extend(check_equals_sign(shard, shards)?);
@@ -60,7 +60,7 @@ pub(crate) fn explain(mut error: Error, shards: &[ShardArg]) -> Error {
 #[cfg(test)]
 mod tests {
     fn check(line: &str) -> Result<Vec<String>, String> {
-        super::check(&line.split(' ').map(|text| crate::parse::shard(text).unwrap()).collect::<Vec<_>>())
+        super::validate(&line.split(' ').map(|text| crate::parse::shard(text).unwrap()).collect::<Vec<_>>())
     }
 
     #[test]

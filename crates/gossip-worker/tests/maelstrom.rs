@@ -47,7 +47,7 @@ fn the_process_responds_to_each_line_and_exits_at_end_of_input() {
     assert_eq!(types, ["init_ok", "echo_ok", "broadcast_ok", "read_ok"]);
     assert_eq!(replies[3]["body"]["messages"], json!([7]));
     let stderr = String::from_utf8(output.stderr).expect("text");
-    assert_eq!(stderr.lines().filter(|line| line.starts_with("not an envelope")).count(), 2, "{stderr}");
+    assert_eq!(stderr.lines().filter(|line| line.starts_with("invalid message")).count(), 2, "{stderr}");
 }
 
 /// The leader refers to entries that this node acknowledged but does not have.
