@@ -94,7 +94,7 @@ const BLIND: &[Row] = &[
     (M::CompleteRunIgnoresActive, Sunny, &["L", "S3"]),
     (M::SplitDropsBoundary, Sunny, &["S4"]),
     (M::ResidualOverlaps, Sunny, &["S4"]),
-    (M::RunOfClaimIgnored, Sunny, &["L", "S2", "S3", "S4"]),
+    (M::RunOfClaimIgnored, Sunny, &["L", "S1", "S2", "S3", "S4"]),
     (M::OpLogForgotten, Sunny, &["L", "S5"]),
     (M::OpLogAfterLease, Sunny, &["S5"]),
     (M::OpIdConflictUnchecked, Sunny, &["S4", "S5"]),
@@ -117,7 +117,7 @@ const BLIND: &[Row] = &[
     (M::WallClockLease, Stormy, &["S1"]),
     // A registered run that was lost appears in no final read.
     (M::AckBeforeCommit, Sunny, &["S2", "S3", "S6", "S8"]),
-    (M::WaiterGrantedUnasked, Sunny, &["S1", "S3", "S7"]),
+    (M::WaiterGrantedUnasked, Sunny, &["L", "S1", "S3", "S7"]),
     (M::RestartDropsTail, Stormy, &["S1", "S2", "S3", "S7"]),
     (M::LeaseBasedRead, Stormy, &["L", "S2", "S3", "S7", "S8"]),
     (M::GossipOwnFactsOnly, Stormy, &["G1"]),
