@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::mutants::{Mutant, Planted};
 
-/// The number of marks kept. A peer that has missed this many starts cannot check them, and accepts the node.
+/// The number of startup nonces kept. A peer that has missed this many restarts cannot verify them, and accepts the node.
 pub const MARKS: usize = 64;
 
 /// A process start, as announced to peers.

@@ -45,7 +45,7 @@ fn fields(pairs: &[(&str, String)]) -> String {
     lines.join("\n")
 }
 
-/// Escapes control characters, so that users' text cannot start a line or command the terminal.
+/// Escapes control characters, so that users' text cannot inject line breaks or terminal escape sequences.
 pub(super) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.to_string() }).collect()
 }

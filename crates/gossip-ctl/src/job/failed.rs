@@ -73,7 +73,7 @@ async fn entries(
     let job = super::of(&info)?;
     let status = match info.status {
         _ if skipped => ShardStatus::Done,
-        // Ending the run has cancelled its parked shards.
+        // When a run fails or is cancelled, its parked shards become Cancelled.
         RunStatus::Failed | RunStatus::Cancelled => ShardStatus::Cancelled,
         _ => ShardStatus::Parked,
     };

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// Longer values are not read. Tokens that are this long have rules of their own.
+/// The maximum length of a value in bytes. Longer secrets are matched by dedicated rules.
 const MAX_VALUE: usize = 4 << 10;
 const MAX_BLANKS: usize = 200;
 /// How much of a line before a position is considered.

@@ -17,7 +17,7 @@ use super::detail::RunDetail;
 use super::rate::RateWindow;
 use super::report::RunReport;
 
-/// How many times its build time a report is reused.
+/// A report is cached for this multiple of the time that it took to build.
 const REUSE_FACTOR: u32 = 10;
 
 /// Limits the age of a report whose build was slow only because the machine was busy.

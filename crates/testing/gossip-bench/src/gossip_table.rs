@@ -45,7 +45,7 @@ pub(crate) fn print(largest: u64) {
     print_spread(&sizes);
     print_costs(&sizes);
     println!(
-        "\nSeconds from a change, median / worst, until all know it (crash: until one suspects, one is sure, all are)"
+        "\nSeconds until all nodes see a change, median / worst (crash: until first suspected, first dead, dead for all)"
     );
     println!(
         "      n  loss           join          leave        suspect     dead to one     dead to all   falsely dead"

@@ -50,7 +50,7 @@ enum Command {
         /// The limit on the median time until a value is stable, in milliseconds (exclusive).
         #[arg(long)]
         median_ms: Option<f64>,
-        /// The limit on the longest time until a value is stable, in milliseconds (exclusive).
+        /// Every value must become stable in less than this many milliseconds.
         #[arg(long)]
         max_ms: Option<f64>,
         /// The command that reproduces the run. Printed if the run does not pass.

@@ -83,7 +83,7 @@ fn peak_mib(service: &Gossip<false>) -> Result<u64> {
 /// Returns the times of the registration and of the steady load.
 async fn measure(runs: usize, registered: usize) -> Result<Times> {
     let shards = runs * MAX_ROOTS;
-    let (mut service, client) = start(&format!("{shards} shards in runs of {MAX_ROOTS}")).await?;
+    let (mut service, client) = start(&format!("{shards} shards, {MAX_ROOTS} per run")).await?;
     let mut times = phase(&service, "register", register(&client, runs, registered)).await?;
     phase(&service, &format!("one cycle for each shard, {MANY_WORKERS} workers"), cycles(&client, runs, shards))
         .await?;

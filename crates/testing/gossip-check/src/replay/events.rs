@@ -150,7 +150,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
         mutation = Some(event);
         let Some(clock) = event.clock else { continue };
         if let Some((_, before)) = newest.filter(|(newest, _)| clock < *newest) {
-            let what = format!("the lease clock falls between entry {} and entry {}", before.index, event.index);
+            let what = format!("the lease clock goes backwards from entry {} to entry {}", before.index, event.index);
             found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
         }
         newest = newest.filter(|(newest, _)| *newest > clock).or(Some((clock, event)));

@@ -222,6 +222,6 @@ fn has_same_fields(one: &Call<'_>, other: &Call<'_>) -> bool {
 fn check_echo(call: &Call<'_>, found: &mut Findings) {
     let differs = |key: &&str| call.input(key).is_some_and(|sent| call.output(key) != Some(sent));
     if let Some(key) = ["shard", "worker", "shards"].into_iter().find(differs) {
-        found.broken.push(Broken::new("S5", format!("the answer to a {} is about another :{key}", call.f()), [call]));
+        found.broken.push(Broken::new("S5", format!("the response to {} has a different :{key}", call.f()), [call]));
     }
 }

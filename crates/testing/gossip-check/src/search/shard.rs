@@ -156,7 +156,7 @@ impl State {
             Step::CompleteRun => unless((!shard.status.is_over()).then_some("run-unfinished"))?,
             Step::Read => {}
         }
-        must(earliest <= now, "S1", "the lease clock falls")?;
+        must(earliest <= now, "S1", "the lease clock goes backwards")?;
         *clock = observed.granted.unwrap_or(*clock);
         if let Some((lease, deadline)) = shard.lease.as_mut().zip(observed.deadline) {
             lease.learn_deadline(deadline);

@@ -1,7 +1,7 @@
 //! A worker that writes to one shard until the op log must evict entries, and then resends its oldest commands.
 //!
-//! In recorded runs it resends only writes that cannot take effect twice. In side runs it resends everything, right at
-//! both limits of the op log.
+//! In runs whose history is recorded, it resends only writes that cannot take effect twice. In a separate run of its own, it
+//! resends any command near the op log's entry limit or byte limit.
 
 use std::collections::VecDeque;
 
