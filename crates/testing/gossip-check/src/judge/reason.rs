@@ -20,7 +20,7 @@ pub(super) fn of_nothing_judged(ops: &[Op], calls: &[Call<'_>]) -> String {
         let names: Vec<String> = unknown.iter().take(MAX_NAMES).map(|f| format!(":{f}")).collect();
         let more = if unknown.len() > MAX_NAMES { " and more" } else { "" };
         format!(
-            "the history contains only unknown operations ({}{more}): it belongs to another workload",
+            "none of the operations in the history is known ({}{more}): it belongs to another workload",
             names.join(", ")
         )
     } else if !calls.iter().any(|call| about.iter().any(|key| call.output(key).is_some())) {

@@ -141,7 +141,7 @@ fn an_empty_verdict_has_a_reason() {
     };
     let call = |f: &str, value: &str| op("invoke", f, value, 1) + &op("ok", f, value, 2);
     for (text, words) in [
-        (call("write", "3") + &call("read", "7"), "only unknown operations (:read, :write)"),
+        (call("write", "3") + &call("read", "7"), "in the history is known (:read, :write)"),
         (call("acquire", "nil") + &call("release", "nil"), "name no shard, run or node"),
         (op("invoke", "acquire", "{:shard \"s\"}", 1), "0 of 1 operations were answered"),
         ("; nothing\n".to_owned(), "no client operations"),
