@@ -4,12 +4,13 @@
 //! machines at once.
 
 use gossip_client::{Client, Consistency, Reason, RunInfo, RunStatus, ShardSpec};
+use gossip_common::format::count;
 use gossip_common::job::{FORMAT, Job, Kind};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::sequence::Sequence;
-use super::{blocks, count, list};
+use super::{blocks, list};
 use crate::args::JobInput;
 use crate::failure::Failure;
 use crate::show::{self, Report};

@@ -2,10 +2,10 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use gossip_client::{Client, Consistency, Error, RunStatus, ShardInfo, ShardStatus};
+use gossip_common::format::count;
 use gossip_common::job::{Cause, ItemFailure, Job};
 use serde_json::{Value, json};
 
-use super::count;
 use crate::args::Selection;
 use crate::failure::Failure;
 use crate::show::{self, Report, printable};

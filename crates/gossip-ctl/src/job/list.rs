@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::grouped;
+use gossip_common::format;
 
 const MAX_ITEMS: u64 = 10_000_000;
 const MAX_BYTES: u64 = 512 << 20;
@@ -41,12 +41,15 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     for (index, line) in bytes.split(|byte| *byte == separator).enumerate() {
         let Some(item) = item(line, separator) else { continue };
         if item.len() > MAX_ITEM_BYTES {
-            let limit = grouped(MAX_ITEM_BYTES as u64);
+            let limit = format::number(MAX_ITEM_BYTES as u64);
             return Err(format!("line {} is longer than the limit of {limit} bytes", index + 1));
         }
         count += 1;
         if count > MAX_ITEMS {
-            return Err(format!("more than the limit of {} items; split it into several jobs", grouped(MAX_ITEMS)));
+            return Err(format!(
+                "more than the limit of {} items; split it into several jobs",
+                format::number(MAX_ITEMS)
+            ));
         }
         items.extend_from_slice(item);
         items.push(0);

@@ -41,16 +41,3 @@ pub(crate) async fn shards(
     };
     crate::pages::all(page).await
 }
-
-/// A number with thousands separators.
-pub(crate) fn grouped(number: u64) -> String {
-    match number {
-        0..1_000 => number.to_string(),
-        _ => format!("{},{:03}", grouped(number / 1_000), number % 1_000),
-    }
-}
-
-/// For example `1 item` or `1,500 items`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", grouped(number), if number == 1 { "" } else { "s" })
-}

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use gossip_client::{Client, Consistency, RunInfo, RunLoad, RunStatus, ShardStatus};
+use gossip_common::format::{self, count};
 use gossip_common::job::Job;
 use serde_json::json;
 
-use super::{count, grouped};
 use crate::failure::Failure;
 use crate::show::{self, Report};
 
@@ -71,11 +71,11 @@ impl Progress {
         let run = &self.load.run;
         let time_left = rate.and_then(|rate| Duration::try_from_secs_f64(self.left as f64 / rate).ok());
         let unit = if self.is_job { "" } else { " shards" };
-        let mut parts = vec![format!("{} of {}{unit}", grouped(self.done), grouped(self.total))];
+        let mut parts = vec![format!("{} of {}{unit}", format::number(self.done), format::number(self.total))];
         parts.extend(rate.filter(|rate| *rate > 0.0).map(speed));
         parts.extend(time_left.filter(|_| self.left > 0).map(|time| format!("{} left", rounded(time))));
         for (number, label) in [(self.failed, "failed"), (self.skipped, "skipped")] {
-            parts.extend((number > 0).then(|| format!("{} {label}", grouped(number))));
+            parts.extend((number > 0).then(|| format!("{} {label}", format::number(number))));
         }
         match (run.status, self.load.limit) {
             (RunStatus::Open, _) if self.is_job => {
@@ -135,19 +135,14 @@ impl Progress {
 }
 
 fn speed(rate: f64) -> String {
-    let (number, unit) = match rate {
-        1.0.. => (rate, "a second"),
-        _ if rate * 60.0 >= 1.0 => (rate * 60.0, "a minute"),
-        _ => (rate * 3_600.0, "an hour"),
-    };
-    if number < 10.0 { format!("{number:.1} {unit}") } else { format!("{} {unit}", grouped(number.round() as u64)) }
+    format::rate(rate, [" a second", " a minute", " an hour"])
 }
 
 fn rounded(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{} s", seconds.max(1)),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", grouped(seconds / 3_600)),
+        seconds => format!("{} h", format::number(seconds / 3_600)),
     }
 }
 

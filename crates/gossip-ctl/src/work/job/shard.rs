@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use gossip_client::{Backlog, Finish, LeaseGuard};
+use gossip_common::format::count;
 use gossip_common::job::{Cause, FailedOn, ItemFailure, ShardState};
 use serde_json::json;
 
@@ -15,8 +16,8 @@ use super::items::Items;
 use super::lease::{Abort, ShardLease};
 use super::runner::Runner;
 use crate::failure::Failure;
+use crate::job;
 use crate::job::blocks::Block;
-use crate::job::{self, count};
 use crate::show::{self, printable};
 
 /// After this many crashes, an item runs alone in its worker. So an item that only ran beside the culprit is never set aside.

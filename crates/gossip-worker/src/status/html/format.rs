@@ -3,21 +3,10 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+pub(super) use gossip_common::format::{count, number};
+
 /// Longer keys are truncated to this many characters.
 const MAX_KEY_CHARS: usize = 64;
-
-/// `1234567` is `1,234,567`.
-pub(super) fn number(value: u64) -> String {
-    match value {
-        0..1_000 => value.to_string(),
-        _ => format!("{},{:03}", number(value / 1_000), value % 1_000),
-    }
-}
-
-/// `1 shard`, `2 shards`.
-pub(super) fn count(value: u64, noun: &str) -> String {
-    format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
-}
 
 /// Rounds down, so that unfinished work never shows as 100 %.
 pub(super) fn percent(part: u64, total: u64) -> String {
@@ -40,14 +29,8 @@ pub(super) fn duration(duration: Duration) -> String {
     }
 }
 
-/// Uses the shortest unit of time in which at least one item completes.
 pub(super) fn rate(per_second: f64) -> String {
-    let (value, unit) = match per_second {
-        1.0.. => (per_second, "s"),
-        _ if per_second * 60.0 >= 1.0 => (per_second * 60.0, "min"),
-        _ => (per_second * 3_600.0, "h"),
-    };
-    if value < 10.0 { format!("{value:.1}/{unit}") } else { format!("{}/{unit}", number(value.round() as u64)) }
+    gossip_common::format::rate(per_second, ["/s", "/min", "/h"])
 }
 
 pub(super) fn bytes(size: u64) -> String {
