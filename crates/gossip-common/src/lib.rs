@@ -9,6 +9,7 @@ pub mod memory;
 pub mod names;
 pub mod roles;
 pub mod signals;
+pub mod write;
 
 /// The address of `gossip-worker dev`, and the default for `gossipctl --endpoints`.
 pub const DEFAULT_ENDPOINT: &str = "127.0.0.1:7001";

@@ -3,13 +3,14 @@
 //! stderr may be a file on a full disk, or a closed or blocked pipe. A line that cannot be queued or written is dropped
 //! and counted.
 
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use crate::memory::{MemoryBudget, Reserved};
+use crate::write::write_all;
 
 /// The queue's size in bytes.
 const QUEUE_BYTES: u64 = 8 << 20;
@@ -19,9 +20,6 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often the number of lost lines is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// The retry delay if stderr is a full, non-blocking pipe.
-const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 static STDERR: LazyLock<Log> = LazyLock::new(|| Log::to(io::stderr()));
 
@@ -112,9 +110,10 @@ fn run(mut stderr: impl Write, items: &Receiver<Item>, lost: &AtomicU64) {
                 continue;
             }
         };
-        let begun = if torn { write_all(&mut stderr, b"\n") } else { Ok(()) };
-        if let Err(written) = begun.and_then(|()| write_all(&mut stderr, &text)) {
-            torn |= written > 0;
+        let begun = if torn { write_all(&mut stderr, &mut &b"\n"[..]) } else { Ok(()) };
+        let mut unwritten = &text[..];
+        if begun.and_then(|()| write_all(&mut stderr, &mut unwritten)).is_err() {
+            torn |= unwritten.len() < text.len();
             count_lost(lost);
             continue;
         }
@@ -127,23 +126,9 @@ fn run(mut stderr: impl Write, items: &Receiver<Item>, lost: &AtomicU64) {
     }
 }
 
-/// On failure, returns the number of bytes that were written.
-fn write_all(to: &mut impl Write, text: &[u8]) -> Result<(), usize> {
-    let mut written = 0;
-    while written < text.len() {
-        match to.write(&text[written..]) {
-            Ok(0) => return Err(written),
-            Ok(count) => written += count,
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(RETRY_DELAY),
-            Err(_) => return Err(written),
-        }
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
+    use std::io::ErrorKind;
     use std::sync::{Mutex, PoisonError};
 
     use super::*;

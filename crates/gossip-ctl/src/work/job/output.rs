@@ -5,8 +5,8 @@ use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
+use gossip_common::write::write_all;
 use tempfile::SpooledTempFile;
 use tokio::task::spawn_blocking;
 
@@ -48,30 +48,16 @@ impl Captured {
         lines.finish()
     }
 
-    fn write_to(mut self, out: &File) -> io::Result<()> {
+    fn write_to(mut self, mut out: &File) -> io::Result<()> {
         self.bytes.rewind()?;
         let mut chunk = vec![0; self.length.min(IN_MEMORY as u64) as usize];
         loop {
             match self.bytes.read(&mut chunk)? {
                 0 => return Ok(()),
-                length => write_all(out, &chunk[..length])?,
+                length => write_all(&mut out, &mut &chunk[..length])?,
             }
         }
     }
-}
-
-/// Also works on a non-blocking pipe, which some parent processes provide.
-fn write_all(mut out: &File, mut bytes: &[u8]) -> io::Result<()> {
-    while !bytes.is_empty() {
-        match out.write(bytes) {
-            Ok(0) => return Err(ErrorKind::WriteZero.into()),
-            Ok(written) => bytes = &bytes[written..],
-            Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) if error.kind() == ErrorKind::WouldBlock => std::thread::sleep(Duration::from_millis(5)),
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(())
 }
 
 /// This process's stdout and stderr. Writes run on other threads, so a slow reader does not delay lease renewals.
