@@ -1,6 +1,7 @@
 //! The environment variables of a command.
 
 use std::ffi::OsString;
+use std::process::Command;
 
 use gossip_client::LeaseGuard;
 
@@ -11,6 +12,15 @@ pub(super) const CURSOR: &str = "GOSSIP_CURSOR";
 
 /// A variable without a value must be unset.
 pub(super) type Variables = Vec<(String, Option<OsString>)>;
+
+pub(super) fn apply(variables: &Variables, command: &mut Command) {
+    for (name, value) in variables {
+        match value {
+            Some(value) => command.env(name, value),
+            None => command.env_remove(name),
+        };
+    }
+}
 
 pub(super) fn of_lease(guard: &LeaseGuard, fence: Option<u64>) -> Variables {
     let lease = guard.lease();

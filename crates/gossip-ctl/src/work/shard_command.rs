@@ -41,12 +41,7 @@ pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ende
     let deadline = serde_json::to_string(&control.deadline())?;
     let mut supervisor = Supervisor::start(&worker.client, |command| {
         command.arg(shard_supervisor::SUPERVISE).arg(deadline).args(&worker.args.command);
-        for (name, value) in environment::of_shard(guard, resumed.unwrap_or_default()) {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
+        environment::apply(&environment::of_shard(guard, resumed.unwrap_or_default()), command.as_std_mut());
     })?;
 
     let (to_save, unsaved) = watch::channel(None);

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use nix::errno::Errno;
 
 use crate::work::messages::{Event, Invocation, Request};
-use crate::work::process_tree;
+use crate::work::{environment, process_tree};
 
 /// The supervisor's only argument.
 pub(in crate::work) const SUPERVISE: &str = "supervise-items";
@@ -35,12 +35,7 @@ pub(in crate::work) fn supervise() -> io::Result<()> {
 fn spawn(invocation: &Invocation) -> io::Result<Child> {
     let (program, arguments) = invocation.command.split_first().ok_or(ErrorKind::InvalidInput)?;
     let mut command = Command::new(program);
-    for (name, value) in &invocation.variables {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    environment::apply(&invocation.variables, &mut command);
     command.args(arguments).stdin(Stdio::null()).process_group(0).spawn()
 }
 
