@@ -8,6 +8,7 @@ mod failover;
 mod floor;
 mod gossip;
 mod gossip_table;
+mod http;
 mod job;
 mod judge;
 mod load;

@@ -7,12 +7,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use gossip_client::{Client, Consistency, Cursor};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::gossip::{Gossip, LEASE, Setup, shard};
+use crate::http::get;
 use crate::load::CHECKPOINTS;
 use crate::services::Service;
 
@@ -97,12 +96,7 @@ async fn sample(service: &Gossip<true>, duration: Duration) -> Result<Vec<Vec<u6
 }
 
 async fn scrape(address: &str) -> Result<()> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream
-        .write_all(format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes())
-        .await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await?;
+    let response = get(address, "/metrics").await?;
     ensure!(response.contains("gossip_raft_term"), "the response has no metrics");
     Ok(())
 }

@@ -3,13 +3,12 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use gossip_client::{Client, LeaseRef, Options, ShardSpec};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::http::get;
 use crate::processes::{Server, free_addresses, sibling};
 
 const RUN: &str = "bench";
@@ -46,7 +45,7 @@ pub(crate) async fn print(shards: usize, time: Duration) -> Result<()> {
     let views = viewers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
     for path in PATHS {
         let times = views.iter().filter(|(viewed, _)| *viewed == path).flat_map(|(_, times)| times).copied().collect();
-        println!("GET {path}: {} KiB, {}", get(http, path).await?.div_ceil(1_024), summary(times));
+        println!("GET {path}: {} KiB, {}", get(http, path).await?.len().div_ceil(1_024), summary(times));
     }
     Ok(())
 }
@@ -90,15 +89,6 @@ async fn view(address: String, path: &'static str, end: Instant) -> Result<(&'st
 }
 
 /// Returns the size of the response.
-async fn get(address: &str, path: &str) -> Result<usize> {
-    let mut stream = TcpStream::connect(address).await?;
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").as_bytes()).await?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response).await?;
-    ensure!(response.starts_with("HTTP/1.1 200"), "GET {path}: {}", response.lines().next().unwrap_or_default());
-    Ok(response.len())
-}
-
 fn summary(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let at = |percent: usize| times.get(times.len().saturating_sub(1) * percent / 100).copied().unwrap_or_default();
