@@ -44,12 +44,12 @@ impl Founding {
 
     fn on(record: SnapshotRecord, members: &Members, rest: &str) -> Self {
         let peers: Vec<_> = members.nodes.iter().map(|member| format!("{}={}", member.name, member.address)).collect();
-        let state: String = Sha256::digest(&record.data).iter().take(4).map(|byte| format!("{byte:02x}")).collect();
+        let state = hex::encode(&Sha256::digest(&record.data)[..4]);
         let description = format!("--peers {} {rest} (first state {state})", peers.join(","));
         let mut hash = Sha256::new();
         hash.update(&description);
         hash.update(&record.data);
-        let cluster = hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let cluster = hex::encode(&hash.finalize()[..8]);
         Founding { description, cluster, record }
     }
 

@@ -1,6 +1,5 @@
 //! Formats numbers, durations and keys for people.
 
-use std::fmt::Write;
 use std::time::Duration;
 
 pub(super) use gossip_common::format::{count, number};
@@ -49,11 +48,7 @@ pub(super) fn text_or_hex(bytes: &[u8], max_chars: usize) -> String {
     {
         return truncate(text, max_chars);
     }
-    let hex = bytes.iter().take(max_chars).fold("0x".to_owned(), |mut hex, byte| {
-        let _ = write!(hex, "{byte:02x}");
-        hex
-    });
-    truncate(&hex, max_chars)
+    truncate(&format!("0x{}", hex::encode(&bytes[..bytes.len().min(max_chars)])), max_chars)
 }
 
 pub(super) fn truncate(text: &str, max_chars: usize) -> String {
