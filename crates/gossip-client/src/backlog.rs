@@ -15,7 +15,7 @@ use crate::guard::LeaseGuard;
 pub struct Backlog {
     first: u64,
     batch: u64,
-    /// Locked during a split, so that nobody starts an item that is being given away.
+    /// Locked during a split, so that no task starts an item in the range that is being split off.
     unstarted: Mutex<Unstarted>,
     over_limit: AtomicBool,
 }

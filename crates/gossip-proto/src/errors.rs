@@ -41,7 +41,7 @@ pub struct Reason {
     pub lease_lost: bool,
     /// Where the same request, with the same op id, may still succeed.
     pub again: Again,
-    /// What the error means or what to do about it, for the documentation.
+    /// The error's description or remedy, for the documentation.
     pub advice: &'static str,
 }
 

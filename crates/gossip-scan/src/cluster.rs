@@ -49,7 +49,7 @@ fn default_archive_depth() -> u32 {
     DEFAULT_ARCHIVE_DEPTH
 }
 
-/// What a run scans. Format 1 requires the key `source`, so versions that read only format 1 reject a history scan.
+/// The scan target of a run. Format 1 requires the key `source`, so versions that read only format 1 reject a history scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {

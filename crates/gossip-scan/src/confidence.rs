@@ -16,7 +16,7 @@ pub enum Confidence {
     High,
 }
 
-/// What a confidence is based on.
+/// The reason for a finding's confidence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {

@@ -18,11 +18,11 @@ const POLL_PER_LEASE: Duration = Duration::from_millis(5);
 const MIN_POLL: Duration = Duration::from_millis(50);
 const MAX_POLL: Duration = Duration::from_secs(5);
 
-/// What the other workers of a run need from the holder of a shard.
+/// The service's hints to a lease holder: split the shard, or release it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Demand {
-    /// No shard is free. Give part of the remaining work away with [`LeaseGuard::split_off`].
+    /// No shard is free. Split the remaining work with [`LeaseGuard::split_off`].
     pub split: bool,
     /// The run has more leases than its limit allows. Release the shard after the current item.
     pub release: bool,

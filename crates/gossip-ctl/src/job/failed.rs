@@ -111,7 +111,7 @@ pub(crate) async fn skip(client: &Client, selection: &Selection) -> Result<Repor
     let run = &selection.run;
     let skip = async |shard: &str| client.skip(client.op_id(), run, shard).await;
     let (items, noun) = for_each_selected(client, selection, skip).await?;
-    // The workers may have exited, so nobody else would end the run. This is rejected while work remains.
+    // Complete the run here, because all workers may have exited. The request is rejected while work remains.
     if let Err(error) = client.complete_run(client.op_id(), run).await
         && error.is_passing()
     {

@@ -21,7 +21,7 @@ static OVERVIEW: Rule = http_rule("GET /", Requirement::AnyRole);
 static METRICS: Rule = http_rule("GET /metrics", Requirement::AnyRole);
 static TENANT: Rule = http_rule("the status page", Requirement::Tenant(RoleKind::Reader));
 
-/// What an HTTP request reads.
+/// The resource that an HTTP request reads.
 #[derive(Clone, Copy, Debug)]
 pub enum HttpTarget<'a> {
     /// The members, and the runs for which [`AuthContext::can_read`] holds.

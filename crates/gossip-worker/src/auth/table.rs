@@ -85,7 +85,7 @@ static TABLE: &[Rule] = &[
 
 static REFLECTION: Rule = row("ServerReflection", AnyRole, NO, NO);
 
-/// The fallback rule for an RPC that has no row. With TLS, nobody can call such an RPC.
+/// The fallback rule for an RPC that has no row. With TLS, it denies every caller.
 pub(super) static UNKNOWN: Rule = row("an unknown method", AnyRole, NO, NO);
 
 /// The row for a request's path, such as `/gossip.v1.RunService/CreateRun`.

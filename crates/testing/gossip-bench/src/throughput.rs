@@ -39,7 +39,7 @@ impl System {
     }
 }
 
-/// What to measure.
+/// The benchmark's parameters.
 #[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) workers: Vec<usize>,

@@ -57,7 +57,7 @@ impl Run {
         options.split(' ').map(str::to_owned).collect()
     }
 
-    /// What distinguishes this run from the others of a tier. Used for its seed and its file names.
+    /// Identifies this run within its tier. Used for its seed and its file names.
     pub(crate) fn key(&self) -> Vec<String> {
         let key = [self.workload.clone(), self.nemesis.clone(), self.nodes.to_string(), self.seconds.to_string()];
         key.into_iter().chain(self.tls.then(|| "tls".into())).collect()

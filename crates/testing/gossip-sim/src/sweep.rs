@@ -69,7 +69,7 @@ pub enum Verdict {
     Violation,
 }
 
-/// What a sweep needs in order to pass, besides having no failed seeds.
+/// A sweep's pass criteria, in addition to having no failed seeds.
 #[derive(Clone, Copy, Debug)]
 pub struct Requirements {
     /// Every fault, error reason and rare event of the level must occur.

@@ -4,7 +4,7 @@
 //! failed has succeeded. Commands that were already running prove nothing, because the machine may have broken since.
 //!
 //! Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it. Too many
-//! deferred items in a row stop this worker. If no other worker is active, nobody can give evidence, and the item is set aside.
+//! deferred items in a row stop this worker. If no other worker is active to retry the item, it is set aside.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};

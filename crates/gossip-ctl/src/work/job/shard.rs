@@ -25,7 +25,7 @@ const EXCLUSIVE_AFTER: u32 = 2;
 
 const SPLIT_TIME: Duration = Duration::from_millis(250);
 
-/// What the loop does after it has released the shard.
+/// The worker's next action after it releases the shard.
 #[derive(Debug)]
 pub(super) enum Next {
     Claim,

@@ -29,7 +29,7 @@ pub(super) fn label(run: &RunReport, phase: Phase) -> &'static str {
     if phase == Phase::Parked && run.job.is_some() { "failed" } else { class(phase) }
 }
 
-/// What the run's progress is counted in.
+/// The unit of the run's progress.
 pub(super) fn unit(run: &RunReport) -> &'static str {
     if run.job.is_some() { "item" } else { "shard" }
 }

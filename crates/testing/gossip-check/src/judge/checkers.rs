@@ -8,7 +8,7 @@ pub struct Checker {
     /// For example `Knossos`.
     pub name: String,
     pub validity: Validity,
-    /// What the checker checked, or why it could not decide.
+    /// A summary of the checks, or the reason for an unknown result.
     pub detail: String,
 }
 

@@ -18,7 +18,7 @@ use crate::rng::Rng;
 /// The files are numbered from 1 to this.
 pub(super) const FILES: u32 = 60;
 
-/// What a step of the scan leads to.
+/// The result of one step of the scan.
 pub(super) enum Step {
     /// The scan made progress and has no request.
     Working,
