@@ -60,7 +60,10 @@
   [call method rows request]
   (into [] cat (iteration #(call method (assoc request :page-size 1000, :after %)) :vf rows, :kf (comp not-empty :next), :initk "")))
 
-(defn- of-run [{{:keys [status roots counts]} :run}] {:status status, :roots roots, :counts counts})
+(defn- of-run
+  "The history has one count per shard status. The response has more, such as `:skipped`."
+  [{{:keys [status roots counts]} :run}]
+  {:status status, :roots roots, :counts (select-keys counts [:active :parked :done :split :cancelled])})
 
 (defn- perform
   "Makes an operation's calls with `call`, a function of method and request. Gives what the answer adds to its value. `timing` is passed on to

@@ -45,6 +45,13 @@
       (doseq [f [:acquire :claim :renew]]
         (is (= 1500000007 (-> (client/->Client "n1" {}) (jepsen/invoke! test {:process 0, :f f, :value {:op-id "a"}}) :value :believed-until)))))))
 
+(deftest the-history-has-only-the-counts-of-its-format
+  (let [test   {:nodes ["n1"], :stopped (atom {}), :sent (atom {}), :unanswered (atom {}), :client-faults (atom {}), :concurrency 1}
+        counts {:active 1, :parked 2, :done 3, :split 4, :cancelled 5}]
+    (with-redefs [client/call-node         (constantly {:run {:status :active, :roots 6, :counts (assoc counts :skipped 1)}})
+                  util/relative-time-nanos (constantly 0)]
+      (is (= counts (-> (client/->Client "n1" {}) (jepsen/invoke! test {:process 0, :f :create-run, :value {:op-id "a"}}) :value :counts))))))
+
 (deftest ids-survive-as-a-token
   (is (= [1 4000000012] (client/token->ids (client/ids->token [1 4000000012]))))
   (is (thrown-with-msg? Exception #"no list of ids" (client/token->ids "0000"))))
