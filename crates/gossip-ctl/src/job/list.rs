@@ -14,8 +14,12 @@ pub(super) const MAX_ITEM_BYTES: usize = 16_000;
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// The first bytes of gzip, zip, xz and zstd files.
-const COMPRESSED: [&[u8]; 4] = [b"\x1f\x8b", b"PK\x03\x04", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
+/// The first bytes of gzip, zip, xz, zstd, lz4 and 7z files.
+const COMPRESSED: [&[u8]; 6] =
+    [b"\x1f\x8b", b"PK\x03\x04", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"\x04\x22\x4d\x18", b"7z\xbc\xaf"];
+
+/// A file that starts with this many different control characters is not a list.
+const MAX_CONTROL_CHARACTERS: usize = 8;
 
 /// Reads the file, or stdin for `-`. Returns the items, each followed by a NUL.
 pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
@@ -31,10 +35,13 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
 }
 
 fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
-    if COMPRESSED.iter().any(|magic| bytes.starts_with(magic)) {
-        return Err("it is compressed; unpack it first".into());
+    if is_packed(&bytes) {
+        return Err("it is compressed or an archive; unpack it first".into());
     }
     let bytes = from_utf16(bytes)?;
+    if is_binary(&bytes) {
+        return Err("it is a binary file; save the items as text, one per line".into());
+    }
     let separator = separator(&bytes)?;
     let mut items = Vec::with_capacity(bytes.len() + 1);
     let mut count = 0;
@@ -56,6 +63,20 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     }
     // An empty list usually means that the command before the pipe failed.
     if items.is_empty() { Err("the list is empty".into()) } else { Ok(items) }
+}
+
+fn is_packed(bytes: &[u8]) -> bool {
+    let has_at = |offset: usize, magic: &[u8]| bytes.get(offset..).is_some_and(|rest| rest.starts_with(magic));
+    let is_bzip2 = has_at(0, b"BZh") && (has_at(4, b"1AY&SY") || has_at(4, b"\x17rE8P\x90"));
+    let is_tar = has_at(256, b"\0ustar");
+    is_bzip2 || is_tar || COMPRESSED.iter().any(|magic| has_at(0, magic))
+}
+
+fn is_binary(bytes: &[u8]) -> bool {
+    let start = &bytes[..bytes.len().min(4_096)];
+    let control = (1..0x20_u8).filter(|byte| !b"\t\n\r\x1b".contains(byte) && start.contains(byte));
+    // Tables and databases pad their fields with NULs.
+    control.count() >= MAX_CONTROL_CHARACTERS || start.windows(16).any(|window| window == [0; 16])
 }
 
 /// Returns `None` for a blank line. Between NULs, spaces and line breaks belong to the item.
@@ -82,7 +103,7 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
     }
     let last = &bytes[last_nul + 1..];
     let count = |wanted: u8| bytes.iter().filter(|byte| **byte == wanted).count();
-    let has_stray_nul = contains(b"\n\0") && count(b'\n') > count(0);
+    let has_stray_nul = (count(0) == 1 || contains(b"\n\0")) && count(b'\n') > count(0);
     if has_stray_nul || (item(last, 0).is_some() && bytes.contains(&b'\n')) {
         return Err("it has both line breaks and NULs; end every item with one of the two".into());
     }
@@ -97,10 +118,21 @@ fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     };
     let (pairs, rest) = bytes[2..].as_chunks();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    // A leading NUL means UTF-32. An 8-bit CRLF means that text in another encoding was appended.
-    let is_utf16 = rest.is_empty() && pairs.first() != Some(&[0, 0]) && !bytes.ends_with(b"\r\n");
+    // A leading NUL means UTF-32.
+    let is_utf16 = rest.is_empty() && pairs.first() != Some(&[0, 0]) && !has_8_bit_line(pairs, unit);
     let text = text.ok().filter(|_| is_utf16);
     text.map(String::into_bytes).ok_or_else(|| "it is not valid UTF-16; save it as UTF-8".into())
+}
+
+/// Whether 8-bit text was appended to UTF-16 text. Its bytes would decode as unrelated characters.
+fn has_8_bit_line(pairs: &[[u8; 2]], unit: fn([u8; 2]) -> u16) -> bool {
+    let is_text = |byte: &u8| *byte >= b' ' || b"\t\r\n".contains(byte);
+    pairs.split(|pair| unit(*pair) == u16::from(b'\n')).skip(1).any(|line| {
+        let length = line.iter().take_while(|pair| pair.iter().all(is_text) && unit(**pair) != 0xfeff).count();
+        let text = line[..length].as_flattened();
+        let valid = text.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        valid.as_bytes().as_chunks::<2>().0.iter().any(|pair| pair[1] == b'\n')
+    })
 }
 
 #[cfg(test)]
@@ -125,6 +157,8 @@ mod tests {
     #[test]
     fn items_are_not_changed() {
         assert_eq!(parse(b" a \nm\xfcller\n a \n".to_vec()).unwrap(), b" a \0m\xfcller\0 a \0");
+        let utf16: Vec<u8> = "\u{feff}a\n上海\nગુજરાત\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(parse(utf16).unwrap(), "a\0上海\0ગુજરાત\0".as_bytes());
         assert_eq!(parse(b"one\ntwo\r\0 \0".to_vec()).unwrap(), b"one\ntwo\r\0 \0");
     }
 
@@ -139,7 +173,12 @@ mod tests {
             (b"a\nb\nc\n\0", "both"),
             (b"aa\r\nc\0\r\0\n\0", "mixed"),
             (b"\xff\xfea\0\n\0bb\r\n", "UTF-16"),
+            (b"\xff\xfea\0\n\0bbb\nc\n", "UTF-16"),
+            (b"\xff\xfea\0\n\0bbb\nc\0\n\0", "UTF-16"),
+            (b"a\nb\nc\0", "both"),
             (b"\x1f\x8b\x08\0", "compressed"),
+            (b"BZh91AY&SY\x5f\n", "compressed"),
+            (b"PAR1\x15\x04\x15\x10\x14\x02\x12\x01\x08\x1c", "binary"),
             (&long, "line 2"),
         ] {
             assert!(parse(bytes.to_vec()).unwrap_err().contains(cause), "{cause}");
