@@ -57,6 +57,12 @@ pub(super) async fn has_untried_peer(cx: &Context<'_>, state: &ShardState) -> bo
     holders.any(|lease| state.failed_on.iter().all(|failed| failed.worker != lease.worker))
 }
 
+/// The number of completed shards, if it can be read.
+pub(super) async fn done_shards(cx: &Context<'_>) -> Option<u64> {
+    let run = cx.worker.client.get_run(cx.worker.run(), Consistency::Linearizable).await.ok()?;
+    Some(run.value.counts.done)
+}
+
 /// The free and the leased shards.
 async fn active_shards(cx: &Context<'_>) -> Option<(Vec<ShardSummary>, Vec<ShardSummary>)> {
     let status = Some(ShardStatus::Active);

@@ -31,8 +31,15 @@ pub(super) struct Health {
     streak: Cell<u32>,
     /// The shards of deferred items, oldest first, each with the number of commands started by then.
     deferred: RefCell<VecDeque<(String, u64)>>,
-    /// Since when each deferred shard has been offered to other workers.
-    offered: RefCell<BTreeMap<String, Instant>>,
+    offered: RefCell<BTreeMap<String, Offer>>,
+}
+
+/// A period in which a deferred shard is left to other workers.
+#[derive(Debug)]
+struct Offer {
+    since: Instant,
+    /// The number of the run's completed shards at that time, if known.
+    done_shards: Option<u64>,
 }
 
 impl Health {
@@ -65,10 +72,10 @@ impl Health {
         self.streak.set(0);
     }
 
-    pub(super) fn record_deferral(&self, shard: &str) {
+    pub(super) fn record_deferral(&self, shard: &str, done_shards: Option<u64>) {
         self.streak.set(self.streak.get().saturating_add(1));
         self.deferred.borrow_mut().push_back((shard.into(), self.started()));
-        self.restart_offer(shard);
+        self.restart_offer(shard, done_shards);
     }
 
     /// Whether to defer an item before its last try, so that a second opinion stays within `--tries`. During a longer streak, items
@@ -92,13 +99,21 @@ impl Health {
         Some(shard)
     }
 
-    pub(super) fn restart_offer(&self, shard: &str) {
-        self.offered.borrow_mut().insert(shard.into(), Instant::now());
+    pub(super) fn restart_offer(&self, shard: &str, done_shards: Option<u64>) {
+        self.offered.borrow_mut().insert(shard.into(), Offer { since: Instant::now(), done_shards });
+    }
+
+    /// Whether any shard may have been completed during this shard's offer.
+    pub(super) fn has_progress_during_offer(&self, shard: &str, done_shards: Option<u64>) -> bool {
+        done_shards.is_none() || self.offered.borrow().get(shard).is_some_and(|offer| offer.done_shards != done_shards)
     }
 
     /// How much longer other workers may take this shard.
     pub(super) fn offer_left(&self, shard: &str) -> Duration {
-        self.offered.borrow().get(shard).map_or(Duration::ZERO, |since| OFFER_TIME.saturating_sub(since.elapsed()))
+        self.offered
+            .borrow()
+            .get(shard)
+            .map_or(Duration::ZERO, |offer| OFFER_TIME.saturating_sub(offer.since.elapsed()))
     }
 }
 

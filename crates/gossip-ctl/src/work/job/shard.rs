@@ -98,10 +98,16 @@ async fn offer_time(cx: &Context<'_>, guard: &LeaseGuard, history: &ShardState) 
         .failed_on
         .iter()
         .find(|failed| failed.process == cx.process && !cx.health.has_success_after(failed.started))?;
-    if cx.health.offer_left(shard).is_zero() && claim::has_untried_peer(cx, history).await {
-        // While this shard is not free, busy workers may split theirs, which gives this worker other items.
-        cx.worker.shutdown.sleep(SPLIT_TIME).await;
-        cx.health.restart_offer(shard);
+    if cx.health.offer_left(shard).is_zero() {
+        // A worker that is between two shards holds no lease, but it has just completed a shard. Leases are read first, so that
+        // a completion between the two reads is not missed.
+        let has_peer = claim::has_untried_peer(cx, history).await;
+        let done_shards = claim::done_shards(cx).await;
+        if has_peer || cx.health.has_progress_during_offer(shard, done_shards) {
+            // While this shard is not free, busy workers may split theirs, which gives this worker other items.
+            cx.worker.shutdown.sleep(SPLIT_TIME).await;
+            cx.health.restart_offer(shard, done_shards);
+        }
     }
     Some(cx.health.offer_left(shard)).filter(|time| !time.is_zero())
 }
@@ -149,7 +155,8 @@ async fn defer(cx: &Context<'_>, lease: &ShardLease<'_>, position: u64, failure:
         started: cx.health.started(),
     });
     lease.isolate(&(position..position + 1), &state).await?;
-    cx.health.record_deferral(&lease.guard.lease().shard);
+    let done_shards = claim::done_shards(cx).await;
+    cx.health.record_deferral(&lease.guard.lease().shard, done_shards);
     if !cx.health.is_failing(cx.worker.args.max_failures) {
         return Ok(Next::Claim);
     }
