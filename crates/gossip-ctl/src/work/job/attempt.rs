@@ -15,6 +15,7 @@ use super::lease::{Abort, ShardLease, output_failed};
 use super::runner::{Finished, Runner, Status};
 use crate::failure::Failure;
 use crate::show::{self, printable};
+use crate::work::messages::Invocation;
 use crate::work::worker::backoff;
 use crate::work::{environment, supervisor};
 
@@ -151,8 +152,13 @@ impl BatchRun<'_, '_> {
         if cx.worker.shutdown.is_stopping() || self.lease.guard.check().is_err() {
             return Ok(Attempt::Interrupted);
         }
+        let variables = environment::of_lease(self.lease.guard, self.lease.fence);
+        let invocation = match cx.template.expand(self.items, part, variables) {
+            Ok(invocation) => invocation,
+            Err(message) => return Ok(Attempt::Failed(Cause::NotStarted(message), Vec::new())),
+        };
         let command = cx.health.record_start();
-        let (finished, saved) = self.run_and_checkpoint(part).await;
+        let (finished, saved) = self.run_and_checkpoint(part, invocation).await;
         drop(shared);
         let Finished { status, stdout, mut stderr } =
             finished.map_err(|error| Abort::Fatal(supervisor::failed(error)))?;
@@ -180,10 +186,12 @@ impl BatchRun<'_, '_> {
     }
 
     /// If the command outlasts the checkpoint interval, the items before it are saved while it runs.
-    async fn run_and_checkpoint(&mut self, part: &Range<u64>) -> (std::io::Result<Finished>, Result<(), Abort>) {
-        let guard = self.lease.guard;
-        let invocation = self.cx.template.expand(self.items, part, environment::of_lease(guard, self.lease.fence));
-        let mut run = pin!(self.runner.run(self.cx.worker, guard, invocation));
+    async fn run_and_checkpoint(
+        &mut self,
+        part: &Range<u64>,
+        invocation: Invocation,
+    ) -> (std::io::Result<Finished>, Result<(), Abort>) {
+        let mut run = pin!(self.runner.run(self.cx.worker, self.lease.guard, invocation));
         let Some(due) = self.lease.checkpoint_due(part) else { return (run.await, Ok(())) };
         tokio::select! {
             biased;

@@ -5,11 +5,11 @@ use tokio::sync::RwLock;
 
 use super::health::Health;
 use super::output::Output;
-use super::template::{Template, unsupported_placeholder};
+use super::template::Template;
 use crate::failure::Failure;
 use crate::job::sequence::Sequence;
 use crate::work::supervisor;
-use crate::work::worker::{Worker, warn};
+use crate::work::worker::Worker;
 
 const DEFAULT_TRIES: u32 = 3;
 
@@ -33,9 +33,6 @@ pub(super) struct Context<'a> {
 impl<'a> Context<'a> {
     pub(super) fn new(worker: &'a Worker, job: Job) -> Result<Self, Failure> {
         let batch = worker.args.batch.unwrap_or(1);
-        if let Some(placeholder) = unsupported_placeholder(&worker.args.command) {
-            warn(&format!("{placeholder} is passed on as it is; the only placeholders are {{}}, {{from}} and {{to}}"));
-        }
         Ok(Context {
             worker,
             sequence: Sequence::of(&job).map_err(Failure::Internal)?,

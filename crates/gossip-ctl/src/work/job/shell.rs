@@ -1,83 +1,97 @@
-//! Keeps an item from being executed when `{}` is inside the script of `sh -c`.
-//!
-//! An item with special characters is not pasted into the script. The script refers to `GOSSIP_ITEM` instead, and a shell does
-//! not execute the value of a variable.
+//! Recognizes commands that run a shell, and checks how their scripts read items.
+
+pub(super) mod placeholders;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"];
+const POSIX_SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "mksh", "zsh"];
+const OTHER_SHELLS: [&str; 4] = ["fish", "csh", "tcsh", "pwsh"];
 
-/// The index of the script, if the command runs a shell with `-c`. The shell may follow a wrapper such as `env` or `timeout`.
-pub(super) fn script_index(command: &[OsString]) -> Option<usize> {
-    let is_shell =
-        |word: &OsString| Path::new(word).file_name().is_some_and(|name| SHELLS.iter().any(|shell| name == *shell));
-    let mut words = command.iter().enumerate().skip_while(|(_, word)| !is_shell(word)).skip(1);
-    let mut has_script = false;
-    while let Some((index, word)) = words.next() {
-        match word.as_encoded_bytes() {
-            [b'-', b'-', ..] => {}
-            [b'-' | b'+', letters @ ..] => {
-                has_script |= letters.contains(&b'c');
-                // `-o pipefail`
-                if letters.iter().any(|letter| matches!(letter, b'o' | b'O')) {
-                    words.next();
+/// A longer file is not inspected.
+const MAX_SCRIPT_BYTES: u64 = 1 << 20;
+
+/// A shell in a command. It may follow a wrapper such as `env` or `timeout`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Shell {
+    /// The index of the first word after the shell's options.
+    pub(super) operand: usize,
+    /// With `-c`, the operand is the script. Otherwise it is the script's path.
+    pub(super) is_inline: bool,
+    pub(super) is_posix: bool,
+}
+
+impl Shell {
+    pub(super) fn find(command: &[OsString]) -> Option<Shell> {
+        let mut words = command.iter().enumerate();
+        let (_, shell) = words.find(|(_, word)| is_one_of(word, &POSIX_SHELLS) || is_one_of(word, &OTHER_SHELLS))?;
+        let is_posix = is_one_of(shell, &POSIX_SHELLS);
+        let mut is_inline = false;
+        while let Some((operand, word)) = words.next() {
+            match word.as_encoded_bytes() {
+                b"--command" | b"-Command" => is_inline = true,
+                [b'-', b'-', ..] => {}
+                [b'-' | b'+', letters @ ..] => {
+                    is_inline |= letters.contains(&b'c');
+                    // `-o pipefail`
+                    if is_posix && letters.iter().any(|letter| matches!(letter, b'o' | b'O')) {
+                        words.next();
+                    }
                 }
+                _ => return Some(Shell { operand, is_inline, is_posix }),
             }
-            _ => return has_script.then_some(index),
         }
-    }
-    None
-}
-
-/// Whether a `{}` comes after a here-document, `eval` or another shell. No quoting keeps an item intact there.
-pub(super) fn has_unsafe_placeholder(script: &OsStr) -> bool {
-    let script = script.to_string_lossy();
-    let Some((before, _)) = script.rsplit_once("{}") else { return false };
-    let words: Vec<_> =
-        before.split([' ', '\t', '\n', ';', '|', '&', '(', '`']).filter(|word| !word.is_empty()).collect();
-    let is_nested = |at: usize| {
-        SHELLS.iter().any(|shell| words[at].rsplit('/').next() == Some(shell)) && {
-            words.get(at + 1).is_some_and(|option| option.starts_with('-') && option.contains('c'))
-        }
-    };
-    before.replace("<<<", "").contains("<<") || words.contains(&"eval") || (0..words.len()).any(is_nested)
-}
-
-/// The text that stands for `item` at the end of `script`.
-pub(super) fn reference<'a>(script: &[u8], item: &'a OsStr) -> &'a [u8] {
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-./:@%+".contains(byte);
-    if item.as_encoded_bytes().iter().all(is_plain) {
-        return item.as_encoded_bytes();
-    }
-    // With `?`, the script fails if a wrapper such as `sudo` has dropped the variable.
-    match open_quote(script) {
-        Some(b'"') => b"${GOSSIP_ITEM?}",
-        Some(b'\'') => b"'\"${GOSSIP_ITEM?}\"'",
-        _ => b"\"${GOSSIP_ITEM?}\"",
+        None
     }
 }
 
-/// The innermost quote or parenthesis that is open at the end of `script`.
-fn open_quote(script: &[u8]) -> Option<u8> {
-    let mut open = Vec::new();
-    let mut previous = b' ';
-    let mut bytes = script.iter().copied();
-    while let Some(byte) = bytes.next() {
-        match (open.last(), byte) {
-            (Some(b'\''), b'\'') | (Some(b'"'), b'"') | (Some(b'('), b')') | (Some(b'`'), b'`') => _ = open.pop(),
-            (Some(b'\''), _) => {}
-            (_, b'\\') => _ = bytes.next(),
-            (Some(b'"'), b'(') if previous == b'$' => open.push(byte),
-            (_, b'`') => open.push(byte),
-            (Some(b'"'), _) => {}
-            (_, b'#') if previous.is_ascii_whitespace() => _ = bytes.find(|byte| *byte == b'\n'),
-            (_, b'\'' | b'"' | b'(') => open.push(byte),
-            _ => {}
+fn is_one_of(program: &OsStr, names: &[&str]) -> bool {
+    Path::new(program).file_name().is_some_and(|file| names.iter().any(|name| file == *name))
+}
+
+/// The text of the POSIX shell script that the command runs, from `-c` or from a file.
+pub(super) fn script_text(command: &[OsString]) -> Option<String> {
+    match Shell::find(command) {
+        Some(Shell { is_posix: false, .. }) => None,
+        Some(Shell { operand, is_inline: true, .. }) => Some(command[operand].to_string_lossy().into_owned()),
+        Some(Shell { operand, .. }) => read(&command[operand]),
+        None => {
+            // A program without a slash is not the file of that name in the current directory.
+            let text = read(command.first().filter(|program| program.as_encoded_bytes().contains(&b'/'))?)?;
+            let interpreter = text.lines().next()?.strip_prefix("#!")?;
+            interpreter.split_whitespace().any(|word| is_one_of(word.as_ref(), &POSIX_SHELLS)).then_some(text)
         }
-        previous = byte;
     }
-    open.pop()
+}
+
+fn read(path: &OsStr) -> Option<String> {
+    // Reading a pipe would consume it.
+    std::fs::metadata(path).ok().filter(|file| file.is_file() && file.len() <= MAX_SCRIPT_BYTES)?;
+    Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned())
+}
+
+/// Whether a script reads single items, and has no way to reach all of its arguments.
+pub(super) fn reads_only_some_arguments(script: &str, is_inline: bool) -> bool {
+    let code = script.lines().filter(|line| !line.trim_start().starts_with('#')).collect::<Vec<_>>().join("\n");
+    let code = code.replace("${", "$");
+    // A sourced file may read all arguments.
+    let reads_all = ["$@", "$*", "$!", "$#", "BASH_ARGV", "$argv"].iter().any(|variable| code.contains(variable))
+        || words(&code).any(|word| word == "shift" || word == "source")
+        || code.split(['\n', ';', '&']).any(|command| command.trim_start().starts_with(". "))
+        || loops_over_arguments(&code);
+    // In a file, `$0` is the file's name.
+    let first = u8::from(!is_inline);
+    let reads_one = code.contains("$GOSSIP_ITEM") || (first..=9).any(|number| code.contains(&format!("${number}")));
+    reads_one && !reads_all
+}
+
+/// Whether a script has a loop such as `for item; do`, which implies `in "$@"`.
+pub(super) fn loops_over_arguments(script: &str) -> bool {
+    words(script).collect::<Vec<_>>().windows(3).any(|words| words[0] == "for" && words[2] == "do")
+}
+
+fn words(script: &str) -> impl Iterator<Item = &str> {
+    script.split([' ', '\t', '\n', ';', '&', '|', '(']).filter(|word| !word.is_empty())
 }
 
 #[cfg(test)]
@@ -86,39 +100,31 @@ mod tests {
 
     #[test]
     fn the_script_is_found_after_wrappers_and_options() {
-        let index = |line: &str| script_index(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+        let index = |line: &str| {
+            let shell = Shell::find(&line.split(' ').map(OsString::from).collect::<Vec<_>>());
+            shell.filter(|shell| shell.is_inline).map(|shell| shell.operand)
+        };
         assert_eq!(index("sh -c S x"), Some(2));
         assert_eq!(index("timeout 5 /bin/bash --norc -euo pipefail -c S"), Some(7));
+        assert_eq!(index("pwsh -NoProfile -Command S"), Some(3));
         assert_eq!([index("sh script.sh -c x"), index("psql -c S"), index("sh -c")], [None; 3]);
     }
 
     #[test]
-    fn a_placeholder_that_would_be_parsed_again_is_detected() {
-        for script in ["cat <<E\n{}\nE", "x;eval echo {}", "/bin/bash -ec 'echo {}'"] {
-            assert!(has_unsafe_placeholder(script.as_ref()), "{script}");
+    fn a_script_that_cannot_reach_a_whole_batch_is_detected() {
+        for script in ["rm \"$1\"", "echo ${GOSSIP_ITEM}", "# not \"$@\"\ncp $1 $2", "find . -name \"$1\""] {
+            assert!(reads_only_some_arguments(script, false), "{script}");
         }
-        for script in ["wc -c {}", "cat <<< {}", "./evaluate {}", "sh run.sh {}", "f={}; cat <<E\n$f\nE"] {
-            assert!(!has_unsafe_placeholder(script.as_ref()), "{script}");
-        }
-    }
-
-    #[test]
-    fn a_real_shell_sees_the_item_as_text_in_any_quoting() {
-        let item = OsStr::new("a  'b' \"$(echo run)\" `c` *;\\");
         for script in [
-            "printf %s {}",
-            "printf %s \"{}\"",
-            "printf %s '{}'",
-            "printf %s \"$(printf %s {})\"",
-            "printf %s \"`printf %s {}`\"",
-            "# it's a comment\n: \\' \"'\" '\"'; printf %s {}",
+            "sleep 1",
+            "cd \"$(dirname \"$0\")\"",
+            "f() { rm \"$1\"; }; for item; do f \"$item\"; done",
+            "while [ \"$1\" ]; do rm \"$1\"; shift; done",
+            "awk '{print $1}' \"${@}\"",
+            "f() { rm \"$1\"; }\n. ./loop.sh",
         ] {
-            let (before, after) = script.split_once("{}").unwrap();
-            let reference = std::str::from_utf8(reference(before.as_bytes(), item)).unwrap();
-            let mut shell = std::process::Command::new("sh");
-            let output =
-                shell.args(["-c", &[before, reference, after].concat()]).env("GOSSIP_ITEM", item).output().unwrap();
-            assert_eq!(output.stdout, item.as_encoded_bytes(), "{script}");
+            assert!(!reads_only_some_arguments(script, false), "{script}");
         }
+        assert!(reads_only_some_arguments("rm \"$0\"", true));
     }
 }

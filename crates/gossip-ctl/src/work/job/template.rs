@@ -7,12 +7,16 @@ use std::os::unix::ffi::OsStringExt;
 use gossip_common::job::Kind;
 
 use super::items::Items;
-use super::shell;
+use super::shell::placeholders::{self, Context};
+use super::shell::{self, Shell};
 use crate::work::environment::Variables;
 use crate::work::messages::Invocation;
 
 /// More items than this do not fit into a command line.
 const MAX_ARGUMENTS: u64 = 100_000;
+
+const UNSAFE_ITEM: &str =
+    "the item has special characters, and the script would parse this {} as code; use \"$GOSSIP_ITEM\" or \"$1\" there";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {
@@ -29,6 +33,8 @@ pub(super) struct Template {
     words: Vec<Vec<Token>>,
     /// The word that a shell will interpret.
     script: Option<usize>,
+    /// The context of each `{}` in that word.
+    contexts: Vec<Context>,
     kind: Kind,
     batch: u64,
 }
@@ -36,8 +42,20 @@ pub(super) struct Template {
 impl Template {
     /// Rejects a command that would silently leave out items.
     pub(super) fn new(command: &[OsString], kind: Kind, batch: u64) -> Result<Template, String> {
-        let words = command.iter().map(|word| tokens(word.as_encoded_bytes())).collect();
-        let mut template = Template { words, script: shell::script_index(command), kind, batch };
+        if let Some(placeholder) = unsupported_placeholder(command) {
+            return Err(format!(
+                "{placeholder} is not supported; the placeholders are {{}}, {{from}} and {{to}}. \
+                 Derive other names in a shell: sh -c 'convert \"$1\" \"${{1%.*}}.png\"' sh {{}}"
+            ));
+        }
+        let words: Vec<_> = command.iter().map(|word| tokens(word.as_encoded_bytes())).collect();
+        let shell = Shell::find(command).filter(|shell| shell.is_inline);
+        let contexts = match shell {
+            Some(Shell { operand, is_posix: true, .. }) => placeholders::contexts(command[operand].as_encoded_bytes()),
+            _ => Vec::new(),
+        };
+        let mut template = Template { words, script: shell.map(|shell| shell.operand), contexts, kind, batch };
+        let ignores_items = |script: String| shell::reads_only_some_arguments(&script, shell.is_some());
         let is_range = kind == Kind::Uuids || (kind != Kind::Lines && batch > 1);
         if !is_range && PLACEHOLDERS.iter().all(|(_, token)| !template.has(token)) {
             template.words.push(vec![Token::Item]);
@@ -52,8 +70,8 @@ impl Template {
             _ if is_range && !has_item && !has_range => "with --batch, the command needs {from} and {to}, or {}",
             _ if batch > 1 && is_embedded => "with --batch, {} becomes several arguments, so it must stand alone",
             _ if batch > MAX_ARGUMENTS && has_item => "with {}, --batch can be at most 100000",
-            Kind::Lines if template.script.is_some_and(|index| shell::has_unsafe_placeholder(&command[index])) => {
-                "{} in a here-document, eval or a nested shell would change or execute items; use \"$GOSSIP_ITEM\""
+            _ if batch > 1 && has_item && shell::script_text(command).is_some_and(ignores_items) => {
+                "the script would ignore most items of a batch. Loop over \"$@\", or leave out --batch"
             }
             _ if template.drops_first_item(command) => {
                 "the shell would take the item as $0. Put a name before it: sh -c 'SCRIPT' sh {}"
@@ -74,7 +92,9 @@ impl Template {
         let is_used = |variable: &str| script.contains(variable);
         let is_last = self.words.get(index + 1..).is_some_and(|rest| rest == [[Token::Item]]);
         // `$1` may also belong to a function or to awk, in a script that gets its item in another way.
-        is_last && !["$0", "{}", "$GOSSIP_ITEM"].into_iter().any(is_used) && ["$1", "$@", "$*"].into_iter().any(is_used)
+        let reads_arguments = ["$1", "$@", "$*"].into_iter().any(is_used) || shell::loops_over_arguments(&script);
+        let reads_item = is_used("$0") || (self.batch == 1 && (is_used("{}") || is_used("$GOSSIP_ITEM")));
+        is_last && reads_arguments && !reads_item
     }
 
     /// Whether the items decide which program runs.
@@ -82,7 +102,13 @@ impl Template {
         self.words.iter().take(1).flatten().any(|token| !matches!(token, Token::Text(_)))
     }
 
-    pub(super) fn expand(&self, items: &Items, positions: &Range<u64>, mut variables: Variables) -> Invocation {
+    /// Fails if a shell would execute part of the item.
+    pub(super) fn expand(
+        &self,
+        items: &Items,
+        positions: &Range<u64>,
+        mut variables: Variables,
+    ) -> Result<Invocation, String> {
         let first = items.value(positions.start);
         let end = (self.kind != Kind::Lines).then(|| items.value(positions.end));
         let mut command = Vec::new();
@@ -92,10 +118,13 @@ impl Template {
                 continue;
             }
             let mut bytes = Vec::new();
+            let mut contexts = self.contexts.iter().copied();
             for token in word {
                 bytes.extend_from_slice(match token {
                     Token::Text(text) => text,
-                    Token::Item if self.script == Some(index) => shell::reference(&bytes, &first),
+                    Token::Item if self.script == Some(index) => {
+                        contexts.next().unwrap_or(Context::Code).reference(&first).ok_or(UNSAFE_ITEM)?
+                    }
                     Token::Item | Token::From => first.as_encoded_bytes(),
                     Token::To => end.as_deref().unwrap_or_default().as_encoded_bytes(),
                 });
@@ -105,12 +134,12 @@ impl Template {
         variables.push(("GOSSIP_ITEM".into(), (self.batch == 1 && self.kind != Kind::Uuids).then(|| first.clone())));
         variables.push(("GOSSIP_FROM".into(), end.is_some().then_some(first)));
         variables.push(("GOSSIP_TO".into(), end));
-        Invocation { command, variables }
+        Ok(Invocation { command, variables })
     }
 }
 
-/// Finds one of GNU parallel's other placeholders, which are not replaced here.
-pub(super) fn unsupported_placeholder(command: &[OsString]) -> Option<&'static str> {
+/// Finds one of GNU parallel's other placeholders. Left as it is, it would give every item the same output file.
+fn unsupported_placeholder(command: &[OsString]) -> Option<&'static str> {
     let is_used =
         |placeholder: &&str| command.iter().any(|word| word.to_string_lossy().replace("${", "").contains(placeholder));
     ["{.}", "{/}", "{//}", "{/.}", "{#}", "{%}"].into_iter().find(is_used)
@@ -151,13 +180,13 @@ mod tests {
     fn expand(line: &str, batch: u64) -> String {
         let items = Items::Sequence(Sequence::ids("10..99").unwrap().0);
         let invocation = template(line, Kind::Ids, batch).unwrap().expand(&items, &(0..batch), Vec::new());
-        invocation.command.join(" ".as_ref()).into_string().unwrap()
+        invocation.unwrap().command.join(" ".as_ref()).into_string().unwrap()
     }
 
     #[test]
     fn placeholders_are_filled() {
         assert_eq!(expand("convert {} {}.png", 1), "convert 10 10.png");
-        assert_eq!(expand("echo  {.}", 1), "echo  {.} 10", "an empty argument stays, and the item is appended");
+        assert_eq!(expand("echo  {x}", 1), "echo  {x} 10", "an empty argument stays, and the item is appended");
         assert_eq!(expand("fill --range={from}..{to} ${from}", 5), "fill --range=10..15 ${from}");
         assert_eq!(unsupported_placeholder(&["${#}".into(), "{/.}.png".into()]), Some("{/.}"));
         assert_eq!(expand("rm {} -v", 3), "rm 10 11 12 -v");
@@ -173,11 +202,16 @@ mod tests {
             ("convert {} {}.png", Kind::Lines, 2),
             ("sh -c rm\t\"$@\" {}", Kind::Lines, 2),
             ("sh -c rm\t\"${1}\"", Kind::Lines, 1),
+            ("sh -c rm\t\"$1\" sh {}", Kind::Lines, 2),
+            ("sh -c rm\t\"$0\" {}", Kind::Lines, 2),
+            ("sh -c rm\t\"$GOSSIP_ITEM\" sh", Kind::Lines, 2),
+            ("sh -c for\tf;do\trm\t$f;done {}", Kind::Lines, 2),
+            ("convert {} {.}.png", Kind::Lines, 1),
             ("echo {}", Kind::Ids, MAX_ARGUMENTS + 1),
         ] {
             assert!(template(line, kind, batch).is_err(), "{line}");
         }
-        for line in ["sh -c rm\t\"$@\" sh {}", "sh -c rm\t\"$0\" {}", "sh -c rm\t\"$@\" sh"] {
+        for line in ["sh -c rm\t\"$@\" sh {}", "sh -c rm\t\"$0\"\t\"$@\" {}", "sh -c rm\t\"$@\" sh"] {
             assert!(template(line, Kind::Lines, 2).is_ok(), "{line}");
         }
     }

@@ -1,5 +1,6 @@
 //! Jobs with bad items and broken machines.
 
+use gossip_client::{Client, Finish, LeaseGuard, LeaseOptions, Options};
 use serde_json::{Value, json};
 
 use super::fixture::{Fixture, expect_exit, runs, until};
@@ -83,6 +84,44 @@ fn a_machine_that_breaks_leaves_its_items_to_another() {
     fixture.write("go", "");
     expect_exit(0, good.wait_with_output());
     expect_exit(0, breaking.wait_with_output());
+}
+
+#[tokio::test]
+async fn a_worker_that_holds_its_leases_only_briefly_counts_as_active() {
+    let fixture = Fixture::with_job("--ids 0..12");
+    let script = "mkdir once || { echo $1 >> failed; exit 1; }";
+    let breaking = fixture.worker("-j 4 --tries 1", script).spawn().unwrap();
+    until("all other items have failed", || fixture.file("failed").lines().count() == 11);
+    let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
+    while let Some(guard) = LeaseGuard::next(&client, "r", "quick", LeaseOptions::default()).await.unwrap() {
+        guard.finish(Finish::Complete).await.unwrap();
+        tokio::time::sleep(std::time::Duration::from_millis(400)).await;
+        assert_eq!(failed(&fixture, &["item"]), json!([]));
+    }
+    expect_exit(0, breaking.wait_with_output());
+}
+
+#[test]
+fn an_item_that_a_shell_would_execute_is_set_aside() {
+    let fixture = Fixture::empty();
+    fixture.write("list", "x; touch run\nplain\n");
+    expect_exit(0, fixture.command("run create r --lines list").output());
+    let (out, _) = expect_exit(5, fixture.worker("--tries 1", "trap 'echo {}' EXIT").output());
+    assert_eq!(out, "plain\n");
+    assert_eq!(failed(&fixture, &["item"]), json!([["x; touch run"]]));
+    assert!(!fixture.folder.path().join("run").exists());
+}
+
+#[test]
+fn a_script_that_would_ignore_part_of_a_batch_is_rejected() {
+    let fixture = Fixture::with_job("--ids 0..10");
+    fixture.write("one.sh", "#!/usr/bin/env bash\necho \"$1\"\n");
+    for command in ["./one.sh {}", "sh one.sh {}", "sh -c echo${IFS}$GOSSIP_ITEM sh {}"] {
+        let (_, err) = expect_exit(254, fixture.command(&format!("work r --batch 5 -- {command}")).output());
+        assert!(err.contains("would ignore most items"), "{err}");
+    }
+    let (out, _) = expect_exit(0, fixture.worker("--batch 5", "for id; do echo $id; done").arg("{}").output());
+    assert_eq!(sorted_numbers(&out), Vec::from_iter(0..10));
 }
 
 #[test]

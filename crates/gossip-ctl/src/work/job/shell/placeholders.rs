@@ -1,0 +1,295 @@
+//! Keeps an item from being executed when `{}` is inside the script of `sh -c`.
+//!
+//! An item with special characters is never pasted into the script. The script refers to `GOSSIP_ITEM` instead, and a shell does
+//! not execute the value of a variable. Where the value may be parsed again as code, such an item is refused.
+
+use std::ffi::OsStr;
+use std::mem::take;
+
+/// Built-in commands that evaluate their arguments as code, arithmetic or array subscripts.
+const EVALUATING: [&str; 6] = ["eval", "trap", "let", "alias", "unset", "mapfile"];
+/// With these operators, `[[` evaluates its operands.
+const EVALUATING_TESTS: [&str; 7] = ["-eq", "-ne", "-lt", "-le", "-gt", "-ge", "-v"];
+/// Words that can precede a command's name.
+const PREFIXES: [&str; 12] =
+    ["if", "then", "elif", "else", "while", "until", "do", "!", "{", "time", "command", "builtin"];
+
+/// The context of one `{}`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::work::job) enum Context {
+    Unquoted,
+    DoubleQuoted,
+    SingleQuoted,
+    /// No quoting keeps special characters from being interpreted.
+    Code,
+}
+
+impl Context {
+    /// The text that stands for `item`, or `None` if the item cannot be passed safely.
+    pub(in crate::work::job) fn reference(self, item: &OsStr) -> Option<&[u8]> {
+        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"_-./:@%+".contains(byte);
+        if item.as_encoded_bytes().iter().all(is_plain) {
+            return Some(item.as_encoded_bytes());
+        }
+        // With `?`, the script fails if a wrapper such as `sudo` has dropped the variable.
+        match self {
+            Context::Unquoted => Some(b"\"${GOSSIP_ITEM?}\""),
+            Context::DoubleQuoted => Some(b"${GOSSIP_ITEM?}"),
+            Context::SingleQuoted => Some(b"'\"${GOSSIP_ITEM?}\"'"),
+            Context::Code => None,
+        }
+    }
+}
+
+/// The context of each `{}` in a POSIX shell script, in order.
+pub(in crate::work::job) fn contexts(script: &[u8]) -> Vec<Context> {
+    let mut lexer = Lexer { contexts: Vec::new(), current: Command::default(), outer: Vec::new() };
+    let mut has_here_document = false;
+    let mut rest = script;
+    while !rest.is_empty() {
+        has_here_document |= lexer.is_at_here_document(rest);
+        if has_here_document && rest[0] == b'\n' && lexer.current.quote.is_none() {
+            break;
+        }
+        rest = &rest[lexer.step(rest)..];
+    }
+    lexer.end_command();
+    while !lexer.outer.is_empty() {
+        lexer.close();
+        lexer.end_command();
+    }
+    lexer.contexts.resize(count(script), Context::Code);
+    lexer.contexts
+}
+
+fn count(text: &[u8]) -> usize {
+    text.windows(2).filter(|pair| pair == b"{}").count()
+}
+
+/// The simple command that is being read.
+#[derive(Debug, Default)]
+struct Command {
+    /// The byte that ends the enclosing substitution or subshell.
+    closer: Option<u8>,
+    /// Inside arithmetic or a parameter expansion.
+    is_expression: bool,
+    quote: Option<u8>,
+    words: Vec<Word>,
+    word: Word,
+    /// The placeholders of earlier commands in the same substitution.
+    earlier: Vec<usize>,
+}
+
+#[derive(Debug, Default)]
+struct Word {
+    /// Without quotes, substitutions and placeholders.
+    text: Vec<u8>,
+    placeholders: Vec<usize>,
+}
+
+struct Lexer {
+    contexts: Vec<Context>,
+    current: Command,
+    outer: Vec<Command>,
+}
+
+impl Lexer {
+    fn is_at_here_document(&self, rest: &[u8]) -> bool {
+        self.current.quote.is_none()
+            && !self.current.is_expression
+            && rest.starts_with(b"<<")
+            && !rest.starts_with(b"<<<")
+    }
+
+    /// Consumes the start of `rest`, and returns its length.
+    fn step(&mut self, rest: &[u8]) -> usize {
+        let closer = self.current.closer;
+        match (self.current.quote, rest) {
+            (_, [b'{', b'}', ..]) => {
+                self.placeholder();
+                return 2;
+            }
+            (Some(quote), [byte, ..]) if quote == *byte => self.current.quote = None,
+            (Some(b'\''), [byte, ..]) => self.current.word.text.push(*byte),
+            (_, [b'\\' | b'$', b'{', b'}', ..]) => {
+                // The preceding byte would change the meaning of a quote or a dollar sign.
+                self.contexts.push(Context::Code);
+                return 3;
+            }
+            (None, [b'\\', b'\n', ..]) => return 2,
+            (_, [b'\\', byte, ..]) => {
+                self.current.word.text.push(*byte);
+                return 2;
+            }
+            (_, [b'$', opener @ (b'(' | b'[' | b'{'), after @ ..]) => {
+                self.open(*opener, *opener != b'(' || after.first() == Some(&b'('));
+                return 2;
+            }
+            (None, [byte, ..]) if Some(*byte) == closer => self.close(),
+            (_, [b'`', ..]) => self.open(b'`', false),
+            (None, [b'(', after @ ..]) => self.open(b'(', after.first() == Some(&b'(')),
+            (None, [quote @ (b'\'' | b'"'), ..]) => self.current.quote = Some(*quote),
+            (None, [b'#', ..]) if self.is_between_words() && !self.current.is_expression => {
+                let length = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
+                self.contexts.extend(vec![Context::Unquoted; count(&rest[..length])]);
+                return length;
+            }
+            (None, [b'<', b'<', b'<', ..]) => {
+                self.end_word();
+                return 3;
+            }
+            (None, [b' ' | b'\t' | b'<' | b'>', ..]) => self.end_word(),
+            (None, [b'&' | b'|', ..]) if self.is_in_test() => self.end_word(),
+            (None, [b'\n' | b';' | b'&' | b'|' | b')', ..]) => self.end_command(),
+            (_, [byte, ..]) => self.current.word.text.push(*byte),
+            (_, []) => {}
+        }
+        1
+    }
+
+    fn is_between_words(&self) -> bool {
+        self.current.word.text.is_empty() && self.current.word.placeholders.is_empty()
+    }
+
+    /// Whether `[[` is open. In it, `&&` and `||` do not end the command.
+    fn is_in_test(&self) -> bool {
+        let has = |text: &[u8]| self.current.words.iter().chain([&self.current.word]).any(|word| word.text == text);
+        has(b"[[") && !has(b"]]")
+    }
+
+    fn placeholder(&mut self) {
+        let text = &self.current.word.text;
+        let is_subscript = text.iter().rposition(|byte| *byte == b'[') > text.iter().rposition(|byte| *byte == b']');
+        self.current.word.placeholders.push(self.contexts.len());
+        self.contexts.push(match self.current.quote {
+            _ if self.current.is_expression => Context::Code,
+            Some(b'"') => Context::DoubleQuoted,
+            Some(_) => Context::SingleQuoted,
+            None if is_subscript => Context::Code,
+            None => Context::Unquoted,
+        });
+    }
+
+    fn open(&mut self, opener: u8, is_expression: bool) {
+        let closer = match opener {
+            b'(' => b')',
+            b'[' => b']',
+            b'{' => b'}',
+            same => same,
+        };
+        let is_expression = is_expression || self.current.is_expression;
+        let inner = Command { closer: Some(closer), is_expression, ..Command::default() };
+        self.outer.push(std::mem::replace(&mut self.current, inner));
+    }
+
+    /// The output of a substitution becomes part of the enclosing word, and may contain its items.
+    fn close(&mut self) {
+        self.end_command();
+        let placeholders = take(&mut self.current.earlier);
+        self.current = self.outer.pop().unwrap_or_default();
+        self.current.word.placeholders.extend(placeholders);
+        self.current.word.text.push(b'$');
+    }
+
+    fn end_word(&mut self) {
+        if !self.is_between_words() {
+            self.current.words.push(take(&mut self.current.word));
+        }
+    }
+
+    fn end_command(&mut self) {
+        self.end_word();
+        let words = take(&mut self.current.words);
+        let is_any = |word: &Word, names: &[&str]| names.iter().any(|name| name.as_bytes() == word.text);
+        let name = words.iter().find(|word| !is_any(word, &PREFIXES) && !word.text.contains(&b'='));
+        let is_named = |names: &[&str]| name.is_some_and(|name| is_any(name, names));
+        let has_word = |names: &[&str]| words.iter().any(|word| is_any(word, names));
+        let evaluates = is_named(&EVALUATING)
+            || (is_named(&["[["]) && has_word(&EVALUATING_TESTS))
+            || (is_named(&["declare", "typeset", "local"]) && has_word(&["-i", "-n", "-a", "-A"]));
+        for word in &words {
+            // One argument with several words is a script for most programs, such as a nested shell or `psql -c`.
+            let is_phrase = word.text.iter().any(|byte| b" \t\n;|&<>(".contains(byte));
+            if evaluates || (is_phrase && name.is_some() && !is_named(&["echo", "printf"])) {
+                word.placeholders.iter().for_each(|index| self.contexts[*index] = Context::Code);
+            }
+            self.current.earlier.extend(&word.placeholders);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ITEM: &str = "a[$(echo run >&2)]  'b' \"$(echo run >&2)\" `c` *;\\";
+
+    fn fill(script: &str) -> Option<String> {
+        let mut parts = script.split("{}");
+        let mut filled = parts.next()?.to_string();
+        for (context, part) in contexts(script.as_bytes()).into_iter().zip(parts) {
+            filled += std::str::from_utf8(context.reference(ITEM.as_ref())?).unwrap();
+            filled += part;
+        }
+        Some(filled)
+    }
+
+    #[test]
+    fn a_special_item_is_refused_where_it_would_be_parsed_again() {
+        for script in [
+            "cat <<E\n{}\nE",
+            "x;eval echo {}",
+            "if true; then A=1 eval \"$(echo {})\"; fi",
+            "/bin/bash -ec 'echo {}'",
+            "$SHELL -c \"cat<{}\"",
+            "bash -o pipefail -c '{} x'",
+            "trap 'rm {}' EXIT",
+            "echo $(( ({} + 1) * 2 ))",
+            "(( {} ))",
+            "echo ${a[{}]}",
+            "a[{}]=1",
+            "[[ -n x && \"{}\" -eq 1 ]]",
+            "declare -i n={}",
+            "echo \\{}",
+        ] {
+            assert_eq!(fill(script), None, "{script}");
+        }
+        assert_eq!(Context::Code.reference("dir/müller-1.jpg".as_ref()), Some("dir/müller-1.jpg".as_bytes()));
+    }
+
+    #[test]
+    fn a_real_shell_sees_the_item_as_text_in_any_quoting() {
+        for script in [
+            "printf %s {}",
+            "printf %s \"{}\"",
+            "printf %s '{}'",
+            "printf %s \"$(printf %s {})\"",
+            "printf %s \"`printf %s {}`\"",
+            "# it's {}\n: \\' \"'\" '\"' ${#} $((1 << 2)); printf %s {}",
+            "sh -c 'printf %s \"$1\"' sh {}",
+            "eval :; trap : EXIT; echo \"start {}\" >/dev/null; printf %s {}",
+            "f={}; cat >/dev/null <<E; printf %s {}\n$f\nE",
+            "[[ {} != x ]] && [ 1 -eq 1 ] && case {} in a*) printf %s \"$(cat <<< {})\" ;; esac",
+        ] {
+            let filled = fill(script).expect(script);
+            let output = std::process::Command::new("bash").args(["-c", &filled]).env("GOSSIP_ITEM", ITEM).output();
+            let output = output.unwrap();
+            assert_eq!((&output.stdout[..], &output.stderr[..]), (ITEM.as_bytes(), &b""[..]), "{script}");
+        }
+    }
+
+    #[test]
+    fn every_placeholder_of_a_random_script_has_one_context() {
+        let pieces = ["{}", "{", "}", "$", "(", ")", "[", "]", "'", "\"", "`", "\\", "#", " ", "\n", "<", ";", "eval"];
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..50_000 {
+            let script: String = (0..random.usize(..12)).map(|_| pieces[random.usize(..pieces.len())]).collect();
+            let mut lexer = Lexer { contexts: Vec::new(), current: Command::default(), outer: Vec::new() };
+            let mut rest = script.as_bytes();
+            while !rest.is_empty() {
+                rest = &rest[lexer.step(rest)..];
+            }
+            assert_eq!(lexer.contexts.len(), script.matches("{}").count(), "{script}");
+        }
+    }
+}
