@@ -130,7 +130,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.reason, self.message)?;
         if !self.definite {
-            f.write_str(" (it may have taken place)")?;
+            f.write_str(" (the request may have taken effect)")?;
         }
         Ok(())
     }

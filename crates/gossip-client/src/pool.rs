@@ -197,7 +197,7 @@ impl Pool {
         if let Some(leader) = error.leader_address()
             && self.lock().silent.contains_key(bare(leader))
         {
-            error.message = format!("{}; the leader's address {leader} does not answer from here", error.message);
+            error.message = format!("{}; the leader's address {leader} is unreachable from this client", error.message);
         }
         error
     }

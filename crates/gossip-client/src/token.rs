@@ -13,7 +13,7 @@ use crate::error::Error;
 /// How often the file is reloaded.
 const LOOK: Duration = Duration::from_secs(5);
 
-const NO_TOKEN: &str = "it holds no token (JWT)";
+const NO_TOKEN: &str = "the file contains no token (JWT)";
 
 /// The token in a file. Clones share it.
 #[derive(Clone)]

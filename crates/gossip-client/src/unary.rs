@@ -33,7 +33,7 @@ impl Client {
         request: Q,
     ) -> Result<Q::Response, Error> {
         let response = self.unary_dyn(kind, wait, &request).await?;
-        Ok(*response.message.downcast().expect("the table gives each request one response type"))
+        Ok(*response.message.downcast().expect("each request type has exactly one response type"))
     }
 
     #[inline(never)]

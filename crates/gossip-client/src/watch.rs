@@ -75,7 +75,7 @@ impl RunWatch {
         };
         let message = match stream.message().await {
             Ok(Some(message)) => message,
-            Ok(None) => return Err(Error::own(TRANSPORT, false, "the stream ended before the run did")),
+            Ok(None) => return Err(Error::own(TRANSPORT, false, "the watch stream closed before the run ended")),
             Err(status) => return Err(Error::from_status(&status, "watch")),
         };
         let run = convert::read(convert::run(message.run)?, message.read)?;

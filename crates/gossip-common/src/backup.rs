@@ -96,10 +96,10 @@ impl Check {
         let (head, expected_length) = head(&self.head)?;
         if self.length != expected_length {
             let how = if self.length < expected_length { "truncated" } else { "too long" };
-            return Err(format!("it is {how}: {} bytes of {expected_length}", self.length));
+            return Err(format!("the backup is {how}: {} bytes of {expected_length}", self.length));
         }
         if self.sum.finalize()[..] != self.last[..] {
-            return Err("it is damaged: its checksum does not match".into());
+            return Err("the backup is damaged: its checksum does not match".into());
         }
         Ok(head)
     }
@@ -113,22 +113,24 @@ pub fn head(start: &[u8]) -> Result<(Head, u64), String> {
     let Some(rest) = start.strip_prefix(MARK.as_bytes()) else {
         let is_gzip = start.starts_with(&[0x1f, 0x8b]);
         return Err(if is_gzip {
-            "it is compressed with gzip: decompress it first"
+            "the file is compressed with gzip: decompress it first"
         } else {
-            "it is not a gossip-rs backup"
+            "the file is not a gossip-rs backup"
         }
         .into());
     };
     let mut lines = rest.splitn(3, |byte| *byte == b'\n');
     let (Some(format), Some(head), Some(_)) = (lines.next(), lines.next(), lines.next()) else {
-        return Err("it is truncated".into());
+        return Err("the backup is truncated".into());
     };
     if format != FORMAT.as_bytes() {
         let format = String::from_utf8_lossy(format);
-        return Err(format!("it has format {format}, this build reads format {FORMAT}: use the build that wrote it"));
+        return Err(format!(
+            "the backup has format {format}, this build reads format {FORMAT}: use the build that wrote it"
+        ));
     }
     let before = (MARK.len() + format.len() + head.len() + 2 + SUM) as u64;
-    let head: Head = serde_json::from_slice(head).map_err(|_| "it is damaged: its header cannot be read")?;
+    let head: Head = serde_json::from_slice(head).map_err(|_| "the backup is damaged: its header cannot be read")?;
     let expected_length = before.saturating_add(head.bytes);
     Ok((head, expected_length))
 }

@@ -56,7 +56,7 @@ impl Job {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a job has only strings and numbers")
+        serde_json::to_vec(self).expect("a job is always serializable")
     }
 
     /// The key of the item at `position`.
@@ -130,7 +130,7 @@ impl ShardState {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        serde_json::to_vec(self).expect("a state has only strings and numbers")
+        serde_json::to_vec(self).expect("a shard state is always serializable")
     }
 }
 

@@ -85,8 +85,8 @@ impl Role {
         match kind {
             RoleKind::Node if scope == ANY => "is any node of the cluster".into(),
             RoleKind::Node => format!("is node {scope}"),
-            RoleKind::Reader => format!("reads in {tenants}"),
-            RoleKind::Worker => format!("works in {tenants}"),
+            RoleKind::Reader => format!("may read in {tenants}"),
+            RoleKind::Worker => format!("may process shards in {tenants}"),
             RoleKind::Operator if scope == ANY => "may do everything".into(),
             RoleKind::Operator => format!("may do everything in {tenants}"),
         }

@@ -22,7 +22,7 @@ Exit codes:
   0    done
   1    refused: nothing was changed (docs/reference.md explains the reasons)
   2    unknown: it may have taken effect; repeat the command with the printed --op-id
-  3    no answer: no node could be reached, or none answered a read
+  3    no response: no node could be reached, or none responded to a read
   4    `check` found the machines too slow
   5    `wait` or `work`: the run failed or was cancelled, or only failed items remain
   6    `work`: too many items in a row failed on this machine
@@ -197,10 +197,10 @@ pub struct CertsDir {
 pub struct IssueArgs {
     #[command(flatten)]
     pub directory: CertsDir,
-    /// How long they are valid
+    /// How long the certificates are valid
     #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
     pub days: u32,
-    /// Write FILE.crt and FILE.key, if the usual name belongs to another certificate
+    /// Write FILE.crt and FILE.key, if the default name belongs to another certificate
     #[arg(long, value_name = "FILE")]
     pub name: Option<String>,
 }
@@ -215,20 +215,20 @@ pub enum ClusterCommand {
     },
     /// Add a node, which becomes a voter once it catches up
     Add {
-        /// Its name, as in its --id
+        /// The node's name, as in its --id
         name: String,
-        /// Where the other nodes will reach it
+        /// The address at which the other nodes reach it
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
     /// Remove a node
     Remove {
-        /// Its name
+        /// The node's name
         name: String,
     },
     /// Let a node that lost its data rejoin
     Replace {
-        /// Its name
+        /// The node's name
         name: String,
     },
 }
@@ -291,7 +291,7 @@ pub enum LeaseCommand {
     },
     /// Make a parked shard active again
     Unpark { run: String, shard: String },
-    /// Replace a shard with its parts
+    /// Split a shard, replacing it with its children
     SplitReplace {
         #[command(flatten)]
         held: Held,
@@ -327,7 +327,7 @@ pub enum JobCommand {
     /// List the items that were set aside, or the parked shards
     Failed {
         run: String,
-        /// List the skipped ones instead
+        /// List the skipped items or shards instead
         #[arg(long)]
         skipped: bool,
     },

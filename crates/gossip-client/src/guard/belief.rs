@@ -23,9 +23,9 @@ pub enum Lost {
 impl fmt::Display for Lost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Lost::Unconfirmed => f.write_str("no renewal came through in time"),
-            Lost::Refused(error) => write!(f, "the lease is gone: {error}"),
-            Lost::Finished => f.write_str("the lease was given back"),
+            Lost::Unconfirmed => f.write_str("the lease was not renewed in time"),
+            Lost::Refused(error) => write!(f, "the lease was lost: {error}"),
+            Lost::Finished => f.write_str("the lease was released"),
         }
     }
 }

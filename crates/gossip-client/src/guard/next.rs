@@ -79,5 +79,5 @@ async fn finished(client: &Client, run: &str) -> Result<(), Error> {
         return Ok(());
     }
     client.complete_run(client.op_id(), run).await?;
-    Err(Error::own("RUN_ENDED", true, "this worker ended it"))
+    Err(Error::own("RUN_ENDED", true, "this worker completed the run"))
 }

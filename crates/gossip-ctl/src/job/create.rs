@@ -93,7 +93,9 @@ fn check_existing(info: &RunInfo, job: &Job) -> Result<(), Failure> {
     let exists = |message: String| Err(Failure::rejected("RUN_EXISTS", message));
     let is_same = |other: &Job| other.kind == job.kind && other.items == job.items && other.input == job.input;
     if !super::of(info)?.as_ref().is_some_and(is_same) {
-        return exists(format!("{run} exists with other items; choose another name, or cancel and delete it"));
+        return exists(format!(
+            "{run} already exists with different items; choose another name, or cancel and delete it"
+        ));
     }
     if matches!(info.status, RunStatus::Failed | RunStatus::Cancelled) {
         return exists(format!("{run} has ended as {}; delete it to start again", info.status));
@@ -111,5 +113,8 @@ async fn check_registered(client: &Client, run: &str, roots: &[ShardSpec], regis
             _ => {}
         }
     }
-    Err(Failure::rejected("RUN_EXISTS", format!("{run} has other shards; cancel and delete it, then create it again")))
+    Err(Failure::rejected(
+        "RUN_EXISTS",
+        format!("{run} already exists with different shards; cancel and delete it, then create it again"),
+    ))
 }

@@ -36,11 +36,11 @@ pub(super) fn read(path: &Path) -> Result<Vec<u8>, String> {
 
 fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     if is_packed(&bytes) {
-        return Err("it is compressed or an archive; unpack it first".into());
+        return Err("the file is compressed or an archive; unpack it first".into());
     }
     let bytes = from_utf16(bytes)?;
     if is_binary(&bytes) {
-        return Err("it is a binary file; save the items as text, one per line".into());
+        return Err("the file is binary; save the items as text, one per line".into());
     }
     let separator = separator(&bytes)?;
     let mut items = Vec::with_capacity(bytes.len() + 1);
@@ -99,13 +99,15 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
     let has_nuls_from = |start: usize| bytes.iter().skip(start).step_by(2).take(1_000).all(|byte| *byte == 0);
     let contains = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
     if contains(b"\0\n\0") || (bytes.contains(&b'\n') && (has_nuls_from(0) || has_nuls_from(1))) {
-        return Err("it looks like UTF-16 without a byte order mark, or like mixed encodings; save it as UTF-8".into());
+        return Err(
+            "the file looks like UTF-16 without a byte order mark, or like mixed encodings; save it as UTF-8".into()
+        );
     }
     let last = &bytes[last_nul + 1..];
     let count = |wanted: u8| bytes.iter().filter(|byte| **byte == wanted).count();
     let has_stray_nul = (count(0) == 1 || contains(b"\n\0")) && count(b'\n') > count(0);
     if has_stray_nul || (item(last, 0).is_some() && bytes.contains(&b'\n')) {
-        return Err("it has both line breaks and NULs; end every item with one of the two".into());
+        return Err("the list has both line breaks and NULs; end every item with one of the two".into());
     }
     Ok(0)
 }
@@ -121,7 +123,7 @@ fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     // A leading NUL means UTF-32.
     let is_utf16 = rest.is_empty() && pairs.first() != Some(&[0, 0]) && !has_8_bit_line(pairs, unit);
     let text = text.ok().filter(|_| is_utf16);
-    text.map(String::into_bytes).ok_or_else(|| "it is not valid UTF-16; save it as UTF-8".into())
+    text.map(String::into_bytes).ok_or_else(|| "the file is not valid UTF-16; save it as UTF-8".into())
 }
 
 /// Whether 8-bit text was appended to UTF-16 text. Its bytes would decode as unrelated characters.

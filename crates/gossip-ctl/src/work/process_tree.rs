@@ -64,7 +64,7 @@ impl Monitor {
                 request = self.requests.next::<Request>(), if !orphaned => match request {
                     Some(Request::Until(nanos)) => until = nanos,
                     Some(Request::Signal(number)) => tree.signal(number),
-                    Some(Request::Run(..)) => unreachable!("gossipctl waits for the end of each command"),
+                    Some(Request::Run(..)) => unreachable!("gossipctl never starts a command while another is running"),
                     None => orphaned = true,
                 },
                 _ = self.exits.recv() => {}

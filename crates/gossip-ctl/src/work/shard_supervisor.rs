@@ -64,7 +64,7 @@ async fn run(
     checkpoints: PipeReader,
     three: OwnedFd,
 ) -> io::Result<()> {
-    #[allow(clippy::zombie_processes, reason = "the monitor waits for it")]
+    #[allow(clippy::zombie_processes, reason = "the monitor reaps the child")]
     let mut child = Command::new("/proc/self/exe")
         .arg(EXEC)
         .arg(std::process::id().to_string())

@@ -64,7 +64,7 @@ impl Worker {
                 Ok(run) if crate::job::of(&run.value)?.as_ref() == expected => return Ok(true),
                 Ok(_) => {
                     let _ = guard.give_back().await;
-                    let message = format!("{} was deleted and created again with other items", self.run());
+                    let message = format!("{} was deleted and created again with different items", self.run());
                     return Err(Failure::Incomplete(message));
                 }
                 Err(error) if error.is_passing() || error.kind() == Reason::Unauthenticated => sleep(RETRY_DELAY).await,

@@ -155,7 +155,8 @@ mod tests {
         let problem = Backup::read(&path).unwrap_err();
         assert!(!problem.contains('\n'), "{problem}");
         problem
-            .strip_prefix(&format!("{}: it is ", path.display()))
+            .strip_prefix(&format!("{}: the backup is ", path.display()))
+            .or(problem.strip_prefix(&format!("{}: the file is ", path.display())))
             .or(problem.split_once(": ").map(|(_, p)| p))
             .unwrap()
             .to_owned()
@@ -192,8 +193,8 @@ mod tests {
         assert_eq!(problem(b"PK\x03\x04"), "not a gossip-rs backup");
         assert_eq!(problem(&[0x1f, 0x8b, 8, 0]), "compressed with gzip: decompress it first");
         let newer = [b"gossip-rs backup 2\n{}\n", &good[..]].concat();
-        assert_eq!(problem(&newer), "it has format 2, this build reads format 1: use the build that wrote it");
-        assert!(Backup::read(Path::new("/dev/zero")).unwrap_err().ends_with("it is not a gossip-rs backup"));
+        assert_eq!(problem(&newer), "the backup has format 2, this build reads format 1: use the build that wrote it");
+        assert!(Backup::read(Path::new("/dev/zero")).unwrap_err().ends_with("the file is not a gossip-rs backup"));
         assert!(Backup::read(Path::new("/nowhere/b")).unwrap_err().starts_with("/nowhere/b: "));
     }
 }

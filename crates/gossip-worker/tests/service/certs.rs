@@ -103,7 +103,7 @@ fn certificates_are_made_and_explained() {
     assert!(node.contains("is node n1") && node.contains("19 days"), "{node}");
     let client = show("worker-search-reader-all.crt");
     assert!(
-        client.contains("works in tenant search, reads in every tenant") && client.contains("364 days"),
+        client.contains("may process shards in tenant search, may read in every tenant") && client.contains("364 days"),
         "{client}"
     );
     for (args, words, code) in [

@@ -33,8 +33,9 @@ impl Captured {
 
     pub(super) fn push(&mut self, chunk: &[u8]) -> io::Result<()> {
         self.length += chunk.len() as u64;
-        let context =
-            |error: io::Error| io::Error::other(format!("cannot keep its output in a temporary file: {error}"));
+        let context = |error: io::Error| {
+            io::Error::other(format!("cannot write the command's output to a temporary file: {error}"))
+        };
         self.bytes.write_all(chunk).map_err(context)
     }
 

@@ -37,7 +37,7 @@ pub(super) enum Next {
 
 pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut Runner) -> Result<Next, Abort> {
     let Some((positions, items)) = open(cx, guard) else {
-        let reason = "its range, cursor or metadata was changed by hand, and is not part of this job";
+        let reason = "the shard's range, cursor or metadata was changed by hand, and does not match this job";
         guard.finish(Finish::Park(reason.into())).await?;
         return Ok(Next::Claim);
     };

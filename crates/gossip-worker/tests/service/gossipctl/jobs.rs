@@ -25,7 +25,7 @@ fn items_are_passed_as_text_and_run_once() {
 
     assert_eq!(expect_exit(0, create()).0, "r: 7 items, done\n");
     fixture.write("list", "another\n");
-    assert!(expect_exit(1, create()).1.contains("exists with other items"));
+    assert!(expect_exit(1, create()).1.contains("already exists with different items"));
     assert!(expect_exit(254, fixture.command("run create e --lines -").output()).1.contains("empty"));
     assert_eq!(fixture.node.ctl("run get e").code, 1);
 }
