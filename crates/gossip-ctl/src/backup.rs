@@ -6,6 +6,7 @@ use std::path::Path;
 use gossip_client::{Client, Consistency};
 use gossip_common::atomic_file::AtomicFile;
 use gossip_common::backup::Check;
+use gossip_common::data_folder::{check_not_node_file, is_same_file};
 use serde_json::json;
 
 use super::args::Global;
@@ -14,6 +15,7 @@ use super::{Failure, print, show};
 /// Writes a backup to `file`, or to `out` where that is `-`.
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let unwritable = |e: std::io::Error| Failure::Internal(format!("cannot write {}: {e}", file.display()));
+    check_target(global, file).map_err(Failure::Usage)?;
     // Create the file first, so that a wrong path costs the cluster nothing.
     let mut target = if file == Path::new("-") { None } else { Some(AtomicFile::create(file).map_err(unwritable)?) };
     let consistency = if global.stale { Consistency::Stale } else { Consistency::Linearizable };
@@ -37,4 +39,16 @@ pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &
         "level": head.level, "lease_clock_ms": head.lease_clock_ms, "runs": head.runs, "shards": head.shards,
     });
     Ok(print(out, global, &show::done(text, json))?)
+}
+
+/// A backup must replace neither a node's data nor this command's credentials.
+fn check_target(global: &Global, file: &Path) -> Result<(), String> {
+    if file == Path::new("-") {
+        return Ok(());
+    }
+    let Global { tls_ca, tls_cert, tls_key, token_file, .. } = global;
+    if [tls_ca, tls_cert, tls_key, token_file].into_iter().flatten().any(|own| is_same_file(own, file)) {
+        return Err(format!("{} holds this command's credentials: write the backup elsewhere", file.display()));
+    }
+    check_not_node_file(file)
 }

@@ -8,9 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use gossip_common::atomic_file::AtomicFile;
+use gossip_common::data_folder::{check_not_node_file, is_same_file};
 use gossip_common::names;
-use gossip_common::roles::{Role, SCHEME};
-use gossip_tls::{CertificateDer, pem};
+use gossip_common::roles::{Role, RoleKind, SCHEME};
+use gossip_tls::{CertificateDer, NODE, pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
@@ -76,6 +77,7 @@ fn params(name: &str, days: u32) -> Result<CertificateParams, Failure> {
 fn init(dir: &Path) -> Result<Report, Failure> {
     let cert_file = dir.join("ca.crt");
     let key_file = dir.join("ca.key");
+    check_not_node_file(&key_file).map_err(Failure::Usage)?;
     if let Some(there) = [&key_file, &cert_file].into_iter().find(|file| file.exists()) {
         let problem =
             "already exists. A new CA would invalidate every certificate of the old one: choose another --dir";
@@ -121,7 +123,13 @@ impl Request {
     }
 
     /// Existing files may be replaced only by a renewal, which has the same roles.
-    fn check_overwrite(&self) -> Result<(), Failure> {
+    fn check_overwrite(&self, dir: &Path) -> Result<(), Failure> {
+        check_not_node_file(&self.key_file).map_err(Failure::Usage)?;
+        let others = [dir.join("ca.key"), dir.join("ca.crt"), self.cert_file.clone()];
+        if let Some(other) = others.iter().find(|other| is_same_file(&self.key_file, other)) {
+            let problem = format!("{} would overwrite {}", self.key_file.display(), other.display());
+            return Err(Failure::Usage(format!("{problem}: choose another --name")));
+        }
         let Some(existing) = [&self.key_file, &self.cert_file].into_iter().find(|file| file.exists()) else {
             return Ok(());
         };
@@ -134,7 +142,7 @@ impl Request {
         if is_renewal {
             return Ok(());
         }
-        Err(Failure::Internal(format!(
+        Err(Failure::Usage(format!(
             "{} exists, and does not belong to a certificate for {}: choose another --name, or remove it",
             existing.display(),
             self.roles.join(", ")
@@ -183,7 +191,7 @@ fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Re
     let ca = load_ca(&args.directory.dir)?;
     let requests: Vec<_> = each.map(|roles| Request::new(roles, args)).collect();
     for request in &requests {
-        request.check_overwrite()?;
+        request.check_overwrite(&args.directory.dir)?;
         if requests.iter().any(|other| other.key_file == request.key_file && other.roles != request.roles) {
             let problem = "two certificates would use this file: create them separately, with --name";
             return Err(Failure::Usage(format!("{}: {problem}", request.key_file.display())));
@@ -198,7 +206,7 @@ fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Re
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         if request.roles[0].starts_with("node/") {
-            params.subject_alt_names.push(SanType::DnsName(gossip_tls::NODE.try_into().map_err(generation_failed)?));
+            params.subject_alt_names.push(SanType::DnsName(NODE.try_into().map_err(generation_failed)?));
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(generation_failed)?;
@@ -226,6 +234,7 @@ fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) 
 fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
     let mut rows = Vec::new();
     let mut all = Vec::new();
+    let mut warnings = String::new();
     for file in files {
         for der in read_certificates(file)? {
             let (_, cert) = X509Certificate::from_der(&der)
@@ -245,11 +254,54 @@ fn explained(files: &[PathBuf]) -> Result<Report, Failure> {
             let file = file.display().to_string();
             let issuer = cert.issuer().to_string();
             rows.push(vec![file.clone(), allows.clone(), day[..10].to_owned(), when, issuer.clone()]);
+            let problems = problems(&cert);
+            warnings.extend(problems.iter().map(|problem| format!("\n{file}: {}", show::printable(problem))));
             all.push(json!({
                 "file": file, "names": uris, "allows": allows, "not_after": day, "expired": left.is_err(), "issuer": issuer,
+                "problems": problems,
             }));
         }
     }
-    let text = show::table(&["FILE", "ALLOWS", "UNTIL", "LEFT", "ISSUER"], &rows);
+    let text = show::table(&["FILE", "ALLOWS", "UNTIL", "LEFT", "ISSUER"], &rows) + &warnings;
     Ok(Report { json: json!({ "certificates": all }), text })
+}
+
+/// The reasons why nodes would reject a certificate or ignore one of its roles, apart from its issuer and its expiry.
+fn problems(cert: &X509Certificate<'_>) -> Vec<String> {
+    let uris = uris(cert);
+    if cert.is_ca() {
+        let has_role = uris.iter().any(|uri| uri.starts_with(SCHEME));
+        return has_role.then(|| "it is a CA, so it cannot be used for its roles".into()).into_iter().collect();
+    }
+    let mut problems: Vec<_> =
+        uris.iter().filter_map(|uri| Role::from_uri(uri).is_none().then(|| malformed(uri))?).collect();
+    let is_node = uris.iter().filter_map(|uri| Role::from_uri(uri)).any(|role| role.kind == RoleKind::Node);
+    // Without the extension, every usage is allowed.
+    let usages = cert.extended_key_usage().ok().flatten().map(|extension| extension.value);
+    let names = cert.subject_alternative_name().ok().flatten();
+    let is_node_name =
+        |name: &GeneralName<'_>| matches!(name, GeneralName::DNSName(name) if name.eq_ignore_ascii_case(NODE));
+    let has_node_name = names.is_some_and(|names| names.value.general_names.iter().any(is_node_name));
+    let checks = [
+        (usages.is_some_and(|usages| !usages.client_auth), "it lacks the extended key usage clientAuth".to_owned()),
+        (
+            is_node && usages.is_some_and(|usages| !usages.server_auth),
+            "it lacks the extended key usage serverAuth".into(),
+        ),
+        (is_node && !has_node_name, format!("it lacks the DNS name {NODE}")),
+        (
+            cert.validity().not_before > ASN1Time::now(),
+            format!("it is not valid before {}", cert.validity().not_before),
+        ),
+    ];
+    problems.extend(
+        checks.into_iter().filter(|(fails, _)| *fails).map(|(_, problem)| format!("{problem}, so nodes reject it")),
+    );
+    problems
+}
+
+/// Explains why a URI is not a valid role. Returns `None` for a URI of another scheme, such as a SPIFFE ID.
+fn malformed(uri: &str) -> Option<String> {
+    let problem = Role::parse_client(uri.strip_prefix(SCHEME)?).err()?;
+    Some(format!("{uri} is not a valid role, and grants nothing: {problem}"))
 }

@@ -120,6 +120,26 @@ fn certificates_are_made_and_explained() {
 }
 
 #[test]
+fn show_explains_why_nodes_would_reject_a_certificate() {
+    use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+    let certs = Certs::new();
+    for (uri, start, usages, expected) in [
+        ("gossip:node/n1", -60, vec![ServerAuth], Some("lacks the extended key usage clientAuth")),
+        ("gossip:node/n1", -60, vec![ClientAuth], Some("lacks the extended key usage serverAuth")),
+        ("gossip:operator/", -60, vec![], Some("has an empty tenant")),
+        ("gossip:operator", 600, vec![], Some("not valid before")),
+        ("gossip:node/n1", -60, vec![], None),
+        ("spiffe://example.org/w", -60, vec![ClientAuth], None),
+    ] {
+        certs.custom("c", uri, start..3600, usages);
+        let (text, _) = said(&["certs", "show", &certs.file("c.crt").display().to_string()]);
+        let problems: Vec<_> = text.lines().skip(2).collect();
+        assert_eq!(problems.len(), usize::from(expected.is_some()), "{text}");
+        assert!(expected.is_none_or(|expected| problems[0].contains(expected)), "{text}");
+    }
+}
+
+#[test]
 fn only_the_owner_can_read_a_key() {
     use std::os::unix::fs::PermissionsExt;
     let certs = Certs::new();
@@ -143,9 +163,11 @@ fn only_a_renewal_overwrites_a_key() {
     for (file, node) in [("node-ca.crt", "is node ca"), ("node-1.crt", "is node node-1")] {
         assert!(said(&["certs", "show", &certs.file(file).display().to_string()]).0.contains(node), "{file}");
     }
-    for args in [&["n2", "operator"][..], &["ssh"], &["node-ca"], &["*", "all"], &["n9", "--name", "ca"]] {
+    std::fs::remove_file(certs.file("n3.key")).unwrap();
+    std::os::unix::fs::symlink("ca.key", certs.file("n3.key")).unwrap();
+    for args in [&["n2", "operator"][..], &["n3"], &["ssh"], &["node-ca"], &["*", "all"], &["n9", "--name", "ca"]] {
         let (text, exit) = said(&[&["certs", "node", "--dir", &dir], args].concat());
-        assert!(exit != 0 && text.contains("--name"), "{args:?}: {exit}: {text}");
+        assert!(exit == 254 && text.contains("--name"), "{args:?}: {exit}: {text}");
     }
     certs.make(&["node", "operator", "--name", "node-operator"]);
     assert_eq!(protected.map(read), before);

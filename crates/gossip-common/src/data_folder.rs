@@ -1,0 +1,69 @@
+//! Keeps commands that write files from overwriting a node's data.
+
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+/// The names that a node uses in its data folder.
+const NODE_FILES: [&str; 7] = ["LOCK", "identity", "starts", "witness", "failed", "db", "journal"];
+
+/// The depth of the deepest file in a data folder, `db/blobs/N`. It also ends cycles of symbolic links.
+const DEPTH: usize = 3;
+
+/// Checks that `path`, which need not exist, is not among the files of any node.
+///
+/// # Errors
+/// A message that names the data folder.
+pub fn check_not_node_file(path: &Path) -> Result<(), String> {
+    for spelling in [std::path::absolute(path).unwrap_or_default(), resolve(path)] {
+        // With `..`, an ancestor need not contain the path.
+        let is_direct = |above: &&Path| !above.ends_with("..");
+        for above in spelling.ancestors().take_while(is_direct) {
+            if let Some(folder) = above.parent()
+                && NODE_FILES.iter().any(|name| above.ends_with(name))
+                && folder.join("LOCK").exists()
+                && ["identity", "witness"].iter().any(|name| folder.join(name).exists())
+            {
+                return Err(format!("{} belongs to the node in data folder {}", path.display(), folder.display()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Whether `path`, which need not exist, is in the data folder or is a link to something in it.
+pub fn contains(folder: &Path, path: &Path) -> bool {
+    resolve(path).ancestors().filter_map(|above| fs::metadata(above).ok()).any(|above| contains_file(folder, &above))
+}
+
+/// Whether this file or directory is the data folder or is in it. Parts of the folder may be symbolic links to other disks.
+pub fn contains_file(folder: &Path, file: &Metadata) -> bool {
+    fn search(path: &Path, file: &Metadata, depth: usize) -> bool {
+        let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
+        fs::metadata(path).is_ok_and(|found| is_same(&found, file))
+            || depth > 0 && entries.any(|entry| search(&entry.path(), file, depth - 1))
+    }
+    search(folder, file, DEPTH)
+}
+
+/// Whether both paths exist and lead to the same file.
+pub fn is_same_file(first: &Path, second: &Path) -> bool {
+    matches!((fs::metadata(first), fs::metadata(second)), (Ok(first), Ok(second)) if is_same(&first, &second))
+}
+
+fn is_same(first: &Metadata, second: &Metadata) -> bool {
+    (first.dev(), first.ino()) == (second.dev(), second.ino())
+}
+
+/// The absolute path without symbolic links and `..`. Unlike [`fs::canonicalize`], it accepts missing components.
+fn resolve(path: &Path) -> PathBuf {
+    let mut resolved = PathBuf::new();
+    for component in std::path::absolute(path).unwrap_or_default().components() {
+        match component {
+            Component::ParentDir => drop(resolved.pop()),
+            _ => resolved.push(component),
+        }
+        resolved = fs::canonicalize(&resolved).unwrap_or(resolved);
+    }
+    resolved
+}
