@@ -4,6 +4,7 @@
 //! Nothing is durable until it is synced: the contents of a file by a sync of that file, and its name by a sync of its
 //! directory.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Debug;
 use std::io;
@@ -52,8 +53,30 @@ pub trait Backend: Debug + Send + Sync {
     /// Opens or creates the database in an existing directory. Its main file is `db`.
     fn open_database(&self, dir: &Path) -> Result<Box<dyn Database>, StoreError>;
 
+    /// Opens a database that may be damaged, and leaves its files unchanged.
+    fn open_database_copy(&self, dir: &Path) -> Result<Box<dyn Database>, StoreError> {
+        self.open_database(dir)
+    }
+
+    /// Finds the snapshot parts and the metadata in a database that may be damaged, and leaves its files unchanged.
+    fn scan_database(&self, dir: &Path) -> Scan {
+        match self.open_database_copy(dir).and_then(|database| database.scan_from(&[]).collect()) {
+            Ok(records) => Scan { records, damage: Vec::new() },
+            Err(error) => Scan { records: BTreeMap::new(), damage: vec![error.to_string()] },
+        }
+    }
+
     /// 64 random bits.
     fn random(&self) -> u64;
+}
+
+/// The result of [`Backend::scan_database`].
+#[derive(Debug)]
+pub struct Scan {
+    /// Keys and values. They may include removed ones.
+    pub records: BTreeMap<Vec<u8>, Vec<u8>>,
+    /// One line for each corruption that was found.
+    pub damage: Vec<String>,
 }
 
 /// How a file is opened.

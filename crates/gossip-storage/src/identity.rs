@@ -76,6 +76,11 @@ impl Identity {
         }
     }
 
+    /// The highest level that the cluster is known to have reached.
+    pub fn level(&self) -> Level {
+        Level(self.format.saturating_sub(VERSION))
+    }
+
     /// The identity of a founding member that is restored from a backup. `alone` is true if it is the only one.
     pub fn restored(cluster: String, node: String, id: u64, founding: String, alone: bool) -> Self {
         // A newer format, because the first release would create an empty cluster in a restored folder.
@@ -207,7 +212,7 @@ impl IdentityFile {
 
     /// The highest level that the cluster is known to have reached.
     pub fn level(&self) -> Level {
-        Level(self.lock().format.saturating_sub(VERSION))
+        self.lock().level()
     }
 
     /// Records that the cluster has reached this level.

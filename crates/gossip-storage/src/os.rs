@@ -14,12 +14,15 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use gossip_core::record::{Change, Changes, PIECE};
+use tempfile::TempDir;
 
-use crate::backend::{Backend, Database, File, Items, OpenMode};
+use crate::backend::{Backend, Database, File, Items, OpenMode, Scan};
 use crate::error::{StoreError, cannot, one_line};
+use crate::sled_scan;
 
 /// The size of one segment of sled's log: more than four times the largest page that [`PIECE`] allows.
 const SLED_SEGMENT: usize = 2 << 20;
@@ -117,18 +120,35 @@ impl Backend for Os {
 
     fn open_database(&self, dir: &Path) -> Result<Box<dyn Database>, StoreError> {
         remove_unfinished_snapshots(dir)?;
-        let config = sled::Config::default().path(dir).flush_every_ms(None).cache_capacity(8 << 20);
-        let db =
-            config.segment_size(SLED_SEGMENT).mode(sled::Mode::HighThroughput).open().map_err(|error| match error {
-                sled::Error::Io(source) => {
-                    StoreError::Foreign(format!("cannot open the database {}: {source}", dir.display()))
-                }
-                other => StoreError::Damaged(one_line(&other)),
-            })?;
+        let db = open_sled(dir).map_err(|error| match error {
+            sled::Error::Io(source) => {
+                StoreError::Foreign(format!("cannot open the database {}: {source}", dir.display()))
+            }
+            other => StoreError::Damaged(format!("cannot open the database {}: {}", dir.display(), one_line(&other))),
+        })?;
         // sled writes its configuration once, without a sync.
         let conf = dir.join("conf");
         fs::File::open(&conf).and_then(|file| file.sync_data()).map_err(cannot("sync", &conf))?;
-        Sled::handle(db, dir.join("db"))
+        Sled::handle(db, dir.join("db"), None)
+    }
+
+    fn open_database_copy(&self, dir: &Path) -> Result<Box<dyn Database>, StoreError> {
+        let copy = tempfile::tempdir().map_err(cannot("create a folder in", &std::env::temp_dir()))?;
+        let blobs = copy.path().join("blobs");
+        fs::create_dir(&blobs).map_err(cannot("create", &blobs))?;
+        let blobs =
+            self.list(&dir.join("blobs")).unwrap_or_default().into_iter().map(|name| dir.join("blobs").join(name));
+        let intact = sled_scan::small_files(dir).filter(|path| sled_scan::is_intact(path));
+        for path in intact.chain(blobs).chain([dir.join("db")]) {
+            let target = copy.path().join(path.strip_prefix(dir).expect("these paths are in the folder"));
+            fs::copy(&path, &target).map_err(cannot(&format!("copy {} to", path.display()), &target))?;
+        }
+        let db = open_sled(copy.path())?;
+        Sled::handle(db, copy.path().join("db"), Some(Arc::new(copy)))
+    }
+
+    fn scan_database(&self, dir: &Path) -> Scan {
+        sled_scan::scan(dir, SLED_SEGMENT)
     }
 
     fn random(&self) -> u64 {
@@ -151,6 +171,11 @@ impl File for fs::File {
     }
 }
 
+fn open_sled(dir: &Path) -> sled::Result<sled::Db> {
+    let config = sled::Config::default().path(dir).flush_every_ms(None).cache_capacity(8 << 20);
+    config.segment_size(SLED_SEGMENT).mode(sled::Mode::HighThroughput).open()
+}
+
 fn remove_unfinished_snapshots(dir: &Path) -> Result<(), StoreError> {
     for name in Os.list(dir).map_err(cannot("read", dir))? {
         if name.to_str().is_some_and(|name| name.starts_with("snap.") && name.ends_with(".generating")) {
@@ -167,12 +192,14 @@ struct Sled {
     /// sled's main file, opened a second time to sync it.
     file: fs::File,
     path: PathBuf,
+    /// The folder of a temporary copy. It is deleted with the last handle.
+    copy: Option<Arc<TempDir>>,
 }
 
 impl Sled {
-    fn handle(db: sled::Db, path: PathBuf) -> Result<Box<dyn Database>, StoreError> {
+    fn handle(db: sled::Db, path: PathBuf, copy: Option<Arc<TempDir>>) -> Result<Box<dyn Database>, StoreError> {
         let file = open(&path, OpenMode::Existing).map_err(cannot("open", &path))?;
-        Ok(Box::new(Sled { db, file, path }))
+        Ok(Box::new(Sled { db, file, path, copy }))
     }
 }
 
@@ -211,6 +238,6 @@ impl Database for Sled {
     }
 
     fn new_handle(&self) -> Result<Box<dyn Database>, StoreError> {
-        Sled::handle(self.db.clone(), self.path.clone())
+        Sled::handle(self.db.clone(), self.path.clone(), self.copy.clone())
     }
 }

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use gossip_core::consensus::{Group, Members, Persist, SnapshotRecord};
 use gossip_core::coordination::State;
@@ -11,7 +10,7 @@ use gossip_core::mutants::Planted;
 use gossip_core::record::{Loss, part};
 use raft::eraftpb::{Entry, HardState};
 
-use crate::{Disk, Identity, Salvaged, StoreError, salvage};
+use crate::{DataDir, Disk, Identity, Sizes, salvage};
 
 fn snapshot(index: u64) -> SnapshotRecord {
     let empty = State::new(Default::default(), Planted::NONE);
@@ -28,7 +27,7 @@ fn append(disk: &mut Disk, entries: Vec<Entry>) {
 }
 
 /// A store with entries 2 to 12, and snapshots at 1 and 6.
-fn store(folder: &Path) -> Disk {
+fn store(folder: impl Into<DataDir>) -> Disk {
     let opened = Disk::open(folder, Identity::new("c".into(), "n1".into(), 1, String::new()), Planted::NONE).unwrap();
     opened.identity_file.set_level(Level::NEWEST).unwrap();
     let mut disk = opened.disk;
@@ -39,15 +38,6 @@ fn store(folder: &Path) -> Disk {
     disk.write(&[compaction]).unwrap();
     (9..=12).for_each(|index| append(&mut disk, vec![entry(index, 1)]));
     disk
-}
-
-/// sled releases its file some time after it is dropped.
-fn salvaged(folder: &Path) -> Result<Salvaged, StoreError> {
-    let attempt = |_| {
-        std::thread::sleep(Duration::from_millis(20));
-        Some(salvage(folder)).filter(|result| !matches!(result, Err(StoreError::Foreign(_))))
-    };
-    (0..1_500).find_map(attempt).unwrap()
 }
 
 fn corrupt(folder: &Path, text: &str) {
@@ -69,9 +59,9 @@ fn a_corrupt_entry_only_matters_after_the_snapshot() {
     {
         let folder = tempfile::tempdir().unwrap();
         drop(store(folder.path()));
-        assert_eq!(salvaged(folder.path()).unwrap().damage, [""; 0]);
+        assert_eq!(salvage(folder.path()).unwrap().damage, [""; 0]);
         corrupt(folder.path(), &format!("entry-{index}-"));
-        let found = salvaged(folder.path()).unwrap();
+        let found = salvage(folder.path()).unwrap();
         assert_eq!(found.loss, expected, "entry {index}");
         assert_eq!(found.recovered.entries, (7..=expected.last_saved).map(|index| entry(index, 1)).collect::<Vec<_>>());
         assert!(!found.damage.is_empty());
@@ -81,11 +71,50 @@ fn a_corrupt_entry_only_matters_after_the_snapshot() {
 #[test]
 fn an_older_snapshot_and_the_compacted_entries_replace_a_lost_snapshot() {
     let folder = tempfile::tempdir().unwrap();
-    store(folder.path()).db.commit(vec![gossip_core::record::Change { key: part(6, 0, &[]).0, value: None }]).unwrap();
-    let found = salvaged(folder.path()).unwrap();
+    drop(store(folder.path()));
+    let path = folder.path().join("db/db");
+    let mut bytes = fs::read(&path).unwrap();
+    let (_, value) = part(6, 0, &snapshot(6).data);
+    while let Some(at) = bytes.windows(value.len()).position(|window| window == value) {
+        bytes[at + 5] ^= 1;
+    }
+    fs::write(&path, bytes).unwrap();
+    let found = salvage(folder.path()).unwrap();
     assert_eq!(found.loss, loss(12, 12, false));
     assert_eq!(found.recovered.snapshot, Some(snapshot(1)));
-    assert_eq!(found.damage, ["the snapshot at entry 6 is corrupt or missing"]);
+    assert_eq!(
+        found.damage.last(),
+        Some(&format!("{}: the snapshot at entry 6 is corrupt or missing", path.display()))
+    );
+}
+
+/// The snapshots have enough parts for sled to split and rewrite pages.
+#[test]
+fn a_corrupt_byte_in_the_database_is_reported_and_costs_at_most_one_snapshot() {
+    let folder = tempfile::tempdir().unwrap();
+    let dir = DataDir { sizes: Sizes { part: 1, ..Sizes::default() }, ..folder.path().into() };
+    drop(store(dir));
+    let whole = salvage(folder.path()).unwrap();
+    assert_eq!((whole.loss, &whole.damage[..], whole.is_term_known), (loss(12, 12, false), &[][..], true));
+    assert_eq!(whole.recovered.snapshot, Some(snapshot(6)));
+    let path = folder.path().join("db/db");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap() + 9);
+    let mut reported = 0;
+    let offsets = (0..bytes.len()).step_by(7);
+    for at in offsets.clone() {
+        bytes[at] ^= 1 << (at % 8);
+        fs::write(&path, &bytes).unwrap();
+        // One of the two snapshots is intact, and the journal has all entries since the first.
+        let found = salvage(folder.path()).unwrap_or_else(|error| panic!("byte {at}: {error}"));
+        assert_eq!(found.loss, whole.loss, "byte {at}");
+        let found_snapshot = found.recovered.snapshot.unwrap();
+        assert_eq!(found_snapshot, snapshot(found_snapshot.index), "byte {at}");
+        assert!(found.damage.iter().all(|line| line.contains("db/db")), "byte {at}: {:?}", found.damage);
+        reported += usize::from(!found.damage.is_empty());
+        bytes[at] ^= 1 << (at % 8);
+    }
+    assert!(reported > offsets.len() * 9 / 10, "{reported} of {} corruptions were reported", offsets.len());
 }
 
 #[test]
@@ -96,7 +125,7 @@ fn salvage_stops_at_entries_that_a_lost_write_may_have_replaced() {
     append(&mut disk, vec![entry(13, 2)]);
     drop(disk);
     corrupt(folder.path(), "entry-12-of-term-2");
-    assert!(salvaged(folder.path()).unwrap().loss.last_saved <= 12);
+    assert!(salvage(folder.path()).unwrap().loss.last_saved <= 12);
 }
 
 #[test]
@@ -104,11 +133,12 @@ fn snapshot_is_salvaged_without_identity_and_journal() {
     let folder = tempfile::tempdir().unwrap();
     drop(store(folder.path()));
     fs::write(folder.path().join("identity"), "0\n{}").unwrap();
-    let found = salvaged(folder.path()).unwrap();
+    let found = salvage(folder.path()).unwrap();
     assert_eq!((found.identity, found.loss), (None, loss(12, 12, false)));
     fs::remove_file(folder.path().join("identity")).unwrap();
     fs::remove_dir_all(folder.path().join("journal")).unwrap();
-    assert_eq!(salvaged(folder.path()).unwrap().loss, loss(6, 6, true));
+    let found = salvage(folder.path()).unwrap();
+    assert_eq!((found.loss, found.is_term_known), (loss(6, 6, true), false));
     fs::remove_dir_all(folder.path().join("db")).unwrap();
     assert!(salvage(folder.path()).is_err());
 }

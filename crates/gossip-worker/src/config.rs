@@ -33,7 +33,8 @@ const EXAMPLES: &str = "Examples:
   gossip-worker --id n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001,127.0.0.1:7002 --data /tmp/gossip/n4
 
 Exit codes: 0 stopped by a signal, or removed from the cluster; 2 a flag, a port or the data folder is invalid (nothing
-was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error.";
+was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error; 4 `export`
+wrote the backup, but entries are lost.";
 
 const IN_FLIGHT_MIB: u32 = 64;
 
@@ -64,7 +65,7 @@ pub enum Command {
         /// The node's data folder
         #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
         data: PathBuf,
-        /// The backup file to write
+        /// The backup file to write, outside the data folder; - for stdout
         file: PathBuf,
     },
     /// Create a founder's data folder from a backup
@@ -74,8 +75,9 @@ pub enum Command {
 /// The flags for restoring one founder of a new cluster from a backup.
 #[derive(Args, Clone, Debug)]
 pub struct Restore {
-    /// The backup, the same for each founder; - for stdin
-    pub file: PathBuf,
+    /// The backup, the same for each founder; - for stdin. Of several exports, the newest is restored
+    #[arg(value_name = "FILE", required = true)]
+    pub files: Vec<PathBuf>,
     /// The founder's data folder, which must be missing or empty
     #[arg(long, env = "GOSSIP_DATA", value_name = "DIR")]
     pub data: PathBuf,
@@ -85,7 +87,7 @@ pub struct Restore {
     /// All founders of the new cluster: the same list that they will be started with
     #[arg(long, env = "GOSSIP_PEERS", value_name = "NAME=HOST:PORT,…")]
     pub peers: String,
-    /// Only used if the clock is wrong: the number of restores so far, including this one
+    /// Ignored unless the clock is before 2025 or behind the backup; fences then continue N * 2^32 above the backup
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub times: Option<u64>,
 }

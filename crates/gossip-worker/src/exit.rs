@@ -11,6 +11,9 @@ pub enum Exit {
     /// The node cannot continue.
     #[error("{0}")]
     Fatal(String),
+    /// `export` wrote a backup, but could not save all entries.
+    #[error("{0}")]
+    Incomplete(String),
 }
 
 impl Exit {
@@ -19,6 +22,7 @@ impl Exit {
         match self {
             Exit::Config(_) => 2,
             Exit::Fatal(_) => 3,
+            Exit::Incomplete(_) => 4,
         }
     }
 }

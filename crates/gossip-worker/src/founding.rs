@@ -7,6 +7,8 @@ use gossip_core::mutants::Planted;
 use sha2::{Digest, Sha256};
 
 use crate::backup::Backup;
+use crate::config::founders;
+use crate::store::Identity;
 
 /// A cluster's initial configuration. It determines the initial state, so it must be the same on all founding members.
 #[derive(Clone, Debug, PartialEq)]
@@ -40,6 +42,18 @@ impl Founding {
             None => Group::waiting_record(members, &image, empty)?,
         };
         Ok(Founding { record, ..Founding::on(image, members, &from) })
+    }
+
+    /// Recreates the initial state from the flags in a founder's identity. The cluster id confirms the result.
+    pub fn initial_state(identity: &Identity) -> Option<SnapshotRecord> {
+        let flag = |name: &str| identity.founding.split_whitespace().skip_while(|word| *word != name).nth(1);
+        let (members, _) = founders(&identity.node, flag("--peers")?).ok()?;
+        let quotas = Quotas {
+            shards_per_tenant: flag("--shards-per-tenant")?.parse().ok()?,
+            runs_per_tenant: flag("--runs-per-tenant")?.parse().ok()?,
+        };
+        let founding = Founding::of(&members, &quotas);
+        (founding.cluster == identity.cluster).then_some(founding.record)
     }
 
     fn on(record: SnapshotRecord, members: &Members, rest: &str) -> Self {

@@ -1,6 +1,9 @@
 //! Takes and reads backups. [`gossip_common::backup`] describes the format.
 
+mod newest;
+
 pub use gossip_common::backup::{Check, Head, Member};
+pub use newest::newest;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -14,6 +17,17 @@ use sha2::{Digest, Sha256};
 
 /// The size of each chunk of a streamed backup.
 const PIECE: usize = 512 << 10;
+
+/// The cluster id in the header of an export whose folder had lost its identity file.
+pub const UNKNOWN_CLUSTER: &str = "unknown";
+
+/// The term in the header of an export that has only a snapshot, because the log with that snapshot's term was lost.
+pub const UNKNOWN_TERM: u64 = 0;
+
+/// Describes a backup's contents in one line.
+pub fn summary(head: &Head) -> String {
+    head.to_string().replace(&format!(" in term {UNKNOWN_TERM} "), " in an unknown term ")
+}
 
 /// A backup in memory.
 #[derive(Clone, Debug, PartialEq)]
@@ -93,7 +107,8 @@ impl Backup {
     /// Converts it to a snapshot record.
     pub fn record(self) -> SnapshotRecord {
         let Head { index, term, .. } = self.head;
-        SnapshotRecord { index, term, data: self.state, ..SnapshotRecord::default() }
+        // Raft terms start at 1.
+        SnapshotRecord { index, term: term.max(1), data: self.state, ..SnapshotRecord::default() }
     }
 
     /// Computes the checksum. Takes time in proportion to the state.

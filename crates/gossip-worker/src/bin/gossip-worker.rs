@@ -9,7 +9,7 @@ use clap::error::ErrorKind;
 use gossip_worker::config::{Cli, Command, NodeArgs};
 use gossip_worker::node::{self, Exit};
 use gossip_worker::store::is_opening;
-use gossip_worker::{dev, logs, offline, telemetry};
+use gossip_worker::{dev, export, logs, restore, telemetry};
 
 /// When another thread frees a large value, glibc's allocator stalls the consensus thread for up to 100 ms.
 #[global_allocator]
@@ -29,8 +29,8 @@ fn main() -> ExitCode {
     std::panic::set_hook(Box::new(|panic| exit_on_panic(panic)));
     let outcome = match cli.command {
         Some(Command::Dev { listen, http_listen }) => dev::run(listen, http_listen),
-        Some(Command::Export { data, file }) => offline::export(&data, &file),
-        Some(Command::Restore(order)) => offline::restore(order),
+        Some(Command::Export { data, file }) => export::export(&data, &file),
+        Some(Command::Restore(args)) => restore::restore(args),
         None => start(cli.node),
     };
     match outcome {
@@ -49,7 +49,8 @@ fn exit_on_panic(panic: &PanicHookInfo<'_>) -> ! {
         let payload = panic.payload();
         let text = payload.downcast_ref::<String>().map(String::as_str).or_else(|| payload.downcast_ref().copied());
         let words: Vec<&str> = text.unwrap_or("the database panicked").split_whitespace().collect();
-        let exit = Exit::Fatal(format!("the store is damaged: {}", words.join(" ")));
+        let exit =
+            Exit::Fatal(format!("the store is damaged: the database in db/ cannot be read: {}", words.join(" ")));
         report(&exit);
         std::process::exit(exit.code().into());
     }

@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 
 use crate::kit::{Cluster, Node, run_to_end, until};
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let path = entry.unwrap().path();
@@ -104,9 +104,10 @@ async fn an_export_saves_what_precedes_the_damage_and_warns_of_the_rest() {
     let file = cluster.folder.path().join("backup");
     let export = || {
         let ended = run_to_end(&["export", "--data", data.to_str().unwrap(), file.to_str().unwrap()]);
-        assert!(ended.status.success(), "{ended:?}");
+        let warned = String::from_utf8_lossy(&ended.stderr).contains("may lack acknowledged work");
+        assert_eq!(ended.status.code(), Some(if warned { 4 } else { 0 }), "{ended:?}");
         let runs = gossip_worker::backup::Backup::read(&file).unwrap().head.runs;
-        (runs, String::from_utf8_lossy(&ended.stderr).contains("may lack acknowledged work"))
+        (runs, warned)
     };
     assert_eq!(export(), (300, false));
     let mut segments: Vec<_> = fs::read_dir(data.join("journal")).unwrap().map(|entry| entry.unwrap().path()).collect();

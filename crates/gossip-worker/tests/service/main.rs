@@ -8,6 +8,7 @@ mod certs;
 mod cluster;
 mod connections;
 mod damage;
+mod export;
 mod first_worker;
 mod founding;
 mod garbage;

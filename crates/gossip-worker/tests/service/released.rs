@@ -10,12 +10,18 @@ use gossip_client::{Client, Consistency, Cursor, LeaseRef, OpId, Options};
 
 use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses};
 
-/// Starts three nodes on the data of `version`, at new addresses.
-async fn opened(version: &str) -> Cluster {
+/// A temporary folder with the data folders of `version`.
+pub(crate) fn unpack(version: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     let packed = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/service/released/{version}.tar.gz"));
     let unpacked = Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(folder.path()).status().unwrap();
     assert!(unpacked.success());
+    folder
+}
+
+/// Starts three nodes on the data of `version`, at new addresses.
+async fn opened(version: &str) -> Cluster {
+    let folder = unpack(version);
     let addresses = free_addresses(3);
     let peers: Vec<_> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
     let how = ["--peers", &peers.join(",")];

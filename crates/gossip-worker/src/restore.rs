@@ -1,18 +1,14 @@
-//! Commands for the data folder of a stopped node: `export` writes a backup from it, and `restore` creates it from a backup.
+//! `gossip-worker restore`: creates a founder's data folder from a backup.
 
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use gossip_common::atomic_file::AtomicFile;
-use gossip_core::consensus::Group;
-use gossip_core::coordination::State;
-use gossip_core::coordination::limits::Quotas;
+use gossip_common::data_folder::check_not_node_file;
 use gossip_core::mutants::Planted;
-use gossip_core::record::Loss;
-use gossip_storage::{Disk, Identity, Salvaged, check_room, clear, look, salvage};
+use gossip_storage::{Disk, Identity, check_room, clear, look};
 
-use crate::backup::{Backup, Draft};
+use crate::backup::{Backup, newest, summary};
 use crate::config::{Restore, check_node_name, founders};
 use crate::exit::Exit;
 use crate::founding::Founding;
@@ -23,71 +19,27 @@ const EARLIEST_TIME: u64 = 1_735_689_600_000_000;
 /// The index increment per step of `--times`. A cluster would need an hour at a million entries per second to use it up.
 const STEP: u64 = 1 << 32;
 
-/// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
-/// lost.
-///
-/// # Errors
-/// The folder is in use or has no intact snapshot, or the backup cannot be written.
-pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
-    let Salvaged { identity, recovered, damage, loss } = salvage(data)?;
-    let empty = State::new(Quotas::default(), Planted::NONE);
-    let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
-    let cluster = identity.as_ref().map_or("unknown", |identity| &identity.cluster);
-    let backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.encode();
-    if !damage.is_empty() || !loss.is_none() {
-        for line in damage.into_iter().chain([describe(loss)]) {
-            let _ = writeln!(std::io::stderr(), "gossip-worker: warning: {line}");
-        }
-    }
-    if file == Path::new("-") {
-        let mut out = std::io::stdout().lock();
-        let written = backup.seal().pieces().try_for_each(|piece| out.write_all(piece)).and_then(|()| out.flush());
-        return written.map_err(|e| Exit::Config(format!("cannot write the backup to stdout: {e}")));
-    }
-    let summary = backup.head.to_string();
-    let write = || {
-        let mut out = AtomicFile::create(file)?;
-        backup.seal().pieces().try_for_each(|piece| out.write_all(piece))?;
-        out.keep()
-    };
-    write().map_err(|e| Exit::Config(format!("cannot write {}: {e}", file.display())))?;
-    print(&format!("{}: {summary}", file.display()));
-    Ok(())
-}
-
-fn describe(loss: Loss) -> String {
-    let Loss { last_saved, last_known, end_unknown } = loss;
-    if loss.is_none() {
-        return format!("no entry is lost. The backup is complete up to the last entry, {last_saved}");
-    }
-    let first_lost = last_saved + 1;
-    let lost = match (last_known - last_saved, end_unknown) {
-        (0, _) => format!("any entries from {first_lost} on are lost"),
-        (_, true) => format!("entries {first_lost} to {last_known} are lost, and any later ones"),
-        (_, false) => format!("entries {first_lost} to {last_known} are lost"),
-    };
-    format!("{lost}. The backup may lack acknowledged work after entry {last_saved}")
-}
-
 /// Creates a founder's folder from a backup. It can be repeated until the node has taken part in the new cluster.
 ///
 /// # Errors
 /// The arguments, the backup or the folder are not usable.
 pub fn restore(args: Restore) -> Result<(), Exit> {
-    let Restore { file, data, id, peers, times } = args;
+    let Restore { files, data, id, peers, times } = args;
     check_node_name("--id", &id).map_err(|e| Exit::Config(e.to_string()))?;
     let (members, own) = founders(&id, &peers).map_err(|e| Exit::Config(e.to_string()))?;
     let not_empty = |node: &str| {
         Exit::Config(format!("data folder {} belongs to node {node}: a restore needs an empty one", data.display()))
     };
+    check_not_node_file(&data).map_err(|problem| Exit::Config(format!("--data: {problem}")))?;
     let earlier = look(&data)?;
     if let Some(found) =
         earlier.as_ref().filter(|found| !found.restored || found.node != id || !found.peer_folders.is_empty())
     {
         return Err(not_empty(&found.node));
     }
-    let backup = Backup::read(&file).map_err(Exit::Config)?;
-    let summary = backup.head.to_string();
+    let file = choose(&files).map_err(Exit::Config)?;
+    let backup = Backup::read(file).map_err(Exit::Config)?;
+    let summary = summary(&backup.head);
     let is_first = members.nodes.iter().all(|member| member.id >= own.id);
     let index = is_first.then(|| first_index(backup.head.index, times, SystemTime::now())).transpose()?;
     let founding = Founding::after(&members, backup, index);
@@ -107,8 +59,23 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
         return Err(not_empty(&id));
     }
     opened.disk.found(&founding.record)?;
+    if files.len() > 1 {
+        print(&format!("{} is the newest backup", file.display()));
+    }
     print(&format!("{}: {id} begins with {summary}", data.display()));
     Ok(())
+}
+
+/// The newest of the backups. They are read one at a time, to save memory.
+fn choose(files: &[PathBuf]) -> Result<&Path, String> {
+    if let [only] = files {
+        return Ok(only);
+    }
+    if files.iter().any(|file| file == Path::new("-")) {
+        return Err("stdin cannot be compared with other backups: save it to a file first".into());
+    }
+    let heads: Vec<_> = files.iter().map(|file| Ok(Backup::read(file)?.head)).collect::<Result<_, String>>()?;
+    Ok(&files[newest(&heads)?])
 }
 
 /// The log index and the lowest fence of a restored cluster: the time in microseconds. No cluster appends a million entries per second,

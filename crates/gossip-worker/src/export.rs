@@ -1,0 +1,90 @@
+//! `gossip-worker export`: writes a backup from the data folder of a stopped node.
+
+use std::io::{self, Write};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+use gossip_common::atomic_file::AtomicFile;
+use gossip_common::data_folder;
+use gossip_core::consensus::Group;
+use gossip_core::coordination::State;
+use gossip_core::coordination::limits::Quotas;
+use gossip_core::mutants::Planted;
+use gossip_core::record::Loss;
+use gossip_storage::{Salvaged, salvage_with};
+
+use crate::backup::{Draft, UNKNOWN_CLUSTER, UNKNOWN_TERM, summary};
+use crate::exit::Exit;
+use crate::founding::Founding;
+
+/// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
+/// lost.
+///
+/// # Errors
+/// The folder is in use or has no intact snapshot, or the backup cannot be written. After [`Exit::Incomplete`], it was written.
+pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
+    let is_stdout = file == Path::new("-");
+    if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;
+    let Salvaged { identity, recovered, damage, loss, is_term_known } = salvage_with(data, Founding::initial_state)?;
+    let empty = State::new(Quotas::default(), Planted::NONE);
+    let group = Group::read_through(recovered, empty).map_err(|e| Exit::Fatal(format!("{}: {e}", data.display())))?;
+    let cluster = identity.as_ref().map_or(UNKNOWN_CLUSTER, |identity| &identity.cluster);
+    let mut backup = Draft::take(cluster, &group).map_err(Exit::Fatal)?.encode();
+    if !is_term_known {
+        backup.head.term = UNKNOWN_TERM;
+    }
+    damage.iter().for_each(|line| warn(line));
+    let summary = summary(&backup.head);
+    let sealed = backup.seal();
+    let write =
+        |out: &mut dyn Write| sealed.pieces().try_for_each(|piece| out.write_all(piece)).and_then(|()| out.flush());
+    if is_stdout {
+        write(&mut io::stdout().lock()).map_err(|e| Exit::Config(format!("cannot write the backup to stdout: {e}")))?;
+    } else {
+        let written = AtomicFile::create(file).and_then(|mut out| write(&mut out).and_then(|()| out.keep()));
+        written.map_err(|e| Exit::Config(format!("cannot write {}: {e}", file.display())))?;
+        // The work is done, even if stdout is closed.
+        let _ = writeln!(io::stdout(), "{}: {summary}", file.display());
+    }
+    if !loss.is_none() {
+        return Err(Exit::Incomplete(describe(loss)));
+    }
+    if !damage.is_empty() {
+        warn(&format!("no entry is lost. The backup is complete up to the last entry, {}", loss.last_saved));
+    }
+    Ok(())
+}
+
+fn check_target(data: &Path, file: &Path) -> Result<(), String> {
+    if data_folder::contains(data, file) {
+        return Err(inside(&file.display().to_string(), data));
+    }
+    data_folder::check_not_node_file(file)
+}
+
+fn check_stdout(data: &Path) -> Result<(), String> {
+    let target = io::stdout().as_fd().try_clone_to_owned().and_then(|fd| std::fs::File::from(fd).metadata());
+    if target.is_ok_and(|target| target.is_file() && data_folder::contains_file(data, &target)) {
+        return Err(inside("stdout", data));
+    }
+    Ok(())
+}
+
+fn inside(target: &str, data: &Path) -> String {
+    format!("{target} is inside data folder {}, or links to it: write the backup elsewhere", data.display())
+}
+
+fn warn(line: &str) {
+    let _ = writeln!(io::stderr(), "gossip-worker: warning: {line}");
+}
+
+fn describe(loss: Loss) -> String {
+    let Loss { last_saved, last_known, end_unknown } = loss;
+    let first_lost = last_saved + 1;
+    let lost = match (last_known - last_saved, end_unknown) {
+        (0, _) => format!("any entries from {first_lost} on are lost"),
+        (_, true) => format!("entries {first_lost} to {last_known} are lost, and any later ones"),
+        (_, false) => format!("entries {first_lost} to {last_known} are lost"),
+    };
+    format!("{lost}. The backup was written, but may lack acknowledged work after entry {last_saved}")
+}
