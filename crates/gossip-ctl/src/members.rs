@@ -1,7 +1,8 @@
 //! Membership changes and leadership transfers. Each command can be repeated after an interruption.
 
-use gossip_client::{Client, ClusterView, Consistency, Error, OpId};
+use gossip_client::{Client, ClusterView, Consistency, Error, Member, OpId};
 use serde_json::json;
+use sha2::{Digest, Sha256};
 
 use super::args::ClusterCommand;
 use super::outcome::{Failed, mutation, read, under};
@@ -58,16 +59,25 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     // A linearizable read brings the responding node's member list up to date.
     client.list_tenants(None, 1, Consistency::Linearizable).await?;
     let view = client.view().await?;
-    let current = view.members.iter().find(|member| member.node == name);
-    let address = match current {
+    let status = client.status().await?;
+    let op = |member: &Member| replacement_op(&status.cluster_id, member.node_id);
+    let address = match view.members.iter().find(|member| member.node == name) {
         Some(member) => {
             if client.pinned(&member.address).status().await.is_ok_and(|running| running.node_id == member.node_id) {
                 return Err(bad_change(format!("{name} is running and has its data: stop it first")));
             }
-            remove(client, client.op_id(), name).await?;
+            remove(client, op(member), name).await?;
             member.address.clone()
         }
-        None => former_address(&view, name)?,
+        None => {
+            let former = former_member(&view, name)?;
+            // Repeating the removal succeeds only under its original op id. At level 0 the cluster remembers no op ids.
+            if status.level > 0 && !remove(client, op(former), name).await? {
+                let add = format!("gossipctl add {name} {}", former.address);
+                return Err(bad_change(format!("{name} was removed, and is not a member: add it with {add}")));
+            }
+            former.address.clone()
+        }
     };
     match client.add_node(name, &address).await.or_else(already_applied) {
         Ok(id) => Ok((id, address)),
@@ -78,12 +88,18 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     }
 }
 
-/// The address of a node that an interrupted `replace` has already removed. Older builds only have it in their gossip.
-fn former_address(view: &ClusterView, name: &str) -> Result<String, Error> {
+/// The op id under which `replace` removes a node. It distinguishes an interrupted `replace` from a `remove`.
+fn replacement_op(cluster: &str, node_id: u64) -> OpId {
+    let hash = Sha256::digest(format!("replace node {node_id} of cluster {cluster}"));
+    OpId::again(hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
+}
+
+/// The last removed node with this name. Older builds only have its address in their gossip.
+fn former_member<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Member, Error> {
     let former = view.removed.iter().chain(&view.others).filter(|member| member.node == name);
-    let address = former.map(|member| (member.node_id, member.address.as_str())).max().map(|(_, address)| address);
-    let address = address.filter(|address| !address.is_empty()).map(str::to_owned);
-    address.ok_or_else(|| bad_change(format!("{name} is not a member: add it with gossipctl add")))
+    let last = former.max_by_key(|member| (member.node_id, &member.address));
+    let last = last.filter(|member| !member.address.is_empty());
+    last.ok_or_else(|| bad_change(format!("{name} is not a member: add it with gossipctl add")))
 }
 
 /// An error of this program's own checks, before anything was changed.

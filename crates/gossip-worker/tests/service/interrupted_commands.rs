@@ -184,5 +184,10 @@ async fn a_finished_add_or_remove_succeeds_again_but_a_mistake_is_an_error() {
     assert_eq!(names(&cluster).await, ["n1", "n2", "n3"]);
     let error = cluster.client.remove_node("n4").await.unwrap_err();
     assert_eq!((&error.reason[..], &error.metadata["already-applied"][..]), ("BAD_CHANGE", "4"));
-    assert!(succeed(&cluster, &["replace", "n4"]).contains(&address));
+
+    // `replace` does not undo a `remove`.
+    let refused = gossipctl(cluster.client.endpoints(), &["replace", "n4"]);
+    assert_eq!(refused.status.code(), Some(1), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains(&format!("gossipctl add n4 {address}")), "{refused:?}");
+    assert_eq!(names(&cluster).await, ["n1", "n2", "n3"]);
 }
