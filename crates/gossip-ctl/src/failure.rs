@@ -17,7 +17,7 @@ pub enum Exit {
     Refused = 1,
     /// The request may have taken effect.
     Unknown = 2,
-    /// No node responded, and nothing was changed.
+    /// No node responded, and nothing was changed. For `status` and `members`: at least one node did not respond.
     NoAnswer = 3,
     /// `check` found the machines too slow.
     TooSlow = 4,
@@ -53,8 +53,11 @@ pub(crate) enum Failure {
         /// Set for a mutation.
         op: Option<OpId>,
     },
-    /// Some nodes did not respond. The other responses were printed.
-    Partial,
+    /// Some of the `total` nodes did not respond, or rejected the request. The other responses were printed.
+    Partial {
+        errors: Vec<(String, Error)>,
+        total: usize,
+    },
     /// The machines are too slow. The measurements were printed.
     TooSlow,
     Output(io::Error),
@@ -85,6 +88,14 @@ impl Failure {
         local_error(reason, true, &message).into()
     }
 
+    /// Fails unless every endpoint returned a result.
+    pub(crate) fn check_responses<T>(responses: Vec<(String, Result<T, Error>)>) -> Result<(), Failure> {
+        let total = responses.len();
+        let errors = responses.into_iter().filter_map(|(endpoint, response)| Some((endpoint, response.err()?)));
+        let errors: Vec<_> = errors.collect();
+        if errors.is_empty() { Ok(()) } else { Err(Failure::Partial { errors, total }) }
+    }
+
     /// Prints the failure, and returns its exit code.
     pub(crate) fn report(&self, json: bool, err: &mut dyn Write) -> Exit {
         // No node sends these reasons.
@@ -97,7 +108,11 @@ impl Failure {
             print_error(err, &format!("{text}\n"), exit)
         };
         match self {
-            Failure::Partial => Exit::NoAnswer,
+            Failure::Partial { errors, total } => {
+                let (text, exit) = describe_partial(errors, *total);
+                // The JSON on stdout already has each error.
+                print_error(err, if json { "" } else { &text }, exit)
+            }
             Failure::TooSlow => Exit::TooSlow,
             // The reader has closed the pipe, as `| head` does.
             Failure::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Done,
@@ -124,6 +139,19 @@ impl Failure {
             }
         }
     }
+}
+
+/// One line with the cause for each endpoint, and a summary.
+fn describe_partial(errors: &[(String, Error)], total: usize) -> (String, Exit) {
+    let is_rejection = |error: &Error| matches!(&error.reason[..], "UNAUTHENTICATED" | "FORBIDDEN");
+    let rejected = errors.iter().filter(|(_, error)| is_rejection(error)).count();
+    let silent = errors.len() - rejected;
+    let counts = [(silent, "did not respond"), (rejected, "rejected the credentials")];
+    let summary =
+        counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} of {total} nodes {what}"));
+    let causes = errors.iter().map(|(endpoint, error)| format!("{endpoint}: {}", show::printable(&error.to_string())));
+    let text = causes.chain(summary).map(|line| format!("gossipctl: {line}\n")).collect();
+    (text, if silent > 0 { Exit::NoAnswer } else { Exit::Refused })
 }
 
 fn local_error(reason: &str, definite: bool, message: &str) -> Error {

@@ -26,7 +26,7 @@ use gossip_client::{Client, Error, OpId, Options, Tls};
 use gossip_common::logs;
 
 use args::{Cli, Command, Global, JobCommand, RunCall, RunCommand, ShardCommand};
-use call::{Call, Responses};
+use call::Call;
 pub use failure::Exit;
 use failure::{Failure, print_error};
 use job::progress::Progress;
@@ -94,12 +94,12 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Status => {
             let nodes = call::statuses(&client()?).await;
             print(out, &global, &show::statuses(&nodes))?;
-            return all_responded(&nodes).then_some(()).ok_or(Failure::Partial);
+            return Failure::check_responses(nodes);
         }
         Command::Members => {
             let views = call::views(&client()?).await;
             print(out, &global, &show::views(&views))?;
-            return all_responded(&views).then_some(()).ok_or(Failure::Partial);
+            return Failure::check_responses(views);
         }
         Command::Watch { run } | Command::Run(RunCommand::Watch { run }) => {
             return watch(&client()?, &global, &run, out).await;
@@ -154,10 +154,6 @@ async fn job_command(client: &Client, global: &Global, command: JobCommand) -> R
         JobCommand::Retry(selection) => job::failed::retry(client, &selection).await,
         JobCommand::Skip(selection) => job::failed::skip(client, &selection).await,
     }
-}
-
-fn all_responded<T>(responses: &Responses<T>) -> bool {
-    responses.iter().all(|(_, response)| response.is_ok())
 }
 
 async fn watch(client: &Client, global: &Global, run: &str, out: &mut dyn Write) -> Result<(), Failure> {

@@ -84,8 +84,8 @@ impl Credentials {
         Arc::clone(&self.lock().config)
     }
 
-    /// Rereads the files. If they are not valid together, it tries the new CA file alone, and then the new certificate and key
-    /// alone. So a broken key cannot delay the removal of a CA, and a broken CA file cannot delay a renewal.
+    /// Rereads the files. The CA file and the pair of certificate and key are adopted independently. So no problem with our own
+    /// certificate can delay the removal of a CA, and a broken CA file cannot delay a renewal.
     pub fn reload(&self) -> Reload {
         let Inner { files, node_uri, .. } = &*self.0;
         self.lock().last_reload = Instant::now();
@@ -101,7 +101,9 @@ impl Credentials {
             Contents { ca: old.ca.clone(), own },
         ];
         for contents in candidates.into_iter().filter(|contents| *contents != old) {
-            match TlsConfig::new(files, &contents, node_uri.as_deref()) {
+            // The certificate in use is not verified again, because it may have expired or be from the removed CA.
+            let node_uri = node_uri.as_deref().filter(|_| contents.own != old.own);
+            match TlsConfig::new(files, &contents, node_uri) {
                 Ok(config) => {
                     let mut state = self.lock();
                     state.contents = contents;

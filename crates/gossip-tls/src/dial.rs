@@ -116,7 +116,10 @@ fn is_closed_by_peer(error: &io::Error) -> bool {
 
 fn explained(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(problem) => io::Error::new(error.kind(), format!("TLS: {}", explain(problem))),
+        Some(problem @ rustls::Error::InvalidCertificate(_)) => {
+            io::Error::new(error.kind(), format!("TLS: cannot verify the node: {}", explain(problem)))
+        }
+        Some(problem) => io::Error::new(error.kind(), format!("TLS: {problem}")),
         None => error,
     }
 }

@@ -48,7 +48,7 @@ pub struct Auth {
     tls: Option<Tls>,
     /// The runtime of the TLS thread, once it is started.
     tls_runtime: Option<Handle>,
-    /// Whether this node's certificate has expired.
+    /// Whether this node's certificate has expired or lost its CA.
     expired: watch::Sender<bool>,
     /// Silences the warning about plaintext.
     insecure: bool,
@@ -121,9 +121,20 @@ impl Auth {
         certificates::time_left(&self.tls.as_ref()?.credentials.config())
     }
 
-    /// Whether this node's certificate has expired. Such a node is not ready.
+    /// Whether this node's certificate has expired, or its CA was removed. Such a node is not ready.
     pub fn expired(&self) -> watch::Receiver<bool> {
         self.expired.subscribe()
+    }
+
+    /// Resolves when a CA that is trusted now is removed. Connections to other nodes must then be verified again.
+    pub fn ca_removed(&self) -> impl Future<Output = ()> {
+        let trusted = self.tls.as_ref().map(|tls| (&tls.credentials, tls.credentials.config()));
+        async move {
+            match trusted {
+                Some((credentials, before)) => reload::ca_removed(credentials, &before).await,
+                None => std::future::pending().await,
+            }
+        }
     }
 
     /// Accepts a plaintext connection. If the node requires TLS, only health checks succeed on it.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use gossip_common::roles::{Role, RoleKind};
+use gossip_common::roles::{Role, RoleKind, SCHEME};
 
 use super::policy::Policy;
 use super::tokens::VerifiedToken;
@@ -38,7 +38,14 @@ impl Credential {
             Credential::Fixed(principal) => principal.clone(),
             Credential::Certificate(uris) => {
                 let own = uris.iter().filter_map(|uri| Role::from_uri(uri));
-                Principal::with_roles(own.chain(uris.iter().flat_map(|uri| policy.granted(uri))).collect())
+                let roles: Arc<[Role]> = own.chain(uris.iter().flat_map(|uri| policy.granted(uri))).collect();
+                let malformed = || uris.iter().find_map(|uri| Role::parse_client(uri.strip_prefix(SCHEME)?).err());
+                match roles.is_empty().then(malformed).flatten() {
+                    Some(problem) => {
+                        Principal::Unauthenticated(format!("the certificate names no role: {problem}").into())
+                    }
+                    None => Principal::with_roles(roles),
+                }
             }
             Credential::Token(token) => match policy.token_roles(token) {
                 Ok(roles) => Principal::Roles(roles.into()),

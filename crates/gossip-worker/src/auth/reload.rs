@@ -1,9 +1,10 @@
 //! Reloads the TLS files, the token keys and the grants, and watches the expiry of this node's certificate.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use gossip_core::coordination::Invalid;
-use gossip_tls::{Credentials, Problem};
+use gossip_tls::{Credentials, Problem, TlsConfig};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -79,17 +80,28 @@ fn watch_source(
     std::thread::Builder::new().name("reload".into()).spawn(run).map(drop)
 }
 
-/// Reports the time left on this node's certificates, and sets `expired` while peers and clients would reject them.
+/// Reports the time left on this node's certificates, and sets `expired` while peers and clients would reject them: after their
+/// expiry, or after the removal of their CA.
 pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sender<bool>) {
     let mut last_warning = None::<Instant>;
+    let mut last_valid = credentials.config();
     loop {
         let config = credentials.config();
         if let Some(left) = time_left(&config) {
             metrics::gauge!("gossip_certificate_expires_seconds").set(left.as_secs_f64());
             // The chain may include an expired intermediate that verification does not need.
-            let is_expired = left.is_zero() && config.verify_client(&config.own).is_err();
-            if expired.send_if_modified(|was| std::mem::replace(was, is_expired) != is_expired) && is_expired {
-                tracing::warn!("this node's certificate has expired: the node is not ready until it is renewed");
+            let needs_check = left.is_zero() || !Arc::ptr_eq(&config, &last_valid);
+            let problem = needs_check.then(|| config.verify_client(&config.own).err()).flatten();
+            let changed =
+                expired.send_if_modified(|was| std::mem::replace(was, problem.is_some()) != problem.is_some());
+            match problem {
+                Some(problem) if changed => {
+                    tracing::warn!(
+                        "this node is not ready until --tls-cert is renewed from a CA in --tls-ca: {problem}"
+                    );
+                }
+                Some(_) => {}
+                None => last_valid = config,
             }
             if left < EXPIRY_WARNING && last_warning.is_none_or(|at| at.elapsed() >= DAY) {
                 let days = left.as_secs() / DAY.as_secs();
@@ -98,5 +110,16 @@ pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sende
             }
         }
         sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// Returns when one of the CAs that were trusted `before` is removed.
+pub(super) async fn ca_removed(credentials: &Credentials, before: &TlsConfig) {
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        let now = credentials.config();
+        if before.ca.iter().any(|ca| !now.ca.contains(ca)) {
+            return;
+        }
     }
 }

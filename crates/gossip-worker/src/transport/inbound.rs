@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use gossip_core::consensus::Members;
 use gossip_core::level::Level;
 use gossip_core::starts::Start;
 use gossip_proto::errors::{ErrorDetail, broken};
@@ -17,7 +16,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::alive::{OpenStreams, Restart};
 use super::liveness::{self, Reports};
 use super::presence::{Entry, Presence, Processes, write_token};
-use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, node_id_at};
+use super::{Addresses, LIFE, Local, MAX_SNAPSHOT, SET_BACK, codec, is_removed, node_id_at, was_removed};
 use crate::accept::ConnectionInfo;
 use crate::auth::AuthContext;
 use crate::driver::Handle;
@@ -52,7 +51,7 @@ impl Roster {
         let id = hello.from;
         let name = &hello.from_name;
         let own = &self.local.name;
-        if removed(&self.core, id) {
+        if is_removed(&self.core, id) {
             let problem = format!(
                 "{own} reports that {name} (node {id}) was removed from the cluster. If it was replaced, start it with an empty folder and --join"
             );
@@ -130,11 +129,12 @@ impl Roster {
         let identity_file = Arc::clone(&self.identity_file);
         let core = self.core.clone();
         // This writes and syncs a file.
-        let written =
-            tokio::task::spawn_blocking(move || match identity_file.remember(id, life, |id| removed(&core, id))? {
+        let written = tokio::task::spawn_blocking(move || {
+            match identity_file.remember(id, life, |id| is_removed(&core, id))? {
                 Ok(()) => identity_file.meet(id, &start),
                 stranger => Ok(stranger),
-            });
+            }
+        });
         match written.await {
             Ok(Ok(known)) => Ok(known),
             Ok(Err(error)) => Err(broken(error.to_string())),
@@ -167,15 +167,6 @@ fn duplicate(own: &str, name: &str, id: u64) -> String {
     format!(
         "{own} reports that two processes run as {name} (node {id}) with copies of one data folder. The cluster continues with the other one. Stop this one, empty its folder, and add it to the cluster under a name of its own"
     )
-}
-
-fn removed(core: &Handle, id: u64) -> bool {
-    was_removed(&core.members().borrow(), id)
-}
-
-/// Whether this id belongs to a removed node.
-fn was_removed(members: &Members, id: u64) -> bool {
-    id < members.next_id && !members.nodes.iter().any(|member| member.id == id)
 }
 
 /// The peer service.

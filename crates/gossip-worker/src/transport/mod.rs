@@ -21,6 +21,7 @@ pub use outbound::Outbound;
 use std::error::Error as _;
 use std::time::Duration;
 
+use gossip_core::consensus::Members;
 use gossip_core::level::Level;
 use gossip_core::starts::Start;
 use gossip_proto::errors::ErrorDetail;
@@ -30,6 +31,7 @@ use gossip_tls::Dialer;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::auth::Auth;
+use crate::driver::Handle;
 
 /// The size limit for a peer's message. It leaves room for one entry beyond Raft's own limit.
 pub const MAX_MESSAGE: usize = 16 << 20;
@@ -83,6 +85,15 @@ impl Local {
             marks: self.start.marks.iter().copied().collect(),
         }
     }
+}
+
+fn is_removed(core: &Handle, id: u64) -> bool {
+    was_removed(&core.members().borrow(), id)
+}
+
+/// Whether this id belongs to a removed node. Ids are never reused.
+fn was_removed(members: &Members, id: u64) -> bool {
+    id < members.next_id && !members.nodes.iter().any(|member| member.id == id)
 }
 
 /// Why a connection to a peer failed.

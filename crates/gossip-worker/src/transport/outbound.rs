@@ -9,7 +9,7 @@ use tokio::runtime;
 
 use super::link::{self, Peer};
 use super::queue::{Queue, queue};
-use super::{Addresses, Local};
+use super::{Addresses, Local, is_removed};
 use crate::driver::Handle;
 use crate::store::IdentityFile;
 
@@ -93,6 +93,10 @@ impl Outbound {
 
     /// Sends a gossip packet. The node need not be a member yet.
     pub fn gossip(&mut self, to: NodeId, address: Option<String>, packet: Vec<u8>) {
+        // The gossip remembers a removed node for a while, and its replacement may have the same address.
+        if self.core.get().is_some_and(|core| is_removed(core, to)) {
+            return;
+        }
         if let Some(address) = address
             && !self.known.contains_key(&to)
         {

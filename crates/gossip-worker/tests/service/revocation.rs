@@ -16,7 +16,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Request;
 
 use crate::certs::Certs;
-use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, scrape, until};
+use crate::kit::{Cluster, RUN, TEST_TIMEOUT, free_addresses, gossipctl, scrape, until};
 use crate::tls::connect;
 use crate::tokens::{CRAWLER, Issuer, client, keys};
 
@@ -160,6 +160,46 @@ async fn a_removed_ca_closes_connections_although_the_key_file_is_broken() {
 }
 
 #[tokio::test]
+async fn a_removed_ca_loses_access_to_a_node_whose_own_certificate_is_from_that_ca() {
+    let setup = Setup::new().await;
+    let old = setup.certs.copy();
+    let new = Certs::of_three_nodes();
+    let new_ca = fs::read_to_string(new.file("ca.crt")).unwrap();
+    let client = setup.certificate_client(&old, "operator");
+    assert!(watch_ends_after(&client, || setup.write("ca.crt", &new_ca)).await.contains("not signed by a trusted CA"));
+    until("not ready", async || scrape(&setup.metrics).contains("\ngossip_ready 0")).await;
+    until("the warning", async || setup.cluster.nodes[0].log().contains("renewed from a CA in --tls-ca")).await;
+
+    for file in ["n1.crt", "n1.key"] {
+        setup.write(file, &fs::read_to_string(new.file(file)).unwrap());
+    }
+    until("ready", async || scrape(&setup.metrics).contains("\ngossip_ready 1")).await;
+    setup.certificate_client(&new, "operator").status().await.unwrap();
+}
+
+#[tokio::test]
+async fn status_names_the_cause_for_each_node_without_a_result() {
+    let setup = Setup::new().await;
+    let node = setup.cluster.nodes[0].address.clone();
+    let status = |endpoints: &[String], certs: &Certs, name: &str| {
+        let flags = certs.flags(name);
+        let args: Vec<_> = flags.iter().map(String::as_str).chain(["status"]).collect();
+        let output = gossipctl(endpoints, &args);
+        (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
+    };
+    let (code, text) = status(&[node.clone(), free_addresses(1).remove(0)], &setup.certs, "operator");
+    assert!(code == 3 && text.contains("1 of 2 nodes did not respond"), "{code}: {text}");
+    setup.certs.odd("empty", "operator/", -1, 1);
+    let (code, text) = status(std::slice::from_ref(&node), &setup.certs, "empty");
+    assert!(
+        code == 1 && text.contains("has an empty tenant") && text.contains("rejected the credentials"),
+        "{code}: {text}"
+    );
+    let (code, text) = status(&[node], &Certs::of_three_nodes(), "operator");
+    assert!(code == 3 && text.contains("cannot verify the node: the certificate is not signed"), "{code}: {text}");
+}
+
+#[tokio::test]
 async fn a_node_rejects_a_renewal_without_client_auth_and_is_not_ready_while_its_certificate_is_expired() {
     let setup = Setup::new().await;
     let log_has = async |text| until(text, async || setup.cluster.nodes[0].log().contains(text)).await;
@@ -171,6 +211,10 @@ async fn a_node_rejects_a_renewal_without_client_auth_and_is_not_ready_while_its
     until("not ready", async || scrape(&setup.metrics).contains("\ngossip_ready 0")).await;
     assert!(!setup.cluster.client.status().await.unwrap().ready);
     log_has("certificate has expired").await;
+    let flags = setup.certs.flags("operator");
+    let args: Vec<_> = flags.iter().map(String::as_str).chain(["status"]).collect();
+    let cause = String::from_utf8(gossipctl(setup.cluster.client.endpoints(), &args).stderr).unwrap();
+    assert!(cause.contains("cannot verify the node: the certificate has expired"), "{cause}");
     setup.certs.make(&["node", "n1"]);
     until("ready", async || scrape(&setup.metrics).contains("\ngossip_ready 1")).await;
 }
