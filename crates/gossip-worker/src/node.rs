@@ -54,6 +54,9 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// caps this at `net.core.somaxconn`.
 const BACKLOG: u32 = 65_535;
 
+const REMOVED: &str = "this node was removed from the cluster: stopping. Its data folder cannot be used again. To rejoin \
+    after `gossipctl replace` or `gossipctl add`, empty the folder and start the node with --join";
+
 /// The signals of a shutdown.
 #[derive(Debug)]
 struct Shutdown {
@@ -192,6 +195,7 @@ fn start_core(
     let slot = Arc::new(OnceLock::new());
     let runtime = tokio::runtime::Handle::current();
     let met = identity_file.met();
+    let recorded_level = identity_file.level();
     let outbound = Outbound::new(local.clone(), identity_file, members, addresses.clone(), Arc::clone(&slot), runtime);
     let outbound = Arc::new(Mutex::new(outbound));
     let shared = Arc::clone(&outbound);
@@ -207,6 +211,7 @@ fn start_core(
         group,
         DriverConfig {
             storage: disk,
+            recorded_level,
             clock,
             planted: settings.planted,
             in_flight_bytes: settings.in_flight_bytes,
@@ -228,9 +233,9 @@ async fn wait(
 ) -> Result<(), Exit> {
     tokio::select! {
         () = signals.shutdown_requested() => {}
-        () = removed(core) => tracing::warn!("this node was removed from the cluster: stopping"),
+        () = removed(core) => tracing::warn!("{REMOVED}"),
         rejection = core.rejected() => match rejection {
-            PeerRejection::Removed(line) => tracing::warn!(%line, "this node was removed from the cluster: stopping"),
+            PeerRejection::Removed(line) => tracing::warn!(%line, "{REMOVED}"),
             PeerRejection::Incompatible(line) => return Err(Exit::Config(line)),
             PeerRejection::SetBack(line) => {
                 identity_file.give_up(&line)?;

@@ -94,6 +94,8 @@ pub enum Stopped {
 pub struct DriverConfig<F> {
     /// The node's store.
     pub storage: store::Disk,
+    /// The level in the identity file. The commit index is stored lazily, so after a crash the applied level may be lower.
+    pub recorded_level: Level,
     /// The node's clock.
     pub clock: Clock,
     /// The planted bug.
@@ -158,7 +160,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         let (applied, applied_receiver) = watch::channel(0);
         let (ready, ready_receiver) = watch::channel(false);
         let (members, members_receiver) = watch::channel(group.members().clone());
-        let (level, level_receiver) = watch::channel(group.level());
+        let (level, level_receiver) = watch::channel(group.level().max(parts.recorded_level));
         let published = Published {
             applied: applied_receiver,
             ready: ready_receiver,
@@ -257,6 +259,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
                 let machine = self.group.machine();
                 let mut status = self.group.status();
                 status.ready &= !self.disk.hangs();
+                status.level = status.level.max(*self.level.borrow());
                 // The caller may have disconnected.
                 let totals = machine.totals();
                 let levels = self.group.levels();
@@ -405,6 +408,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
     fn publish(&mut self) {
         let mut status = self.group.status();
         status.ready &= !self.disk.check();
+        status.level = status.level.max(*self.level.borrow());
         self.applied.send_if_modified(|published| std::mem::replace(published, status.applied) != status.applied);
         self.ready.send_if_modified(|published| std::mem::replace(published, status.ready) != status.ready);
         if *self.members.borrow() != *self.group.members() {

@@ -51,6 +51,7 @@ impl Startup {
             node_id: identity.id,
             cluster_id: identity.cluster.clone(),
             build: crate::build(),
+            level: identity.level().0,
             loading: true,
             ..v1::StatusResponse::default()
         };

@@ -46,8 +46,14 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
     }
     let leader = cluster.at(cluster.leader().await).status().await.unwrap();
     assert_eq!(leader.levels.into_iter().collect::<Vec<_>>().len(), 3);
-    // The level never decreases, even with `--hold-level`.
+    // The level never decreases, even without a leader that repeats the commit index, and even with `--hold-level`.
     cluster.nodes.iter_mut().for_each(Node::kill);
+    for index in 0..3 {
+        cluster.nodes[index].start();
+        until("the status", async || cluster.at(index).status().await.is_ok_and(|status| !status.loading)).await;
+        assert_eq!(level(&cluster, index).await, Some(2));
+        cluster.nodes[index].kill();
+    }
     for index in 0..3 {
         let name = cluster.nodes[index].name.clone();
         let address = cluster.nodes[index].address.clone();

@@ -73,3 +73,27 @@ async fn a_founder_that_restarts_empty_while_its_peers_are_down_is_detected_late
     cluster.nodes[2].start();
     replaced(&cluster).await;
 }
+
+#[tokio::test]
+async fn a_replaced_node_explains_its_exit_and_is_no_longer_dialed_under_its_old_id() {
+    let mut cluster = pods().await;
+    cluster.nodes[2].kill();
+    let done = gossipctl(&cluster.client.endpoints()[..2], &["replace", "n3", "--timeout", "60s"]);
+    assert!(done.status.success(), "{done:?}");
+    cluster.nodes[2].start();
+    assert_eq!(cluster.nodes[2].ended().code(), Some(0));
+    let log = cluster.nodes[2].log();
+    assert!(log.contains("empty the folder and start the node with --join"), "{log}");
+
+    fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
+    cluster.nodes[2].start();
+    cluster.ready().await;
+    // The new node logs a rejection after each restart if a peer still dials its predecessor.
+    cluster.nodes[2].kill();
+    fs::write(cluster.folder.path().join("n3.log"), "").unwrap();
+    cluster.nodes[2].start();
+    cluster.ready().await;
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let log = cluster.nodes[2].log();
+    assert!(!log.contains("expected node 3"), "{log}");
+}
