@@ -98,7 +98,7 @@ async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCa
             let text = match limit {
                 None => format!("{run} has no limit"),
                 Some(0) => format!("{run} is paused; running commands will finish"),
-                Some(limit) => format!("{run} is limited to {limit} at once"),
+                Some(limit) => format!("{run} is limited to {limit} at a time"),
             };
             return Ok(under(op, show::done(text, json!({ "run": run, "limit": limit }))));
         }

@@ -169,8 +169,8 @@ fn uris<'a>(certificate: &X509Certificate<'a>) -> Vec<&'a str> {
 fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     let key_file = dir.join("ca.key");
     let cert_file = dir.join("ca.crt");
-    let key =
-        fs::read(&key_file).map_err(|e| file_error(&key_file, format!("{e}: make it with `gossipctl certs init`")))?;
+    let key = fs::read(&key_file)
+        .map_err(|e| file_error(&key_file, format!("{e}: create it with `gossipctl certs init`")))?;
     let key = pem::private_key(&key).map_err(|e| file_error(&key_file, e))?;
     let key = KeyPair::try_from(&key)
         .map_err(|e| file_error(&key_file, format!("{e}; `openssl pkey` converts a key to PKCS #8")))?;
@@ -182,7 +182,8 @@ fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
         })
     };
     let ca = certificates.iter().find(is_usable);
-    let ca = ca.ok_or_else(|| file_error(&cert_file, "it holds no unexpired certificate that matches ca.key"))?;
+    let ca =
+        ca.ok_or_else(|| file_error(&cert_file, "the file contains no unexpired certificate that matches ca.key"))?;
     Issuer::from_ca_cert_der(ca, key).map_err(|e| file_error(&cert_file, e))
 }
 

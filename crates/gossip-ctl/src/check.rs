@@ -61,7 +61,7 @@ impl Measurements {
         });
         let verdict = verdict.unwrap_or_else(|why| why);
         let text = format!(
-            "{} writes by {WORKERS} workers, {a_second:.0} a second\nhalf took up to {half:.1} ms, 99 % up to {most:.1} ms, the slowest {all:.1} ms\n\
+            "{} writes by {WORKERS} workers, {a_second:.0} per second\nlatency: p50 {half:.1} ms, p99 {most:.1} ms, max {all:.1} ms\n\
              if the nodes set --election-timeout-ms, pass the same value here\n{verdict}",
             self.latencies.len()
         );

@@ -13,7 +13,7 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
         ClusterCommand::Transfer { to } => {
             // A transfer has no op id to report.
             let leader = client.transfer_leader(to.as_deref()).await.map_err(read)?;
-            return Ok(show::done(format!("{leader} leads"), json!({ "leader": leader })));
+            return Ok(show::done(format!("{leader} is the leader"), json!({ "leader": leader })));
         }
         ClusterCommand::Add { name, address } => {
             let result = client.add_node_under(op, &name, &address).await;

@@ -29,7 +29,7 @@ pub(crate) fn read<T: DeserializeOwned>(dir: &DataDir, name: &str) -> Result<Opt
 pub(crate) fn write<T: Serialize>(dir: &DataDir, name: &str, value: &T) -> Result<(), StoreError> {
     let path = dir.join(name);
     let temporary = dir.join(&format!("{name}.new"));
-    let body = serde_json::to_string_pretty(value).expect("these values can be written as JSON");
+    let body = serde_json::to_string_pretty(value).expect("the value is always serializable");
     let replace = || {
         let file = dir.backend.open(&temporary, OpenMode::Truncate)?;
         file.write_at(format!("{}\n{body}", checksum(&body)).as_bytes(), 0)?;

@@ -147,7 +147,7 @@ fn lost_durable_vote_is_detected() {
         let (kept, lost) = if level.has_journal() { (2, 3) } else { (1, 2) };
         assert_eq!(
             refused,
-            format!("the store is damaged: write {lost} was durable, and the newest in the store is {kept}")
+            format!("the store is damaged: write {lost} was durable, but the store ends at write {kept}")
         );
     }
 }

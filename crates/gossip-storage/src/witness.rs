@@ -63,7 +63,7 @@ impl Witness {
             return Ok(());
         }
         let recorded = self.recorded;
-        Err(StoreError::Damaged(format!("write {recorded} was durable, and the newest in the store is {found}")))
+        Err(StoreError::Damaged(format!("write {recorded} was durable, but the store ends at write {found}")))
     }
 
     /// Records that this write is durable.

@@ -166,7 +166,7 @@ fn verify_node(
     roots: &Arc<RootCertStore>,
     client_verifier: &dyn ClientCertVerifier,
 ) -> Result<(), String> {
-    let (leaf, intermediates) = chain.split_first().ok_or("it holds no certificate")?;
+    let (leaf, intermediates) = chain.split_first().ok_or("the file contains no certificate")?;
     let server_verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), provider());
     let server_verifier = server_verifier.build().map_err(|e| e.to_string())?;
     let name = ServerName::try_from(NODE).map_err(|e| e.to_string())?;
@@ -190,7 +190,7 @@ fn certified_key(
         Error::InconsistentKeys(_) => Problem::new(
             "key",
             key_file,
-            format!("it is not the key of the first certificate in {}", cert_file.display()),
+            format!("the key does not match the first certificate in {}", cert_file.display()),
         ),
         Error::InvalidCertificate(_) => Problem::new("cert", cert_file, explain(&error)),
         error => Problem::new("key", key_file, error),

@@ -40,7 +40,7 @@ fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
     for (number, section) in text.split(BEGIN).enumerate() {
         let mut rest = section;
         if number > 0 {
-            let (label, after) = section.split_once(DASHES).ok_or("it has an incomplete BEGIN line")?;
+            let (label, after) = section.split_once(DASHES).ok_or("the file has an incomplete BEGIN line")?;
             let (body, after) = after
                 .split_once(&format!("{END}{label}{DASHES}"))
                 .ok_or_else(|| format!("block {number} has no END line: is the file truncated?"))?;
@@ -75,7 +75,10 @@ pub fn certificates(bytes: &[u8]) -> Result<Bundle, String> {
         }
     }
     if bundle.certificates.is_empty() {
-        return Err(format!("it holds no certificate (PEM, {BEGIN}CERTIFICATE{DASHES}){}", binary_hint(bytes)));
+        return Err(format!(
+            "the file contains no certificate (PEM, {BEGIN}CERTIFICATE{DASHES}){}",
+            binary_hint(bytes)
+        ));
     }
     Ok(bundle)
 }
@@ -87,7 +90,10 @@ pub fn certificates(bytes: &[u8]) -> Result<Bundle, String> {
 pub fn private_key(bytes: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
     let key = blocks(bytes)?.into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
     let Some(Block { label, body: Some(body) }) = key else {
-        return Err(format!("it holds no private key (PEM, {BEGIN}PRIVATE KEY{DASHES}){}", binary_hint(bytes)));
+        return Err(format!(
+            "the file contains no private key (PEM, {BEGIN}PRIVATE KEY{DASHES}){}",
+            binary_hint(bytes)
+        ));
     };
     if label.starts_with("ENCRYPTED") || body.starts_with("Proc-Type:") {
         return Err("the key is encrypted: remove its passphrase with `openssl pkey`".into());

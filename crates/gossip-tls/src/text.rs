@@ -16,7 +16,7 @@ pub fn decode(bytes: &[u8]) -> Result<String, String> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
         _ => String::from_utf8(bytes.to_vec()).ok(),
     };
-    let text = text.filter(|text| !text.contains('\0')).ok_or("it is not UTF-8 text: save it in that encoding")?;
+    let text = text.filter(|text| !text.contains('\0')).ok_or("the file is not UTF-8 text: save it as UTF-8")?;
     Ok(text.replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n"))
 }
 

@@ -39,7 +39,7 @@ pub(crate) fn explain(error: &Error) -> String {
             "the certificate is not signed by a trusted CA".into()
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            format!("the certificate is not a node's: it lacks the DNS name {NODE}")
+            format!("the certificate is not a node certificate: it lacks the DNS name {NODE}")
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "the certificate is missing an extended key usage: clients need clientAuth, and nodes also serverAuth"

@@ -261,7 +261,7 @@ fn named_addresses(field: &str, text: &str) -> Result<BTreeMap<String, String>, 
             return Err(Invalid::new(field, format!("two nodes at {address}")));
         }
         if pairs.insert(name.to_owned(), address.to_owned()).is_some() {
-            return Err(Invalid::new(field, format!("{name} is named twice")));
+            return Err(Invalid::new(field, format!("{name} is listed twice")));
         }
     }
     Ok(pairs)
@@ -371,7 +371,7 @@ impl NodeArgs {
         if let Some(join) = &self.join {
             cluster.seeds = items(join).map(str::to_owned).collect();
             if cluster.seeds.is_empty() {
-                return Err(Invalid::new("--join", "names no address"));
+                return Err(Invalid::new("--join", "contains no address"));
             }
             cluster.seeds.iter().try_for_each(|seed| check_address("--join", seed))?;
             // The node would join, but no peer could connect to it.

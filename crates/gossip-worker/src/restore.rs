@@ -62,7 +62,7 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     if files.len() > 1 {
         print(&format!("{} is the newest backup", file.display()));
     }
-    print(&format!("{}: {id} begins with {summary}", data.display()));
+    print(&format!("{}: {id} was restored with {summary}", data.display()));
     Ok(())
 }
 

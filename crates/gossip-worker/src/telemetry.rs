@@ -146,7 +146,7 @@ fn describe() {
             "Memory reserved for requests, by kind: arriving (still being received), mutations or reads.",
         ),
         ("gossip_waiters", "Requests queued for a lease."),
-        ("gossip_runs", "Runs that were not deleted."),
+        ("gossip_runs", "Existing runs, including ended ones."),
         ("gossip_shards", "Shards, by status."),
         ("gossip_leases", "Unexpired leases, as of the last applied log entry."),
         ("gossip_oldest_cursor_seconds", "The longest time since a leased shard's cursor moved."),

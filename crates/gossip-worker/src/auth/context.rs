@@ -92,7 +92,7 @@ pub fn authenticate(
         return Err(context.denial(None));
     }
     if rule.is_none() && context.principal != Principal::Anonymous {
-        return Err(Status::unimplemented("this node does not know the method"));
+        return Err(Status::unimplemented("this node does not support the method"));
     }
     request.extensions_mut().insert(context);
     Ok(())

@@ -50,7 +50,7 @@ struct Entry {
 
 impl KeySet {
     pub(super) fn parse(json: &str) -> Result<Self, String> {
-        let not_a_set = |problem: &dyn std::fmt::Display| format!("it is not a JSON Web Key Set: {problem}");
+        let not_a_set = |problem: &dyn std::fmt::Display| format!("the file is not a JSON Web Key Set: {problem}");
         let document: Value = serde_json::from_str(json).map_err(|e| not_a_set(&e))?;
         let entries = document["keys"].as_array().ok_or_else(|| not_a_set(&"it has no \"keys\" array"))?;
         let mut set = KeySet { keys: Vec::new(), ignored: Vec::new() };
@@ -62,7 +62,9 @@ impl KeySet {
         }
         if set.keys.is_empty() {
             let reasons: String = set.ignored.iter().map(|entry| format!("; {entry}")).collect();
-            return Err(format!("it holds no public key for signatures (RSA, P-256, P-384 or Ed25519){reasons}"));
+            return Err(format!(
+                "the file contains no public key for signatures (RSA, P-256, P-384 or Ed25519){reasons}"
+            ));
         }
         Ok(set)
     }

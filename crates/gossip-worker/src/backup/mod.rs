@@ -113,7 +113,7 @@ impl Backup {
 
     /// Computes the checksum. Takes time in proportion to the state.
     pub fn seal(self) -> Sealed {
-        let head = serde_json::to_string(&self.head).expect("numbers and text are JSON");
+        let head = serde_json::to_string(&self.head).expect("the header is always serializable");
         let head = format!("{MARK}{FORMAT}\n{head}\n").into_bytes();
         let sum = Sha256::new().chain_update(&head).chain_update(&self.state).finalize().into();
         Sealed { head, state: self.state, sum }

@@ -71,7 +71,7 @@ fn start(args: NodeArgs) -> Result<(), Exit> {
     let settings = args.settings().map_err(|problem| {
         let line: Vec<_> = std::env::args_os().collect();
         let variable = gossip_flags::variable(&Cli::command(), &line, &problem.field);
-        let source = variable.map(|name| format!(" ({} has its value from {name})", problem.field));
+        let source = variable.map(|name| format!(" ({} was set by {name})", problem.field));
         Exit::Config(format!("{problem}{}", source.unwrap_or_default()))
     })?;
     telemetry::start_logs(&log, format).map_err(|e| Exit::Config(e.to_string()))?;

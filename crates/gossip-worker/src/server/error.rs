@@ -54,7 +54,7 @@ fn describe(refusal: &Refusal, leader: Option<&Member>) -> String {
         }
         Refusal::NotLeader { .. } => leader.map_or_else(
             || refusal.to_string(),
-            |Member { name, address, .. }| format!("{name} at {address} leads, not this node"),
+            |Member { name, address, .. }| format!("the leader is {name} at {address}, not this node"),
         ),
         _ => refusal.to_string(),
     }

@@ -124,7 +124,7 @@ impl CountedBody {
     fn admit(&mut self, length: usize) -> Result<(), Status> {
         match self.from {
             Origin::Peer if length > MAX_HELLO => {
-                let problem = format!("a peer's hello has at most {MAX_HELLO} bytes, not {length}");
+                let problem = format!("the peer's hello message has {length} bytes; the limit is {MAX_HELLO}");
                 Err(ErrorDetail::new("INVALID_ARGUMENT", problem).with("field", "hello").into_status())
             }
             Origin::Caller if length > SMALL && length <= LARGEST_REQUEST => {

@@ -92,6 +92,6 @@ pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> 
     if status.cluster_id == local.cluster {
         Ok(status.node_id)
     } else {
-        Err(format!("{} of cluster {} has this address", status.node, status.cluster_id))
+        Err(format!("this address belongs to {} of cluster {}", status.node, status.cluster_id))
     }
 }

@@ -66,14 +66,14 @@ impl Roster {
         known.map_err(|stranger| match stranger {
             PeerRejection::OtherFolder => {
                 let problem = format!(
-                    "{own} has known {name} (node {id}) with another data folder: the writes it acknowledged are lost. {}",
+                    "{own} has seen {name} (node {id}) with a different data folder: the writes it acknowledged are lost. {}",
                     recovery_hint(name)
                 );
                 self.refusal("NODE_REPLACED", problem).into_status()
             }
             PeerRejection::RolledBack => {
                 let problem = format!(
-                    "{own} has seen a newer state of {name} (node {id}): its data folder was set back to an older copy, or another process runs from a copy. The writes it acknowledged since are lost. {}",
+                    "{own} has seen a newer state of {name} (node {id}): its data folder was rolled back to an older copy, or another process runs from a copy. The writes it acknowledged since are lost. {}",
                     recovery_hint(name)
                 );
                 self.refusal("NODE_REPLACED", problem).with(SET_BACK, true).into_status()
@@ -256,7 +256,7 @@ impl Inbound {
         tokio::spawn(async move {
             let problem = match node_id_at(&address, &local).await {
                 Ok(node) if node == from => return addresses.found(from, &address),
-                Ok(node) => format!("node {node} has this address"),
+                Ok(node) => format!("this address belongs to node {node}"),
                 Err(problem) => problem,
             };
             tracing::warn!(peer = from, %address, %problem, "a peer is unreachable at its advertised address");

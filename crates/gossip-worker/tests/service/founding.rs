@@ -75,9 +75,7 @@ async fn a_folder_of_an_earlier_cluster_stops_no_other_node() {
     cluster.nodes[2].start();
     until("each side to refuse the other", async || {
         let log = cluster.nodes[2].log();
-        ["n1 has known n3", "n2 has known n3", "n3 has known n1", "n3 has known n2"]
-            .iter()
-            .all(|words| log.contains(words))
+        ["n1 has seen n3", "n2 has seen n3", "n3 has seen n1", "n3 has seen n2"].iter().all(|words| log.contains(words))
     })
     .await;
     tokio::time::sleep(Duration::from_millis(500)).await;

@@ -52,7 +52,7 @@ async fn peers_reject_a_rolled_back_folder_and_it_stays_unusable() {
         assert_eq!(cluster.nodes[2].ended().code(), Some(2), "{}", cluster.nodes[2].log());
     }
     assert!(
-        cluster.nodes[2].log().contains("its data folder was set back to an older copy"),
+        cluster.nodes[2].log().contains("its data folder was rolled back to an older copy"),
         "{}",
         cluster.nodes[2].log()
     );

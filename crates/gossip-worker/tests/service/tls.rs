@@ -206,8 +206,8 @@ async fn invalid_certificates_are_rejected_in_one_line() {
         ("foreign", "--tls-cert: DIR/foreign.crt: the certificate is not signed by a trusted CA"),
         ("worker-n1", "--tls-cert: DIR/worker-n1.crt: the certificate is"),
         ("n2", "--tls-cert: DIR/n2.crt: the certificate must have this node's URI gossip:node/n1"),
-        ("misfit", "--tls-key: DIR/misfit.key: it is not the key of"),
-        ("empty", "--tls-cert: DIR/empty.crt: it holds no certificate"),
+        ("misfit", "--tls-key: DIR/misfit.key: the key does not match the first certificate in"),
+        ("empty", "--tls-cert: DIR/empty.crt: the file contains no certificate"),
         ("missing", "--tls-cert: DIR/missing.crt: No such file"),
     ] {
         let ended = run_to_end(&[&usual[..], &strs(&certs.flags(name))].concat());

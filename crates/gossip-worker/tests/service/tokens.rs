@@ -131,7 +131,7 @@ async fn invalid_token_files_are_rejected() {
     for (tls, flags, words) in [
         (&tls[..], vec!["--token-keys", &good], "--grants: is missing"),
         (&tls, vec!["--token-audience", "a", "--grants", &grants], "--token-audience: requires --token-keys"),
-        (&tls, vec!["--token-keys", &bad, "--grants", &grants], "it is not a JSON Web Key Set"),
+        (&tls, vec!["--token-keys", &bad, "--grants", &grants], "the file is not a JSON Web Key Set"),
         (&tls, vec!["--token-keys", &good, "--grants", &king], "line 1: \"king/b\" must be"),
         (&[], vec!["--token-keys", &good, "--grants", &grants], "--token-keys: requires --tls-cert"),
     ] {
