@@ -14,8 +14,6 @@ use crate::journal::Journal;
 
 pub(crate) const FOLDER: &str = "db";
 
-/// The prefix of the metadata keys.
-pub(crate) const META: &[u8] = b"meta/";
 /// The layout: [`VERSION`] or [`JOURNALED`].
 pub(crate) const FORMAT: &[u8] = b"meta/format";
 /// The [`crate::Identity::folder_id`] that this database belongs to.

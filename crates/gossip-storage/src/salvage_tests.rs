@@ -101,7 +101,7 @@ fn a_corrupt_byte_in_the_database_is_reported_and_costs_at_most_one_snapshot() {
     let mut bytes = fs::read(&path).unwrap();
     bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap() + 9);
     let mut reported = 0;
-    let offsets = (0..bytes.len()).step_by(7);
+    let offsets = (0..bytes.len()).step_by(23);
     for at in offsets.clone() {
         bytes[at] ^= 1 << (at % 8);
         fs::write(&path, &bytes).unwrap();

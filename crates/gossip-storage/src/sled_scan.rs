@@ -13,13 +13,16 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use gossip_core::mutants::Planted;
 use gossip_core::record::{is_part, open_bytes};
 
 use crate::backend::Scan;
-use crate::database::META;
+
+/// The prefix of the metadata keys.
+const META: &[u8] = b"meta/";
 
 const SEGMENT_HEADER_LEN: usize = 20;
 
@@ -73,7 +76,6 @@ struct Scanner {
 
 impl Scanner {
     fn read_log(&mut self, path: &Path, segment_size: usize) -> io::Result<()> {
-        use std::os::unix::fs::FileExt;
         let file = fs::File::open(path)?;
         let length = file.metadata()?.len();
         let read = |offset: u64, limit: usize| {
