@@ -149,7 +149,10 @@ fn describe_partial(errors: &[(String, Error)], total: usize) -> (String, Exit) 
     let counts = [(silent, "did not respond"), (rejected, "rejected the credentials")];
     let summary =
         counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} of {total} nodes {what}"));
-    let causes = errors.iter().map(|(endpoint, error)| format!("{endpoint}: {}", show::printable(&error.to_string())));
+    let causes = errors.iter().map(|(endpoint, error)| {
+        let cause = error.message.strip_prefix(&format!("{endpoint}: ")).unwrap_or(&error.message);
+        format!("{endpoint}: {}", show::printable(cause))
+    });
     let text = causes.chain(summary).map(|line| format!("gossipctl: {line}\n")).collect();
     (text, if silent > 0 { Exit::NoAnswer } else { Exit::Refused })
 }

@@ -70,7 +70,8 @@ impl Outbound {
     }
 
     fn knows(&self, member: &Member) -> bool {
-        self.known.get(&member.id).is_some_and(|address| **address == member.address)
+        self.names.contains_key(&member.id)
+            && self.known.get(&member.id).is_some_and(|address| **address == member.address)
     }
 
     /// Sends a Raft message. `members` is the current member list.
@@ -94,7 +95,7 @@ impl Outbound {
     /// Sends a gossip packet. The node need not be a member yet.
     pub fn gossip(&mut self, to: NodeId, address: Option<String>, packet: Vec<u8>) {
         // The gossip remembers a removed node for a while, and its replacement may have the same address.
-        if self.core.get().is_some_and(|core| is_removed(core, to)) {
+        if self.is_removed(to) {
             return;
         }
         if let Some(address) = address
@@ -107,6 +108,13 @@ impl Outbound {
             let name = self.names.get(&to).cloned().unwrap_or_default();
             metrics::counter!("gossip_peer_dropped_packets_total", "peer" => name).increment(1);
         }
+    }
+
+    fn is_removed(&self, id: NodeId) -> bool {
+        // A new node has no member list until its first snapshot, but it knows the members that admitted it.
+        let was_skipped =
+            !self.names.contains_key(&id) && self.names.last_key_value().is_some_and(|(last, _)| id < *last);
+        was_skipped || self.core.get().is_some_and(|core| is_removed(core, id))
     }
 
     /// Returns the link to a node, and creates it if necessary. `None` if its address is unknown.

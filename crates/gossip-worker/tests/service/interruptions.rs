@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use gossip_client::{Consistency, OpId, ShardSpec};
 use nix::sys::signal::Signal;
+use sha2::{Digest, Sha256};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -126,7 +127,11 @@ async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
     }
     let address = cluster.nodes.pop().unwrap().address.clone();
     std::fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
-    cluster.client.remove_node("n3").await.unwrap();
+    // The op id of the removal must stay the same, so that a newer gossipctl can finish the job.
+    let cluster_id = cluster.at(0).status().await.unwrap().cluster_id;
+    let hash = Sha256::digest(format!("replace node 3 of cluster {cluster_id}"));
+    let op = gossip_client::OpId::again(u128::from_be_bytes(*hash.first_chunk().unwrap()));
+    cluster.client.remove_node_under(op, "n3").await.unwrap();
     let endpoints = &cluster.client.endpoints()[..2];
     assert_eq!(gossipctl(endpoints, &["replace", "n33"]).status.code(), Some(1));
     let replaced = gossipctl(endpoints, &["replace", "n3"]);

@@ -86,13 +86,13 @@ async fn a_replaced_node_explains_its_exit_and_is_no_longer_dialed_under_its_old
     assert!(log.contains("empty the folder and start the node with --join"), "{log}");
 
     fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
+    for index in 0..2 {
+        let is_current = async || cluster.at(index).members().await.unwrap().iter().any(|member| member.node_id == 4);
+        until("the new member list", is_current).await;
+    }
     cluster.nodes[2].start();
     cluster.ready().await;
-    // The new node logs a rejection after each restart if a peer still dials its predecessor.
-    cluster.nodes[2].kill();
-    fs::write(cluster.folder.path().join("n3.log"), "").unwrap();
-    cluster.nodes[2].start();
-    cluster.ready().await;
+    // The new node logs a rejection if any node still dials its predecessor.
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     let log = cluster.nodes[2].log();
     assert!(!log.contains("expected node 3"), "{log}");
