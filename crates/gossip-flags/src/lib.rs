@@ -65,7 +65,7 @@ fn with_variables(mut error: clap::Error, command: &Command, line: &[OsString]) 
         };
         for flag in shown.iter().filter_map(|shown| shown.split([' ', '=']).next()) {
             if let Some(name) = variable(command, line, flag) {
-                tips.push(format!("{flag} has its value from {name}").into());
+                tips.push(format!("{flag} was set by {name}").into());
             }
         }
     }
@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn an_error_names_the_variable_with_the_invalid_value() {
-        assert!(error(&["x"]).contains("--number has its value from PATH"), "{}", error(&["x"]));
+        assert!(error(&["x"]).contains("--number was set by PATH"), "{}", error(&["x"]));
         assert!(!error(&["x", "--number", "many"]).contains("PATH"));
-        assert!(!error(&["x", "--number=7", "--other=many"]).contains("has its value"));
+        assert!(!error(&["x", "--number=7", "--other=many"]).contains("was set by"));
     }
 }

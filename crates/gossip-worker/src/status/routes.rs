@@ -152,7 +152,7 @@ impl Site {
         let cluster = self.cluster().await?;
         match self.reports.run(key).await.ok_or_else(|| HttpError::unavailable(STOPPING))? {
             Some(detail) => Ok(html::run(layout, &cluster, &detail)),
-            None => Err(HttpError(StatusCode::NOT_FOUND, format!("this node knows no run {run} in tenant {tenant}"))),
+            None => Err(HttpError(StatusCode::NOT_FOUND, format!("this node has no run {run} in tenant {tenant}"))),
         }
     }
 

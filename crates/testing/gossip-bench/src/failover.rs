@@ -63,7 +63,7 @@ async fn reconnects<const TLS: bool>(times: usize) -> Result<()> {
         results.push(reconnect_once::<TLS>().await?);
     }
     for (column, label) in
-        ["first acquire", "all are served", "CPU of the clients", "CPU of the nodes"].iter().enumerate()
+        ["first acquire", "all clients served", "CPU of the clients", "CPU of the nodes"].iter().enumerate()
     {
         row(Gossip::<TLS>::NAME, label, results.iter().map(|result| result[column]).collect());
     }

@@ -41,7 +41,7 @@ const SIZES: [Size; 4] = [
 /// Prints the tables, up to clusters of `largest` nodes.
 pub(crate) fn print(largest: u64) {
     let sizes: Vec<Size> = SIZES.into_iter().filter(|size| size.nodes <= largest).collect();
-    println!("Gossip in virtual time, every message encoded and counted; default settings but for the rounds.\n");
+    println!("Gossip in virtual time, every message encoded and counted; default settings, except for rounds.\n");
     print_spread(&sizes);
     print_costs(&sizes);
     println!(
@@ -61,10 +61,10 @@ pub(crate) fn print(largest: u64) {
 
 fn print_spread(sizes: &[Size]) {
     println!(
-        "Until all know a fact (push-pull). Rounds: each node opens one exchange a round, all at once, without probes."
+        "Time for a fact to reach all nodes. Rounds: every node starts one push-pull exchange per round, without probes."
     );
     println!(
-        "Seconds: default settings; the interval of exchanges is 0.5 s, in more than 32 nodes stretched by log2(n / 32) + 1."
+        "Seconds: default settings; the exchange interval is 0.5 s, multiplied by log2(n / 32) + 1 above 32 nodes."
     );
     println!("      n   mean    p50    p99    max rounds |    p50    p99    max seconds");
     for size in sizes {
@@ -96,12 +96,12 @@ fn print_costs(sizes: &[Size]) {
 /// Measures how a faulty node affects the healthy ones.
 fn print_troubles(sizes: &[Size]) {
     println!(
-        "\nWith one faulty node, per run: suspicions of healthy nodes, mean / max (each refuted), and deaths of healthy"
+        "\nWith one faulty node: false suspicions per run (mean / max), and healthy nodes declared dead in all runs."
     );
     println!(
-        "ones in all runs. Stall: 4 s of every 6 s for 2 min, judged by all. Deaf, mute: cut off one way for 3 min, judged by"
+        "Stall: paused for 4 s of every 6 s for 2 min, counted on all nodes. Deaf, mute: cannot receive, or send, for 3 min,"
     );
-    println!("the healthy ones, then a minute of healing.");
+    println!("counted on the healthy nodes. Heals: the minute after the partition ends.");
     let [stall, deaf, mute, heals] = ["stall", "deaf", "mute", "heals"];
     println!("      n  loss  runs {stall:>16}  dead {deaf:>16} {heals:>16}  dead {mute:>16} {heals:>16}  dead");
     for size in sizes {

@@ -91,7 +91,7 @@ fn row(
         None => println!("    skipped (go is not installed, or its modules are unavailable)"),
         Some(peer) => {
             let (said, theirs) = peer.judge(&history()?)?;
-            ensure!(said == verdict, "Porcupine says {said} of {name:?}, and we say {verdict}");
+            ensure!(said == verdict, "the verdicts on {name:?} differ: Porcupine {said}, gossip-check {verdict}");
             println!(" {theirs:10.4} {:7.1}x", theirs / ours.search);
         }
     }
@@ -126,7 +126,7 @@ fn verdict<S>(outcome: &Outcome<S>) -> &'static str {
 fn with_a_lie(mut ops: Vec<Op>) -> Result<Vec<Op>> {
     let from = ops.len() * 2 / 3;
     let read = ops[from..].iter_mut().find(|op| op.f == "read-shard" && op.value.some("fence").is_some());
-    let read = read.context("no read in the last third")?;
+    let read = read.context("the last third of the history has no read")?;
     read.value = read.value.clone().with("fence", 1_000_000);
     Ok(ops)
 }
@@ -157,7 +157,7 @@ impl Peer {
     /// Porcupine's verdict, and the seconds that its search took.
     fn judge(&self, history: &Value) -> Result<(String, f64)> {
         let mut child = Command::new(&self.program).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let mut input = child.stdin.take().context("a pipe to Porcupine")?;
+        let mut input = child.stdin.take().context("cannot open Porcupine's stdin")?;
         input.write_all(&serde_json::to_vec(history)?)?;
         drop(input);
         let output = child.wait_with_output()?;

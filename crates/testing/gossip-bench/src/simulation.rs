@@ -16,14 +16,14 @@ const AIM: f64 = 2_000.0;
 pub(crate) fn print(seconds: f64) {
     println!("Simulation, one core; every step of every node is checked");
     let time = Limit::Time(Duration::from_secs_f64(seconds));
-    for (name, judged) in [("without the judge", false), ("and its history judged", true)] {
+    for (name, judged) in [("without history check", false), ("with history check", true)] {
         let swept =
             sweep(Level::Sunny, 1, time, |seed| Plan { judged, ..Plan::new(seed, Level::Sunny, Length::Short) });
         let rate = swept.seeds as f64 / swept.elapsed.as_secs_f64();
         println!(
             "  short seed, 3 nodes, {:.0} operations, {name:24} {rate:8.0} seeds/s, {}",
             swept.operations as f64 / swept.seeds as f64,
-            against(rate, AIM, "the aim")
+            against(rate, AIM, "the target")
         );
     }
     let storm = |seed| Plan { nodes: Some(5), ..Plan::new(seed, Level::Stormy, Length::Long(60)) };
@@ -31,7 +31,7 @@ pub(crate) fn print(seconds: f64) {
     println!(
         "  5 nodes, a minute of faults, and recovery {:34.0} x real time, {}\n",
         speed(&swept),
-        against(speed(&swept), PUBLISHED, "what TigerBeetle published")
+        against(speed(&swept), PUBLISHED, "TigerBeetle's published figure")
     );
 }
 
@@ -51,8 +51,8 @@ mod tests {
 
     #[test]
     fn a_figure_says_whether_it_holds_its_aim() {
-        assert_eq!(against(695.0, AIM, "the aim"), "0.35x the aim, 2000: missed");
-        assert_eq!(against(AIM, AIM, "the aim"), "1.00x the aim, 2000: held");
+        assert_eq!(against(695.0, AIM, "the target"), "0.35x the target, 2000: missed");
+        assert_eq!(against(AIM, AIM, "the target"), "1.00x the target, 2000: held");
         assert_eq!(against(0.999 * PUBLISHED, PUBLISHED, "theirs"), "1.00x theirs, 709: missed");
     }
 }

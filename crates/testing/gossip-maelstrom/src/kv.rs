@@ -92,7 +92,7 @@ impl Service for Kv {
         match answer {
             Answer::Written => Ok(body(json!({ "type": "write_ok" }))),
             Answer::Swapped => Ok(body(json!({ "type": "cas_ok" }))),
-            Answer::Missing => Err(ErrorReply::new(Code::KeyDoesNotExist, "key: was never written")),
+            Answer::Missing => Err(ErrorReply::new(Code::KeyDoesNotExist, "the key does not exist")),
             Answer::Differs(value) => {
                 Err(ErrorReply::new(Code::PreconditionFailed, format!("from: the value is {value}")))
             }
@@ -100,7 +100,7 @@ impl Service for Kv {
     }
 
     fn viewed(view: Option<String>) -> Result<Body, ErrorReply> {
-        let value = view.ok_or_else(|| ErrorReply::new(Code::KeyDoesNotExist, "key: was never written"))?;
+        let value = view.ok_or_else(|| ErrorReply::new(Code::KeyDoesNotExist, "the key does not exist"))?;
         Ok(body(json!({ "type": "read_ok", "value": parse(&value) })))
     }
 }

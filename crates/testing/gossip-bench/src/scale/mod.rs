@@ -148,7 +148,7 @@ async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
             }
         }
     };
-    phase(service, "  while it catches up by a snapshot", during(&client, runs, caught_up)).await
+    phase(service, "  while it catches up from a snapshot", during(&client, runs, caught_up)).await
 }
 
 /// Splits one run into `shards` shards, and makes the calls that involve all of them. The workers use another run.

@@ -34,7 +34,7 @@ pub(super) async fn measure(client: &Client) -> Result<u64> {
 pub(crate) fn load_backup() -> Result<()> {
     let mut stdin = std::io::stdin();
     let head: serde_json::Value = serde_json::from_str(&std::io::stdin().lines().nth(1).context("no backup")??)?;
-    let mut data = vec![0; head["bytes"].as_u64().context("the backup names no size")?.try_into()?];
+    let mut data = vec![0; head["bytes"].as_u64().context("the backup's header has no size")?.try_into()?];
     stdin.read_exact(&mut data)?;
     let snapshot = Some(SnapshotRecord { index: 1, term: 1, data: data.into(), ..SnapshotRecord::default() });
     let before = mib(std::process::id(), "VmRSS")?;

@@ -69,13 +69,15 @@ pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
 /// Describes what cannot be checked because a heal op failed. Such a run cannot pass.
 pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
-        Healing::Open => Some("the faults were not ended, so progress was not checked".to_owned()),
+        Healing::Open => Some("the faults were not healed, so progress was not checked".to_owned()),
         Healing::Truncated => Some("the history is truncated, so progress was not checked".to_owned()),
         Healing::Over { still_faulty } if !still_faulty.is_empty() => {
             let nodes: Vec<&str> = still_faulty.iter().map(AsRef::as_ref).collect();
-            Some(format!("the faults of {} were not ended, so progress was not checked there", nodes.join(", ")))
+            Some(format!("the faults on {} were not healed, so progress was not checked there", nodes.join(", ")))
         }
-        Healing::Over { .. } => last_heal(ops).filter(|heal| has_failed(heal)).map(|_| "the heal failed".to_owned()),
+        Healing::Over { .. } => {
+            last_heal(ops).filter(|heal| has_failed(heal)).map(|_| "healing the faults failed".to_owned())
+        }
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
         let run = runs.of_call(call);
         if let Some((shard, _)) = made(call).find(|(shard, _)| call.f() == "register" && runs.of(shard) != run) {
             for run in [runs.of(&shard), run.clone()] {
-                unclear.insert(run.clone(), format!("run {run} shares the name of shard {shard} with another"));
+                unclear.insert(run.clone(), format!("run {run} and another run both have a shard named {shard}"));
             }
         }
         by_run.entry(run).or_default().push(call);
@@ -29,7 +29,7 @@ pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) 
             calls.extend(&strays);
         }
         if may_be_recreated(&calls) {
-            unclear.insert(run.clone(), format!("run {run} may have been deleted and made again"));
+            unclear.insert(run.clone(), format!("run {run} may have been deleted and created again"));
         }
     }
     if !unclear.is_empty() {

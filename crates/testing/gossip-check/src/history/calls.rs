@@ -114,7 +114,8 @@ pub fn calls(ops: &[Op]) -> Result<Vec<Call<'_>>, HistoryError> {
         if op.typ == OpType::Invoke {
             if let Some(earlier) = open.insert(process, calls.len()) {
                 let earlier = calls[earlier].invoke.index;
-                let message = format!("{process} invokes :{} while its call at index {earlier} is under way", op.f);
+                let message =
+                    format!("{process} invokes :{} while its call at index {earlier} is still in progress", op.f);
                 return Err(unpaired(op, message));
             }
             calls.push(Call { invoke: op, completion: None, at, completed_at: None });

@@ -63,7 +63,9 @@ pub fn open(path: &Path) -> Result<Reader<Box<dyn BufRead>>, FileError> {
     let cannot = |source| FileError::Open { path: path.to_owned(), source };
     let file = File::open(path).map_err(cannot)?;
     if path.is_dir() {
-        return Err(cannot(io::Error::other("it is a folder: pass the history file inside it, such as history.edn")));
+        return Err(cannot(io::Error::other(
+            "the path is a folder: pass the history file inside it, such as history.edn",
+        )));
     }
     text(BufReader::new(file)).map(read).map_err(cannot)
 }

@@ -56,7 +56,7 @@ pub(crate) fn check(facts: &Facts<'_>, wanted: &[MustHappen]) -> (Tally, Vec<Str
                 (calls(facts, f, refused), format!("no {f} was refused as {reason}"))
             }
             MustHappen::GrantAfterFaults { faults, before } => {
-                (grants_after(facts, faults, before), "nothing was granted after the last fault began".to_owned())
+                (grants_after(facts, faults, before), "no lease was granted after the last fault began".to_owned())
             }
         };
         tally.count += count;

@@ -33,7 +33,7 @@ pub(super) fn check(facts: &Facts<'_>, invariant: Invariant, mut tally: Tally) -
 fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
     if !call.ok() {
         let error = call.completion.and_then(|op| op.error.as_ref());
-        return vec![(S6, format!("its outcome could not be read: {}", error.unwrap_or(&Value::Nil)))];
+        return vec![(S6, format!("the job's outcome could not be read: {}", error.unwrap_or(&Value::Nil)))];
     }
     let list = |key| call.output(key).and_then(Value::items).unwrap_or_default();
     let set = |key| list(key).iter().map(name).collect::<BTreeSet<Name<'_>>>();
@@ -41,8 +41,8 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
     let good = &items - &bad;
     let differences = [
         (S4, &(&good - &processed) - &failed, "items were neither processed nor reported as failed"),
-        (S4, &processed - &good, "items were processed that are bad or not in the list"),
-        (S4, &bad - &failed, "bad items are not reported as failed"),
+        (S4, &processed - &good, "items were processed although they must fail or are not in the list"),
+        (S4, &bad - &failed, "failing items are not reported as failed"),
         (S6, &failed - &bad, "items are wrongly reported as failed"),
     ];
     let mut problems = Vec::new();
@@ -54,7 +54,7 @@ fn problems(call: &Call<'_>) -> Vec<(Invariant, String)> {
         problems.push((S4, "an item is reported as failed more than once".to_owned()));
     }
     if (call.output_int("exit-code") == Some(0)) != bad.is_empty() {
-        problems.push((S4, format!("the exit code is wrong for a job with {} bad items", bad.len())));
+        problems.push((S4, format!("the exit code is wrong for a job with {} failing items", bad.len())));
     }
     if let Some(code) = call.output_int("exit-code-after-skip").filter(|code| *code != 0) {
         problems.push((S4, format!("the exit code is {code} after the failed items were skipped")));
@@ -92,7 +92,7 @@ mod tests {
         for (correct, wrong, message) in [
             (r#""c" "#, "", "S4 j: 1 items were neither processed nor reported as failed, such as c"),
             (r#""c" "#, r#""c" "z" "#, "not in the list, such as z"),
-            (r#"["b"]"#, "[]", "bad items are not reported as failed, such as b"),
+            (r#"["b"]"#, "[]", "failing items are not reported as failed, such as b"),
             (r#"["b"]"#, r#"["a" "b"]"#, "S6 j: 1 items are wrongly reported as failed, such as a"),
             (r#"["b"]"#, r#"["b" "b"]"#, "more than once"),
             (":exit-code 5", ":exit-code 0", "the exit code is wrong"),

@@ -67,7 +67,14 @@ fn beliefs_in<'a>(leases: &[Lease<'a>]) -> Vec<Interval<'a>> {
     for lease in leases {
         for (from, to, call) in lease.beliefs() {
             let worker = lease.worker.clone();
-            beliefs.push(Interval { from, to, fence: Some(lease.fence), worker, what: "believed in", at: call.at });
+            beliefs.push(Interval {
+                from,
+                to,
+                fence: Some(lease.fence),
+                worker,
+                what: "believed it held",
+                at: call.at,
+            });
         }
     }
     beliefs
@@ -83,7 +90,7 @@ fn sections<'a>(facts: &Facts<'a>, shard: &str) -> Vec<Interval<'a>> {
             && from < to
         {
             let worker = call.output("worker").map(name).unwrap_or_default();
-            let what = "was in a section under";
+            let what = "was in a critical section with";
             sections.push(Interval { from, to, fence: call.output_int("fence"), worker, what, at: call.at });
         }
     }

@@ -66,7 +66,7 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
     }
     for (node, calls) in asked.into_iter().filter(|(node, _)| facts.healing.must_serve(node)) {
         let silent = !calls.iter().any(|c| c.ok() || finds_nothing(c));
-        let message = || format!("node {node} answered no final read");
+        let message = || format!("node {node} did not respond to any final read");
         tally.add(silent.then(|| facts.violation(message(), calls.iter().map(|c| c.completed_at.unwrap_or(c.at)))));
     }
 }
@@ -94,7 +94,7 @@ fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Ta
         if last.at < exists || is_answered || facts.may_be_deleted(&run, OPEN_END) {
             continue;
         }
-        let message = format!("shard {shard} is in no final read");
+        let message = format!("shard {shard} is missing from all final reads");
         tally.add(Some(facts.violation(message, [exists, last.end()])));
     }
 }

@@ -166,7 +166,7 @@ fn violations_list_their_op_indices() {
     let violation = &verdict.check(S2).unwrap().violations[0];
     assert_eq!(violation.ops, [1, 3, 5]);
     assert_eq!(violation.time, 5_000_000);
-    assert!(violation.message.starts_with("shard s: no order explains the checkpoint"));
+    assert!(violation.message.starts_with("shard s: no linearization explains the checkpoint"));
     // In an excerpt, violations use the ops' own indices.
     let part: Vec<Op> = ops[2..].to_vec();
     let verdict = judge(&part, &Options::only(S2)).unwrap();
@@ -179,7 +179,7 @@ fn ill_formed_history_is_an_error() {
     let twice = "{:process 0 :type :invoke :f :x :time 0}\n{:process 0 :type :invoke :f :y :time 0}";
     assert_eq!(
         lines(twice).unwrap_err().to_string(),
-        "line 2: :process 0 invokes :y while its call at index 0 is under way"
+        "line 2: :process 0 invokes :y while its call at index 0 is still in progress"
     );
     let never = "{:process 3 :type :ok :f :x :time 0}";
     assert_eq!(lines(never).unwrap_err().to_string(), "line 1: :process 3 completes :x, which it never invoked");

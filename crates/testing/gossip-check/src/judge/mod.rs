@@ -291,6 +291,7 @@ fn limit_after_failed_heal(check: Check, facts: &Facts<'_>) -> Check {
 }
 
 fn note(id: Invariant, facts: &Facts<'_>) -> Option<String> {
-    (id == Invariant::S1 && !facts.rates_are_sane)
-        .then(|| "clock rates went beyond the drift margin: overlap of the holders' beliefs was not checked".to_owned())
+    (id == Invariant::S1 && !facts.rates_are_sane).then(|| {
+        "clock rates exceeded the drift margin: lease overlap on the workers' clocks was not checked".to_owned()
+    })
 }

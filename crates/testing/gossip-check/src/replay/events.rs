@@ -144,7 +144,7 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
             continue;
         }
         if let Some(before) = mutation.filter(|before| before.index == event.index) {
-            let what = format!("entry {} answered two calls", event.index);
+            let what = format!("entry {} is in the responses to two different calls", event.index);
             found.add(Mismatch { id: "L", what }, [before.call, event.call]);
         }
         mutation = Some(event);

@@ -63,7 +63,7 @@ impl<'a> Replayer<'a> {
             if self.left.contains(&run) {
                 if call.f() == "delete-run" && call.ok() {
                     // The deleted run's highest fence is unknown, so the fences of all later shards are unknown too.
-                    unsure.push(format!("all after the deletion of {run}"));
+                    unsure.push(format!("all entries after the deletion of {run}"));
                     break;
                 }
                 continue;
@@ -191,7 +191,7 @@ impl<'a> Replayer<'a> {
                 if records.len() != run.shards.len() {
                     return wrong(
                         "S4",
-                        format!("it shows {} shards, but must show {}", records.len(), run.shards.len()),
+                        format!("the response has {} shards, but must have {}", records.len(), run.shards.len()),
                     );
                 }
                 records.iter().try_for_each(|record| check_record(run, record))

@@ -99,7 +99,7 @@ fn trace_is_small_and_marks_the_offending_op() {
     assert_eq!(trace.len(), 5, "two calls and the fault: {trace:#?}");
     assert_eq!(trace[0], "  t=0.0s NEMESIS pause [\"n1\"]");
     assert_eq!(trace[1], "  t=0.0s :invoke acquire s b");
-    assert!(trace[4].contains("← VIOLATION S2: shard s: no order explains the checkpoint"));
+    assert!(trace[4].contains("← VIOLATION S2: shard s: no linearization explains the checkpoint"));
 }
 
 #[test]

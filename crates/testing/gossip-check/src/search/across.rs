@@ -36,7 +36,9 @@ pub(super) fn check_applied(facts: &Facts<'_>, found: &mut Findings) {
             && observed < highest
             && is_fresh(call)
         {
-            let message = format!("a fresh read shows entry {observed}, after entry {highest} was shown");
+            let message = format!(
+                "a linearizable read returned entry {observed}, after an earlier call had returned entry {highest}"
+            );
             found.broken.push(Broken::new("S8", message, [&before, call]));
         }
     }
@@ -79,7 +81,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
             }
         }
         if operation.is_answered && joined(roots.values().copied().cloned()).is_none() {
-            broken("S4", "roots were registered that overlap or own no key", &operation.call);
+            broken("S4", "the registered root shards overlap or have an empty range", &operation.call);
         }
     }
     let status_of = |record: &Value| record.some("status").and_then(status);
@@ -87,7 +89,7 @@ pub(super) fn check_coverage(Recorded { run, calls, operations }: &Recorded<'_>,
         let observed = || records(call).map(|(_, record)| record);
         let has_ended = call.output("status").and_then(status).is_some_and(Status::is_over);
         if has_ended && observed().filter_map(status_of).any(|status| !status.is_over()) {
-            broken("S3", "it has ended, and one of its shards has not", call);
+            broken("S3", "the run has ended, but one of its shards has not", call);
         }
         if observed().any(|record| record.get("start").is_none() || status_of(record).is_none()) {
             continue;

@@ -134,15 +134,15 @@ impl<'a> OpLog<'_, 'a> {
         let wrong = match refusal(call) {
             None if !call.ok() => return,
             None if agrees => None,
-            None if is_same => Some("got another answer".to_owned()),
-            None => Some("was answered for another request".to_owned()),
+            None if is_same => Some("got a different response".to_owned()),
+            None => Some("was accepted for a different request".to_owned()),
             Some(reason) if reason == "op-id-conflict" && !has_same_fields(&first.call, call) => None,
             Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was refused as {reason}")),
         };
         found.checked(&["S5"]);
         let is_gone = first.mutation != Mutation::DeleteRun && self.facts.may_be_deleted(self.run, call.end());
         if let Some(wrong) = wrong.filter(|_| !is_gone && !self.may_forget(first, call)) {
-            let message = format!("op id {} was answered, and then {wrong}", call.op_id().unwrap_or_default());
+            let message = format!("op id {} succeeded, and then {wrong}", call.op_id().unwrap_or_default());
             found.broken.push(Broken::new("S5", message, [&first.call, call]));
         }
     }

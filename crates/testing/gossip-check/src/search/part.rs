@@ -50,7 +50,7 @@ impl<'a, M: Explains> Partition<'a, M> {
         let why =
             failure.states.iter().find_map(|state| self.model.why_not(state, &entry.input, entry.output.as_ref()));
         let Mismatch { id, what } =
-            why.unwrap_or(Mismatch { id: "L", what: "concurrent answers rule it out".to_owned() });
+            why.unwrap_or(Mismatch { id: "L", what: "it conflicts with concurrent responses".to_owned() });
         let id = if culprit.as_ref().is_none_or(is_fresh) { id } else { "S8" };
         let (f, end) = culprit.map_or(("call", 0), |call| (call.f(), call.end()));
         let is_change =
@@ -65,6 +65,6 @@ impl<'a, M: Explains> Partition<'a, M> {
             .chain(concurrent.take(MOST_CONCURRENT));
         let calls = involved.filter_map(|&entry| self.calls[entry].as_ref());
         let calls = calls.filter(|call| call.completed_at.unwrap_or(call.at) <= end);
-        found.broken.push(Broken::new(id, format!("{}: no order explains the {f}: {what}", self.title), calls));
+        found.broken.push(Broken::new(id, format!("{}: no linearization explains the {f}: {what}", self.title), calls));
     }
 }

@@ -73,7 +73,7 @@ impl Model for OneRun {
 
 impl Explains for OneRun {
     fn why_not(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Mismatch> {
-        let words: Vec<&str> = state.iter().map(|status| status.map_or("not there", Status::name)).collect();
+        let words: Vec<&str> = state.iter().map(|status| status.map_or("absent", Status::name)).collect();
         let id = if *step == Step::Is(vec![None]) { "S8" } else { "S3" };
         self.step(state, step, None)
             .is_none()

@@ -82,8 +82,16 @@ impl OneShard {
             state.shard.fence = 0;
         }
         let takes_fence = answer.is_none() && !before.unknown.fence && state.shard.fence != before.shard.fence;
-        must(!takes_fence || !self.answered_fences.contains(&state.shard.fence), "S2", "another call made that fence")?;
-        must(observed.parts.is_empty() || observed.parts == parts, "S4", "its parts are not what was cut off")?;
+        must(
+            !takes_fence || !self.answered_fences.contains(&state.shard.fence),
+            "S2",
+            "that fence was granted to another call",
+        )?;
+        must(
+            observed.parts.is_empty() || observed.parts == parts,
+            "S4",
+            "the children's ranges do not match the split",
+        )?;
         compare(&state.shard, observed)?;
         Ok(state)
     }
@@ -170,15 +178,26 @@ fn compare(shard: &Shard, observed: &Observed) -> Result<(), StepError> {
         observed.is_none_or(|observed| observed == is)
     }
     let (lease, Range { start, end }) = (shard.lease.as_ref(), &shard.range);
-    must(fits(observed.status, Some(shard.status)), "S3", "it shows a wrong status")?;
-    must(fits(observed.fence, shard.fence), "S2", "it shows a wrong fence")?;
-    let cursor =
-        if observed.parts.is_empty() { "it shows a wrong cursor" } else { "its first child has a wrong cursor" };
+    must(fits(observed.status, Some(shard.status)), "S3", "the response has a wrong status")?;
+    must(fits(observed.fence, shard.fence), "S2", "the response has a wrong fence")?;
+    let cursor = if observed.parts.is_empty() {
+        "the response has a wrong cursor"
+    } else {
+        "the first child has a wrong cursor"
+    };
     must(fits(observed.cursor.as_ref(), &shard.cursor), "S7", cursor)?;
-    must(fits(observed.start.as_ref(), start) && fits(observed.end.as_ref(), end), "S4", "it shows a wrong range")?;
+    must(
+        fits(observed.start.as_ref(), start) && fits(observed.end.as_ref(), end),
+        "S4",
+        "the response has a wrong range",
+    )?;
     let worker = observed.worker.as_ref().map(Option::as_ref);
-    must(fits(worker, lease.map(|lease| &lease.worker)), "S1", "it shows a wrong holder")?;
-    must(fits(observed.deadline.map(Some), lease.map(|lease| lease.deadline)), "S1", "it shows a wrong deadline")
+    must(fits(worker, lease.map(|lease| &lease.worker)), "S1", "the response has a wrong holder")?;
+    must(
+        fits(observed.deadline.map(Some), lease.map(|lease| lease.deadline)),
+        "S1",
+        "the response has a wrong deadline",
+    )
 }
 
 impl Model for OneShard {
@@ -214,10 +233,10 @@ impl Model for OneShard {
 impl Explains for OneShard {
     fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Mismatch> {
         let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
-            StepError::Refused(why) => (broken_by(why), format!("it must be refused as {why}")),
+            StepError::Refused(why) => (broken_by(why), format!("the call must be refused as {why}")),
             StepError::Breaks(id, what) => (id, what.to_owned()),
         };
-        let was = state.as_ref().map_or_else(|| "not made".to_owned(), State::describe);
+        let was = state.as_ref().map_or_else(|| "not yet created".to_owned(), State::describe);
         Some(Mismatch { id, what: format!("{what}; the shard was {was}") })
     }
 }

@@ -179,7 +179,7 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
     }
     if claims_needed > claims.len() {
         let message = format!(
-            "run {}: its fences need {claims_needed} lost claims, and there are {}",
+            "run {}: the observed fences imply {claims_needed} unanswered claims, but the history has {}",
             recorded.run,
             claims.len()
         );

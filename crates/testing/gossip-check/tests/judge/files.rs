@@ -131,7 +131,7 @@ fn invalid_file_is_rejected_with_its_cause() {
         assert!(error.contains(words), "{error}");
     }
     let error = check_file(&std::env::temp_dir(), &Options::default()).unwrap_err().to_string();
-    assert!(error.contains("it is a folder"), "{error}");
+    assert!(error.contains("the path is a folder"), "{error}");
 }
 
 #[test]

@@ -216,7 +216,7 @@ impl Report {
         let gaps = [
             (self.operations == 0, "the run had no operations"),
             (self.settings.partition && !self.partitioned, "the network was never partitioned"),
-            (spreads && self.values.is_none(), "no checker counted lost values"),
+            (spreads && self.values.is_none(), "the results have no count of lost values"),
             (spreads && !self.silent.is_empty(), &silent),
         ];
         for (_, gap) in gaps.into_iter().filter(|(applies, _)| *applies) {

@@ -289,7 +289,7 @@ fn run_that_did_not_test_its_scenario_is_unknown() {
     assert!(text.contains("the run had no operations"), "{text}");
     let (verdict, text) = report_of(HISTORY, "{:valid? true, :workload {:valid? true}}", false);
     assert_eq!(verdict, Verdict::Unknown);
-    assert!(text.contains("no checker counted lost values"), "{text}");
+    assert!(text.contains("the results have no count of lost values"), "{text}");
 }
 
 #[test]

@@ -58,7 +58,7 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> R
     for (title, plot) in
         [("Latency", plots::latency(&facts.calls, &faults)), ("Rate", plots::rate(&facts.calls, &faults))]
     {
-        let plot = plot.unwrap_or_else(|| "<p class=soft>No call was answered.</p>".to_owned());
+        let plot = plot.unwrap_or_else(|| "<p class=soft>No call received a response.</p>".to_owned());
         let _ = writeln!(page, "<h2>{title}</h2>\n{plot}");
     }
     let _ = writeln!(page, "<h2>Reproduction</h2>\n<pre>{}</pre>\n</body>\n</html>", escape(&run.repro));

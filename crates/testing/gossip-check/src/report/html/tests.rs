@@ -31,7 +31,7 @@ fn a_page_shows_leases_faults_and_violations() {
         "<article id=violation-0>",
         "<a href=\"#violation-0\"><line class=\"violation\"",
         "fence 1 of a: granted at 0 ms, deadline 1000 ms of the lease clock",
-        "b believed in fence 2 from 4000000 to 9000000 ns, after op 3",
+        "b believed it held fence 2 from 4000000 to 9000000 ns, after op 3",
         "<rect class=\"fault\"",
         "<title>pause [&quot;n1&quot;]</title>",
         "latency, ms",
@@ -95,7 +95,7 @@ fn log_lines_near_a_violation_are_shown() {
 #[test]
 fn a_run_without_calls_has_a_page() {
     let page = page(&[], &[]);
-    assert!(page.contains("<title>UNKNOWN") && page.contains("No call was answered"));
+    assert!(page.contains("<title>UNKNOWN") && page.contains("No call received a response"));
 }
 
 #[test]

@@ -140,7 +140,7 @@ fn lease_bars(lease: &Lease<'_>, clock: &LeaseClock) -> Vec<Bar> {
     }
     for (from, to, call) in lease.beliefs() {
         let title =
-            format!("{worker} believed in fence {fence} from {from} to {to} ns, after op {}", call.invoke.index);
+            format!("{worker} believed it held fence {fence} from {from} to {to} ns, after op {}", call.invoke.index);
         let from = super::nanos(from);
         let to = super::nanos(to);
         bars.push(Bar { lane: 1, from, to, class: class.clone(), title, label: fence.to_string() });
@@ -156,7 +156,7 @@ fn section_bars(facts: &Facts<'_>, shard: &str) -> Vec<Bar> {
             let from = call.output_int("entered")?;
             let to = call.output_int("left")?;
             let worker = call.output("worker").map(crate::history::name).unwrap_or_default();
-            let title = format!("{worker} was in a section from {from} to {to} ns");
+            let title = format!("{worker} was in a critical section from {from} to {to} ns");
             let class = format!("w{}", worker_color(&worker));
             Some(Bar { lane: 2, from: super::nanos(from), to: super::nanos(to), class, title, label: String::new() })
         })
