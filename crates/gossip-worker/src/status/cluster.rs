@@ -44,12 +44,12 @@ pub(super) struct ClusterView {
 #[derive(Debug)]
 pub(super) struct MemberRow {
     pub(super) member: Member,
-    /// `None` if gossip has not heard of the member.
+    /// The member's health. `None` if gossip has no record of the member.
     pub(super) health: Option<Health>,
     /// `None` unless the member is alive, because its last reported role may be outdated.
     pub(super) role: Option<String>,
     pub(super) applied: Option<u64>,
-    /// The number of log entries by which it trails the most advanced member.
+    /// The number of log entries by which this member trails the most advanced one.
     pub(super) lag: Option<u64>,
     pub(super) build: Option<String>,
 }

@@ -154,7 +154,7 @@ impl Collector {
             reports.extend(batch.unchanged);
             for run in batch.copied {
                 let mut report = RunReport::new(&run, now);
-                // Without a leader no run progresses, so an earlier rate predicts nothing.
+                // Without a leader no run makes progress, so the earlier rate cannot give an estimate.
                 if report.status == RunStatus::Active && status.leader.is_some() {
                     let key = (report.tenant.clone(), report.name.clone());
                     let mut window = self.rates.remove(&key).unwrap_or_default();

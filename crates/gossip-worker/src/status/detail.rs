@@ -20,13 +20,13 @@ pub(super) struct RunDetail {
     /// The metadata that the user gave the run.
     pub(super) metadata: Vec<u8>,
     pub(super) cells: Vec<Cell>,
-    /// In key order.
+    /// The parked shards, in key order.
     pub(super) parked: Table,
-    /// Those that have been idle longest come first.
+    /// The stuck shards. Those that have been idle longest come first.
     pub(super) stuck: Table,
     /// Shards whose lease has expired, and that no worker has claimed since. In key order.
     pub(super) expired: Table,
-    /// Ordered by worker.
+    /// The leased shards, ordered by worker.
     pub(super) leased: Table,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct ShardRow {
     pub(super) name: ShardId,
     pub(super) range: Range,
     pub(super) cursor: Option<Key>,
-    /// Set in a job.
+    /// The shard's items, if the run is a job.
     pub(super) items: Option<ItemSpan>,
     pub(super) lease: Option<LeaseRow>,
     pub(super) reason: String,
@@ -57,7 +57,7 @@ pub(super) struct LeaseRow {
     pub(super) fence: Fence,
     /// The time until the deadline, or since it if the lease has expired.
     pub(super) deadline: Duration,
-    /// `None` at level 0, like `idle`.
+    /// How long the lease has been held. `None` at cluster level 0, which does not record grant times.
     pub(super) held: Option<Duration>,
     pub(super) idle: Option<Duration>,
 }

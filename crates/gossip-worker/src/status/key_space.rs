@@ -1,4 +1,4 @@
-//! Divides a run's key space into the cells of the picture on its page.
+//! Divides a run's key space into the cells of the diagram on its page.
 
 use std::ops::Range;
 
@@ -26,7 +26,7 @@ pub(super) struct Cell {
 pub(super) enum Contents {
     /// The name and start key of the first shard.
     Shards(ShardId, Key),
-    /// Positions.
+    /// The positions of the items in the job.
     Items(Range<u64>),
 }
 

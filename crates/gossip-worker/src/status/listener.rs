@@ -32,7 +32,7 @@ const MAX_STREAMS: u32 = 8;
 /// Serves connections forever. At the connection limit, a new connection replaces the oldest one, so that idle clients
 /// cannot make a probe fail.
 pub(super) async fn serve(socket: TcpListener, site: Arc<Site>, files: usize) {
-    // These come out of the descriptors that gRPC clients may not use.
+    // These connections use the file descriptors that are held back from gRPC clients.
     let limit = (files / 16).clamp(8, 256);
     let mut open = VecDeque::<JoinHandle<()>>::new();
     loop {
@@ -49,7 +49,7 @@ pub(super) async fn serve(socket: TcpListener, site: Arc<Site>, files: usize) {
             && let Some(oldest) = open.pop_front()
         {
             oldest.abort();
-            // Wait until its descriptor is closed.
+            // Wait until the oldest connection's descriptor is closed.
             let _ = oldest.await;
         }
         let site = Arc::clone(&site);

@@ -24,7 +24,7 @@ pub(super) enum Phase {
 }
 
 impl Phase {
-    /// In the order of a progress bar.
+    /// All phases, in the order of a progress bar's segments.
     pub(super) const ALL: [Phase; 7] =
         [Phase::Done, Phase::Skipped, Phase::Parked, Phase::Stuck, Phase::Leased, Phase::Waiting, Phase::Cancelled];
 
@@ -41,7 +41,7 @@ impl Phase {
     }
 }
 
-/// The time since a shard was granted or its cursor moved, whichever was later. `None` at level 0.
+/// The time since a shard was granted or its cursor moved, whichever was later. `None` at cluster level 0.
 pub(super) fn idle_time(shard: &ShardRef<'_>, now: Stamp) -> Option<Duration> {
     let last_progress = shard.granted?.max(shard.moved.unwrap_or_default());
     Some(Duration::from_millis(now.since(last_progress)))
@@ -80,7 +80,7 @@ impl IndexMut<Phase> for Tally {
 #[derive(Clone, Debug)]
 pub(super) struct ItemSpan {
     pub(super) processed: Range<u64>,
-    /// These items have the shard's phase.
+    /// The unprocessed items. They have the shard's phase.
     pub(super) remaining: Range<u64>,
 }
 
@@ -94,7 +94,7 @@ impl ItemSpan {
             .then_some(ItemSpan { processed: all.start..next, remaining: next..all.end })
     }
 
-    /// Both ranges with their phases, given the shard's.
+    /// The processed and the remaining range, each with its phase.
     pub(super) fn parts(&self, phase: Phase) -> [(Phase, Range<u64>); 2] {
         [(Phase::Done, self.processed.clone()), (phase, self.remaining.clone())]
     }

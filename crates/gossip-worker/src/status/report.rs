@@ -18,11 +18,11 @@ pub(super) struct RunReport {
     pub(super) status: RunStatus,
     /// Why the run failed or was cancelled.
     pub(super) reason: String,
-    /// The log index of its last change.
+    /// The log index of the run's last change.
     pub(super) changed_at: u64,
     /// The limit on concurrent leases. 0 pauses the run.
     pub(super) limit: Option<u32>,
-    /// Set if progress is counted in items.
+    /// The job description, if the run is a job. Progress is then counted in items.
     pub(super) job: Option<Job>,
     /// Counts items for a job, and shards otherwise.
     pub(super) progress: Tally,
@@ -104,7 +104,8 @@ impl RunReport {
     pub(super) fn problems(&self) -> impl Iterator<Item = Problem> + use<> {
         let parked = self.progress[Phase::Parked];
         let stuck = self.shards[Phase::Stuck];
-        // Workers hold no lease for a moment between two shards. The run then still has a rate.
+        // A worker briefly holds no lease between two shards. A run that still has a progress rate is therefore not
+        // unattended.
         let is_unattended = self.workers == 0 && self.rate.is_none() && self.shards[Phase::Waiting] > 0;
         [
             (parked > 0).then_some(Problem::Parked(parked)),

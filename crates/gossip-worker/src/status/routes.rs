@@ -28,13 +28,13 @@ const STARTING: &str = "the node is starting";
 const STOPPING: &str = "the node is stopping";
 const BUSY: &str = "the node is too busy to respond";
 
-/// Everything that requests need.
+/// The state that the request handlers share.
 #[derive(Debug)]
 pub(super) struct Site {
     /// This node's name.
     pub(super) name: String,
     pub(super) auth: Auth,
-    /// Empty while the node starts.
+    /// The running node. Empty while it starts.
     pub(super) node: Arc<OnceLock<Node>>,
     pub(super) reports: Reports,
     pub(super) metrics: PrometheusHandle,

@@ -49,7 +49,7 @@ impl Machine {
             metadata: Vec::new(),
         };
         self.apply(Op::CreateRun { metadata });
-        // In reverse, so that the order of creation differs from the key order.
+        // Register in reverse, so that the order of creation differs from the key order.
         self.apply(Op::RegisterShards {
             shards: boundaries.windows(2).enumerate().rev().map(spec).collect(),
             start: true,
@@ -135,7 +135,7 @@ fn a_job_is_counted_in_items() {
     detail.report.rate = Some(499.9);
     assert_eq!(detail.report.time_left().map(|left| left.as_secs_f64().round()), Some(10.0));
 
-    // With a key that is not a position, an item count would be a guess.
+    // With a cursor key that is not an item position, the items cannot be counted.
     machine.checkpoint(&lease, b"05001x".to_vec());
     let report = machine.detail().report;
     assert!(report.job.is_none() && report.progress.total() == 4, "{report:?}");

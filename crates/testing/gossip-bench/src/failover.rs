@@ -18,7 +18,7 @@ use crate::services::Service;
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// An attempt whose response was lost may hold its lease, so each attempt takes another shard.
+/// The number of shards. An attempt whose response was lost may hold its lease, so each attempt takes another shard.
 const SHARDS: usize = 256;
 
 /// Clients that lose their connection to the leader, and connect to the other nodes.

@@ -74,7 +74,7 @@ fn searching() -> Result<()> {
     Ok(())
 }
 
-/// Seconds.
+/// A duration in seconds.
 struct Took {
     apart: f64,
     search: f64,

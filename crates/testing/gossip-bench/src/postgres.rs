@@ -15,7 +15,7 @@ use crate::load::{Cycle, Step};
 use crate::processes::{Server, free_addresses};
 use crate::services::Service;
 
-/// PostgreSQL refuses to run as root.
+/// The id of the user `nobody`, because PostgreSQL refuses to run as root.
 const NOBODY: u32 = 65_534;
 
 const ACQUIRE: &str = "UPDATE shards SET fence = fence + 1, deadline = now() + '60 s' \
@@ -42,7 +42,7 @@ async fn client(endpoint: &str) -> Result<Client> {
 
 impl Service for Postgres {
     const NAME: &str = "PostgreSQL, one copy";
-    /// A connection runs one transaction at a time.
+    /// Workers cannot share a connection, because it runs one transaction at a time.
     const SHARES: bool = false;
     type Connection = Arc<Session>;
     type Worker = Worker;
@@ -86,7 +86,7 @@ impl Service for Postgres {
         &self.server
     }
 
-    /// Unknown, because short-lived child processes do the work.
+    /// The CPU time is unknown, because short-lived child processes do the work.
     fn cpu_seconds(&self) -> Option<f64> {
         None
     }

@@ -1,4 +1,4 @@
-//! What the benchmark needs from a service under test.
+//! The interface that the benchmark needs from a service under test.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub(crate) trait Service: Sized {
     /// Starts the service with one shard per worker, for `workers` workers.
     async fn start(workers: usize) -> Result<Self>;
 
-    /// Its processes.
+    /// The service's processes.
     fn servers(&self) -> &[Server];
 
     /// Whether the node at `endpoint` is the leader, and is ready.

@@ -116,7 +116,7 @@ fn largest_growth(samples: &[Vec<u64>]) -> u64 {
     samples.iter().map(growth).max().unwrap_or_default()
 }
 
-/// Returns only with an error.
+/// Creates, processes and deletes runs. Returns only with an error.
 async fn churn(service: &Gossip<true>, options: &Options, runs: &mut u64) -> Result<()> {
     let mut ticker = ticker(Duration::from_secs_f64(CALLS_PER_RUN as f64 / f64::from(options.soak_rate)));
     loop {

@@ -18,7 +18,7 @@ const LEASE: Duration = Duration::from_secs(3_600);
 /// Each registered shard is split into this many children.
 const CHILDREN: usize = 250;
 
-/// Each viewer reloads a page ten times a second, which is 50 times as often as a browser.
+/// Each viewer reloads a page ten times per second, which is 50 times as often as a browser.
 const VIEWERS: usize = 10;
 const RELOAD_PAUSE: Duration = Duration::from_millis(100);
 

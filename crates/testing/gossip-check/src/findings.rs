@@ -64,7 +64,7 @@ pub struct Violation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Linearizability {
     pub validity: Validity,
-    /// `replay`, `wgl`, `knossos`.
+    /// The checker's name: `replay`, `wgl` or `knossos`.
     pub checker: String,
     /// The number of operations checked. Zero makes the result unknown.
     pub count: u64,

@@ -56,7 +56,7 @@ impl Values {
     }
 }
 
-/// A counter. Each origin publishes the running total of its own deltas, so only its newest payload matters.
+/// A counter. Each node publishes the running total of its own deltas, so only its newest payload matters.
 #[derive(Debug, Default)]
 pub(super) struct Counter {
     by_origin: BTreeMap<Origin, i64>,

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::replica::{Request, Service};
 use super::wire::{Body, Code, ErrorReply, body, canonical, field, parse};
 
-/// Keys and values are canonical JSON.
+/// The registers. Keys and values are canonical JSON.
 #[derive(Debug, Default)]
 pub(super) struct Kv {
     registers: BTreeMap<String, String>,

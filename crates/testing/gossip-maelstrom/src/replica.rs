@@ -75,7 +75,7 @@ struct Packet {
 #[serde(rename_all = "lowercase")]
 enum Outcome {
     Answer(String),
-    /// Definitely not applied.
+    /// The command was definitely not applied.
     Refused,
     Unknown,
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::replica::{Request, Service};
 use super::wire::{Body, ErrorReply, body, canonical, list, parse};
 
-/// Keys and elements are canonical JSON.
+/// The lists by key. Keys and elements are canonical JSON.
 #[derive(Debug, Default)]
 pub(super) struct Lists {
     lists: BTreeMap<String, Vec<String>>,

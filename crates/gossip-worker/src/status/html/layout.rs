@@ -1,4 +1,4 @@
-//! The frame that all pages share, and the links between them.
+//! The page layout that all pages share, and the links between them.
 
 use std::sync::LazyLock;
 

@@ -22,11 +22,11 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 #[derive(Debug)]
 pub(in crate::status) struct RunFilter<'a> {
     pub(in crate::status) tenant: Option<&'a TenantId>,
-    /// Counted from 1.
+    /// The page number, counted from 1.
     pub(in crate::status) page: usize,
 }
 
-/// `runs` must hold only runs that the caller may see, in display order.
+/// Renders the overview. `runs` must hold only runs that the caller may see, in display order.
 pub(in crate::status) fn overview(
     layout: &Layout<'_>,
     cluster: &ClusterView,

@@ -1,4 +1,4 @@
-//! How both pages show a run's progress and problems.
+//! Renders a run's progress and problems, for both the overview and the run's page.
 
 use gossip_core::coordination::RunStatus;
 use maud::{Markup, html};
@@ -34,13 +34,13 @@ pub(super) fn unit(run: &RunReport) -> &'static str {
     if run.job.is_some() { "item" } else { "shard" }
 }
 
-/// For example `3 done, 1 parked`.
+/// Formats the counts, for example `3 done, 1 parked`.
 pub(super) fn describe(run: &RunReport, tally: &Tally) -> String {
     let parts = tally.iter().map(|(phase, count)| format!("{} {}", format::number(count), label(run, phase)));
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// For example `31,204 of 50,000 items`.
+/// Formats the progress, for example `31,204 of 50,000 items`.
 pub(super) fn fraction(run: &RunReport) -> String {
     format!("{} of {}", format::number(run.progress[Phase::Done]), format::count(run.progress.total(), unit(run)))
 }

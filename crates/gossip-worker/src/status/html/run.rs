@@ -202,7 +202,7 @@ fn lease_table(run: &RunReport, rows: &[ShardRow], deadline_label: &str) -> Mark
     }
 }
 
-/// Two cells: what the shard covers, and how much of it is processed.
+/// Two table cells: the shard's range, and how much of it is processed.
 fn position_cells(row: &ShardRow) -> Markup {
     let key = |key: &[u8]| html! { bdi { (format::key(key)) } };
     html! {
@@ -255,7 +255,8 @@ fn key_space(detail: &RunDetail) -> Markup {
 
 fn cell_class(cell: &Cell) -> &'static str {
     match cell.tally.iter().map(|(phase, _)| phase).max().unwrap_or(Phase::Waiting) {
-        // Otherwise a run with scattered progress would look as if it had not started.
+        // Show a partly finished cell differently, or a run with scattered progress would look as if it had not
+        // started.
         Phase::Waiting if cell.tally[Phase::Done] > 0 => "partial",
         phase => progress::class(phase),
     }

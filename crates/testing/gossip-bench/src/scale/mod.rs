@@ -154,7 +154,7 @@ async fn catch_up(service: &Gossip<false>, runs: usize) -> Result<Times> {
 /// Splits one run into `shards` shards, and makes the calls that involve all of them. The workers use another run.
 async fn one_large_run(shards: usize) -> Result<()> {
     const RUN: &str = "large";
-    /// Nodes free memory after they have responded.
+    /// How long to wait for nodes to free memory, which they do after they have responded.
     const CLEANUP_TIME: Duration = Duration::from_secs(3);
     let roots = shards.div_ceil(MAX_CHILDREN).min(MAX_ROOTS);
     let (service, client) = start(&format!("{} shards in one run, {WORKERS} workers", roots * MAX_CHILDREN)).await?;

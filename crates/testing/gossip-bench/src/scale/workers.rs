@@ -16,7 +16,8 @@ use crate::load::CHECKPOINTS;
 pub(super) const WORKERS: usize = 16;
 /// Enough workers to saturate the nodes.
 pub(super) const MANY_WORKERS: usize = 256;
-/// One claim in this many is split. More would turn the small state into a large one. A prime spreads the splits over the runs.
+/// One claimed shard in this many is split. More splits would turn the small state into a large one. A prime spreads
+/// them over the runs.
 const SPLIT_EVERY: usize = 19;
 
 /// Latencies by kind of call, in microseconds.

@@ -1,4 +1,5 @@
-//! Which nodes must be available after the faults end, according to the nemesis's last `:heal`.
+//! Which nodes must be available after the faults end, according to the last `:heal` op of the fault injector
+//! (nemesis).
 //!
 //! `:value {:unmended ["n3"]}` lists the nodes that may still have faults (`histories/README.md`). If they are fewer than half of
 //! the nodes, only they are exempt. Otherwise the rest may lack a majority, and all nodes are exempt. A failed heal op that lists
@@ -24,7 +25,7 @@ impl<'a> Healing<'a> {
     pub(crate) fn of(heal: &'a Op, nodes: &BTreeSet<Name<'a>>) -> Self {
         match heal.value.some("unmended").map(Value::items) {
             Some(named) => {
-                // An unreadable list could contain any node.
+                // An unreadable list could contain any node, so exempt all nodes.
                 let Some(named) = named else { return Self::Open };
                 let still_faulty: BTreeSet<Name<'a>> = named.iter().map(name).collect();
                 let all = nodes.union(&still_faulty).count();

@@ -18,7 +18,7 @@ pub(crate) fn is_run_end(f: &str) -> bool {
     matches!(f, "complete-run" | "fail-run" | "cancel-run")
 }
 
-/// Calls that may create a run. Older recorders log only the registration.
+/// Calls that may create a run. Older histories record only the shard registration.
 pub(crate) fn is_run_maker(f: &str) -> bool {
     matches!(f, "register" | "create-run")
 }
@@ -37,7 +37,7 @@ pub(crate) fn is_of_service(f: &str) -> bool {
     is_change(f) || matches!(f, "delete-run" | "read-run" | "read-shard")
 }
 
-/// Calls that some check reads.
+/// Whether any check uses this call.
 pub(crate) fn is_judged(f: &str) -> bool {
     is_of_service(f) || matches!(f, "section" | "publish" | "read-view" | "plant" | "read-report" | "read-job")
 }
@@ -55,7 +55,7 @@ pub(crate) fn is_fresh(call: &Call<'_>) -> bool {
     ["stale", "stale?"].into_iter().all(|key| !call.output(key).is_some_and(Value::is_truthy))
 }
 
-/// Whether the service answered that the run or shard does not exist.
+/// Whether the service responded that the run or shard does not exist.
 pub(crate) fn finds_nothing(call: &Call<'_>) -> bool {
     call.failed() && matches!(call.reason().as_deref(), Some("run-not-found" | "shard-not-found"))
 }

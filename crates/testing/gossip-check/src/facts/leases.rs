@@ -1,4 +1,4 @@
-//! Leases as a history shows them.
+//! Reconstructs leases from a history.
 
 use std::collections::HashMap;
 
@@ -13,7 +13,7 @@ pub(crate) struct Lease<'a> {
     /// The position of the grant's first response in the history.
     pub(crate) end: usize,
     pub(crate) granted: Option<i64>,
-    /// As granted.
+    /// The deadline of the original grant.
     pub(crate) first_deadline: Option<i64>,
     /// The latest known deadline, from the grant or a successful renewal.
     pub(crate) known_deadline: i64,

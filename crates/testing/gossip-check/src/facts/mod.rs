@@ -21,12 +21,12 @@ pub(crate) use runs::{Runs, made, records};
 #[derive(Debug)]
 pub(crate) struct Facts<'a> {
     pub(crate) ops: &'a [Op],
-    /// In order of invocation.
+    /// All client calls, in order of invocation.
     pub(crate) calls: Vec<Call<'a>>,
     /// The calls of each shard, as indexes into `calls`, in order of invocation.
     pub(crate) by_shard: BTreeMap<Name<'a>, Vec<usize>>,
     pub(crate) leases: BTreeMap<Name<'a>, Vec<Lease<'a>>>,
-    /// Why the calls about some runs are not among `calls`: one sentence for each such run.
+    /// One explanation for each run whose calls were excluded from `calls`.
     pub(crate) left_out: Vec<String>,
     /// The run that each shard belongs to.
     pub(crate) runs: Runs<'a>,

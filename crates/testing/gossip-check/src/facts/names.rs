@@ -49,7 +49,7 @@ fn may_be_recreated(calls: &[&Call<'_>]) -> bool {
     calls.iter().filter(|call| call.f() == "delete-run").any(|deletion| {
         let reappears = match makers().find(|maker| maker.end() > deletion.at) {
             Some(maker) => answers().any(|call| call.end() > deletion.at.max(maker.at)),
-            // The run's creation was not recorded, so a second creation might not be either.
+            // The run's creation was not recorded, so a re-creation might be missing from the history too.
             None => {
                 let gone = if deletion.ok() { deletion.end() } else { deletion.at };
                 makers().next().is_none() && answers().any(|call| call.at > gone)

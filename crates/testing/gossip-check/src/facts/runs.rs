@@ -1,4 +1,4 @@
-//! Finds the shards in a call, and the run of each shard. Older recorders omit the run in calls about a shard.
+//! Finds the shards in a call, and the run of each shard. Older histories omit the run in calls about a shard.
 
 use std::collections::HashMap;
 use std::slice;
@@ -21,7 +21,7 @@ pub(crate) fn made<'a>(call: &Call<'a>) -> impl Iterator<Item = (Name<'a>, &'a V
     named(shards.unwrap_or_default())
 }
 
-/// The shards that a read shows, each with its record.
+/// The shards that a read returned, each with its record.
 pub(crate) fn records<'a>(call: &Call<'a>) -> impl Iterator<Item = (Name<'a>, &'a Value)> + use<'a> {
     let answer = |f| call.completion.filter(|_| call.ok() && call.f() == f).map(|op| &op.value);
     let listed = answer("read-run").and_then(|run| run.get("shards")?.items());

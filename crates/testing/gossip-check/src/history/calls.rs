@@ -15,7 +15,7 @@ pub type Name<'a> = Cow<'a, str>;
 #[derive(Debug, Clone, Copy)]
 pub struct Call<'a> {
     pub invoke: &'a Op,
-    /// Absent when the history ends before the call does.
+    /// The completion op. Absent if the history ends before the call does.
     pub completion: Option<&'a Op>,
     /// The position of the invocation in the history.
     pub at: usize,
@@ -37,7 +37,7 @@ impl<'a> Call<'a> {
         self.completion.is_some_and(|c| c.typ == OpType::Fail)
     }
 
-    /// Whether its outcome is unknown: it may have taken effect, or still may.
+    /// Whether the call's outcome is unknown: it may have taken effect, or still may.
     pub fn open(&self) -> bool {
         !self.ok() && !self.failed()
     }

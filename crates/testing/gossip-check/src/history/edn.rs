@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::value::{Map, Value};
 
-/// Replaces an unpaired surrogate.
+/// The character that replaces an unpaired surrogate.
 const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 
 /// The nesting limit: deeper than any op, and shallow enough not to overflow the stack.

@@ -64,7 +64,8 @@ impl Op {
         self.error.is_some() || self.typ == OpType::Fail
     }
 
-    /// For an op that ends a fault: whether it failed. `no-effect` only means that the fault had affected no traffic.
+    /// For an op that ends a fault: whether it failed. The error `no-effect` is not a failure; it means that the fault
+    /// affected no traffic.
     pub(crate) fn is_failed_repair(&self) -> bool {
         self.has_failed() && self.reason().as_deref() != Some("no-effect")
     }

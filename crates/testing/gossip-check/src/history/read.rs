@@ -8,16 +8,16 @@ use super::{HistoryError, Map, Op, OpType, Process, Value};
 /// The tag that Jepsen writes before its ops.
 const OP_TAG: &[u8] = b"#jepsen.history.Op";
 
-/// Every op has this key.
+/// A key that every op has.
 const PROCESS: &[u8] = b":process";
 
-/// Some editors start a UTF-8 file with this.
+/// The UTF-8 byte order mark, which some editors write.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Fields that must be integers. Otherwise a malformed value would count as omitted, and pass every check.
 const NUMBERS: [&str; 7] = ["fence", "granted", "deadline", "believed-until", "entered", "left", "applied"];
 
-/// A longer op means that the file is not a history.
+/// The size limit for one op. A longer one means that the file is not a history.
 const MAX_OP_BYTES: usize = 64 << 20;
 
 /// Returns an iterator over the ops of a history. It ends after the first error.
@@ -98,7 +98,7 @@ impl<R: BufRead> Reader<R> {
                     if syntax.incomplete && self.read_to_balance()? {
                         continue;
                     }
-                    // Reading more drops the consumed part of the buffer.
+                    // Adjust the offset, because reading more input drops the consumed part of the buffer.
                     let start = start - (before - self.at);
                     let offset = if syntax.incomplete { start } else { syntax.at };
                     let found = fault(self.line_of(offset), field, syntax.message);

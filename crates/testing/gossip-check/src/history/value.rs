@@ -11,7 +11,7 @@ pub enum Value {
     Int(i64),
     Float(f64),
     Str(String),
-    /// Without the colon.
+    /// A keyword, without its colon.
     Keyword(String),
     Symbol(String),
     Vec(Vec<Value>),

@@ -81,7 +81,7 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
         }
         let ops = facts.ops[..last_call].iter().filter(|op| op.process == Process::Nemesis && op.f == *f);
         let (failed, clean): (Vec<_>, Vec<_>) = ops.partition(|op| op.has_failed());
-        // A failed fault also has a successful op, which records its start.
+        // A failed fault is recorded twice: a successful op for its start, and one with the error.
         count += clean.len().saturating_sub(failed.len()) as u64;
     }
     count
@@ -104,7 +104,7 @@ fn ended(ops: &[Op], start: &str, end: &str) -> u64 {
     while let Some(op) = steps.next() {
         let fails = steps.peek().is_some_and(|next| next.f == op.f && next.has_failed());
         if op.f == start {
-            // A failed fault also has a successful op, which records its start.
+            // A failed fault is recorded twice: a successful op for its start, and one with the error.
             active = if op.has_failed() { active.saturating_sub(1) } else { active + 1 };
         } else if op.f == end && !fails {
             if !op.has_failed() {

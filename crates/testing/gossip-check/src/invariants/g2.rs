@@ -25,7 +25,7 @@ use crate::facts::healing::has_failed;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Op, Process, name};
 
-/// A fact: its owner and its key.
+/// Identifies a gossip entry (fact) by its owner and its key.
 type Fact<'a> = (Name<'a>, Name<'a>);
 /// Each fact's publications, sorted by version, as (version, time, position in the history).
 type Published<'a> = BTreeMap<Fact<'a>, Vec<(i64, i64, usize)>>;
@@ -62,7 +62,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
             if may_restart(op) {
                 last_restart = Some(at);
             }
-            // A fault that began during the read also exempts that read.
+            // A fault that began during a read also exempts that read from the time bound.
             if may_have_taken_effect(op) {
                 reach.take(op);
             }

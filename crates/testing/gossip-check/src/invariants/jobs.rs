@@ -1,4 +1,4 @@
-//! Jobs: every good item is processed, and exactly the bad ones are reported as failed.
+//! Checks jobs: every good item is processed, and exactly the bad ones are reported as failed.
 //!
 //! A lost item or a wrong report violates invariant S4. A job that does not finish, or that gives up on a good item, violates
 //! invariant S6 (progress), because a machine that is starved of CPU can cause that too.

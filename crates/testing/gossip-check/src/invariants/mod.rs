@@ -32,7 +32,7 @@ pub enum Invariant {
     S8,
     S9,
     G1,
-    /// Checked only if a bound is set.
+    /// Gossip latency. Checked only if a time bound is set.
     G2,
     /// The planned faults took effect.
     Faults,

@@ -75,7 +75,7 @@ fn nodes(facts: &Facts<'_>, tally: &mut Tally) {
 fn never_read<'a>(facts: &Facts<'a>, mut seen: HashSet<Name<'a>>, tally: &mut Tally) {
     let mut last = None::<&Call<'_>>;
     let mut absent_runs = HashSet::new();
-    // A read without shards counts as the last read too. Otherwise a service that lost everything would pass.
+    // A final read without shards counts too. Otherwise a service that lost everything would pass.
     for call in facts.calls.iter().filter(|c| is_final(c) && shows_service(c)) {
         let absent = finds_nothing(call);
         if call.ok() || absent {

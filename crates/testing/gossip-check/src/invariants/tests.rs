@@ -88,12 +88,12 @@ fn s1_sections_of_different_leases_must_not_overlap() {
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 10, 20), section("b", 2, 20, 30));
     rejects!(S1: a.clone(), b.clone(), section("a", 1, 10, 21), section("b", 2, 20, 30));
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 10, 21), section("a", 1, 20, 30));
-    // b's interval starts with its response at 3 ms.
+    // Worker b's interval starts with its response at 3 ms.
     let b = b.out("believed-until", 9_000_000);
     rejects!(S1: a.clone(), b.clone(), section("a", 1, 2_000_000, 3_000_001));
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 2_000_000, 3_000_000));
     accepts!(S1: a.clone(), b.clone(), section("b", 2, 4_000_000, 9_500_000));
-    // A section that ends late counts only until its holder's `:believed-until`.
+    // A critical section that ends late counts only until its holder's `:believed-until`.
     accepts!(S1: a.clone(), b.clone(), section("a", 1, 2_000_000, 3_000_001).out("believed-until", 2_900_000));
     rejects!(S1: a, b, section("a", 1, 2_000_000, 3_000_001).out("believed-until", 3_000_001));
 }

@@ -5,7 +5,7 @@ use super::{Validity, Verdict};
 /// One checker's own verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checker {
-    /// For example `Knossos`.
+    /// The checker's name, for example `Knossos`.
     pub name: String,
     pub validity: Validity,
     /// A summary of the checks, or the reason for an unknown result.

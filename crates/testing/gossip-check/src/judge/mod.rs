@@ -92,7 +92,7 @@ impl Options {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
     pub validity: Validity,
-    /// In report order.
+    /// The result for each invariant, in report order.
     pub checks: Vec<Check>,
     /// Whether the holders' own deadlines were checked.
     pub rates_are_sane: bool,

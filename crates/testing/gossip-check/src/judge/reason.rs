@@ -8,7 +8,7 @@ use crate::history::{Call, Op};
 /// How many unknown operations a message lists.
 const MAX_NAMES: usize = 10;
 
-/// `calls` are the calls of known operations.
+/// Explains why nothing was checked. `calls` are the calls of known operations.
 pub(super) fn of_nothing_judged(ops: &[Op], calls: &[Call<'_>]) -> String {
     let unknown: BTreeSet<&str> =
         ops.iter().filter(|op| op.is_client() && !is_judged(&op.f)).map(|op| op.f.as_str()).collect();

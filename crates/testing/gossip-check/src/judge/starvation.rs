@@ -1,4 +1,4 @@
-//! A machine that is starved of CPU explains a missed deadline, but never a safety violation.
+//! Accounts for CPU starvation of the test machine. It can explain a missed deadline, but never a safety violation.
 
 use std::ops::RangeInclusive;
 

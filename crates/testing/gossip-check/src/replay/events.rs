@@ -18,7 +18,7 @@ pub(super) struct Event<'a> {
     pub(super) to: i64,
     /// The lease clock at that entry, if known.
     pub(super) clock: Option<u64>,
-    /// For an unanswered call, the log entry that the recorder found.
+    /// For an unanswered call, the log entry in which it took effect, if the recorder could read the log.
     pub(super) unheard: Option<&'a Value>,
 }
 

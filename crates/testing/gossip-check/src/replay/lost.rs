@@ -30,7 +30,7 @@ struct Open {
     /// The call can only have taken effect after this entry, and at this lease clock or later.
     behind: u64,
     clock: u64,
-    /// A retry was refused, so the lost attempt can only have arrived after that.
+    /// Whether a retry was rejected. The lost attempt can then only have arrived after that retry.
     refused: bool,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Lost {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Explained {
     Placed,
-    /// An unanswered call may explain the response.
+    /// An unanswered call might explain the response, but that could not be decided.
     Unsure,
     No,
 }

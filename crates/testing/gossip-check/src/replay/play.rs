@@ -12,7 +12,7 @@ use crate::service::{
     wrong,
 };
 
-/// Longer than any lease, in milliseconds.
+/// A duration that exceeds any lease, in milliseconds.
 const LONG: u64 = 100_000_000;
 
 pub(super) struct Replayer<'a> {

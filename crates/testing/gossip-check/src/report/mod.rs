@@ -20,7 +20,7 @@ pub use trace::{Trace, failing_trace};
 /// The run's settings, which the history does not contain.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RunInfo {
-    /// `JEPSEN REPORT`, or `MAELSTROM REPORT` at that tier.
+    /// `JEPSEN REPORT`, or `MAELSTROM REPORT` for a Maelstrom run.
     pub title: String,
     pub workload: String,
     pub nemesis: String,

@@ -104,7 +104,7 @@ fn trace_is_small_and_marks_the_offending_op() {
 
 #[test]
 fn trace_includes_the_calls_needed_to_reproduce_the_violation() {
-    // The range is in the registration, which the violation does not list.
+    // The shard's range is in the registration call, which the violation does not list.
     let mut steps: Vec<TestStep> = vec![register(&[("s", Some("10"), Some("20"))]).into(), acquire("a", 1).into()];
     steps.extend((0..300).map(|i| TestStep::from(checkpoint("a", 1, &format!("11{i:04x}")))));
     steps.push(checkpoint("a", 1, "30").into());

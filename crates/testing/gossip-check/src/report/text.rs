@@ -1,4 +1,4 @@
-//! The text report, which is the same for every tier.
+//! The text report, which has the same format for simulator, local and Jepsen runs.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -58,7 +58,7 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> Vec<String> {
     let seed = format!("Seed: {}", run.seed);
     let rule = "═".repeat(title.chars().count());
     if run.nodes.is_empty() {
-        // A bare history file has no run settings.
+        // A history file on its own has no run settings to print.
         return vec![title, rule, format!("{}{operations}", column(&duration, a)), result];
     }
     vec![

@@ -25,7 +25,7 @@ use crate::history::{HistoryError, Op};
 use crate::wgl::Limits;
 use part::Partition;
 
-/// With fewer responses than this, threads cost more than they save.
+/// The minimum number of responses for a parallel search. With fewer, threads cost more than they save.
 const WORTH_THREADS: u64 = 4_096;
 
 /// A history, split into parts that are searched separately.

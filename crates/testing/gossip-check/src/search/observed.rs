@@ -1,4 +1,4 @@
-//! Reads requests and responses from a recording. Older recorders omit many fields, and an omitted field matches any
+//! Reads requests and responses from a history. Older histories omit many fields, and an omitted field matches any
 //! value.
 
 use crate::facts::{is_grant, made};

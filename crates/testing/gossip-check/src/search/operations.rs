@@ -27,10 +27,10 @@ pub(super) struct Operation<'a> {
 /// The calls and operations of one run.
 #[derive(Debug)]
 pub(super) struct Recorded<'a> {
-    /// Empty for shards whose run is unknown.
+    /// The run's name. Empty for shards whose run is unknown.
     pub(super) run: Name<'a>,
     pub(super) calls: Vec<Call<'a>>,
-    /// In the order of their first attempts.
+    /// The operations, in the order of their first attempts.
     pub(super) operations: Vec<Operation<'a>>,
 }
 
@@ -188,7 +188,7 @@ impl<'a> Rings<'a> {
             }
         }
         spans.values_mut().flatten().for_each(|places| places.sort_unstable());
-        // A response contains two bounds and a cursor.
+        // The largest possible response contains two range bounds and a cursor.
         let heaviest = 3 * op_ids.iter().flatten().filter_map(|(_, mutation)| longest(mutation)).max().unwrap_or(0);
         Rings { spans, room: (ANSWER_BYTES / heaviest.max(1)).min(ANSWERS) }
     }

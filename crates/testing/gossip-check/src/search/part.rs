@@ -17,7 +17,7 @@ pub(super) trait Explains: Model {
 
 #[derive(Debug)]
 pub(super) struct Partition<'a, M: Model> {
-    /// For example `shard s1`.
+    /// A name for messages, for example `shard s1`.
     title: String,
     pub(super) model: M,
     pub(super) entries: Vec<Entry<M::Input, M::Output>>,

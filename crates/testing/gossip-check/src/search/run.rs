@@ -100,7 +100,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
             part.add(deletion.from, None, Step::Recreate, None);
         }
     } else if makers().all(|maker| maker.call.f() == "register") {
-        // Older recorders do not record the creation.
+        // Older histories do not record the run's creation.
         part.add(0, None, create(), None);
     }
     // Deleting a run deletes its op log, so a delayed duplicate request can create the run again. So can the unrecorded creation
@@ -159,7 +159,7 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
 fn change(operation: &Operation<'_>) -> Step {
     let register = |start| Mutation::Register { shards: Vec::new(), start };
     Step::Change(match &operation.mutation {
-        // Older recorders omit whether the registration starts the run.
+        // Older histories omit whether the registration starts the run.
         Mutation::Register { .. } if operation.call.input("start?").is_none() => vec![register(false), register(true)],
         mutation => vec![mutation.clone()],
     })

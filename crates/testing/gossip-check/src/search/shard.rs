@@ -9,14 +9,14 @@ use crate::wgl::Model;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct State {
-    /// An empty worker name means that the holder is not yet known.
+    /// The shard's state. An empty worker name means that the lease holder is not yet known.
     pub(super) shard: Shard,
     pub(super) unknown: Unknown,
     /// The lease clock of the last grant or renewal that recorded one.
     pub(super) clock: u64,
 }
 
-/// The fields that hold a placeholder. A placeholder never causes a refusal.
+/// Marks the fields whose value is not yet known. Their placeholder values never cause a rejection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Unknown {
     pub(super) fence: bool,
@@ -40,7 +40,7 @@ pub(super) enum Step {
 
 #[derive(Debug, Default)]
 pub(super) struct OneShard {
-    /// Fences that answered calls created. No unanswered call can have created them.
+    /// Fences that were returned to a call. No unanswered call can have created them.
     pub(super) answered_fences: BTreeSet<u64>,
     /// Workers that may hold the shard through a grant whose response was lost. `None`: any worker.
     pub(super) possible_holders: Option<BTreeSet<Id>>,
@@ -201,7 +201,7 @@ fn compare(shard: &Shard, observed: &Observed) -> Result<(), StepError> {
 }
 
 impl Model for OneShard {
-    /// `None` until the shard is created.
+    /// The shard's state, or `None` until it is created.
     type State = Option<State>;
     type Input = Step;
     type Output = Observed;

@@ -37,7 +37,7 @@ pub(super) fn parts<'a>(
             found.checked(tested_invariants("read-shard"));
         }
     }
-    // In reverse, so that the children's responses are known when their split is added.
+    // Iterate in reverse, so that the children's responses are known when their split is added.
     for operation in recorded.operations.iter().rev() {
         add_own(&mut parts, operation, clock, found);
         add_made(&mut parts, operation, facts);

@@ -80,15 +80,15 @@ pub enum Write {
 /// The status of a run or a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Status {
-    /// Runs only.
+    /// The run accepts new shards. Runs only.
     Open,
     Active,
-    /// Shards only.
+    /// The shard is set aside until it is unparked. Shards only.
     Parked,
     Done,
-    /// Shards only.
+    /// The shard was replaced by its children. Shards only.
     Split,
-    /// Runs only.
+    /// The run ended as failed. Runs only.
     Failed,
     Cancelled,
 }
@@ -126,7 +126,7 @@ pub struct Grant {
     pub shard: Id,
     pub worker: Id,
     pub fence: u64,
-    /// In milliseconds on the lease clock, like all times in the model.
+    /// The grant time, in milliseconds on the lease clock, like all times in the model.
     pub granted: u64,
     pub deadline: u64,
     pub range: Range,
@@ -159,7 +159,7 @@ impl Status {
     pub const ALL: [Status; 7] =
         [Status::Open, Status::Active, Status::Parked, Status::Done, Status::Split, Status::Failed, Status::Cancelled];
 
-    /// In the order of [`RunView::counts`].
+    /// The shard statuses, in the order of [`RunView::counts`].
     pub const OF_SHARDS: [Status; 5] = [Status::Active, Status::Parked, Status::Done, Status::Split, Status::Cancelled];
 
     /// Whether this status is final.

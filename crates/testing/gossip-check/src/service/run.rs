@@ -364,7 +364,7 @@ impl Mutation {
     }
 }
 
-/// The reasons to refuse a write whose lease is valid.
+/// The reasons to reject a write even though its lease is valid.
 fn refuses_own(entry: &Entry<'_>, shard: &Shard, write: &Write) -> Vec<Refusal> {
     let more = write.cuts().len() as u64 + u64::from(matches!(write, Write::SplitReplace { .. }));
     let mut refused = shard.refuses_content(write);

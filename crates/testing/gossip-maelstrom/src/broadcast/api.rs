@@ -74,9 +74,9 @@ pub struct Message<P> {
 /// Which of an origin's payloads are retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum History {
-    /// All of them, delivered in version order.
+    /// Every payload is retained, and delivered in version order.
     All,
-    /// Only the newest, which supersedes all earlier ones.
+    /// Only the newest payload is retained. It supersedes all earlier ones.
     Newest,
 }
 

@@ -185,7 +185,8 @@ impl<P: Clone + Debug> Broadcast<P> {
         if linked && silent && self.lacks(from) {
             self.send(from, Solicit::None);
         }
-        // The other nodes need the payloads that a reconnected node brings, even if nothing is published later.
+        // A reconnected node may bring payloads that the other nodes lack, so forward them even if nothing is published
+        // later.
         if has_payloads || (linked && self.lacks(from)) {
             self.schedule_flush();
         }

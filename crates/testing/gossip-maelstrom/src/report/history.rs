@@ -7,7 +7,7 @@ use gossip_check::history::Value;
 use super::convergence::Convergence;
 use super::edn::{get, is_key};
 
-/// Milliseconds: median, 95th and 99th percentile, maximum.
+/// Latencies in milliseconds: median, 95th and 99th percentile, maximum.
 pub(super) type Quantiles = [f64; 4];
 
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ impl History {
                     values.iter().map(Value::to_string).collect()
                 }
                 Value::Nil => Default::default(),
-                // A counter or a register.
+                // Counters and registers have no set of values to track.
                 _ => return,
             };
             self.convergence.read(began, &values);

@@ -287,7 +287,7 @@ impl Report {
             window.as_millis(),
             self.max_windows()
         )?;
-        // A late value goes undetected until the first read.
+        // A late value cannot be detected before the first read.
         let Some(first) = self.convergence.reads_after_heals().min() else { return Ok(()) };
         writeln!(
             f,
@@ -396,7 +396,7 @@ fn text(path: &Path) -> Result<String, ReportError> {
     fs::read_to_string(path).map_err(|source| ReportError::Unreadable { path: path.to_owned(), source })
 }
 
-/// Maelstrom keeps one log for each node.
+/// Counts the nodes by their logs. Maelstrom keeps one for each node.
 fn nodes(folder: &Path) -> usize {
     fs::read_dir(folder.join("node-logs")).map_or(0, Iterator::count)
 }
@@ -418,7 +418,7 @@ fn latency(folder: &Path) -> Option<Duration> {
     given.map_or(Some(0), |millis| millis.parse().ok()).map(Duration::from_millis)
 }
 
-/// `store/<workload>/<time>`.
+/// The workload's name, from the path `store/<workload>/<time>`.
 fn workload(folder: &Path) -> Option<String> {
     let folder = folder.canonicalize().ok()?;
     Some(folder.parent()?.file_name()?.to_string_lossy().into_owned())

@@ -6,7 +6,7 @@ use crate::history::Op;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fault {
     pub(super) what: String,
-    /// Nanoseconds.
+    /// The start time, in nanoseconds.
     pub(super) from: i64,
     pub(super) to: i64,
 }

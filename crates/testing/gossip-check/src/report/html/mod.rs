@@ -203,7 +203,7 @@ fn logged(logs: &[NodeLog], from: i64, to: i64) -> String {
     out
 }
 
-/// Nanoseconds as seconds.
+/// Converts nanoseconds to seconds.
 fn nanos(ns: i64) -> f64 {
     ns as f64 / 1e9
 }

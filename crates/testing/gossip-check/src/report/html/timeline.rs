@@ -27,7 +27,7 @@ const MAX_BARS: usize = 2000;
 pub(super) struct TimelineInput<'s, 'a> {
     pub(super) facts: &'s Facts<'a>,
     pub(super) faults: &'s [Fault],
-    /// In page order, with their invariant ids.
+    /// The violations in page order, with their invariant ids.
     pub(super) violations: &'s [(&'static str, &'s Violation)],
 }
 
@@ -268,7 +268,7 @@ impl LeaseClock {
         Self { known: raised.collect() }
     }
 
-    /// Seconds of real time.
+    /// Converts a lease clock time to seconds of real time.
     fn real(&self, clock: i64) -> f64 {
         let after = self.known.partition_point(|(known, _)| *known <= clock);
         let Some((from, real)) = after.checked_sub(1).map(|i| self.known[i]) else {
@@ -281,7 +281,7 @@ impl LeaseClock {
     }
 }
 
-/// Milliseconds as seconds.
+/// Converts milliseconds to seconds.
 fn millis(ms: i64) -> f64 {
     ms as f64 / 1e3
 }
