@@ -3,6 +3,9 @@
 //! Clients run in random order. Each operation is invoked, takes effect on a shared state later, and completes later
 //! still, so operations overlap. Some responses are lost, before or after the effect.
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+
 use super::{RegisterInput, RegisterOutput};
 use crate::history::{Op, OpType, Process, Value, number};
 use crate::service::{
@@ -26,20 +29,16 @@ pub struct Shape {
 
 /// The SplitMix64 generator, which gives the same numbers on every platform.
 #[derive(Debug, Clone)]
-struct Dice(u64);
+struct Rng(SplitMix64);
 
-impl Dice {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+impl Rng {
+    fn new(seed: u64) -> Self {
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// A number below `n`, which must not be zero.
     fn below(&mut self, n: u64) -> u64 {
-        self.next() % n
+        self.0.next_u64() % n
     }
 }
 
@@ -53,26 +52,26 @@ enum Phase<I, O> {
 
 /// A history of one register with reads, writes and compare-and-sets over a small set of values.
 pub fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
-    let mut dice = Dice(shape.seed);
+    let mut rng = Rng::new(shape.seed);
     let mut clients = vec![Phase::Idle; shape.clients];
     let mut state = None;
     let mut entries: Vec<Entry<RegisterInput, RegisterOutput>> = Vec::with_capacity(shape.operations);
     let mut now = 0;
     while entries.len() < shape.operations || clients.iter().any(|c| !matches!(c, Phase::Idle)) {
         now += 1;
-        let client = dice.below(shape.clients as u64) as usize;
+        let client = rng.below(shape.clients as u64) as usize;
         clients[client] = match &clients[client] {
             Phase::Idle if entries.len() < shape.operations => {
-                let input = register_input(&mut dice);
+                let input = register_input(&mut rng);
                 entries.push(Entry { invoked: now, answered: None, input, output: None });
                 Phase::Invoked { call: entries.len() - 1, input }
             }
             Phase::Idle => Phase::Idle,
-            Phase::Invoked { .. } if dice.below(1000) < shape.lost / 2 => Phase::Idle,
+            Phase::Invoked { .. } if rng.below(1000) < shape.lost / 2 => Phase::Idle,
             Phase::Invoked { call, input } => {
                 Phase::Applied { call: *call, output: apply_to_register(&mut state, *input) }
             }
-            Phase::Applied { .. } if dice.below(1000) < shape.lost.div_ceil(2) => Phase::Idle,
+            Phase::Applied { .. } if rng.below(1000) < shape.lost.div_ceil(2) => Phase::Idle,
             Phase::Applied { call, output } => {
                 (entries[*call].answered, entries[*call].output) = (Some(now), Some(*output));
                 Phase::Idle
@@ -82,10 +81,10 @@ pub fn register(shape: &Shape) -> Vec<Entry<RegisterInput, RegisterOutput>> {
     entries
 }
 
-fn register_input(dice: &mut Dice) -> RegisterInput {
-    let a = dice.below(5) as i64;
-    let b = dice.below(5) as i64;
-    match dice.below(3) {
+fn register_input(rng: &mut Rng) -> RegisterInput {
+    let a = rng.below(5) as i64;
+    let b = rng.below(5) as i64;
+    match rng.below(3) {
         0 => RegisterInput::Read,
         1 => RegisterInput::Write(a),
         _ => RegisterInput::Cas(a, b),
@@ -159,7 +158,7 @@ const LEASE_MS: u64 = 100;
 
 /// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not sent again.
 pub fn shards(shape: &Shape) -> Vec<Op> {
-    let mut dice = Dice(shape.seed);
+    let mut rng = Rng::new(shape.seed);
     let mut service = ModelService::default();
     let mut ops = Vec::with_capacity(2 * shape.operations + 4);
     let root =
@@ -176,19 +175,19 @@ pub fn shards(shape: &Shape) -> Vec<Op> {
     let mut left = shape.operations;
     while ops.len() < 2 * shape.operations + 4 {
         time += 1_000_000 / shape.shards as i64;
-        let client = &mut clients[dice.below(all as u64) as usize];
+        let client = &mut clients[rng.below(all as u64) as usize];
         match std::mem::replace(&mut client.phase, Phase::Idle) {
             Phase::Idle if left == 0 => {}
             Phase::Idle => {
                 left -= 1;
-                let (f, value) = client.draw(&mut dice, ops.len());
+                let (f, value) = client.draw(&mut rng, ops.len());
                 client.phase = Phase::Invoked { call: ops.len(), input: () };
                 ops.push(Op::new(Process::Client(client.process), OpType::Invoke, f, value, time));
             }
-            Phase::Invoked { call, .. } if dice.below(1000) < shape.lost => {
+            Phase::Invoked { call, .. } if rng.below(1000) < shape.lost => {
                 let op = Op { time, typ: OpType::Info, ..ops[call].clone() };
                 // Half of the lost calls still take effect.
-                if dice.below(2) == 0 {
+                if rng.below(2) == 0 {
                     service.complete(op.clone());
                 }
                 ops.push(op);
@@ -221,9 +220,9 @@ struct Client {
 
 impl Client {
     /// Randomly chooses the client's next call, at this position in the history.
-    fn draw(&self, dice: &mut Dice, at: usize) -> (&'static str, Value) {
+    fn draw(&self, rng: &mut Rng, at: usize) -> (&'static str, Value) {
         let shard = shard_name(self.shard);
-        let mutation = match (self.held.clone(), dice.below(20)) {
+        let mutation = match (self.held.clone(), rng.below(20)) {
             (_, 0..=3) | (None, 4..=18) => return ("read-shard", Value::map([("run", "r"), ("shard", &shard)])),
             (None, _) => Mutation::Acquire { shard, worker: format!("w{}", self.process).into(), lease_ms: LEASE_MS },
             (Some(held), 4) => Mutation::Write(held, Write::Release),
