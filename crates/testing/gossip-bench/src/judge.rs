@@ -49,7 +49,7 @@ fn parsing() -> Result<()> {
 }
 
 fn searching() -> Result<()> {
-    let peer = Peer::build()?;
+    let peer = Porcupine::build()?;
     println!("Searching for a linearization, seconds; Porcupine is given the history partitioned by shard");
     println!("  {:44} {:>8} {:>10} {:>10} {:>10} {:>8}", "history", "verdict", "apart", "search", "Porcupine", "ratio");
     let whole = Shape { shards: 100, operations: 100_000, ..SHAPE };
@@ -67,7 +67,7 @@ fn searching() -> Result<()> {
         let entries = generate::register(&Shape { lost, ..SHAPE });
         let begun = Instant::now();
         let outcome = check(&Register::default(), &entries, Limits::default());
-        let took = Took { apart: 0.0, search: begun.elapsed().as_secs_f64() };
+        let took = Seconds { apart: 0.0, search: begun.elapsed().as_secs_f64() };
         row(name, (verdict(&outcome), took), peer.as_ref(), || Ok(register_for_peer(&entries)))?;
     }
     println!();
@@ -75,15 +75,15 @@ fn searching() -> Result<()> {
 }
 
 /// A duration in seconds.
-struct Took {
+struct Seconds {
     apart: f64,
     search: f64,
 }
 
 fn row(
     name: &str,
-    (verdict, ours): (&str, Took),
-    peer: Option<&Peer>,
+    (verdict, ours): (&str, Seconds),
+    peer: Option<&Porcupine>,
     history: impl FnOnce() -> Result<Value>,
 ) -> Result<()> {
     print!("  {name:44} {verdict:>8} {:10.4} {:10.4}", ours.apart, ours.search);
@@ -98,13 +98,13 @@ fn row(
     Ok(())
 }
 
-fn time_shards(ops: &[Op]) -> Result<(&'static str, Took)> {
+fn time_shards(ops: &[Op]) -> Result<(&'static str, Seconds)> {
     let begun = Instant::now();
     let parts = Partitions::new(ops)?;
     let apart = begun.elapsed().as_secs_f64();
     let begun = Instant::now();
     let checked = parts.search(Limits::default());
-    let took = Took { apart, search: begun.elapsed().as_secs_f64() };
+    let took = Seconds { apart, search: begun.elapsed().as_secs_f64() };
     let verdict = match checked.validity() {
         Validity::True => "Ok",
         Validity::False => "Illegal",
@@ -132,12 +132,12 @@ fn with_a_lie(mut ops: Vec<Op>) -> Result<Vec<Op>> {
 }
 
 /// Porcupine, built with the installed `go`.
-struct Peer {
+struct Porcupine {
     program: PathBuf,
     _folder: tempfile::TempDir,
 }
 
-impl Peer {
+impl Porcupine {
     /// Returns `None` if Porcupine cannot be built.
     fn build() -> Result<Option<Self>> {
         let folder = tempfile::tempdir()?;

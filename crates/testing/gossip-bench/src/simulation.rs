@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_figure_says_whether_it_holds_its_aim() {
+    fn a_figure_is_compared_with_its_target() {
         assert_eq!(against(695.0, AIM, "the target"), "0.35x the target, 2000: missed");
         assert_eq!(against(AIM, AIM, "the target"), "1.00x the target, 2000: held");
         assert_eq!(against(0.999 * PUBLISHED, PUBLISHED, "theirs"), "1.00x theirs, 709: missed");

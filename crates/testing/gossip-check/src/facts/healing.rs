@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_named_minority_is_excused_and_a_failure_without_names_excuses_all() {
+    fn a_listed_minority_is_exempt_and_a_failure_without_a_list_exempts_all() {
         let failed = ":error [:heal-failed \"ssh\"]";
         assert_eq!(healing(":value nil"), but(&[]));
         assert_eq!(healing(&format!(":value nil {failed}")), None);

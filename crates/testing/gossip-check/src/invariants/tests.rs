@@ -59,7 +59,7 @@ fn skew(rate_ppm: i64) -> TestStep {
 }
 
 #[test]
-fn s1_beliefs_must_not_overlap_in_real_time() {
+fn s1_holders_lease_intervals_must_not_overlap() {
     // The response to worker a arrives at 1 ms, and the response to worker b at 3 ms.
     let a = |until: i64| acquire_at("a", 1, 0, 1000).out("believed-until", until);
     let b = |until: i64| acquire_at("b", 2, 1000, 2000).out("believed-until", until);

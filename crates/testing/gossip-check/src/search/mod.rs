@@ -31,8 +31,8 @@ const WORTH_THREADS: u64 = 4_096;
 /// A history, split into parts that are searched separately.
 #[derive(Debug)]
 pub struct Partitions<'a> {
-    runs: Vec<Partition<'a, run::OneRun>>,
-    shards: Vec<Partition<'a, shard::OneShard>>,
+    runs: Vec<Partition<'a, run::RunModel>>,
+    shards: Vec<Partition<'a, shard::ShardModel>>,
     /// Findings that needed no search.
     found: Findings,
 }

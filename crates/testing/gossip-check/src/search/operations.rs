@@ -57,7 +57,8 @@ pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<
 /// Groups attempts by op id. A call without an op id is its own group, unless it repeats a request about the run.
 fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Attempt<'a>>>, HistoryError> {
     let mut all: Vec<Vec<Attempt<'a>>> = Vec::new();
-    let (mut by_id, mut by_mutation) = (HashMap::new(), HashMap::<Mutation, (usize, bool)>::new());
+    let mut by_id = HashMap::new();
+    let mut by_mutation = HashMap::<Mutation, (usize, bool)>::new();
     for call in calls {
         let op_id = call.op_id().or_else(|| call.invoke.ext.get("op-id").filter(|id| !id.is_nil()).map(name));
         let mutation = match mutation(call) {
@@ -85,7 +86,7 @@ struct OpLog<'l, 'a> {
     facts: &'l Facts<'a>,
     run: &'l str,
     op_ids: &'l [Vec<Attempt<'a>>],
-    rings: OnceCell<Rings<'a>>,
+    rings: OnceCell<OpLogSpans<'a>>,
 }
 
 impl<'a> OpLog<'_, 'a> {
@@ -149,7 +150,7 @@ impl<'a> OpLog<'_, 'a> {
 
     /// Whether enough other op ids may have been answered before the retry to evict the operation from the op log.
     fn may_forget(&self, known: &Operation<'a>, call: &Call<'a>) -> bool {
-        let Rings { spans, room } = self.rings.get_or_init(|| Rings::new(self.op_ids));
+        let OpLogSpans { spans, room } = self.rings.get_or_init(|| OpLogSpans::new(self.op_ids));
         let from = known.from.min(call.at);
         let to = call.end();
         let between = |shard: &Option<Name<'a>>| {
@@ -164,7 +165,7 @@ impl<'a> OpLog<'_, 'a> {
 }
 
 /// The op ids that may have entered each shard's op log.
-struct Rings<'a> {
+struct OpLogSpans<'a> {
     /// For each shard, the sorted positions at which op ids were first sent, and at which their last attempts ended. Unanswered
     /// claims, which may belong to any shard, are under `None`.
     spans: HashMap<Option<Name<'a>>, [Vec<usize>; 2]>,
@@ -172,7 +173,7 @@ struct Rings<'a> {
     room: usize,
 }
 
-impl<'a> Rings<'a> {
+impl<'a> OpLogSpans<'a> {
     fn new(op_ids: &[Vec<Attempt<'a>>]) -> Self {
         let mut spans: HashMap<_, [Vec<usize>; 2]> = HashMap::new();
         for attempts in op_ids {
@@ -190,7 +191,7 @@ impl<'a> Rings<'a> {
         spans.values_mut().flatten().for_each(|places| places.sort_unstable());
         // The largest possible response contains two range bounds and a cursor.
         let heaviest = 3 * op_ids.iter().flatten().filter_map(|(_, mutation)| longest(mutation)).max().unwrap_or(0);
-        Rings { spans, room: (ANSWER_BYTES / heaviest.max(1)).min(ANSWERS) }
+        OpLogSpans { spans, room: (ANSWER_BYTES / heaviest.max(1)).min(ANSWERS) }
     }
 }
 

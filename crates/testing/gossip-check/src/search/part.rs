@@ -11,7 +11,7 @@ use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 const MOST_CONCURRENT: usize = 3;
 
 /// A model that can say why it does not allow a step.
-pub(super) trait Explains: Model {
+pub(super) trait ExplainMismatch: Model {
     fn why_not(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Mismatch>;
 }
 
@@ -25,7 +25,7 @@ pub(super) struct Partition<'a, M: Model> {
     calls: Vec<Option<Call<'a>>>,
 }
 
-impl<'a, M: Explains> Partition<'a, M> {
+impl<'a, M: ExplainMismatch> Partition<'a, M> {
     pub(super) fn new(title: String, model: M) -> Self {
         Partition { title, model, entries: Vec::new(), calls: Vec::new() }
     }

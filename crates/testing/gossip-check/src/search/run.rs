@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::observed::status;
 use super::operations::{Operation, Recorded};
-use super::part::{Explains, Partition};
+use super::part::{ExplainMismatch, Partition};
 use crate::facts::{is_fresh, is_run_maker, refusal};
 use crate::findings::Findings;
 use crate::history::Call;
@@ -12,9 +12,9 @@ use crate::service::{Mismatch, Mutation, Status, tested_invariants};
 use crate::wgl::Model;
 
 /// The statuses that a run may have at one moment. `None`: it does not exist.
-type Possible = Vec<Option<Status>>;
+type PossibleStatuses = Vec<Option<Status>>;
 
-fn possible(fits: impl Fn(Option<Status>) -> bool) -> Possible {
+fn possible(fits: impl Fn(Option<Status>) -> bool) -> PossibleStatuses {
     let there = [Status::Open, Status::Active, Status::Done, Status::Failed, Status::Cancelled].map(Some);
     there.into_iter().chain([None]).filter(|status| fits(*status)).collect()
 }
@@ -24,13 +24,13 @@ pub(super) enum Step {
     /// One of these mutations takes effect.
     Change(Vec<Mutation>),
     /// A response shows that the status is one of these.
-    Is(Possible),
+    Is(PossibleStatuses),
     /// An unrecorded client creates the run again, and may leave it in any status.
     Recreate,
 }
 
 #[derive(Debug)]
-pub(super) struct OneRun {
+pub(super) struct RunModel {
     /// Whether the run may predate the history.
     is_older: bool,
 }
@@ -46,16 +46,16 @@ fn after(before: Option<Status>, mutation: &Mutation) -> Option<Option<Status>> 
     }
 }
 
-impl Model for OneRun {
-    type State = Possible;
+impl Model for RunModel {
+    type State = PossibleStatuses;
     type Input = Step;
     type Output = ();
 
-    fn init(&self) -> Possible {
+    fn init(&self) -> PossibleStatuses {
         possible(|status| self.is_older || status.is_none())
     }
 
-    fn step(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Possible> {
+    fn step(&self, state: &PossibleStatuses, step: &Step, _: Option<&()>) -> Option<PossibleStatuses> {
         let next = possible(|next| match step {
             Step::Recreate => state.contains(&None),
             Step::Is(observed) => state.contains(&next) && observed.contains(&next),
@@ -71,8 +71,8 @@ impl Model for OneRun {
     }
 }
 
-impl Explains for OneRun {
-    fn why_not(&self, state: &Possible, step: &Step, _: Option<&()>) -> Option<Mismatch> {
+impl ExplainMismatch for RunModel {
+    fn why_not(&self, state: &PossibleStatuses, step: &Step, _: Option<&()>) -> Option<Mismatch> {
         let words: Vec<&str> = state.iter().map(|status| status.map_or("absent", Status::name)).collect();
         let id = if *step == Step::Is(vec![None]) { "S8" } else { "S3" };
         self.step(state, step, None)
@@ -84,16 +84,16 @@ impl Explains for OneRun {
 /// The responses that imply the same statuses. A run never returns to an earlier status, so the first and last are
 /// enough.
 struct Observations<'c, 'a> {
-    observed: Possible,
+    observed: PossibleStatuses,
     ends: [(usize, &'c Call<'a>); 2],
 }
 
-pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partition<'a, OneRun> {
+pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partition<'a, RunModel> {
     let Recorded { run, calls, operations } = recorded;
     let makers = || operations.iter().filter(|operation| is_run_maker(operation.call.f()));
     let is_older =
         makers().next().is_none() || operations.first().is_some_and(|first| first.mutation == Mutation::DeleteRun);
-    let mut part = Partition::new(format!("run {run}"), OneRun { is_older });
+    let mut part = Partition::new(format!("run {run}"), RunModel { is_older });
     let create = || Step::Change(vec![Mutation::CreateRun { metadata: [].into() }]);
     if makers().next().is_none() {
         for deletion in operations.iter().filter(|operation| operation.mutation == Mutation::DeleteRun) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::observed::Observed;
-use super::part::Explains;
+use super::part::ExplainMismatch;
 use crate::service::{Id, LeaseId, Mismatch, Moment, Range, Refusal, Shard, Write, broken_by, record};
 use crate::wgl::Model;
 
@@ -39,7 +39,7 @@ pub(super) enum Step {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct OneShard {
+pub(super) struct ShardModel {
     /// Fences that were returned to a call. No unanswered call can have created them.
     pub(super) answered_fences: BTreeSet<u64>,
     /// Workers that may hold the shard through a grant whose response was lost. `None`: any worker.
@@ -67,7 +67,7 @@ fn learn<T: Clone>(is_unknown: &mut bool, value: &mut T, observed: Option<&T>) {
     }
 }
 
-impl OneShard {
+impl ShardModel {
     fn apply(&self, before: Option<&State>, step: &Step, answer: Option<&Observed>) -> Result<State, StepError> {
         let Some(before) = before else {
             let Step::Make(made) = step else { return Err(StepError::Refused("shard-not-found")) };
@@ -177,7 +177,8 @@ fn compare(shard: &Shard, observed: &Observed) -> Result<(), StepError> {
     fn fits<T: PartialEq>(observed: Option<T>, is: T) -> bool {
         observed.is_none_or(|observed| observed == is)
     }
-    let (lease, Range { start, end }) = (shard.lease.as_ref(), &shard.range);
+    let lease = shard.lease.as_ref();
+    let Range { start, end } = &shard.range;
     must(fits(observed.status, Some(shard.status)), "S3", "the response has a wrong status")?;
     must(fits(observed.fence, shard.fence), "S2", "the response has a wrong fence")?;
     let cursor = if observed.parts.is_empty() {
@@ -200,7 +201,7 @@ fn compare(shard: &Shard, observed: &Observed) -> Result<(), StepError> {
     )
 }
 
-impl Model for OneShard {
+impl Model for ShardModel {
     /// The shard's state, or `None` until it is created.
     type State = Option<State>;
     type Input = Step;
@@ -230,7 +231,7 @@ impl Model for OneShard {
     }
 }
 
-impl Explains for OneShard {
+impl ExplainMismatch for ShardModel {
     fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Mismatch> {
         let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
             StepError::Refused(why) => (broken_by(why), format!("the call must be refused as {why}")),

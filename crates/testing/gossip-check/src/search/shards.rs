@@ -7,18 +7,18 @@ use super::across::Maxima;
 use super::observed::Observed;
 use super::operations::{Operation, Recorded};
 use super::part::Partition;
-use super::shard::{OneShard, State, Step, Unknown};
+use super::shard::{ShardModel, State, Step, Unknown};
 use crate::facts::{Facts, is_fresh, is_run_end, made, records};
 use crate::findings::{Broken, Findings};
 use crate::history::{Name, OPEN_END, Value};
 use crate::service::{Bytes, Cursor, Id, Moment, Mutation, Range, Shard, Status, read_range, tested_invariants};
 use crate::wgl::Entry;
 
-type ShardPart<'a> = Partition<'a, OneShard>;
+type ShardPart<'a> = Partition<'a, ShardModel>;
 type ByName<'a> = BTreeMap<Name<'a>, ShardPart<'a>>;
 
 fn part_of<'p, 'a>(parts: &'p mut ByName<'a>, shard: Name<'a>) -> &'p mut ShardPart<'a> {
-    let model = OneShard { possible_holders: Some(BTreeSet::new()), ..OneShard::default() };
+    let model = ShardModel { possible_holders: Some(BTreeSet::new()), ..ShardModel::default() };
     parts.entry(shard).or_insert_with_key(|shard| Partition::new(format!("shard {shard}"), model))
 }
 

@@ -74,7 +74,7 @@ pub struct Logged<'a> {
 
 /// The state needed to undo an entry.
 #[derive(Clone, Debug)]
-pub enum Before {
+pub enum UndoState {
     /// The target or granted shard, and the number of the next child.
     Shard(Id, Shard, u64),
     /// The whole run, if there was one.
@@ -99,27 +99,27 @@ impl Service {
     }
 
     /// Saves the state that an entry is about to change.
-    pub fn before(&self, logged: &Logged<'_>) -> Before {
+    pub fn before(&self, logged: &Logged<'_>) -> UndoState {
         let run = self.run(&logged.request.tenant, &logged.request.run);
         let named = logged.request.mutation.shard().map(|shard| &shard[..]).or(logged.claimed);
         match run.zip(named).and_then(|(run, named)| Some((run, run.shards.get_key_value(named)?))) {
-            Some((run, (name, shard))) => Before::Shard(name.clone(), shard.clone(), run.children()),
-            None => Before::Run(run.cloned().map(Box::new)),
+            Some((run, (name, shard))) => UndoState::Shard(name.clone(), shard.clone(), run.children()),
+            None => UndoState::Run(run.cloned().map(Box::new)),
         }
     }
 
     /// Undoes the last entry, unless it was a deletion.
-    pub fn undo(&mut self, logged: &Logged<'_>, before: Before) {
+    pub fn undo(&mut self, logged: &Logged<'_>, before: UndoState) {
         let Some(tenant) = self.tenants.get_mut(&logged.request.tenant) else { return };
         let run = tenant.runs.remove(&logged.request.run);
         let after = run.as_ref().map_or(0, |run| run.shards.len() as u64);
         let run = match (before, run) {
-            (Before::Run(run), _) => run.map(|run| *run),
-            (Before::Shard(name, shard, children), Some(mut run)) => {
+            (UndoState::Run(run), _) => run.map(|run| *run),
+            (UndoState::Shard(name, shard, children), Some(mut run)) => {
                 run.undo(&logged.request.op_id, name, shard, children);
                 Some(run)
             }
-            (Before::Shard(..), None) => None,
+            (UndoState::Shard(..), None) => None,
         };
         tenant.shards -= after;
         if let Some(run) = run {

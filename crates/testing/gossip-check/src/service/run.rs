@@ -39,7 +39,7 @@ struct OpLogEntry {
 
 /// A shard's evictable responses, oldest first, each with its size.
 #[derive(Clone, Debug, Default)]
-struct Ring {
+struct EvictableResponses {
     answers: VecDeque<(Id, usize)>,
     bytes: usize,
 }
@@ -53,7 +53,7 @@ pub struct Run {
     roots: u64,
     children: u64,
     known: HashMap<Id, OpLogEntry>,
-    rings: HashMap<Id, Ring>,
+    rings: HashMap<Id, EvictableResponses>,
     /// The number of grants since cluster level 1, and the sequence number of each shard's last grant.
     grants: u64,
     turns: HashMap<Id, u64>,

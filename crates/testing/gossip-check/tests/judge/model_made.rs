@@ -128,7 +128,7 @@ fn histories_generated_by_the_model_pass() {
 }
 
 #[test]
-fn the_search_passes_whichever_answers_are_lost() {
+fn the_search_passes_whichever_responses_are_lost() {
     for seed in 0..300 {
         let mut ops = history(seed);
         let mut random = ChaCha8Rng::seed_from_u64(seed);
