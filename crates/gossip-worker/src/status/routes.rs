@@ -128,7 +128,7 @@ impl Site {
             return Err(STOPPING);
         }
         if *self.auth.expired().borrow() {
-            return Err("the node's certificate has expired");
+            return Err("the node's certificate has expired, or its CA was removed");
         }
         timeout(READY_TIMEOUT, node.core.inspect(|_| ())).await.map_err(|_| BUSY)?.ok_or(STOPPING)?;
         if *node.core.ready().borrow() {
