@@ -22,12 +22,12 @@ Exit codes:
   0    done
   1    refused: nothing was changed (docs/reference.md explains the reasons)
   2    unknown: it may have taken effect; repeat the command with the printed --op-id
-  3    no response: no node could be reached, or none responded to a read
+  3    no response from any node; for `status` and `members`, from at least one
   4    `check` found the machines too slow
   5    `wait` or `work`: the run failed or was cancelled, or only failed items remain
   6    `work`: too many items in a row failed on this machine
   254  the command line or the input is invalid
-  255  gossipctl itself failed, for example writing its output
+  255  gossipctl itself failed, or cannot read or write a file
   129, 130, 131, 143  `work` was stopped by SIGHUP, SIGINT, SIGQUIT, SIGTERM
 
 Examples:

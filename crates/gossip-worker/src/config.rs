@@ -67,6 +67,9 @@ pub enum Command {
         data: PathBuf,
         /// The backup file to write, outside the data folder; - for stdout
         file: PathBuf,
+        /// Exit with 4 if entries may be lost; the backup is still written
+        #[arg(long)]
+        strict: bool,
     },
     /// Create a founder's data folder from a backup
     Restore(Restore),

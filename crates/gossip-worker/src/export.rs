@@ -18,11 +18,11 @@ use crate::exit::Exit;
 use crate::founding::Founding;
 
 /// Writes a backup from a stopped node's folder. If the folder is damaged, saves the newest consistent state and reports what is
-/// lost.
+/// lost. Lost entries are an error only if `is_strict`.
 ///
 /// # Errors
 /// The folder is in use or has no intact snapshot, or the backup cannot be written. After [`Exit::Incomplete`], it was written.
-pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
+pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     let is_stdout = file == Path::new("-");
     if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;
     let Salvaged { identity, recovered, damage, loss, is_term_known } = salvage_with(data, Founding::initial_state)?;
@@ -47,9 +47,11 @@ pub fn export(data: &Path, file: &Path) -> Result<(), Exit> {
         let _ = writeln!(io::stdout(), "{}: {summary}", file.display());
     }
     if !loss.is_none() {
-        return Err(Exit::Incomplete(describe(loss)));
-    }
-    if !damage.is_empty() {
+        if is_strict {
+            return Err(Exit::Incomplete(describe(loss)));
+        }
+        warn(&describe(loss));
+    } else if !damage.is_empty() {
         warn(&format!("no entry is lost. The backup is complete up to the last entry, {}", loss.last_saved));
     }
     Ok(())

@@ -105,7 +105,7 @@ async fn an_export_saves_what_precedes_the_damage_and_warns_of_the_rest() {
     let export = || {
         let ended = run_to_end(&["export", "--data", data.to_str().unwrap(), file.to_str().unwrap()]);
         let warned = String::from_utf8_lossy(&ended.stderr).contains("may lack acknowledged work");
-        assert_eq!(ended.status.code(), Some(if warned { 4 } else { 0 }), "{ended:?}");
+        assert_eq!(ended.status.code(), Some(0), "{ended:?}");
         let runs = gossip_worker::backup::Backup::read(&file).unwrap().head.runs;
         (runs, warned)
     };

@@ -136,7 +136,8 @@ async fn restore_prefers_a_newer_snapshot_whose_term_was_lost_to_an_older_log() 
     let [older, newer] = ["older", "newer"].map(|name| root.join(name));
     cluster.journaled().await;
     cluster.nodes[0].kill();
-    assert!(export(&data, &older).status.success());
+    let strict = |file: &Path| run_to_end(&["export", "--strict", "--data", text(&data), text(file)]);
+    assert!(strict(&older).status.success());
     let older_head = Backup::read(&older).unwrap().head;
     assert!(older_head.term > 1);
     cluster.nodes[0].start();
@@ -144,10 +145,11 @@ async fn restore_prefers_a_newer_snapshot_whose_term_was_lost_to_an_older_log() 
     until("a snapshot", async || cluster.client.status().await.unwrap().snapshot_index > older_head.index + 9).await;
     cluster.nodes[0].kill();
     fs::remove_dir_all(data.join("journal")).unwrap();
-    let lossy = export(&data, &newer);
-    assert_eq!(lossy.status.code(), Some(4), "{lossy:?}");
-    for expected in ["in an unknown term", "journal is missing or empty", "are lost"] {
-        assert!(printed(&lossy).contains(expected), "{lossy:?}");
+    for (lossy, code) in [(export(&data, &root.join("lenient")), 0), (strict(&newer), 4)] {
+        assert_eq!(lossy.status.code(), Some(code), "{lossy:?}");
+        for expected in ["in an unknown term", "journal is missing or empty", "are lost"] {
+            assert!(printed(&lossy).contains(expected), "{lossy:?}");
+        }
     }
 
     let address = cluster.nodes[0].address.clone();
