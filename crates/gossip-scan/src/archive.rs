@@ -5,6 +5,7 @@
 
 mod ar;
 mod format;
+mod inventory;
 mod pdf;
 mod tar;
 mod unpack;

@@ -12,6 +12,7 @@ pub mod confidence;
 mod decode;
 pub mod engine;
 pub mod git;
+mod image;
 pub mod item;
 mod keywords;
 pub mod model;

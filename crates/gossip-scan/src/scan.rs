@@ -2,6 +2,7 @@
 
 mod changes;
 mod content;
+mod image;
 
 use crate::engine::{Engine, Scratch};
 use crate::item::{Found, Item, SecretKey, Version};
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// Increase this whenever the same content and rules can produce different findings. Stored results of another
 /// version are not reused.
-pub const ENGINE_VERSION: u32 = 3;
+pub const ENGINE_VERSION: u32 = 4;
 /// The default maximum depth of nested archives.
 pub const DEFAULT_ARCHIVE_DEPTH: u32 = 8;
 
@@ -164,6 +165,7 @@ impl Scan<'_> {
                     item.version = version;
                     let place = Place { prefix: source.rule_prefix(), ..Place::default() };
                     self.file(scratch, place, stream, &mut item);
+                    image::check(source, &mut item);
                 }
             },
             Err(Ok(Content::Changes(changes))) => {

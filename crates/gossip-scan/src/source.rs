@@ -35,6 +35,11 @@ pub trait Source: Debug + Sync {
 
     fn open(&self, entry: &Entry) -> io::Result<Content>;
 
+    /// Opens an entry that another entry refers to. Fails if a listing would not reach its content.
+    fn open_key(&self, key: &Key) -> io::Result<Content> {
+        self.open(&key.clone().into())
+    }
+
     /// Suggests a key near the middle of a range, so that another worker can take the second half.
     fn split_point(&self, _rules: &Rules, _range: &KeyRange) -> Option<Key> {
         None

@@ -1,5 +1,6 @@
 //! Tar archives, including sparse members, concatenated archives, and the members after a damaged header.
 
+use super::inventory::Inventory;
 use super::{Limited, Position, Walker};
 use std::io::{self, Cursor, Read};
 
@@ -17,7 +18,8 @@ pub(super) fn is_header(block: &[u8]) -> bool {
 impl Walker<'_> {
     pub(super) fn tar(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
         let mut header = Vec::new();
-        while let Err(error) = self.tar_members(&mut Cursor::new(header).chain(&mut *content), at) {
+        let mut inventory = Inventory::default();
+        while let Err(error) = self.tar_members(&mut Cursor::new(header).chain(&mut *content), at, &mut inventory) {
             self.check(at.name, Err(io::Error::other(format!("the tar archive is damaged: {}", cause(&error)))));
             let mut gap = UntilHeader { content: &mut *content, block: Cursor::default(), header: Vec::new() };
             (self.visit)(at.name, &mut gap)?;
@@ -27,19 +29,30 @@ impl Walker<'_> {
                 break;
             }
         }
+        self.check_images(at, &inventory);
         Ok(())
     }
 
-    fn tar_members(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
+    fn tar_members(&mut self, content: &mut dyn Read, at: Position<'_>, inventory: &mut Inventory) -> io::Result<()> {
         let mut archive = ::tar::Archive::new(content);
         archive.set_ignore_zeros(true);
         for entry in archive.entries()? {
             let mut entry = entry?;
             let name = entry.path_bytes().into_owned();
-            if entry.header().entry_type().is_gnu_sparse() {
-                self.member(&mut Limited { content: entry, budget: self.sparse_budget }, at, &name);
-            } else if entry.size() > 0 {
-                self.member(&mut entry, at, &name);
+            let kind = entry.header().entry_type();
+            let size = entry.size();
+            if kind.is_gnu_sparse() {
+                self.listed_member(
+                    &mut Limited { content: entry, budget: self.sparse_budget },
+                    at,
+                    &name,
+                    size,
+                    inventory,
+                );
+            } else if let Some(target) = entry.link_name_bytes().filter(|_| size == 0) {
+                inventory.add_link(&name, &target, kind.is_symlink());
+            } else {
+                self.listed_member(&mut entry, at, &name, size, inventory);
             }
         }
         Ok(())

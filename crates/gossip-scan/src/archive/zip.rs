@@ -1,5 +1,6 @@
 //! Zip archives, including JAR and DOCX files, and archives that follow a launch script or a program.
 
+use super::inventory::Inventory;
 use super::{Limited, Position, Walker, member_name};
 use ::zip::ZipArchive;
 use memchr::memmem;
@@ -36,16 +37,20 @@ impl Walker<'_> {
         file: &File,
         at: Position<'_>,
     ) -> io::Result<()> {
+        let mut inventory = Inventory::default();
         for index in 0..archive.len() {
             let name = archive.name_for_index(index).unwrap_or_default().to_owned();
             match archive.by_index(index) {
                 Ok(entry) => {
                     let name = entry.name_raw().to_vec();
-                    self.member(&mut Limited { content: entry, budget: self.budget }, at, &name);
+                    let size = entry.size();
+                    let mut content = Limited { content: entry, budget: self.budget };
+                    self.listed_member(&mut content, at, &name, size, &mut inventory);
                 }
                 Err(error) => self.check(&member_name(at, name.as_bytes()), Err(error.into())),
             }
         }
+        self.check_images(at, &inventory);
         // If several members have the same name, the zip crate exposes only the last.
         match end_record(file)? {
             Some(end) if end.members != u16::MAX && usize::from(end.members) > archive.len() => {

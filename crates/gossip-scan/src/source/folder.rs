@@ -21,6 +21,11 @@ impl OwnFiles {
         self.0.extend(fs::metadata(path).ok().filter(Metadata::is_file).map(|file| (file.dev(), file.ino())));
     }
 
+    /// Opening a named pipe could block.
+    fn open_regular(&self, path: &Path) -> io::Result<Content> {
+        if path.metadata()?.is_file() { self.open(path) } else { Err(io::Error::other("it is not a regular file")) }
+    }
+
     fn open(&self, path: &Path) -> io::Result<Content> {
         let file = File::open(path)?;
         let metadata = file.metadata()?;
@@ -60,6 +65,14 @@ impl Source for Folder {
 
     fn open(&self, entry: &Entry) -> io::Result<Content> {
         self.own_files.open(&self.root.join(path(&entry.key)))
+    }
+
+    fn open_key(&self, key: &Key) -> io::Result<Content> {
+        let file = self.root.join(path(key)).canonicalize()?;
+        if !file.starts_with(self.root.canonicalize()?) {
+            return Err(io::Error::other("it is a link to a file outside the folder"));
+        }
+        self.own_files.open_regular(&file)
     }
 
     fn split_point(&self, rules: &Rules, range: &KeyRange) -> Option<Key> {
@@ -110,6 +123,10 @@ impl Source for Files {
 
     fn open(&self, entry: &Entry) -> io::Result<Content> {
         self.own_files.open(path(&entry.key))
+    }
+
+    fn open_key(&self, key: &Key) -> io::Result<Content> {
+        self.own_files.open_regular(path(key))
     }
 
     fn canonical_key(&self, key: &Key) -> Key {

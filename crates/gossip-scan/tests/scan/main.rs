@@ -14,6 +14,7 @@ mod git;
 mod gitleaks;
 mod history;
 mod history_model;
+mod images;
 mod node;
 mod pages;
 mod reports;
