@@ -95,7 +95,7 @@ pub enum ClusterError {
     #[error("cannot write a page of results")]
     Seal(#[from] crate::page::SealError),
     #[error("cannot compile the keywords of the rules")]
-    Keywords(#[from] aho_corasick::BuildError),
+    Keywords(#[source] io::Error),
 }
 
 const IGNORE_LIST: &str = "gitleaksignore";
@@ -132,7 +132,7 @@ impl ScanSpec {
         place.make(0o777).map_err(failed(&place))?;
         let key = hex(&rand::random::<[u8; 32]>());
         let files = [
-            ("rules.json", Some(inputs.rules.json.as_str())),
+            ("rules.json", Some(inputs.rules.json())),
             ("key", Some(&key)),
             (IGNORE_LIST, inputs.ignore_list),
             (REPOSITORIES, Some(repositories.as_str()).filter(|_| !inputs.repositories.is_empty())),
@@ -198,7 +198,7 @@ impl ScanSpec {
 
     pub fn engine(&self, run: &str) -> Result<Engine, ClusterError> {
         let (text, file) = self.read(run, "rules.json")?;
-        Ok(Engine::new(Rules::from_json(&file, &text)?, self.obey_marks)?)
+        Engine::new(Rules::from_json(&file, &text)?, self.obey_marks).map_err(ClusterError::Keywords)
     }
 
     pub fn key(&self, run: &str) -> Result<SecretKey, ClusterError> {

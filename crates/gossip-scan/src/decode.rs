@@ -6,6 +6,7 @@ mod escapes;
 mod runs;
 
 use crate::confidence::Reason;
+use crate::edits::Edited;
 use crate::engine::{Hit, Lines, Scanner};
 use crate::rules::Place;
 use crate::text::Part;
@@ -114,6 +115,14 @@ pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>,
         (hit.end_line, hit.end_column) = lines.place(part, hit.end.min(part.text.len()).saturating_sub(1));
     }
     hits
+}
+
+/// Whether the edits touch encoded text, and the file has a secret that only decoding reveals.
+pub(crate) fn may_add_secret(scanner: &mut Scanner<'_>, place: Place<'_>, edited: &Edited<'_>) -> bool {
+    let is_encoded = |lines: &str| !escapes::pieces(lines).is_empty() || runs::may_have_piece(lines.as_bytes());
+    // The adjacent lines are included, because an edit can join or split a wrapped block.
+    edited.lines(1).into_iter().any(|range| is_encoded(&edited.text[range]))
+        && !scan_layer(scanner, place, edited.text, None, &[], 1).is_empty()
 }
 
 /// Returns hits with ranges in `text`. If `text` was itself decoded, only its newly decoded parts are decoded further.

@@ -1,6 +1,7 @@
 //! Finds secrets in text: one pass locates all keywords, then each rule searches around its own keywords.
 
 mod assigned;
+mod edited;
 mod lines;
 mod overlap;
 
@@ -65,7 +66,7 @@ struct Match {
 
 impl Engine {
     /// With `obey_marks`, lines that contain `gitleaks:allow` are skipped.
-    pub fn new(rules: Rules, obey_marks: bool) -> Result<Self, aho_corasick::BuildError> {
+    pub fn new(rules: Rules, obey_marks: bool) -> std::io::Result<Self> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         let mut words: Vec<(&str, Vec<usize>)> = Vec::new();
         let mut always = Vec::new();

@@ -1,11 +1,14 @@
-//! Reads git repositories through git's plumbing commands, whose output does not depend on the user's configuration.
+//! Reads git repositories through git's plumbing commands, whose output does not depend on the user's configuration, and from
+//! their pack files.
 
 mod cache;
 mod changes;
 mod discover;
 mod objects;
+mod pack;
 mod refs;
 mod remote;
+mod tree;
 
 pub(crate) use changes::{Change, Renames, Target};
 pub(crate) use discover::nested_repositories;
@@ -93,10 +96,11 @@ impl Repository {
         let git = Git { dir: OsStr::from_bytes(dir).into(), hook_variables };
         // A receive hook runs in the git directory with GIT_DIR=., which git then mistakes for a work tree.
         let has_work_tree = inside == b"true" && folder.canonicalize()? != git.dir;
+        let common_dir = PathBuf::from(OsStr::from_bytes(common_dir));
         Ok(Self {
-            objects: Objects::new(git.clone()),
+            objects: Objects::new(git.clone(), common_dir.join("objects")),
             git,
-            common_dir: OsStr::from_bytes(common_dir).into(),
+            common_dir,
             prefix: prefix.strip_suffix(b"\n").unwrap_or(prefix).to_vec(),
             has_work_tree,
         })

@@ -1,18 +1,27 @@
 //! Finds the keywords of all rules in one pass over a text, ignoring case.
 //!
-//! Each step of the automaton waits for a memory load, so four quarters of the text are searched in an interleaved loop.
+//! This is an Aho-Corasick automaton. That of the `aho-corasick` crate takes a sixth of a pre-commit scan to build. Each step waits
+//! for a memory load, so several lanes of the text are searched in an interleaved loop.
 
-use aho_corasick::automaton::{Automaton, StateID};
-use aho_corasick::dfa::DFA;
-use aho_corasick::{Anchored, BuildError, MatchKind};
+use std::collections::VecDeque;
+use std::io;
 
-/// Shorter quarters are not worth interleaving.
-const MIN_QUARTER: usize = 1 << 10;
+const LANES: usize = 6;
+/// Shorter lanes are not worth interleaving.
+const MIN_LANE: usize = 128;
+/// Set in a state at which a keyword ends.
+const MATCH: u32 = 1 << 31;
 
 #[derive(Debug)]
 pub(crate) struct Keywords {
-    dfa: DFA,
-    start: StateID,
+    /// The column of each byte. Column 0 is for the bytes that are in no keyword.
+    columns: [u8; 256],
+    width: usize,
+    /// A row of next states for each state. A state is the offset of its row, and the first state is 0.
+    table: Vec<u32>,
+    /// For each row, the keywords that end there.
+    outputs: Vec<Vec<usize>>,
+    lengths: Vec<usize>,
     longest: usize,
 }
 
@@ -25,64 +34,124 @@ pub(crate) struct Keyword {
 }
 
 impl Keywords {
-    pub(crate) fn new(words: &[&str]) -> Result<Self, BuildError> {
-        let dfa = DFA::builder()
-            .match_kind(MatchKind::Standard)
-            .ascii_case_insensitive(true)
-            .prefilter(false)
-            .build(words)?;
-        let start = dfa.start_state(Anchored::No).unwrap_or_default();
-        Ok(Self { start, longest: words.iter().map(|word| word.len()).max().unwrap_or(0), dfa })
+    pub(crate) fn new(words: &[&str]) -> io::Result<Self> {
+        let lengths: Vec<usize> = words.iter().map(|word| word.len()).collect();
+        let mut columns = [0; 256];
+        let mut width = 1;
+        for byte in words.iter().flat_map(|word| word.bytes()) {
+            if columns[usize::from(byte)] == 0 {
+                columns[usize::from(byte.to_ascii_lowercase())] = width;
+                columns[usize::from(byte.to_ascii_uppercase())] = width;
+                width += 1;
+            }
+        }
+        let width = usize::from(width);
+        let capacity = (lengths.iter().sum::<usize>() + 1) * width;
+        if capacity >= MATCH as usize {
+            return Err(io::Error::other("the rules have too many keywords"));
+        }
+        let longest = lengths.iter().copied().max().unwrap_or(0);
+        let mut table = Vec::with_capacity(capacity);
+        table.resize(width, 0);
+        let mut this = Self { columns, width, table, outputs: vec![Vec::new()], lengths, longest };
+        words.iter().enumerate().for_each(|(number, word)| this.insert(number, word));
+        this.complete();
+        Ok(this)
+    }
+
+    /// Adds a keyword to the trie.
+    fn insert(&mut self, number: usize, word: &str) {
+        let mut row = 0;
+        for byte in word.bytes() {
+            let cell = row + usize::from(self.columns[usize::from(byte)]);
+            if self.table[cell] == 0 {
+                self.table[cell] = self.table.len() as u32;
+                self.table.resize(self.table.len() + self.width, 0);
+                self.outputs.push(Vec::new());
+            }
+            row = self.table[cell] as usize;
+        }
+        self.outputs[row / self.width].push(number);
+    }
+
+    /// Gives each state the transitions and keywords of its longest suffix in the trie, shortest states first.
+    fn complete(&mut self) {
+        let mut pending = VecDeque::from([(0, 0)]);
+        while let Some((row, suffix)) = pending.pop_front() {
+            for column in 0..self.width {
+                let child = self.table[row + column] as usize;
+                let fallback = if row == 0 { 0 } else { self.table[suffix + column] };
+                if child == 0 {
+                    self.table[row + column] = fallback;
+                    continue;
+                }
+                let child_suffix = (fallback & !MATCH) as usize;
+                let inherited = self.outputs[child_suffix / self.width].clone();
+                let outputs = &mut self.outputs[child / self.width];
+                outputs.extend(inherited);
+                if !outputs.is_empty() {
+                    self.table[row + column] |= MATCH;
+                }
+                pending.push_back((child, child_suffix));
+            }
+        }
+    }
+
+    fn step(&self, state: u32, byte: u8) -> u32 {
+        self.table[(state & !MATCH) as usize + usize::from(self.columns[usize::from(byte)])]
     }
 
     /// Reports all keywords in a text, ordered by their end.
     pub(crate) fn each(&self, text: &[u8], mut found: impl FnMut(Keyword)) {
-        let part = text.len() / 4;
-        if part < MIN_QUARTER.max(self.longest) {
-            self.walk(self.start, text, 0, &mut found);
-            return;
-        }
-        let (first, rest) = text.split_at(part);
-        let (second, rest) = rest.split_at(part);
-        let (third, rest) = rest.split_at(part);
-        let (fourth, rest) = rest.split_at(part);
-        // A keyword may start in the previous quarter.
-        let state_at = |at: usize| self.walk(self.start, &text[at - self.longest..at], 0, &mut |_| ());
-        let mut states = [self.start, state_at(part), state_at(2 * part), state_at(3 * part)];
-        let mut ends: [Vec<(usize, StateID)>; 4] = Default::default();
-        for (at, (((first, second), third), fourth)) in first.iter().zip(second).zip(third).zip(fourth).enumerate() {
-            for (state, byte) in states.iter_mut().zip([first, second, third, fourth]) {
-                *state = self.dfa.next_state(Anchored::No, *state, *byte);
+        let mut report = |end: usize, state: u32| {
+            for &number in &self.outputs[(state & !MATCH) as usize / self.width] {
+                found(Keyword { number, start: end - self.lengths[number], end });
             }
-            if states.iter().any(|state| self.dfa.is_special(*state)) {
-                for (number, state) in states.iter().enumerate().filter(|(_, state)| self.dfa.is_match(**state)) {
-                    ends[number].push((number * part + at + 1, *state));
+        };
+        // An empty keyword occurs in every text.
+        report(0, 0);
+        let length = text.len() / LANES;
+        let mut state = 0;
+        let mut start = 0;
+        if length >= MIN_LANE.max(self.longest) {
+            let mut ends = Default::default();
+            state = self.search_lanes(text, length, &mut ends);
+            start = LANES * length;
+            ends.into_iter().flatten().for_each(|(end, state)| report(end, state));
+        }
+        for (at, byte) in text.iter().enumerate().skip(start) {
+            state = self.step(state, *byte);
+            if state & MATCH != 0 {
+                report(at + 1, state);
+            }
+        }
+    }
+
+    /// Collects each lane's matching states and their offsets. Returns the state after the last lane.
+    fn search_lanes(&self, text: &[u8], length: usize, ends: &mut [Vec<(usize, u32)>; LANES]) -> u32 {
+        let lanes: [&[u8]; LANES] = std::array::from_fn(|lane| &text[lane * length..][..length]);
+        // A keyword may start in the previous lane.
+        let mut states: [u32; LANES] = std::array::from_fn(|lane| {
+            let before = &text[(lane * length).saturating_sub(self.longest)..lane * length];
+            before.iter().fold(0, |state, byte| self.step(state, *byte))
+        });
+        for at in 0..length {
+            for ((state, lane), (number, ends)) in states.iter_mut().zip(lanes).zip(ends.iter_mut().enumerate()) {
+                *state = self.step(*state, lane[at]);
+                if *state & MATCH != 0 {
+                    record(ends, number * length + at + 1, *state);
                 }
             }
         }
-        for (end, state) in ends.into_iter().flatten() {
-            self.report_matches(state, end, &mut found);
-        }
-        self.walk(states[3], rest, 4 * part, &mut found);
+        states[LANES - 1]
     }
+}
 
-    /// Continues from a state. `before` is the offset of `text` in the whole text.
-    fn walk(&self, mut state: StateID, text: &[u8], before: usize, found: &mut impl FnMut(Keyword)) -> StateID {
-        for (at, byte) in text.iter().enumerate() {
-            state = self.dfa.next_state(Anchored::No, state, *byte);
-            if self.dfa.is_special(state) && self.dfa.is_match(state) {
-                self.report_matches(state, before + at + 1, found);
-            }
-        }
-        state
-    }
-
-    fn report_matches(&self, state: StateID, end: usize, found: &mut impl FnMut(Keyword)) {
-        for index in 0..self.dfa.match_len(state) {
-            let pattern = self.dfa.match_pattern(state, index);
-            found(Keyword { number: pattern.as_usize(), start: end - self.dfa.pattern_len(pattern), end });
-        }
-    }
+/// Not inlined, so that the search loop keeps its states in registers.
+#[cold]
+#[inline(never)]
+fn record(ends: &mut Vec<(usize, u32)>, end: usize, state: u32) {
+    ends.push((end, state));
 }
 
 #[cfg(test)]

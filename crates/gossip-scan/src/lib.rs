@@ -10,6 +10,7 @@ pub mod bucket;
 pub mod cluster;
 pub mod confidence;
 mod decode;
+mod edits;
 pub mod engine;
 pub mod git;
 mod image;

@@ -15,6 +15,7 @@ use crate::engine::Engine;
 use crate::git::Remote;
 use crate::item::{Item, Key, Revision, Version};
 use crate::rules::Rules;
+use bytes::Bytes;
 use folder::OwnFiles;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use std::any::Any;
@@ -209,8 +210,8 @@ pub trait Blobs: Debug {
     /// The versions that a changed file had before, following renames.
     fn previous(&self, blob: &Blob) -> Vec<Blob>;
 
-    /// For a small edit to a large file, the text around the edit. If that text has no secret, the edit adds none.
-    fn changed_region(&self, blob: &Blob) -> Option<Stream>;
+    /// The content of a modified file before and after the change, if both are in memory.
+    fn both_versions(&self, blob: &Blob) -> Option<(Bytes, Bytes)>;
 
     /// Shared by all change sets that have the same rules.
     fn cache(&self) -> &BlobCache;

@@ -198,7 +198,7 @@ fn plan(args: &ScanArgs, engine: &Engine, source: &dyn Source, selection: Option
     // Of the selections, only log options can change how a commit is compared with its parents.
     let log_options = selection.filter(|selection| matches!(selection, Selection::LogOptions(_)));
     let options = (exclude, gitignore, ignore_gitleaks_allow, max_archive_depth, source.rule_prefix(), log_options);
-    let policy = format!("{} {options:?} {}", env!("CARGO_PKG_VERSION"), engine.rules().json);
+    let policy = format!("{} {options:?} {}", env!("CARGO_PKG_VERSION"), engine.rules().json());
     Plan::new(source.name(), &policy, source.snapshot())
 }
 

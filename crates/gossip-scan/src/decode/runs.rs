@@ -87,6 +87,18 @@ pub(super) fn pieces(text: &[u8]) -> (Vec<Piece>, Vec<Piece>) {
     (single, wrapped)
 }
 
+/// Whether these lines of a text may hold a piece. A line within a wrapped block need not decode to text on its own.
+pub(super) fn may_have_piece(lines: &[u8]) -> bool {
+    candidates(lines).any(|run| {
+        let is_at_break = || {
+            let before = lines[..run.start].iter().rev().find(|byte| !matches!(byte, b' ' | b'\t'));
+            before.is_none_or(|byte| *byte == b'\n') || run.end == lines.len() || next_line(lines, run.end).is_some()
+        };
+        let text = &lines[run.clone()];
+        (run.len() >= MIN_WIDTH && is_at_break()) || (starts_like_text(text) && decode(text).is_some())
+    })
+}
+
 /// The lines of the block that starts with `first`. All but the first and the last have the same width.
 fn wrapped_lines(text: &[u8], first: Range<usize>) -> Vec<Range<usize>> {
     let mut last = first.clone();

@@ -2,34 +2,62 @@
 
 use super::objects::Kind;
 use bytes::Bytes;
+use std::borrow::Borrow;
 use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The size in bytes at which a generation is replaced. The cache holds two generations.
-const GENERATION_SIZE: usize = 4 << 20;
 const BYTES_PER_OBJECT: usize = 160;
 
-#[derive(Debug, Default)]
-pub(super) struct ObjectCache {
-    recent: HashMap<String, (Kind, Bytes)>,
-    older: HashMap<String, (Kind, Bytes)>,
+/// Holds two generations. When the recent one is full, it replaces the older one.
+#[derive(Debug)]
+pub(super) struct ObjectCache<K> {
+    generation_size: usize,
+    generations: Mutex<Generations<K>>,
+}
+
+#[derive(Debug)]
+struct Generations<K> {
+    recent: HashMap<K, (Kind, Bytes)>,
+    older: HashMap<K, (Kind, Bytes)>,
     recent_size: usize,
 }
 
-impl ObjectCache {
-    pub(super) fn get(&mut self, id: &str) -> Option<(Kind, Bytes)> {
-        if let Some((id, (kind, content))) = self.older.remove_entry(id) {
-            self.insert(id, kind, content);
-        }
-        self.recent.get(id).cloned()
+impl<K: Eq + Hash> ObjectCache<K> {
+    /// A cache of about `size` bytes.
+    pub(super) fn new(size: usize) -> Self {
+        let generations = Generations { recent: HashMap::new(), older: HashMap::new(), recent_size: 0 };
+        Self { generation_size: size / 2, generations: Mutex::new(generations) }
     }
 
-    pub(super) fn insert(&mut self, id: String, kind: Kind, content: Bytes) {
-        if self.recent_size >= GENERATION_SIZE {
-            self.older = std::mem::take(&mut self.recent);
-            self.recent_size = 0;
+    pub(super) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<(Kind, Bytes)>
+    where
+        K: Borrow<Q>,
+    {
+        let mut generations = self.lock();
+        if let Some(object) = generations.recent.get(key) {
+            return Some(object.clone());
         }
-        self.recent_size += BYTES_PER_OBJECT + content.len();
-        self.recent.insert(id, (kind, content));
+        let (key, (kind, content)) = generations.older.remove_entry(key)?;
+        drop(generations);
+        self.insert(key, kind, content.clone());
+        Some((kind, content))
+    }
+
+    pub(super) fn insert(&self, key: K, kind: Kind, content: Bytes) {
+        let mut generations = self.lock();
+        let Generations { recent, older, recent_size } = &mut *generations;
+        if *recent_size >= self.generation_size {
+            std::mem::swap(recent, older);
+            recent.clear();
+            *recent_size = 0;
+        }
+        *recent_size += BYTES_PER_OBJECT + content.len();
+        recent.insert(key, (kind, content));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Generations<K>> {
+        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -39,8 +67,8 @@ mod tests {
 
     #[test]
     fn unused_objects_are_evicted() {
-        let mut cache = ObjectCache::default();
-        let content = Bytes::from(vec![0; GENERATION_SIZE / 4]);
+        let cache = ObjectCache::new(8_000);
+        let content = Bytes::from(vec![0; 1_000]);
         for number in 0..20 {
             cache.insert(number.to_string(), Kind::Blob, content.clone());
             assert!(cache.get("0").is_some());

@@ -1,11 +1,9 @@
 //! Finds the files that a commit or the index adds or modifies.
 
-use super::objects::{Kind, Mode, TreeEntry, parse_tree};
+use super::tree::{Mode, Tree, TreeEntry};
 use super::{Repository, object_id, records, unexpected};
 use std::collections::HashMap;
 use std::io;
-
-const MAX_PREFETCHED_FOLDERS: usize = 500;
 
 /// A file that differs from the file at the same path in every parent.
 #[derive(Debug)]
@@ -35,12 +33,6 @@ struct Folder {
     previous: Vec<Option<String>>,
 }
 
-impl Folder {
-    fn root(id: &str, parents: &[String]) -> Self {
-        Self { path: Vec::new(), id: id.to_owned(), previous: parents.iter().cloned().map(Some).collect() }
-    }
-}
-
 /// One record of `git diff-index --raw` or `git diff-tree --raw`.
 struct RawDiff {
     /// The path and blob before the change, if it was a regular file.
@@ -64,40 +56,15 @@ impl Repository {
 
     fn tree_changes(&self, root: &str, parents: &[String]) -> io::Result<Vec<Change>> {
         let mut changes = Vec::new();
-        let mut pending = vec![Folder::root(root, parents)];
-        while !pending.is_empty() {
-            pending = self.compare_level(&pending, &mut changes)?;
+        let previous = parents.iter().cloned().map(Some).collect();
+        let mut pending = vec![Folder { path: Vec::new(), id: root.to_owned(), previous }];
+        while let Some(folder) = pending.pop() {
+            self.compare_folder(&folder, &mut changes, &mut pending)?;
         }
         Ok(changes)
     }
 
-    /// Loads several commits and the trees that they change into the cache, in a few round trips to git.
-    pub(crate) fn prefetch(&self, commits: &[&str]) {
-        self.objects.prefetch(commits.iter().copied());
-        let is_commit = |id: &&&str| self.objects.cached(id).is_some_and(|object| object.kind == Kind::Commit);
-        let root = |id: &&str| {
-            let commit = self.objects.record(id).ok()?;
-            let parents = commit.parents.iter().map(|id| Some(self.objects.record(id).ok()?.target));
-            Some(Folder::root(&commit.target, &parents.collect::<Option<Vec<_>>>()?))
-        };
-        let mut pending: Vec<Folder> = commits.iter().filter(is_commit).filter_map(root).collect();
-        // The trees of very large commits would be evicted before they are used.
-        while (1..MAX_PREFETCHED_FOLDERS).contains(&pending.len()) {
-            pending = self.compare_level(&pending, &mut Vec::new()).unwrap_or_default();
-        }
-    }
-
-    /// Adds the changed files of these folders to `changes`, and returns their changed subfolders.
-    fn compare_level(&self, folders: &[Folder], changes: &mut Vec<Change>) -> io::Result<Vec<Folder>> {
-        let mut subfolders = Vec::new();
-        for folders in folders.chunks(MAX_PREFETCHED_FOLDERS) {
-            let ids = folders.iter().flat_map(|folder| folder.previous.iter().flatten().chain([&folder.id]));
-            self.objects.prefetch(ids.map(String::as_str));
-            folders.iter().try_for_each(|folder| self.compare_folder(folder, changes, &mut subfolders))?;
-        }
-        Ok(subfolders)
-    }
-
+    /// Adds the folder's changed files to `changes`, and its changed folders to `subfolders`.
     fn compare_folder(
         &self,
         folder: &Folder,
@@ -115,13 +82,19 @@ impl Repository {
         };
         // An unreadable parent counts as empty, which can report extra changes but never hide one.
         let old: Vec<_> = folder.previous.iter().map(|id| id.as_ref().and_then(|id| read(id).ok())).collect();
-        let old = old.iter().map(|content| parse_tree(content.as_deref().unwrap_or_default(), id_length));
-        let old = old.collect::<io::Result<Vec<_>>>()?;
-        for entry in parse_tree(&content, id_length)? {
-            if entry.mode == Mode::Other || old.iter().any(|tree| counterpart(tree, &entry) == Some(&entry)) {
+        let mut old: Vec<_> =
+            old.iter().map(|content| Tree::new(content.as_deref().unwrap_or_default(), id_length)).collect();
+        let mut tree = Tree::new(&content, id_length);
+        let mut counterparts = Vec::new();
+        while let Some(entry) = tree.next_entry()? {
+            counterparts.clear();
+            for tree in &mut old {
+                counterparts.push(tree.counterpart(&entry)?);
+            }
+            if entry.mode == Mode::Other || counterparts.iter().flatten().any(|old| old.raw_id == entry.raw_id) {
                 continue;
             }
-            let previous = old.iter().map(|tree| counterpart(tree, &entry).map(TreeEntry::id)).collect();
+            let previous = counterparts.iter().map(|old| old.as_ref().map(TreeEntry::id)).collect();
             let path = [&folder.path, entry.name].concat();
             if entry.mode == Mode::Tree {
                 subfolders.push(Folder { path: [&path[..], b"/"].concat(), id: entry.id(), previous });
@@ -171,7 +144,7 @@ impl Repository {
             return Ok(vec![object_id(empty_tree.trim_ascii())?]);
         };
         let merged = std::fs::read_to_string(self.git.dir.join("MERGE_HEAD")).unwrap_or_default();
-        std::iter::once(head).chain(merged.lines()).map(|id| Ok(self.objects.record(id)?.target)).collect()
+        std::iter::once(head).chain(merged.lines()).map(|id| self.objects.tree_of(id)).collect()
     }
 
     /// The content of the regular file at `path` in a commit.
@@ -181,7 +154,8 @@ impl Repository {
         while let Some(name) = names.next() {
             let content = self.objects.read(&id)?.into_bytes()?;
             let mode = if names.peek().is_some() { Mode::Tree } else { Mode::File };
-            let entries = parse_tree(&content, id.len() / 2)?;
+            let mut tree = Tree::new(&content, id.len() / 2);
+            let entries = std::iter::from_fn(|| tree.next_entry().transpose()).collect::<io::Result<Vec<_>>>()?;
             let Some(entry) = entries.iter().find(|entry| entry.name == name && entry.mode == mode) else {
                 return Ok(None);
             };
@@ -203,12 +177,6 @@ impl Repository {
             |record: &[u8]| Ok(record[memchr::memchr(b'\t', record).ok_or_else(|| unexpected(record))? + 1..].to_vec());
         records(&output, 0).filter(|record| record.starts_with(b"160000 ")).map(path).collect()
     }
-}
-
-/// The entry of a sorted tree that has the same name and mode.
-fn counterpart<'t, 'c>(tree: &'t [TreeEntry<'c>], entry: &TreeEntry<'_>) -> Option<&'t TreeEntry<'c>> {
-    let found = &tree[tree.binary_search_by(|other| other.name.cmp(entry.name)).ok()?];
-    (found.mode == entry.mode).then_some(found)
 }
 
 /// Parses records such as `:100644 100644 OLD NEW M\0path\0`. A rename has two paths.

@@ -1,21 +1,22 @@
-//! Reads and parses objects, through a pool of `git cat-file --batch` processes.
+//! Reads and parses objects, from pack files or through a pool of `git cat-file --batch` processes.
 
 use super::cache::ObjectCache;
+use super::pack::Packs;
 use super::{Git, cannot_start, object_id, one_line, records, unexpected};
-use crate::item::{Commit, from_hex, hex};
+use crate::item::{Commit, from_hex};
 use crate::text;
 use bytes::Bytes;
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Seek, Write};
+use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
 /// Larger objects are buffered in a temporary file.
-const MAX_IN_MEMORY: u64 = 8 << 20;
-/// This many requests fit into the smallest pipe, so writing them never blocks while git waits for us to read.
-const MAX_PIPELINED: usize = 60;
+pub(super) const MAX_IN_MEMORY: u64 = 8 << 20;
+const CACHE_SIZE: usize = 16 << 20;
 /// The last second that RFC 3339 can express.
 const MAX_TIMESTAMP: u64 = 253_402_300_799;
 
@@ -38,6 +39,12 @@ pub(crate) struct Object {
 enum Buffer {
     Memory(Bytes),
     Disk(File),
+}
+
+impl From<(Kind, Bytes)> for Object {
+    fn from((kind, content): (Kind, Bytes)) -> Self {
+        Self { kind, size: content.len() as u64, content: Buffer::Memory(content) }
+    }
 }
 
 impl Object {
@@ -72,60 +79,31 @@ impl Object {
 pub(crate) struct Objects {
     git: Git,
     idle: Mutex<Vec<Batch>>,
-    /// Commits, tags and trees.
-    metadata: Mutex<ObjectCache>,
-    /// A separate cache, so that large files do not evict trees.
-    blobs: Mutex<ObjectCache>,
+    folder: PathBuf,
+    packs: OnceLock<Packs>,
+    cache: ObjectCache<String>,
     /// The ids of all local objects. Loaded after the first failure: in a partial clone, some versions of git exit at
     /// each missing object.
     present: OnceLock<Option<HashSet<Vec<u8>>>>,
 }
 
 impl Objects {
-    pub(super) fn new(git: Git) -> Self {
-        Self {
-            git,
-            idle: Mutex::default(),
-            metadata: Mutex::default(),
-            blobs: Mutex::default(),
-            present: OnceLock::new(),
-        }
+    /// `folder` is the repository's object store.
+    pub(super) fn new(git: Git, folder: PathBuf) -> Self {
+        let cache = ObjectCache::new(CACHE_SIZE);
+        Self { git, idle: Mutex::default(), folder, packs: OnceLock::new(), cache, present: OnceLock::new() }
     }
 
     pub(crate) fn read(&self, id: &str) -> io::Result<Object> {
-        self.cached(id).map_or_else(|| self.fetch(id), Ok)
-    }
-
-    pub(super) fn cached(&self, id: &str) -> Option<Object> {
-        let metadata = lock(&self.metadata).get(id);
-        let (kind, content) = metadata.or_else(|| lock(&self.blobs).get(id))?;
-        Some(Object { kind, size: content.len() as u64, content: Buffer::Memory(content) })
-    }
-
-    fn remember(&self, id: &str, object: &Object) {
+        if let Some(cached) = self.cache.get(id) {
+            return Ok(cached.into());
+        }
+        let packed = from_hex(id).and_then(|id| self.packs.get_or_init(|| Packs::open(&self.folder)).read(&id));
+        let object = packed.map_or_else(|| self.fetch(id), |packed| Ok(packed.into()))?;
         if let Some(content) = object.in_memory() {
-            let cache = if object.kind == Kind::Blob { &self.blobs } else { &self.metadata };
-            lock(cache).insert(id.to_owned(), object.kind, content.clone());
+            self.cache.insert(id.to_owned(), object.kind, content.clone());
         }
-    }
-
-    /// Loads objects into the cache with few round trips. Errors are left for [`Self::read`] to report.
-    pub(super) fn prefetch<'a>(&self, ids: impl Iterator<Item = &'a str>) {
-        // In a partial clone, each missing object could cost a new process.
-        if self.present.get().is_some() {
-            return;
-        }
-        let mut seen = HashSet::new();
-        let ids: Vec<&str> = ids.filter(|id| seen.insert(*id) && self.cached(id).is_none()).collect();
-        _ = ids.chunks(MAX_PIPELINED).try_for_each(|ids| -> io::Result<()> {
-            let mut batch = self.take_batch()?;
-            batch.request(ids)?;
-            for id in ids {
-                batch.response(id)?.inspect(|object| self.remember(id, object));
-            }
-            lock(&self.idle).push(batch);
-            Ok(())
-        });
+        Ok(object)
     }
 
     fn take_batch(&self) -> io::Result<Batch> {
@@ -142,10 +120,10 @@ impl Objects {
             return Err(missing());
         }
         let mut batch = self.take_batch()?;
-        match batch.request(&[id]).and_then(|()| batch.response(id)) {
+        match batch.request(id) {
             Ok(object) => {
                 lock(&self.idle).push(batch);
-                object.inspect(|object| self.remember(id, object)).ok_or_else(missing)
+                object.ok_or_else(missing)
             }
             Err(_) if is_absent(self.present.get_or_init(|| self.list_present().ok())) => Err(missing()),
             Err(error) => Err(batch.explain(error)),
@@ -155,6 +133,12 @@ impl Objects {
     fn list_present(&self) -> io::Result<HashSet<Vec<u8>>> {
         let args = ["cat-file", "--batch-all-objects", "--unordered", "--buffer", "--batch-check=%(objectname)"];
         records(&self.git.output(&args)?, b'\n').map(|id| Ok(from_hex(&object_id(id)?).unwrap_or_default())).collect()
+    }
+
+    /// A commit's tree. This is faster than parsing the whole commit.
+    pub(crate) fn tree_of(&self, commit: &str) -> io::Result<String> {
+        let content = self.read(commit)?.into_bytes()?;
+        object_id(records(&content, b'\n').next().and_then(|line| line.strip_prefix(b"tree ")).unwrap_or_default())
     }
 
     /// Reads a commit or an annotated tag.
@@ -186,12 +170,9 @@ impl Batch {
         Ok(Self { child, requests, responses: BufReader::with_capacity(64 << 10, responses), stderr })
     }
 
-    fn request(&mut self, ids: &[&str]) -> io::Result<()> {
-        self.requests.write_all((ids.join("\n") + "\n").as_bytes())
-    }
-
     /// Returns `None` if the object is missing.
-    fn response(&mut self, id: &str) -> io::Result<Option<Object>> {
+    fn request(&mut self, id: &str) -> io::Result<Option<Object>> {
+        self.requests.write_all(format!("{id}\n").as_bytes())?;
         let mut header = String::new();
         self.responses.read_line(&mut header)?;
         let invalid = || unexpected(header.as_bytes());
@@ -249,9 +230,10 @@ impl Record {
     fn parse(id: &str, content: &[u8]) -> io::Result<Self> {
         let end = memchr::memmem::find(content, b"\n\n").unwrap_or(content.len());
         let message = content.get(end + 2..).unwrap_or_default().to_vec();
-        let field = |name: &'static str| {
-            records(&content[..end], b'\n').filter_map(move |line| line.strip_prefix(name.as_bytes()))
-        };
+        // A signature is the last field, and by far the longest.
+        let lines: Vec<&[u8]> =
+            records(&content[..end], b'\n').take_while(|line| !line.starts_with(b"gpgsig")).collect();
+        let field = |name: &'static str| lines.iter().filter_map(move |line| line.strip_prefix(name.as_bytes()));
         let target = object_id(field("tree ").chain(field("object ")).next().unwrap_or_default())?;
         let parents = field("parent ").map(object_id).collect::<io::Result<_>>()?;
         // Old repositories have malformed author lines, which must not prevent the scan.
@@ -271,66 +253,10 @@ impl Record {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
-    File,
-    Tree,
-    /// A symbolic link or a submodule.
-    Other,
-}
-
-impl Mode {
-    pub(super) fn parse(octal: &[u8]) -> io::Result<Self> {
-        let mode = std::str::from_utf8(octal).ok().and_then(|octal| u32::from_str_radix(octal, 8).ok());
-        Ok(match mode.ok_or_else(|| unexpected(octal))? >> 12 {
-            0o10 => Self::File,
-            0o04 => Self::Tree,
-            _ => Self::Other,
-        })
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TreeEntry<'a> {
-    pub(super) name: &'a [u8],
-    pub(super) mode: Mode,
-    raw_id: &'a [u8],
-}
-
-impl TreeEntry<'_> {
-    pub(super) fn id(&self) -> String {
-        hex(self.raw_id)
-    }
-}
-
-/// Parses a tree whose object ids have `id_length` bytes. The entries are sorted by name.
-pub(super) fn parse_tree(mut content: &[u8], id_length: usize) -> io::Result<Vec<TreeEntry<'_>>> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "a tree object is damaged");
-    let mut entries = Vec::new();
-    while !content.is_empty() {
-        let end = memchr::memchr(0, content).ok_or_else(damaged)?;
-        let space = memchr::memchr(b' ', &content[..end]).ok_or_else(damaged)?;
-        let (raw_id, rest) = content[end + 1..].split_at_checked(id_length).ok_or_else(damaged)?;
-        entries.push(TreeEntry { name: &content[space + 1..end], mode: Mode::parse(&content[..space])?, raw_id });
-        content = rest;
-    }
-    entries.sort_by_key(|entry| entry.name);
-    Ok(entries)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
-
-    #[test]
-    fn truncated_trees_are_rejected() {
-        let tree = [&b"100644 a b\0"[..], &[7; 20], b"40000 a\0", &[8; 20]].concat();
-        let entries = parse_tree(&tree, 20).expect("a tree");
-        let names: Vec<_> = entries.iter().map(|entry| (entry.name, entry.mode)).collect();
-        assert_eq!(names, [(&b"a"[..], Mode::Tree), (b"a b", Mode::File)]);
-        assert!((32..tree.len()).all(|length| parse_tree(&tree[..length], 20).is_err()));
-    }
 
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]

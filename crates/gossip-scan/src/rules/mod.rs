@@ -19,6 +19,7 @@ use file::{Builtin, Merged};
 use pattern::Validation;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// Why rules could not be read. A scan never runs with only some of its rules.
 #[derive(Debug, thiserror::Error)]
@@ -96,8 +97,8 @@ pub struct Rules {
     pub(crate) allowlists: Vec<Allowlist>,
     /// Keys and ids in the file that have no effect.
     pub warnings: Vec<String>,
-    /// The serialized rules, for [`Rules::from_json`].
-    pub json: String,
+    merged: Merged,
+    json: OnceLock<String>,
 }
 
 impl Rules {
@@ -134,6 +135,11 @@ impl Rules {
         Self::compile(Path::new(name), merged)
     }
 
+    /// The serialized rules, for [`Rules::from_json`].
+    pub fn json(&self) -> &str {
+        self.json.get_or_init(|| serde_json::to_string(&self.merged).expect("all keys are strings"))
+    }
+
     pub fn iter(&self) -> impl Iterator<Item = &Rule> {
         self.rules.iter()
     }
@@ -159,9 +165,7 @@ impl Rules {
         self.iter().map(Rule::info).collect()
     }
 
-    fn compile(path: &Path, merged: Merged) -> Result<Self, RulesError> {
-        let json = serde_json::to_string(&merged)
-            .map_err(|error| RulesError::File { path: path.to_owned(), reason: error.to_string() })?;
+    fn compile(path: &Path, mut merged: Merged) -> Result<Self, RulesError> {
         if merged.rules.is_empty() {
             // A scan without rules would find nothing, and its result would look clean.
             return Err(RulesError::File { path: path.to_owned(), reason: "has no rules".into() });
@@ -171,7 +175,13 @@ impl Rules {
             let invalid = |reason| RulesError::Rule { path: path.to_owned(), rule: rule.id.clone(), reason };
             rules.push(Rule::compile(rule, &merged.rules).map_err(invalid)?);
         }
-        let mut this = Self { allowlists: Vec::new(), warnings: Vec::new(), json, rules };
+        let mut this = Self {
+            allowlists: Vec::new(),
+            warnings: Vec::new(),
+            merged: Merged::default(),
+            json: OnceLock::new(),
+            rules,
+        };
         let mut unknown_ids: BTreeSet<String> = merged.unknown_ids.clone();
         for (number, list) in merged.allowlists.iter().enumerate() {
             let invalid = |reason| RulesError::File {
@@ -190,8 +200,8 @@ impl Rules {
                 unknown_ids.extend((!is_known).then(|| id.clone()));
             }
         }
-        this.warnings = merged.warnings;
-        for (key, count) in merged.unknown_keys {
+        this.warnings = std::mem::take(&mut merged.warnings);
+        for (key, &count) in &merged.unknown_keys {
             let count = if count > 1 { format!(" ({count} times)") } else { String::new() };
             this.warnings.push(format!("{}: key {key:?} is not known and has no effect{count}", path.display()));
         }
@@ -199,7 +209,7 @@ impl Rules {
             let ids = Vec::from_iter(unknown_ids).join(", ");
             this.warnings.push(format!("{}: these ids match no rule: {ids}", path.display()));
         }
-        Ok(this)
+        Ok(Self { merged, ..this })
     }
 }
 

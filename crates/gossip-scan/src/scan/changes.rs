@@ -1,6 +1,8 @@
 //! Finds the secrets that a commit adds.
 
 use super::Scan;
+use crate::decode;
+use crate::edits::Edited;
 use crate::engine::Scratch;
 use crate::item::{Commit, Item, Key, REDACTED, SecretId, hex};
 use crate::rules::Place;
@@ -39,9 +41,7 @@ impl Scan<'_> {
             finish(scratch, message, None);
         }
         for blob in &files {
-            let region = || blobs.changed_region(blob).ok_or_else(|| io::ErrorKind::Unsupported.into());
-            // The whole file is scanned if it has no changed region, or if that region has a finding.
-            let file = Some(scan.version(scratch, place, &blob.path, region)).filter(Item::is_clean);
+            let file = scan.clean_edit(scratch, place, blobs.as_ref(), blob);
             let file = file.unwrap_or_else(|| scan.blob(scratch, place, blobs.as_ref(), blob));
             finish(scratch, file, Some(blob));
         }
@@ -53,6 +53,23 @@ impl Scan<'_> {
         }
         // A clean commit needs no metadata.
         item.revision = (id.is_none() || !revision.files.is_empty()).then(|| Box::new(revision));
+    }
+
+    /// The item of a modified file, if the text near its edits shows that they add no secret.
+    fn clean_edit(&self, scratch: &mut Scratch, place: Place<'_>, blobs: &dyn Blobs, blob: &Blob) -> Option<Item> {
+        let place = Place { path: &text::readable(&blob.path.0), ..place };
+        let (old, new) = (!self.engine.rules().allow(place)).then(|| blobs.both_versions(blob))??;
+        let edited = Edited::new(&old, &new)?;
+        let mut scanner = self.engine.scanner_with(std::mem::take(scratch));
+        let is_clean = scanner.scan_path(place).is_empty()
+            && !scanner.has_match_near(place, &edited)
+            && !decode::may_add_secret(&mut scanner, place, &edited);
+        *scratch = scanner.into_scratch();
+        is_clean.then(|| {
+            let mut item = Item::new(blob.path.clone());
+            self.count_bytes(&mut item, new.len());
+            item
+        })
     }
 
     fn blob(&self, scratch: &mut Scratch, place: Place<'_>, blobs: &dyn Blobs, blob: &Blob) -> Item {

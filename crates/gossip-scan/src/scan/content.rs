@@ -53,13 +53,18 @@ impl Scan<'_> {
             hits.sort_by_key(|hit| hit.start);
             let mut contexts = if self.keep_context { contexts(&part, &hits) } else { Vec::new() }.into_iter();
             item.found.extend(hits.into_iter().map(|hit| self.found(hit, member, contexts.next())));
-            item.bytes += part.own.len() as u64;
-            self.progress.bytes.fetch_add(part.own.len() as u64, Ordering::Relaxed);
-            if let Some(limit) = self.limit {
-                limit.wait(part.own.len());
-            }
+            self.count_bytes(item, part.own.len());
         }
         Ok(())
+    }
+
+    /// Records scanned bytes, and applies the rate limit.
+    pub(super) fn count_bytes(&self, item: &mut Item, bytes: usize) {
+        item.bytes += bytes as u64;
+        self.progress.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        if let Some(limit) = self.limit {
+            limit.wait(bytes);
+        }
     }
 
     fn found(&self, hit: Hit, member: Option<&str>, context: Option<Box<str>>) -> Found {

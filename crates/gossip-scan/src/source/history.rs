@@ -10,7 +10,6 @@
 //! | `NAME \0 index` | the staged changes |
 
 mod pinned;
-mod region;
 mod repository;
 
 pub use pinned::{PinnedRepository, pin, read_list};

@@ -7,7 +7,7 @@ use gossip_scan::rules::Rules;
 fn built_in_rules_find_their_examples_and_no_near_miss() {
     let rules = Rules::builtin(true).expect("valid rules");
     // The scanner relies on this test to check the syntax of every built-in regex.
-    Rules::from_json("built-in rules", &rules.json).expect("valid regexes");
+    Rules::from_json("built-in rules", rules.json()).expect("valid regexes");
     assert!(rules.warnings.is_empty(), "{:?}", rules.warnings);
     let engine = Engine::new(rules, true).expect("an engine");
     let mut scanner = engine.scanner();

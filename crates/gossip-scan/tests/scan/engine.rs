@@ -86,7 +86,7 @@ fn files_extend_one_another() {
     let top = "[extend]\npath = 'base.toml'\ndisabledRules = ['off']\n[[rules]]\nid = 'key'\nEntropy = 3\nkeywords = ['more']\n";
     std::fs::write(folder.path().join("top.toml"), top).expect("a file");
     let rules = Rules::read(&folder.path().join("top.toml")).expect("valid rules");
-    let again = Rules::from_json("again", &rules.json).expect("valid rules");
+    let again = Rules::from_json("again", rules.json()).expect("valid rules");
     for rules in [rules, again] {
         assert_eq!(rules.iter().map(|rule| rule.id.as_str()).collect::<Vec<_>>(), ["key"]);
         let engine = Engine::new(rules, true).expect("an engine");

@@ -56,7 +56,7 @@ fn small_edits_to_a_large_file_are_scanned_with_their_context() {
     edit(0, token(1));
     edit(50_000, format!("{} gitleaks:allow", token(2)));
     let outcome = sandbox.expect("r", "--range HEAD~..HEAD", 0, &[]);
-    assert!(outcome.stderr.contains(" KiB read"), "{outcome:?}");
+    assert!(outcome.stderr.contains("1.04 MiB read"), "{outcome:?}");
     edit(50_000, token(2));
     sandbox.expect("r", "--range HEAD~..HEAD", 1, &["large:50001"]);
     edit(50_001, "near a secret".into());

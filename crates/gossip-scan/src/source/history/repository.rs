@@ -2,13 +2,13 @@
 
 use super::Settings;
 use super::pinned::{Location, PinnedRepository};
-use super::region;
 use crate::engine::Engine;
 use crate::git::{Change, Kind, Object, Pins, Renames, Repository, Selection, Target};
 use crate::item::{Item, Key, Revision, RuleInfo, Version};
 use crate::rules::Rules;
 use crate::source::{Blob, BlobCache, Blobs, ChangeSet, Stream};
 use crate::text;
+use bytes::Bytes;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -17,13 +17,10 @@ use std::io::{self, Cursor};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tempfile::TempDir;
 
 const INDEX: &str = "index";
 const RULES_FILE: &str = ".gitleaks.toml";
-/// The number of commits that are prefetched together.
-const READ_AHEAD: usize = 60;
 /// The Git LFS specification limits pointer files to this size.
 const MAX_LFS_POINTER: u64 = 1_024;
 
@@ -42,8 +39,6 @@ pub(super) struct OpenRepository {
     version: Version,
     settings: Arc<Settings>,
     cache: BlobCache,
-    /// The index of the first entry that has not been prefetched.
-    prefetched: AtomicUsize,
     /// Declared last, so that git exits before the clone is deleted.
     _clone: Option<TempDir>,
 }
@@ -84,14 +79,13 @@ impl OpenRepository {
             version: Version::of_tag(b"", 0),
             settings: Arc::clone(settings),
             cache: BlobCache::default(),
-            prefetched: AtomicUsize::new(0),
             _clone: clone,
         };
         let rules = this.read_rules().map_err(|error| io::Error::other(format!("cannot load its rules: {error:#}")))?;
         if let Some(rules) = rules {
             this.engine = Some(Arc::new(Engine::new(rules, settings.options.obey_marks).map_err(io::Error::other)?));
         }
-        let json = this.engine.as_ref().map_or("", |engine| &engine.rules().json);
+        let json = this.engine.as_ref().map_or("", |engine| engine.rules().json());
         this.version = Version::of_tag(&[&this.git.prefix[..], b"\0", json.as_bytes()].concat(), 0);
         Ok(this)
     }
@@ -130,20 +124,7 @@ impl OpenRepository {
         (!is_excluded.is_ignore()).then(|| Key(relative.to_vec()))
     }
 
-    /// Prefetches the next commits shortly before they are needed. Only one thread does so for each group.
-    fn read_ahead(&self, suffix: &str) {
-        let index = self.entries.partition_point(|entry| entry.as_str() < suffix);
-        let advance = |next: usize| (next < index + READ_AHEAD / 2).then(|| next.max(index) + READ_AHEAD);
-        if let Ok(next) = self.prefetched.fetch_update(Relaxed, Relaxed, advance) {
-            let entries = self.entries.iter().skip(next.max(index)).take(READ_AHEAD);
-            self.git.prefetch(&entries.filter_map(|entry| Some(entry.split_once(':')?.1)).collect::<Vec<_>>());
-        }
-    }
-
     pub(super) fn changes(self: &Arc<Self>, suffix: &str) -> io::Result<ChangeSet> {
-        if suffix.contains(':') {
-            self.read_ahead(suffix);
-        }
         let mut revision = Revision::default();
         let mut message = None;
         let mut diff = Diff::new(self);
@@ -197,7 +178,7 @@ impl OpenRepository {
         for parent in parents.iter().take(if first_only { 1 } else { usize::MAX }) {
             let is_listed = || self.entries.iter().any(|entry| entry.ends_with(parent.as_str()));
             if !self.shallow.contains(id) || is_listed() || self.git.is_excluded(parent, &self.pins) {
-                trees.push(self.git.objects().record(parent)?.target);
+                trees.push(self.git.objects().tree_of(parent)?);
             } else {
                 let reason = "this shallow clone lacks the earlier history: run git fetch --unshallow";
                 revision.files.push(Item::unscanned(Key::default(), reason.into()));
@@ -305,16 +286,17 @@ impl Blobs for Diff {
         self.repository.open_blob(object)
     }
 
-    fn changed_region(&self, blob: &Blob) -> Option<Stream> {
+    fn both_versions(&self, blob: &Blob) -> Option<(Bytes, Bytes)> {
         let objects = self.repository.git.objects();
         let previous = self.change(blob)?.previous.iter().flatten().next()?;
-        let object = objects.read(&blob.id).ok().filter(|object| object.size >= region::MIN_SIZE)?;
+        // The content of a smaller blob may be in Git LFS.
+        let read = |id: &str| objects.read(id).ok().filter(|object| object.size >= MAX_LFS_POINTER);
+        let object = read(&blob.id)?;
         let Some(new) = object.in_memory() else {
             self.uncached.replace(Some((blob.id.clone(), object)));
             return None;
         };
-        let text = new.slice(region::changed_region(objects.read(previous).ok()?.in_memory()?, new)?);
-        Some(Stream { size: text.len() as u64, reader: Box::new(Cursor::new(text)) })
+        Some((read(previous)?.in_memory()?.clone(), new.clone()))
     }
 
     fn cache(&self) -> &BlobCache {

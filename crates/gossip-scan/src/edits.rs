@@ -1,0 +1,131 @@
+//! Locates the edits between two versions of a text file.
+//!
+//! The text between two edits is copied unchanged from the old version, in the same order. The edits need not be minimal: a
+//! larger one only takes longer to scan.
+
+use crate::archive;
+use memchr::memmem;
+use std::ops::Range;
+
+/// The number of equal bytes that ends an edit.
+const ANCHOR: usize = 64;
+/// After this many searches for an anchor, the remaining text counts as one edit. This keeps the time linear.
+const MAX_SEARCHES: usize = 200;
+/// Slices of this length are compared at once, which is much faster than comparing bytes.
+const BLOCK: usize = 256;
+
+/// A text, and the ranges in which it differs from its previous version.
+#[derive(Debug)]
+pub(crate) struct Edited<'a> {
+    pub(crate) text: &'a str,
+    /// Sorted. A deletion is an empty range.
+    edits: Vec<Range<usize>>,
+}
+
+impl<'a> Edited<'a> {
+    /// Returns `None` for containers and other encodings, in which an edit can change how distant bytes are read.
+    pub(crate) fn new(old: &[u8], new: &'a [u8]) -> Option<Self> {
+        let is_plain = |content: &[u8]| {
+            !archive::is_packed(content)
+                && memchr::memchr(0, content).is_none()
+                && encoding_rs::Encoding::for_bom(content).is_none()
+        };
+        let text = std::str::from_utf8(new).ok().filter(|_| is_plain(old) && is_plain(new))?;
+        Some(Self { text, edits: edits(old, new) })
+    }
+
+    /// The edited lines, and the lines within `margin` bytes of them, as sorted and disjoint ranges.
+    pub(crate) fn lines(&self, margin: usize) -> Vec<Range<usize>> {
+        let text = self.text.as_bytes();
+        let start = |at: usize| memchr::memrchr(b'\n', &text[..at]).map_or(0, |newline| newline + 1);
+        let end = |at: usize| memchr::memchr(b'\n', &text[at..]).map_or(text.len(), |newline| at + newline);
+        let mut ranges: Vec<Range<usize>> = Vec::new();
+        for edit in &self.edits {
+            let range = start(start(edit.start).saturating_sub(margin))..end((end(edit.end) + margin).min(text.len()));
+            match ranges.last_mut() {
+                Some(last) if range.start <= last.end => last.end = range.end,
+                _ => ranges.push(range),
+            }
+        }
+        ranges
+    }
+}
+
+fn edits(old: &[u8], new: &[u8]) -> Vec<Range<usize>> {
+    let suffix = common_suffix(old, new);
+    let mut old = &old[..old.len() - suffix];
+    let new = &new[..new.len() - suffix];
+    let mut edits = Vec::new();
+    let mut searches = 0;
+    let mut start = 0;
+    loop {
+        let equal = common_prefix(old, &new[start..]);
+        old = &old[equal..];
+        start += equal;
+        // The distance to the next anchor doubles after each failed search.
+        let offsets = std::iter::successors(Some(ANCHOR), |offset| offset.checked_mul(2)).map(|offset| start + offset);
+        let anchors = offsets.map_while(|at| Some((at, new.get(at..at + ANCHOR)?)));
+        let mut allowed = anchors.take(MAX_SEARCHES - searches).inspect(|_| searches += 1);
+        let Some((at, found)) = allowed.find_map(|(at, anchor)| Some((at, memmem::find(old, anchor)?))) else {
+            edits.push(start..new.len());
+            return edits;
+        };
+        edits.push(start..at - common_suffix(&old[..found], &new[start..at]));
+        old = &old[found..];
+        start = at;
+    }
+}
+
+fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    let blocks = a.chunks_exact(BLOCK).zip(b.chunks_exact(BLOCK)).take_while(|(a, b)| a == b).count() * BLOCK;
+    blocks + a[blocks..].iter().zip(&b[blocks..]).take_while(|(a, b)| a == b).count()
+}
+
+fn common_suffix(a: &[u8], b: &[u8]) -> usize {
+    let blocks = a.rchunks_exact(BLOCK).zip(b.rchunks_exact(BLOCK)).take_while(|(a, b)| a == b).count() * BLOCK;
+    blocks + a.iter().rev().skip(blocks).zip(b.iter().rev().skip(blocks)).take_while(|(a, b)| a == b).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
+
+        #[test]
+        fn the_text_between_edits_is_copied_in_order(
+            period in 1..900usize,
+            changes in prop::collection::vec((0..4_000usize, 0..300usize, "[x0\n]{0,9}"), 0..6),
+        ) {
+            let old: String = (0..900).map(|number| format!("{:09}\n", number % period)).collect();
+            let mut new = old.clone();
+            changes.iter().for_each(|(at, removed, added)| new.replace_range(*at..at + removed, added));
+            let edits = edits(old.as_bytes(), new.as_bytes());
+            prop_assert!(old.starts_with(&new[..edits[0].start]));
+            let mut rest = &old[edits[0].start..];
+            for pair in edits.windows(2) {
+                let copied = &new[pair[0].end..pair[1].start];
+                rest = rest.split_once(copied).expect("a copy").1;
+            }
+            prop_assert!(rest.ends_with(&new[edits[edits.len() - 1].end..]));
+        }
+    }
+
+    #[test]
+    fn distant_edits_are_separate() {
+        let old: String = (0..900).map(|number| format!("{number:09}\n")).collect();
+        let new = old.replace("000000100", "changed").replace("000000700\n", "");
+        let edited = Edited::new(old.as_bytes(), new.as_bytes()).expect("plain text");
+        let lines: Vec<&str> = edited.lines(0).into_iter().map(|range| &new[range]).collect();
+        assert_eq!(lines, ["changed", "000000699"]);
+    }
+
+    #[test]
+    fn other_formats_have_no_edits() {
+        for other in [&b"%PDF-1.7"[..], b"a\0b", b"\xff\xfea", b"\xef\xbb\xbfa"] {
+            assert!(Edited::new(other, b"text").is_none() && Edited::new(b"text", other).is_none());
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Tests whether the edits to a text can have added a secret, without evaluating the matches that are far from them.
+
+use super::{Lines, Scanner};
+use crate::edits::Edited;
+use crate::rules::{Assigned, Place};
+use crate::text::Part;
+use regex_automata::Span;
+
+/// How far the assignment parser and the model read beyond the line of a value.
+const VALUE_CONTEXT: usize = 512;
+/// How far they read from a name, not counting the line of its value.
+const NAME_CONTEXT: usize = 1_536;
+
+impl Scanner<'_> {
+    /// Whether a rule has a match that may depend on the edited lines. Ignores encoded text.
+    ///
+    /// Every search that runs is the same as in [`Self::scan`], so that both find the same matches.
+    pub(crate) fn has_match_near(&mut self, place: Place<'_>, edited: &Edited<'_>) -> bool {
+        let part = Part::whole(edited.text);
+        let ranges = edited.lines(VALUE_CONTEXT);
+        let is_near = |span: &Span| {
+            let next = ranges.partition_point(|range| range.end + NAME_CONTEXT < span.start);
+            ranges.get(next).is_some_and(|range| range.start <= span.end + NAME_CONTEXT)
+        };
+        self.find_spans(part.text.as_bytes());
+        let mut lines = Lines::default();
+        let mut hits = Vec::new();
+        while let Some(number) = self.scratch.touched.pop() {
+            let rule = &self.engine.rules.as_slice()[number];
+            let mut spans = std::mem::take(&mut self.scratch.spans[number]);
+            if rule.required.is_empty() && !matches!(rule.assigned, Some(Assigned::KubernetesSecret { .. })) {
+                spans.retain(is_near);
+            }
+            if hits.is_empty() && !spans.is_empty() {
+                self.search(number, Some(place), &part, &spans, &mut lines, &mut hits);
+            }
+            spans.clear();
+            self.scratch.spans[number] = spans;
+        }
+        !hits.is_empty()
+    }
+}
