@@ -84,7 +84,7 @@ impl Walker<'_> {
         let content = &mut Cursor::new(head).chain(content);
         let refusal = match format {
             None => return self.plain(content, at),
-            Some(Format::Unsupported(name)) => format!("it is packed with {name}, which is not read"),
+            Some(Format::Unsupported(name)) => format!("the file is packed with {name}, which is not supported"),
             Some(Format::Compressed(_)) if at.layers == MAX_COMPRESSION_LAYERS => {
                 format!("compressed streams are nested more than {MAX_COMPRESSION_LAYERS} deep")
             }
@@ -153,7 +153,8 @@ impl<R: Read> Read for Limited<'_, R> {
 
 fn spend(budget: &Cell<u64>, bytes: usize) -> io::Result<()> {
     let left = budget.get().checked_sub(bytes as u64);
-    budget.set(left.ok_or_else(|| io::Error::other("it expands beyond the limit for its size"))?);
+    budget
+        .set(left.ok_or_else(|| io::Error::other("the decompressed data exceeds the limit for a file of this size"))?);
     Ok(())
 }
 

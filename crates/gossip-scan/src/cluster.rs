@@ -80,7 +80,7 @@ pub enum ClusterError {
     Io(String, io::Error),
     #[error(transparent)]
     Source(#[from] SourceError),
-    #[error("{path} is empty here: is it mounted?", path = .0.display())]
+    #[error("{path} is empty on this machine: is it mounted?", path = .0.display())]
     Empty(PathBuf),
     #[error("run {0:?} is not a scan")]
     NotAScan(String),

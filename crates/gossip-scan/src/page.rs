@@ -22,7 +22,9 @@ pub(crate) fn first_format() -> u32 {
 /// Rejects data written by a newer version, because this version could overlook findings in it.
 pub(crate) fn check_format(format: u32) -> Result<(), String> {
     if format > FORMAT {
-        return Err(format!("it has format {format}, but this gossip-scan reads only up to {FORMAT}: upgrade it"));
+        return Err(format!(
+            "the data has format {format}, but this gossip-scan reads only up to {FORMAT}: upgrade it"
+        ));
     }
     Ok(())
 }

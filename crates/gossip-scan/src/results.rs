@@ -25,7 +25,7 @@ const KEPT: usize = 2;
 pub enum ResultsError {
     #[error("{0}: {1}")]
     Io(String, io::Error),
-    #[error("{0} is not empty and holds no results of gossip-scan")]
+    #[error("{0} is not empty and contains no gossip-scan results")]
     Foreign(String),
     #[error("{0} is in use by another scan")]
     InUse(String),

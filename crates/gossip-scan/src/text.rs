@@ -165,10 +165,7 @@ pub fn whole(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
         let line = memchr::memchr_iter(b'\n', &bytes[..error.valid_up_to()]).count() + 1;
-        io::Error::new(
-            io::ErrorKind::InvalidData,
-            format!("line {line} is not in UTF-8: save the file in that encoding"),
-        )
+        io::Error::new(io::ErrorKind::InvalidData, format!("line {line} is not valid UTF-8: save the file as UTF-8"))
     })
 }
 

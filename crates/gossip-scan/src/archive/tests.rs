@@ -140,7 +140,7 @@ fn compression_does_not_count_as_nesting() {
 
 #[test]
 fn an_unreadable_part_does_not_hide_the_others() {
-    expect(&tar(&[("a.7z", b"7z\xbc\xaf\x27\x1c"), ("b", b"text")]), &["b"], Some("a.7z: it is packed with 7z"));
+    expect(&tar(&[("a.7z", b"7z\xbc\xaf\x27\x1c"), ("b", b"text")]), &["b"], Some("a.7z: the file is packed with 7z"));
     let mut damaged = tar(&[("a", b"text"), ("b", b"text"), ("c", b"text")]);
     damaged[1_024] ^= 1;
     expect(&damaged, &["a", "", "c"], Some("damaged"));

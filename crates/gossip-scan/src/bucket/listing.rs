@@ -96,8 +96,9 @@ impl Bucket {
 }
 
 pub(super) fn parse_page(xml: &[u8]) -> io::Result<Page> {
-    let invalid =
-        |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("its response is not a listing: {what}"));
+    let invalid = |what: String| {
+        io::Error::new(io::ErrorKind::InvalidData, format!("the response is not a bucket listing: {what}"))
+    };
     let text = std::str::from_utf8(xml).map_err(|error| invalid(error.to_string()))?;
     let document = roxmltree::Document::parse(text).map_err(|error| invalid(error.to_string()))?;
     let root = document.root_element();

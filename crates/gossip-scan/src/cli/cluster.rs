@@ -164,7 +164,7 @@ pub(crate) struct WorkArgs {
     /// Limit reads to this many MB per second, to reduce the load on a shared file server
     #[arg(long, value_name = "MB", value_parser = rate)]
     max_rate: Option<f64>,
-    /// Plants a bug
+    /// Enable this planted bug
     #[cfg(feature = "mutants")]
     #[arg(long)]
     mutant: Option<gossip_scan::mutants::Mutant>,
@@ -215,7 +215,7 @@ pub(crate) struct ReportArgs {
     /// List the scanned files or commits instead, including clean ones: one JSON object on each line
     #[arg(long, conflicts_with_all = ["format", "report_path", "baseline", "show_secrets"])]
     files: bool,
-    /// Plants a bug
+    /// Enable this planted bug
     #[cfg(feature = "mutants")]
     #[arg(long)]
     mutant: Option<gossip_scan::mutants::Mutant>,

@@ -114,7 +114,7 @@ pub(super) fn summary(report: &Report) -> String {
     let count = |number: usize, what: &str| if number > 0 { format!(", {number} {what}") } else { String::new() };
     let skipped = count(report.skipped().count(), "NOT SCANNED");
     let omitted = count(report.below_min_confidence(), "below --min-confidence");
-    format!("{} found{skipped}{}{omitted}", report.findings().count(), count(report.accepted(), "known before"))
+    format!("{} found{skipped}{}{omitted}", report.findings().count(), count(report.accepted(), "already known"))
 }
 
 /// The name and text of a folder's `.gitleaksignore`, if it has one.

@@ -16,8 +16,8 @@ pub(crate) fn run(args: &RulesArgs) -> anyhow::Result<ExitCode> {
     let mut wrong = 0;
     for (number, rule) in engine.rules().iter().enumerate() {
         writeln!(out, "{:<36} {}", plain(&rule.id), plain(&rule.description))?;
-        let examples = rule.examples.iter().map(|text| (text, true, "does not find its example"));
-        let near_misses = rule.near_misses.iter().map(|text| (text, false, "finds a near miss"));
+        let examples = rule.examples.iter().map(|text| (text, true, "does not match its example"));
+        let near_misses = rule.near_misses.iter().map(|text| (text, false, "matches a near miss"));
         for (text, expected, message) in examples.chain(near_misses) {
             texts += 1;
             if scanner.finds(number, text) != expected {

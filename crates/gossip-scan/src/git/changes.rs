@@ -111,7 +111,7 @@ impl Repository {
             for diff in self.diff(&Target::Index, parent, &["--no-renames"])? {
                 let old = diff.old.map(|(_, id)| id);
                 let id = match diff.id {
-                    _ if diff.is_unmerged => Err("it has an unresolved merge conflict".to_owned()),
+                    _ if diff.is_unmerged => Err("the file has an unresolved merge conflict".to_owned()),
                     Some(id) if old.as_ref() != Some(&id) => Ok(id),
                     _ => continue,
                 };

@@ -112,7 +112,7 @@ impl Objects {
     }
 
     fn fetch(&self, id: &str) -> io::Result<Object> {
-        let missing = || io::Error::other("its content is not in this clone");
+        let missing = || io::Error::other("the object's content is not in this clone");
         let is_absent = |present: &Option<HashSet<Vec<u8>>>| {
             present.as_ref().zip(from_hex(id)).is_some_and(|(present, id)| !present.contains(&id))
         };
@@ -166,7 +166,7 @@ impl Batch {
         let mut command = git.command(&["cat-file", "--batch"]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr.try_clone()?);
         let mut child = command.spawn().map_err(cannot_start)?;
-        let (requests, responses) = child.stdin.take().zip(child.stdout.take()).expect("both are piped");
+        let (requests, responses) = child.stdin.take().zip(child.stdout.take()).expect("stdin and stdout are piped");
         Ok(Self { child, requests, responses: BufReader::with_capacity(64 << 10, responses), stderr })
     }
 

@@ -44,14 +44,14 @@ impl Expression {
     }
 
     fn hir(&self) -> Hir {
-        parse(&self.source).expect("it was validated")
+        parse(&self.source).expect("the pattern was validated")
     }
 
     pub(crate) fn regex(&self) -> &Regex {
         self.regex.get_or_init(|| {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
             let builder = Regex::builder().configure(config.hybrid_cache_capacity(8 << 20)).build_from_hir(&self.hir());
-            builder.expect("its size was validated")
+            builder.expect("the pattern's size was validated")
         })
     }
 

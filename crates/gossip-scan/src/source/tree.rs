@@ -148,7 +148,8 @@ impl<'a> Walk<'a> {
                 continue;
             }
             let name = entry.file_name().into_vec();
-            let start = u32::try_from(folder.names.len()).map_err(|_| io::Error::other("more than 4 GB of names"))?;
+            let start = u32::try_from(folder.names.len())
+                .map_err(|_| io::Error::other("the folder's file names exceed 4 GB in total"))?;
             folder.names.extend_from_slice(&name);
             // With a trailing slash on folders, names sort in path order: `a.c` comes before `a/b`.
             folder.names.extend(kind.is_dir().then_some(b'/'));
@@ -216,7 +217,7 @@ impl<'a> Walk<'a> {
             // Another shard listed the folder's first part, so the item's key is the start of this listing.
             Some(start) if *start > skipped.key => {
                 let folder = text::readable(&skipped.key.0).into_owned();
-                let reason = format!("what follows in {folder}: {}", skipped.skipped.unwrap_or_default());
+                let reason = format!("the remaining entries of {folder}: {}", skipped.skipped.unwrap_or_default());
                 Some(Item::unscanned(Key([&start.0[..], b"\0"].concat()), reason))
             }
             _ => Some(skipped),

@@ -267,7 +267,7 @@ fn archives_are_opened_and_what_cannot_be_unpacked_is_named() {
     folder.write("src/c.gz", &archive[..archive.len() / 2]);
     let output = folder.scan(&["--rules", "rules.toml", "src"]);
     let words = String::from_utf8_lossy(&output.stderr);
-    assert!(words.contains("src/b.7z: it is packed with 7z") && words.contains("src/c.gz: "), "{words}");
+    assert!(words.contains("src/b.7z: the file is packed with 7z") && words.contains("src/c.gz: "), "{words}");
     assert_eq!(output.status.code(), Some(2));
     assert_eq!(folder.report(&["src", "-x", "*.7z", "-x", "*.gz"]).0, 1);
 }

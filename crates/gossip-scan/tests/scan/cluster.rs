@@ -151,7 +151,7 @@ fn a_distributed_history_scan_pins_refs_and_equals_the_local_scan() {
     assert!(workers.iter_mut().all(|worker| worker.wait().expect("a child").success()));
     let report = sandbox.scan("", &command("report --format jsonl"));
     assert_eq!((report.code, &report.stdout), (2, &local.stdout), "{report:?}");
-    assert!(report.stderr.contains("missing/: git cannot read it"), "{report:?}");
+    assert!(report.stderr.contains("missing/: git cannot read the repository"), "{report:?}");
     let entries = sandbox.scan("", &command("report --files")).json_lines();
     let keys: BTreeSet<_> = entries.iter().map(|entry| entry["key"].as_str()).collect();
     assert_eq!((entries.len(), keys.len()), (16 * 3 + 1, 16 * 3 + 1));

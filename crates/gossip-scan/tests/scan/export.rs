@@ -42,7 +42,7 @@ fn a_report_can_be_sent_again_and_a_later_one_adds_what_is_new() {
     assert_eq!(ask("SELECT count(*), count(DISTINCT secret) FROM gossip_findings;"), "3003|1503\n");
     let all = ask("SELECT secret FROM gossip_findings WHERE start_line < 6 ORDER BY start_line;");
     assert_eq!(all, format!("{}\n", secrets.join("\n")));
-    assert!(ask("SELECT file, reason FROM gossip_not_scanned;").contains("/src/b.7z|it is packed with 7z"));
+    assert!(ask("SELECT file, reason FROM gossip_not_scanned;").contains("/src/b.7z|the file is packed with 7z"));
 
     let before = ask(".dump");
     export(folder, &[]);

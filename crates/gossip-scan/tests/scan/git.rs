@@ -122,7 +122,9 @@ fn nested_repositories_and_submodules_are_scanned_or_named() {
     );
     sandbox.expect("clone", "--history -x lib/shop", 0, &[]);
     sandbox.write("r/src/shop/.git/HEAD", "damaged");
-    assert!(sandbox.expect("r", "--history -x lib", 2, &[]).stderr.contains("src/shop/: git cannot read it"));
+    assert!(
+        sandbox.expect("r", "--history -x lib", 2, &[]).stderr.contains("src/shop/: git cannot read the repository")
+    );
 }
 
 #[test]

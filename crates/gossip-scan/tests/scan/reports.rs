@@ -63,7 +63,7 @@ fn html_keeps_names_as_text_and_hides_every_secret_on_a_line() {
     for args in ["--format html", "--format html --results ../audit"] {
         let page = sandbox.scan("src", args).stdout;
         assert!(page.contains("&lt;img src=x&gt;&amp;:1:11<code>api_key = <mark>REDACTED</mark>"), "{page}");
-        assert!(page.contains("<li>b.7z: it is packed with 7z"), "{page}");
+        assert!(page.contains("<li>b.7z: the file is packed with 7z"), "{page}");
         assert!(["<img", "<b>", "tok_", "swordfish"].iter().all(|text| !page.contains(text)), "{page}");
     }
 }
@@ -85,5 +85,5 @@ fn results_of_another_engine_are_rescanned_and_a_newer_format_is_refused() {
     edit("/finished/1/plan/engine", 1);
     assert!(!scan(0, &[]).contains(" 0 B read"));
     edit("/format", 99);
-    assert!(scan(2, &[]).contains("it has format 99"));
+    assert!(scan(2, &[]).contains("the data has format 99"));
 }

@@ -106,6 +106,6 @@ fn a_folder_with_other_files_is_not_used_for_results() {
     fs::create_dir(folder.join("mine")).expect("a folder");
     fs::write(folder.join("mine/thesis.txt"), "precious").expect("a file");
     let (code, _, words) = report(folder, &["--results", "mine"]);
-    assert!(code == 2 && words.contains("is not empty and holds no results"), "{words}");
+    assert!(code == 2 && words.contains("is not empty and contains no gossip-scan results"), "{words}");
     assert_eq!(fs::read_dir(folder.join("mine")).expect("a folder").count(), 1);
 }

@@ -193,7 +193,7 @@ fn keys(result: reqsign_core::Result<Option<Credential>>, origin: &str) -> Resul
         Ok(Some(credential)) if !credential.access_key_id.is_empty() && !credential.secret_access_key.is_empty() => {
             Ok(Keys { credential, origin: origin.to_owned() })
         }
-        Ok(_) => Err(permanent(failed("the response has none"))),
+        Ok(_) => Err(permanent(failed("the response contains no credentials"))),
         Err(error) => {
             let causes = std::iter::successors(Some(&error as &dyn Error), |error| (*error).source());
             let causes = causes.map(ToString::to_string).collect::<Vec<_>>().join(": ");

@@ -135,7 +135,7 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
         Candidate::Folder(folder) | Candidate::Root(folder) => match Repository::open(&folder) {
             // git skips a damaged repository and selects the enclosing one.
             Ok(repository) if is_root && !repository.prefix.is_empty() => {
-                (PinnedRepository::folder(&folder, Err("git cannot read it: it is damaged".into())), None)
+                (PinnedRepository::folder(&folder, Err("git cannot read the repository: it is damaged".into())), None)
             }
             Ok(repository) => {
                 let pinned = PinnedRepository::folder(&folder, repository.pin(selection).map_err(cannot_read));
@@ -148,5 +148,5 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
 }
 
 fn cannot_read(error: io::Error) -> String {
-    format!("git cannot read it: {error}")
+    format!("git cannot read the repository: {error}")
 }

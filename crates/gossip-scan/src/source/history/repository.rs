@@ -67,7 +67,7 @@ impl OpenRepository {
         } else if folder.is_some() {
             entries.push(INDEX.to_owned());
         } else {
-            return Err(io::Error::other("it has no work tree, so nothing can be staged"));
+            return Err(io::Error::other("the repository has no work tree, so nothing can be staged"));
         }
         let mut this = Self {
             shallow: git.shallow_commits()?,
@@ -222,7 +222,9 @@ impl OpenRepository {
         let content = object.into_bytes()?;
         let Some(oid) = lfs_oid(&content) else { return Ok(Stream { reader: Box::new(Cursor::new(content)), size }) };
         let file = File::open(self.git.common_dir.join("lfs/objects").join(&oid[..2]).join(&oid[2..4]).join(oid))
-            .map_err(|_| io::Error::other("its Git LFS content is not in this clone: run git lfs fetch --all"))?;
+            .map_err(|_| {
+                io::Error::other("the file's Git LFS content is not in this clone: run git lfs fetch --all")
+            })?;
         Ok(Stream { size: file.metadata()?.len(), reader: Box::new(file) })
     }
 }
