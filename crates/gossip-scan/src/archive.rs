@@ -7,6 +7,7 @@ mod ar;
 mod format;
 mod inventory;
 mod pdf;
+mod script;
 mod tar;
 mod unpack;
 mod zip;
@@ -22,6 +23,9 @@ const MAX_COMPRESSION_LAYERS: u32 = 8;
 const MAX_RATIO: u64 = 200;
 const MIN_BUDGET: u64 = 256 << 20;
 const MAX_BUDGET: u64 = 64 << 30;
+/// The limits for packed data that is encoded in text, which is unpacked in memory.
+const MAX_SMALL_BUDGET: u64 = 16 << 20;
+const MAX_SMALL_DEPTH: u32 = 2;
 /// The number of bytes that identify a format.
 const HEAD: u64 = 512;
 
@@ -31,6 +35,22 @@ pub(crate) type Visit<'a> = &'a mut dyn FnMut(&str, &mut dyn Read) -> io::Result
 /// Visits the files inside a file of `size` bytes, or the file itself. Returns the first error after visiting the rest.
 pub(crate) fn open(content: &mut dyn Read, size: u64, max_depth: u32, visit: Visit<'_>) -> io::Result<()> {
     let budget = size.saturating_mul(MAX_RATIO).clamp(MIN_BUDGET, MAX_BUDGET);
+    walk(content, budget, max_depth, visit)
+}
+
+/// The concatenated files of a small archive or compressed stream, as far as they can be read.
+pub(crate) fn unpack_small(mut content: &[u8]) -> Vec<u8> {
+    let budget = (content.len() as u64 * MAX_RATIO).min(MAX_SMALL_BUDGET);
+    let mut files = Vec::new();
+    _ = walk(&mut content, budget, MAX_SMALL_DEPTH, &mut |_, file| {
+        file.read_to_end(&mut files)?;
+        files.push(b'\n');
+        Ok(())
+    });
+    files
+}
+
+fn walk(content: &mut dyn Read, budget: u64, max_depth: u32, visit: Visit<'_>) -> io::Result<()> {
     let mut walker =
         Walker { visit, max_depth, budget: &Cell::new(budget), sparse_budget: &Cell::new(budget), error: None };
     walker.enter(content, Position { name: "", depth: 0, layers: 0 });
@@ -81,8 +101,10 @@ impl Walker<'_> {
         let mut head = Vec::with_capacity(HEAD as usize);
         content.take(HEAD).read_to_end(&mut head)?;
         let format = Format::detect(&head);
+        let is_script = head.starts_with(b"#!");
         let content = &mut Cursor::new(head).chain(content);
         let refusal = match format {
+            None if is_script => return self.script(content, at),
             None => return self.plain(content, at),
             Some(Format::Unsupported(name)) => format!("the file is packed with {name}, which is not supported"),
             Some(Format::Compressed(_)) if at.layers == MAX_COMPRESSION_LAYERS => {

@@ -4,14 +4,17 @@
 
 mod escapes;
 mod runs;
+mod wide;
 
 use crate::confidence::Reason;
 use crate::edits::Edited;
 use crate::engine::{Hit, Lines, Scanner};
 use crate::rules::Place;
 use crate::text::Part;
+use encoding_rs::Encoding;
 use std::collections::HashMap;
 use std::ops::Range;
+use wide::{narrow_strings, wide_strings};
 
 /// The maximum depth of nested encodings.
 const MAX_LAYERS: usize = 3;
@@ -103,7 +106,7 @@ impl Decoded {
 
 /// Finds the secrets that only decoding reveals. `plain` holds the hits that were found without decoding.
 pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>, plain: &[Hit]) -> Vec<Hit> {
-    let mut hits = scan_layer(scanner, place, part.text, None, plain, 1);
+    let mut hits = scan_layer(scanner, place, part.text, part.utf16, None, plain, 1);
     hits.retain(|hit| part.own.contains(&hit.start));
     hits.sort_by_key(|hit| hit.start);
     let mut lines = Lines::default();
@@ -122,7 +125,7 @@ pub(crate) fn may_add_secret(scanner: &mut Scanner<'_>, place: Place<'_>, edited
     let is_encoded = |lines: &str| !escapes::pieces(lines).is_empty() || runs::may_have_piece(lines.as_bytes());
     // The adjacent lines are included, because an edit can join or split a wrapped block.
     edited.lines(1).into_iter().any(|range| is_encoded(&edited.text[range]))
-        && !scan_layer(scanner, place, edited.text, None, &[], 1).is_empty()
+        && !scan_layer(scanner, place, edited.text, None, None, &[], 1).is_empty()
 }
 
 /// Returns hits with ranges in `text`. If `text` was itself decoded, only its newly decoded parts are decoded further.
@@ -130,16 +133,22 @@ fn scan_layer(
     scanner: &mut Scanner<'_>,
     place: Place<'_>,
     text: &str,
+    utf16: Option<&Encoding>,
     outer: Option<&Decoded>,
     plain: &[Hit],
     layer: usize,
 ) -> Vec<Hit> {
     let (single, wrapped) = runs::pieces(text.as_bytes());
     let wide = if outer.is_none() { wide_strings(text.as_bytes()) } else { Vec::new() };
+    let narrow = utf16.map(|encoding| narrow_strings(text, encoding)).unwrap_or_default();
     let mut found: Vec<Hit> = Vec::new();
-    for (kind, pieces) in
-        [(Kind::Runs, wrapped), (Kind::Runs, single), (Kind::Wide, wide), (Kind::Escapes, escapes::pieces(text))]
-    {
+    for (kind, pieces) in [
+        (Kind::Runs, wrapped),
+        (Kind::Runs, single),
+        (Kind::Wide, wide),
+        (Kind::Wide, narrow),
+        (Kind::Escapes, escapes::pieces(text)),
+    ] {
         // The lines of a wrapped block are kept or dropped together.
         let mut is_new = true;
         let pieces = pieces.into_iter().filter(|piece| {
@@ -154,7 +163,7 @@ fn scan_layer(
         }
         let mut hits = scanner.scan(place, &Part::whole(&decoded.text));
         if layer < MAX_LAYERS {
-            let mut deeper = scan_layer(scanner, place, &decoded.text, Some(&decoded), &hits, layer + 1);
+            let mut deeper = scan_layer(scanner, place, &decoded.text, None, Some(&decoded), &hits, layer + 1);
             hits.append(&mut deeper);
         }
         // Unescaping changes the text of a secret that was already found, so any overlapping hit is a duplicate.
@@ -197,23 +206,6 @@ impl Coverage {
         let before = &self.0[..self.0.partition_point(|other| other.start < range.end)];
         before.last().is_some_and(|other| other.end > range.start)
     }
-}
-
-/// UTF-16 strings among other bytes, as in Windows programs.
-fn wide_strings(bytes: &[u8]) -> Vec<Piece> {
-    let is_text = |byte: u8| matches!(byte, b'\t' | b' '..=b'~');
-    let mut pieces = Vec::new();
-    let mut at = 1;
-    while let Some(zero) = bytes.get(at..).and_then(|rest| memchr::memchr(0, rest)).map(|zero| at + zero) {
-        let line = bytes[zero - 1..].chunks_exact(2).take_while(|pair| pair[1] == 0 && is_text(pair[0]));
-        let length = line.clone().count();
-        if length >= runs::SHORTEST {
-            pieces.push(Piece::new(zero - 1..zero - 1 + 2 * length, line.map(|pair| char::from(pair[0])).collect()));
-        }
-        at = zero + (2 * length).max(1);
-        at += bytes.get(at..).map_or(0, |rest| rest.iter().take_while(|byte| **byte == 0).count());
-    }
-    pieces
 }
 
 #[cfg(test)]

@@ -303,7 +303,10 @@ impl Scanner<'_> {
         let span = Span { start: found.start, end: found.start + matched.len() };
         let line = lines.around(part.text, span);
         let line = Line { text: &part.text[line.range()], long: &lines.long };
-        if engine.obey_marks && line.has(ALLOW_MARK, |line| line.contains(ALLOW_MARK)) {
+        if engine.obey_marks
+            && line.has(ALLOW_MARK, |line| line.contains(ALLOW_MARK))
+            && is_marked(part.text, span, line)
+        {
             return None;
         }
         let secret = match secret {
@@ -375,6 +378,16 @@ impl Scanner<'_> {
             });
         }
     }
+}
+
+/// Whether the mark in `line` applies to a match. In a file whose lines end with a carriage return, `line` holds all of them.
+fn is_marked(text: &str, found: Span, line: Line<'_>) -> bool {
+    if !line.has("\r", |line| line.trim_end().contains('\r')) {
+        return true;
+    }
+    let start = text[..found.start].rfind(['\r', '\n']).unwrap_or(0);
+    let end = memchr::memchr2(b'\r', b'\n', &text.as_bytes()[found.end..]).map_or(text.len(), |end| found.end + end);
+    text[start..end].contains(ALLOW_MARK)
 }
 
 /// The secret within a match: the group that the rule specifies, else the first non-empty group, else the whole match.

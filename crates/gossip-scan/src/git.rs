@@ -42,8 +42,23 @@ pub(crate) struct Repository {
     objects: Objects,
 }
 
+/// Where a repository is. Opening it from here needs no git process.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Layout {
+    git: Git,
+    common_dir: PathBuf,
+    prefix: Vec<u8>,
+    has_work_tree: bool,
+}
+
+impl From<Layout> for Repository {
+    fn from(Layout { git, common_dir, prefix, has_work_tree }: Layout) -> Self {
+        Self { objects: Objects::new(git.clone(), common_dir.join("objects")), git, common_dir, prefix, has_work_tree }
+    }
+}
+
 /// Runs commands in one git directory.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Git {
     dir: PathBuf,
     hook_variables: Vec<(&'static str, OsString)>,
@@ -96,14 +111,18 @@ impl Repository {
         let git = Git { dir: OsStr::from_bytes(dir).into(), hook_variables };
         // A receive hook runs in the git directory with GIT_DIR=., which git then mistakes for a work tree.
         let has_work_tree = inside == b"true" && folder.canonicalize()? != git.dir;
-        let common_dir = PathBuf::from(OsStr::from_bytes(common_dir));
-        Ok(Self {
-            objects: Objects::new(git.clone(), common_dir.join("objects")),
-            git,
-            common_dir,
-            prefix: prefix.strip_suffix(b"\n").unwrap_or(prefix).to_vec(),
-            has_work_tree,
-        })
+        let prefix = prefix.strip_suffix(b"\n").unwrap_or(prefix).to_vec();
+        Ok(Layout { git, common_dir: OsStr::from_bytes(common_dir).into(), prefix, has_work_tree }.into())
+    }
+
+    pub(crate) fn layout(&self) -> Layout {
+        let Self { git, common_dir, prefix, has_work_tree, .. } = self;
+        Layout {
+            git: git.clone(),
+            common_dir: common_dir.clone(),
+            prefix: prefix.clone(),
+            has_work_tree: *has_work_tree,
+        }
     }
 
     pub(crate) fn objects(&self) -> &Objects {
@@ -137,11 +156,11 @@ fn command() -> Command {
 fn run(command: &mut Command, input: &[u8]) -> io::Result<Vec<u8>> {
     let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = piped.spawn().map_err(cannot_start)?;
-    let stdin = child.stdin.take();
+    let stdin = child.stdin.take().filter(|_| !input.is_empty());
     let (written, output) = std::thread::scope(|scope| {
-        let writer = scope.spawn(|| stdin.map_or(Ok(()), |mut stdin| stdin.write_all(input)));
+        let writer = stdin.map(|mut stdin| scope.spawn(move || stdin.write_all(input)));
         let output = child.wait_with_output();
-        (writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), output)
+        (writer.map_or(Ok(()), |writer| writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))), output)
     });
     let output = output?;
     let message = one_line(&output.stderr);

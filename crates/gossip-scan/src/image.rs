@@ -23,7 +23,7 @@ pub(crate) trait Files {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Saved {
-    config: String,
+    config: Option<String>,
     layers: Option<Vec<String>>,
 }
 
@@ -161,7 +161,11 @@ impl<'a> Image<'a> {
         let content = content.strip_prefix(b"\xef\xbb\xbf").unwrap_or(content);
         if let Ok(images) = serde_json::from_slice::<Vec<Saved>>(content) {
             let named = images.into_iter().flat_map(|Saved { config, layers }| {
-                layers.into_iter().flatten().map(|path| (Role::Layer, path)).chain([(Role::Config, config)])
+                layers
+                    .into_iter()
+                    .flatten()
+                    .map(|path| (Role::Layer, path))
+                    .chain(config.map(|path| (Role::Config, path)))
             });
             return Some(named.map(|(role, path)| self.reference(role, &path)).collect());
         }

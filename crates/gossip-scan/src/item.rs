@@ -153,7 +153,7 @@ pub struct Found {
 }
 
 /// A commit or an annotated tag. Detected secrets are redacted from its fields.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Commit {
     pub id: String,
     pub author: String,

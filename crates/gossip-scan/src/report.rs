@@ -4,6 +4,7 @@ mod collect;
 pub mod display;
 mod html;
 pub mod ignored;
+mod redact;
 mod sarif;
 mod screen;
 mod sql;

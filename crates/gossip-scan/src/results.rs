@@ -71,6 +71,9 @@ struct Run {
     number: u64,
     plan: Plan,
     cursor: Option<Cursor>,
+    /// The run's report has not been written, so its findings still count as new.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_unreported: bool,
 }
 
 /// The content of the state file, which is replaced atomically.
@@ -148,7 +151,7 @@ impl Results {
             return Ok(run.cursor.as_ref().map_or(Bound::Unbounded, |cursor| Bound::Excluded(cursor.key.clone())));
         }
         let number = self.state.finished.last().map_or(1, |run| run.number + 1);
-        let current = Some(Run { number, plan: plan.clone(), cursor: None });
+        let current = Some(Run { number, plan: plan.clone(), cursor: None, is_unreported: true });
         let interrupted = [&self.state.current, &self.state.superseded].into_iter().flatten();
         let reusable = interrupted.filter(|run| run.plan.is_compatible(plan));
         let superseded = reusable.max_by_key(|run| run.cursor.as_ref().map(|cursor| &cursor.key)).cloned();
@@ -199,6 +202,7 @@ impl Results {
     /// Finishes the run, and deletes the pages that are no longer needed.
     pub fn finish(&mut self) -> Result<(), ResultsError> {
         let mut finished = self.state.finished.clone();
+        finished.retain(|run| !run.is_unreported);
         finished.extend(self.state.current.clone());
         finished.drain(..finished.len().saturating_sub(KEPT));
         self.save(State { format: FORMAT, current: None, superseded: None, finished })?;
@@ -207,6 +211,13 @@ impl Results {
             keep.extend(self.store.chain(run.cursor.as_ref().map(|cursor| &cursor.page))?);
         }
         self.store.sweep(&keep).map_err(|error| ResultsError::Io(self.place.to_string(), error))
+    }
+
+    /// Records that the report of the newest run was written. The next run is then compared with it.
+    pub fn mark_reported(&mut self) -> Result<(), ResultsError> {
+        let mut state = self.state.clone();
+        state.finished.iter_mut().for_each(|run| run.is_unreported = false);
+        self.save(state)
     }
 
     fn save(&mut self, state: State) -> Result<(), ResultsError> {

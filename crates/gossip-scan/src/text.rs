@@ -26,6 +26,7 @@ pub struct Parts<R: Read> {
     line: u64,
     column: u64,
     ended: bool,
+    utf16: Option<&'static Encoding>,
 }
 
 /// One part. It reports the findings that start within `own`; the rest is context.
@@ -38,12 +39,14 @@ pub struct Part<'a> {
     /// The 1-based line on which `text` begins, and the number of characters before `text` on that line.
     pub line: u64,
     pub column: u64,
+    /// The file's encoding, if it is UTF-16.
+    pub utf16: Option<&'static Encoding>,
 }
 
 impl<'a> Part<'a> {
     /// Wraps a whole text as a single part.
     pub fn whole(text: &'a str) -> Self {
-        Self { text, raw: text.as_bytes(), own: 0..text.len(), line: 1, column: 0 }
+        Self { text, raw: text.as_bytes(), own: 0..text.len(), line: 1, column: 0, utf16: None }
     }
 }
 
@@ -53,6 +56,7 @@ impl<R: Read> Parts<R> {
         let mut head = Vec::with_capacity(512);
         reader.by_ref().take(512).read_to_end(&mut head)?;
         let encoding = utf16_without_bom(&head);
+        let utf16 = Encoding::for_bom(&head).map(|(marked, _)| marked).or(encoding).filter(|found| *found != UTF_8);
         let reader = DecodeReaderBytesBuilder::new()
             .encoding(encoding)
             .bom_sniffing(true)
@@ -62,7 +66,7 @@ impl<R: Read> Parts<R> {
                 Cursor::new(head).chain(reader),
                 vec![0; if encoding.is_some() { 64 << 10 } else { 8 << 10 }],
             )?;
-        let capacity = usize::try_from(size).unwrap_or(usize::MAX).min(PART + OVERLAP) + 1;
+        let capacity = usize::try_from(size).unwrap_or(usize::MAX).min(PART + 2 * OVERLAP) + 1;
         Ok(Self {
             reader,
             buffer: Vec::with_capacity(capacity),
@@ -71,6 +75,7 @@ impl<R: Read> Parts<R> {
             line: 1,
             column: 0,
             ended: false,
+            utf16,
         })
     }
 
@@ -96,7 +101,7 @@ impl<R: Read> Parts<R> {
         }
         let raw = &self.buffer[..seen];
         let text = as_text(raw, &mut self.masked);
-        Ok(Some(Part { text, raw, own: start..end, line: self.line, column: self.column }))
+        Ok(Some(Part { text, raw, own: start..end, line: self.line, column: self.column, utf16: self.utf16 }))
     }
 
     /// Discards the start of the buffer, and advances the line and column.
@@ -141,6 +146,7 @@ fn as_text<'a>(raw: &'a [u8], masked: &'a mut Vec<u8>) -> &'a str {
         return text;
     }
     masked.clear();
+    masked.reserve_exact(raw.len());
     for chunk in raw.utf8_chunks() {
         masked.extend_from_slice(chunk.valid().as_bytes());
         masked.resize(masked.len() + chunk.invalid().len(), SUBSTITUTE);

@@ -2,7 +2,9 @@
 
 use super::{Position, Walker, member_name};
 use crate::image::{self, Files, Image, MAX_MANIFEST};
+use crate::item::from_hex;
 use crate::text::readable;
+use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
@@ -24,8 +26,14 @@ pub(super) struct Inventory {
 }
 
 enum Member {
-    File { size: u64 },
-    Link { target: Box<str> },
+    File {
+        size: u64,
+    },
+    /// A blob that does not have the digest in its name.
+    Corrupt,
+    Link {
+        target: Box<str>,
+    },
 }
 
 impl Inventory {
@@ -43,6 +51,7 @@ impl Inventory {
             match self.members.get(&self.hasher.hash_one(path)) {
                 Some(Member::File { size }) => return Ok((path, *size)),
                 Some(Member::Link { target }) => path = target,
+                Some(Member::Corrupt) => return Err(io::Error::other("its content does not match its digest")),
                 None => break,
             }
         }
@@ -72,7 +81,28 @@ impl Walker<'_> {
         inventory: &mut Inventory,
     ) {
         let path = image::normalize(&readable(name));
-        inventory.members.insert(inventory.hasher.hash_one(&path), Member::File { size });
+        let key = inventory.hasher.hash_one(&path);
+        let digest = path.rsplit_once("blobs/sha256/").and_then(|(_, digest)| from_hex(digest));
+        let mut content = Hashing { content, hash: digest.is_some().then(Sha256::new) };
+        self.keep_manifest(&mut content, archive, name, size, inventory);
+        // A read error was already reported, or leaves the digest wrong.
+        let is_corrupt = digest.is_some_and(|digest| {
+            _ = io::copy(&mut content, &mut io::sink());
+            content.hash.is_some_and(|hash| hash.finalize()[..] != digest)
+        });
+        inventory.members.insert(key, if is_corrupt { Member::Corrupt } else { Member::File { size } });
+    }
+
+    /// Enters a member, and keeps its content if it may be a manifest.
+    fn keep_manifest(
+        &mut self,
+        content: &mut dyn Read,
+        archive: Position<'_>,
+        name: &[u8],
+        size: u64,
+        inventory: &mut Inventory,
+    ) {
+        let path = image::normalize(&readable(name));
         let is_top = image::is_top_manifest(path.as_bytes());
         inventory.top_manifests.extend(is_top.then(|| path.clone()));
         if size > MAX_MANIFEST || !(is_top || path.ends_with(".manifest.json") || path.contains("blobs/")) {
@@ -83,7 +113,7 @@ impl Walker<'_> {
         self.check(&member_name(archive, name), outcome.map(drop));
         self.member(&mut bytes.as_slice().chain(content), archive, name);
         let has = |key: &[u8]| memchr::memmem::find(&bytes, key).is_some();
-        if (has(b"\"schemaVersion\"") || has(b"\"Config\"")) && inventory.kept + bytes.len() <= MAX_KEPT {
+        if (has(b"\"schemaVersion\"") || has(b"\"Layers\"")) && inventory.kept + bytes.len() <= MAX_KEPT {
             inventory.kept += bytes.len();
             inventory.manifests.insert(path, bytes);
         }
@@ -96,5 +126,19 @@ impl Walker<'_> {
                 self.check(&member_name(archive, path.as_bytes()), image.check(inventory));
             }
         }
+    }
+}
+
+/// Passes content through, and hashes it if `hash` is set.
+struct Hashing<'a> {
+    content: &'a mut dyn Read,
+    hash: Option<Sha256>,
+}
+
+impl Read for Hashing<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.content.read(buffer)?;
+        self.hash.iter_mut().for_each(|hash| hash.update(&buffer[..length]));
+        Ok(length)
     }
 }

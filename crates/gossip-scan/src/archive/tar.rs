@@ -34,13 +34,20 @@ impl Walker<'_> {
     }
 
     fn tar_members(&mut self, content: &mut dyn Read, at: Position<'_>, inventory: &mut Inventory) -> io::Result<()> {
-        let mut archive = ::tar::Archive::new(content);
+        // The limit only counts the bytes that are read.
+        let mut archive = ::tar::Archive::new(content.take(u64::MAX));
+        let mut end = 0;
         archive.set_ignore_zeros(true);
         for entry in archive.entries()? {
             let mut entry = entry?;
             let name = entry.path_bytes().into_owned();
             let kind = entry.header().entry_type();
             let size = entry.size();
+            end = entry.raw_file_position().saturating_add(if kind.is_gnu_sparse() {
+                entry.header().entry_size()?
+            } else {
+                size
+            });
             if kind.is_gnu_sparse() {
                 self.listed_member(
                     &mut Limited { content: entry, budget: self.sparse_budget },
@@ -54,6 +61,11 @@ impl Walker<'_> {
             } else {
                 self.listed_member(&mut entry, at, &name, size, inventory);
             }
+        }
+        // Some programs omit the end marker. Inside a compressed stream, its checksum shows that nothing was cut off.
+        let length = u64::MAX - archive.into_inner().limit();
+        if at.layers == 0 && length.saturating_sub(end) < BLOCK as u64 {
+            self.check(at.name, Err(io::Error::other("the tar archive is truncated: it has no end marker")));
         }
         Ok(())
     }

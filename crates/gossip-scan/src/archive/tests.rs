@@ -197,3 +197,18 @@ fn random_damage_never_panics_and_truncation_is_reported() {
         assert!(read_to_depth(archive, 8).1.is_some());
     }
 }
+
+#[test]
+fn data_before_and_after_an_archive_is_read() {
+    let script = b"#!/bin/sh\ntext\nexit\n";
+    expect(&[&script[..], &gzip(&tar(&[("a", b"text")]))].concat(), &["", "(payload)!a"], None);
+    expect(&[&script[..], b"7z\xbc\xaf\x27\x1c\0"].concat(), &[""], Some("7z"));
+    expect(&[zip(&[("a", b"other")]), b"text".to_vec()].concat(), &["(trailing data)"], None);
+}
+
+#[test]
+fn a_tar_archive_that_is_cut_between_members_is_reported() {
+    let cut = &tar(&[("a", b"text"), ("b", b"text")])[..1_024];
+    expect(cut, &["a"], Some("truncated"));
+    expect(&gzip(cut), &["a"], None);
+}

@@ -12,13 +12,18 @@ const MEMBER_SIGNATURE: &[u8; 4] = b"PK\x03\x04";
 const END_SIGNATURE: &[u8; 4] = b"PK\x05\x06";
 /// The length of the end record, without its comment.
 const END_LENGTH: usize = 22;
+/// How far the end record is searched from the start of the directory.
+const MAX_DIRECTORY: u64 = 64 << 20;
 
 impl Walker<'_> {
     pub(super) fn zip(&mut self, content: &mut dyn Read, at: Position<'_>) -> io::Result<()> {
         // The zip directory is at the end, so reading requires a seekable file.
         let mut file = tempfile::tempfile()?;
         io::copy(content, &mut file)?;
-        let outcome = ZipArchive::new(BufReader::new(&file)).map(|archive| self.zip_members(archive, &file, at));
+        let outcome = ZipArchive::new(BufReader::new(&file)).map(|archive| {
+            let directory = archive.central_directory_start();
+            self.zip_members(archive, &file, at).and(self.after_directory(&file, directory, at))
+        });
         outcome.unwrap_or_else(|error| {
             // The directory is damaged. Members can still be read in order, up to the damage.
             file.rewind()?;
@@ -58,6 +63,19 @@ impl Walker<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Enters the data that was appended to an archive.
+    fn after_directory(&mut self, mut file: &File, directory: u64, at: Position<'_>) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        file.seek(SeekFrom::Start(directory))?;
+        file.take(MAX_DIRECTORY).read_to_end(&mut bytes)?;
+        let end = memmem::find(&bytes, END_SIGNATURE).map(|start| directory + (start + END_LENGTH) as u64);
+        if let Some(end) = end.filter(|end| *end < directory + bytes.len() as u64) {
+            file.seek(SeekFrom::Start(end))?;
+            self.member(&mut file, at, b"(trailing data)");
+        }
+        Ok(())
     }
 
     /// Visits a file of no known format, and then the zip archive at its end, if it has one.

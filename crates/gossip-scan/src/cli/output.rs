@@ -56,6 +56,14 @@ impl OutputArgs {
         [self.baseline.as_deref(), self.file(), Some(Path::new("/dev/stdout"))].into_iter().flatten()
     }
 
+    /// Fails if the report would replace one of the files to scan.
+    pub(super) fn check_inputs(&self, paths: &[PathBuf]) -> anyhow::Result<()> {
+        let Some(report) = self.file().and_then(|file| file.canonicalize().ok()) else { return Ok(()) };
+        let is_input = paths.iter().any(|path| path.canonicalize().is_ok_and(|path| path == report));
+        anyhow::ensure!(!is_input, "--report-path {}: this file is also given to scan", report.display());
+        Ok(())
+    }
+
     /// Reads the baseline, and the working directory's `.gitleaksignore`. `source_list` is the scanned folder's ignore list.
     pub(super) fn collector(
         &self,
@@ -67,6 +75,9 @@ impl OutputArgs {
         if let Some(file) = self.file() {
             let has_folder = file.parent().is_some_and(|parent| parent.as_os_str().is_empty() || parent.is_dir());
             anyhow::ensure!(has_folder, "--report-path {}: its folder does not exist", file.display());
+            let is_other_format = file.extension().is_some_and(|extension| extension == "csv" || extension == "xml");
+            let hint = "CSV and JUnit are not supported: choose a --format";
+            anyhow::ensure!(self.format.is_some() || !is_other_format, "--report-path {}: {hint}", file.display());
         }
         let mut accepted = Ignored::new(key.clone());
         if let Some(file) = &self.baseline {
@@ -75,7 +86,7 @@ impl OutputArgs {
         let mut warnings = Vec::new();
         for (file, text) in read_ignore_list(Path::new(""))?.iter().chain(&source_list) {
             let invalid = accepted.read_ignore_list(text);
-            warnings.extend(invalid.iter().map(|line| format!("{file}: not a fingerprint: {line}")));
+            warnings.extend(invalid.iter().map(|line| format!("{file}: line {line} is not a fingerprint")));
         }
         let mut collector = Collector::new(report, key.clone(), accepted, is_single_repository);
         collector.set_min_confidence(self.min_confidence);

@@ -45,7 +45,7 @@ pub(crate) struct ScanArgs {
     /// Keep results in this folder or s3://BUCKET/PATH: an interrupted scan resumes, and unchanged files are skipped
     #[arg(long, value_name = "FOLDER")]
     results: Option<PathBuf>,
-    /// Report only findings that are new since the last completed scan into --results
+    /// Report only findings that are new since the last scan into --results that wrote its report
     #[arg(long, requires = "results")]
     new: bool,
     /// The number of scanning threads [default: one per core, or 16 for a bucket]
@@ -69,6 +69,13 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let mut paths = args.source.paths(&args.paths)?;
     paths.extend(paths.is_empty().then(|| ".".into()));
+    args.output.check_inputs(&paths)?;
+    let is_gitleaks_command = ["git", "dir", "detect", "protect"].iter().any(|command| paths[0] == Path::new(command));
+    anyhow::ensure!(
+        !is_gitleaks_command || paths[0].exists(),
+        "cannot read {}: instead of the commands of gitleaks, use PATH, --history PATH or --staged",
+        paths[0].display()
+    );
     let folder = single_folder(&paths);
     let selection = args.selection()?;
     let is_history = selection.is_some();
@@ -134,6 +141,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
 
     let report = collector.finish();
     args.output.write(&report)?;
+    results.as_mut().map(Results::mark_reported).transpose()?;
     eprintln!(
         "{}, {} read in {:.1} s: {}",
         counted(progress.files.load(Relaxed)),
@@ -141,6 +149,8 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
         started.elapsed().as_secs_f64(),
         output::summary(&report),
     );
+    // The process is about to exit, and freeing the rules would take a noticeable part of a pre-commit scan.
+    std::mem::forget(engine);
     Ok(args.output.exit_code(&report))
 }
 

@@ -1,6 +1,7 @@
 //! Finds runs of base64 or hex that decode to text, on one line or wrapped over several.
 
 use super::Piece;
+use crate::archive;
 use crate::item::from_hex;
 use crate::text;
 use base64::Engine as _;
@@ -156,7 +157,8 @@ fn starts_like_text(run: &[u8]) -> bool {
     let mut bytes = [0; SHORTEST];
     let start = &run[..SHORTEST];
     let length = ENGINES.iter().find_map(|engine| engine.decode_slice(start, &mut bytes).ok());
-    length.is_some_and(|length| is_text(&bytes[..length]) || is_utf16(&bytes[..length])) || hex_digits(start).is_some()
+    length.is_some_and(|length| [is_text, is_utf16, archive::is_packed].iter().any(|test| test(&bytes[..length])))
+        || hex_digits(start).is_some()
 }
 
 fn decode(run: &[u8]) -> Option<String> {
@@ -167,6 +169,12 @@ fn decode(run: &[u8]) -> Option<String> {
 }
 
 fn into_text(bytes: Vec<u8>) -> Option<String> {
+    if archive::is_packed(&bytes) {
+        let content = archive::unpack_small(&bytes);
+        if !content.is_empty() {
+            return Some(text::readable(&content).into_owned());
+        }
+    }
     if is_utf16(&bytes) {
         return Some(encoding_rs::UTF_16LE.decode(&bytes).0.into_owned());
     }

@@ -13,6 +13,14 @@ pub(crate) struct Change {
     pub(crate) id: Result<String, String>,
     /// For each parent, the blob that it has at this path.
     pub(crate) previous: Vec<Option<String>>,
+    /// If so, the ids are those of commits in another repository.
+    pub(crate) is_submodule: bool,
+}
+
+impl Change {
+    pub(crate) fn new(path: Vec<u8>, id: Result<String, String>) -> Self {
+        Self { path, id, previous: Vec::new(), is_submodule: false }
+    }
 }
 
 /// What is compared with the parents.
@@ -38,9 +46,10 @@ struct RawDiff {
     /// The path and blob before the change, if it was a regular file.
     old: Option<(Vec<u8>, String)>,
     path: Vec<u8>,
-    /// The blob after the change, if it is a regular file.
+    /// The blob after the change, if it is a regular file, or the commit of a submodule.
     id: Option<String>,
     is_unmerged: bool,
+    is_submodule: bool,
 }
 
 impl Repository {
@@ -76,7 +85,7 @@ impl Repository {
         let content = match read(&folder.id) {
             Ok(content) => content,
             Err(error) => {
-                changes.push(Change { path: folder.path.clone(), id: Err(error.to_string()), previous: Vec::new() });
+                changes.push(Change::new(folder.path.clone(), Err(error.to_string())));
                 return Ok(());
             }
         };
@@ -99,7 +108,12 @@ impl Repository {
             if entry.mode == Mode::Tree {
                 subfolders.push(Folder { path: [&path[..], b"/"].concat(), id: entry.id(), previous });
             } else {
-                changes.push(Change { path, id: Ok(entry.id()), previous });
+                changes.push(Change {
+                    path,
+                    id: Ok(entry.id()),
+                    previous,
+                    is_submodule: entry.mode == Mode::Submodule,
+                });
             }
         }
         Ok(())
@@ -115,7 +129,7 @@ impl Repository {
                     Some(id) if old.as_ref() != Some(&id) => Ok(id),
                     _ => continue,
                 };
-                let change = Change { path: diff.path.clone(), id, previous: Vec::new() };
+                let change = Change { is_submodule: diff.is_submodule, ..Change::new(diff.path.clone(), id) };
                 changes.entry(diff.path).or_insert(change).previous.push(old);
             }
         }
@@ -129,7 +143,7 @@ impl Repository {
     }
 
     fn diff(&self, target: &Target, parent: &str, options: &[&str]) -> io::Result<Vec<RawDiff>> {
-        let format = ["--raw", "-z", "--no-abbrev", "--ignore-submodules"];
+        let format = ["--raw", "-z", "--no-abbrev", "--ignore-submodules=dirty"];
         let args = match target {
             Target::Tree(tree) => [&["diff-tree", "-r"], &format[..], options, &[parent, tree, "--"]].concat(),
             Target::Index => [&["diff-index", "--cached"], &format[..], options, &[parent, "--"]].concat(),
@@ -189,10 +203,12 @@ fn parse_raw_diff(output: &[u8]) -> io::Result<Vec<RawDiff>> {
         let old_path = fields.next().ok_or_else(|| unexpected(header))?;
         let path = if status.starts_with(b"R") { fields.next().ok_or_else(|| unexpected(header))? } else { old_path };
         let blob = |mode, id| (Mode::parse(mode)? == Mode::File).then(|| object_id(id)).transpose();
+        let is_submodule = Mode::parse(mode)? == Mode::Submodule;
         diffs.push(RawDiff {
             old: blob(old_mode, old_id)?.map(|id| (old_path.to_vec(), id)),
             path: path.to_vec(),
-            id: blob(mode, id)?,
+            id: if is_submodule { Some(object_id(id)?) } else { blob(mode, id)? },
+            is_submodule,
             is_unmerged: status == b"U",
         });
     }

@@ -105,7 +105,10 @@ impl Repository {
             }
             _ => command.arg("--stdin"),
         };
-        let output = run(&mut command, revisions(&tips, pins).as_bytes())?;
+        let output = run(&mut command, revisions(&tips, pins).as_bytes()).map_err(|error| {
+            let is_usage = error.to_string().contains("usage: git rev-list");
+            if is_usage { io::Error::other("--log-opts accepts only the options of git rev-list") } else { error }
+        })?;
         let mut positions = HashMap::<&[u8], u64>::new();
         for line in output.rsplit(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             let words: Vec<&[u8]> = records(line, b' ').collect();

@@ -71,7 +71,8 @@ impl Remote {
         let folder = builder.tempdir()?;
         let clone = ["clone", "--mirror", "--quiet", "--template=", "--", &self.url];
         self.run(self.command().args(clone).arg(folder.path()), b"")?;
-        let repository = Repository::locate(folder.path(), Vec::new())?;
+        // With `safe.bareRepository=explicit`, git opens a bare repository only through this variable.
+        let repository = Repository::locate(folder.path(), vec![("GIT_DIR", folder.path().canonicalize()?.into())])?;
         let missing = pins.include.iter().filter(|id| repository.objects.read(id).is_err());
         let missing: String = missing.map(|id| format!("{id}\n")).collect();
         if !missing.is_empty() {

@@ -8,7 +8,8 @@ use std::io;
 pub(super) enum Mode {
     File,
     Tree,
-    /// A symbolic link or a submodule.
+    Submodule,
+    /// A symbolic link, or an absent file.
     Other,
 }
 
@@ -19,6 +20,7 @@ impl Mode {
         Ok(match mode.ok_or_else(|| unexpected(octal))? >> 12 {
             0o10 => Self::File,
             0o04 => Self::Tree,
+            0o16 => Self::Submodule,
             _ => Self::Other,
         })
     }

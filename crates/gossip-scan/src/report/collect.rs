@@ -1,7 +1,7 @@
 //! Builds a report from the items of a local or distributed scan, and omits accepted findings.
 
-use super::Report;
 use super::ignored::Ignored;
+use super::{Report, redact};
 use crate::confidence::Confidence;
 use crate::item::{Found, Item, Key, Revision, SecretId, SecretKey};
 use crate::text;
@@ -21,6 +21,8 @@ pub struct Collector {
     is_single_repository: bool,
     accepted_rule_ids: BTreeSet<String>,
     min_confidence: Confidence,
+    /// All secrets that a history scan found, including accepted ones.
+    secrets: HashSet<SecretId>,
 }
 
 /// The results of the current repository, regrouped by file.
@@ -37,7 +39,17 @@ impl Collector {
         let accepted_rule_ids = accepted.rule_ids().into_iter().map(str::to_owned).collect();
         let local = Ignored::new(key.clone());
         let min_confidence = Confidence::Low;
-        Self { report, key, accepted, local, repository: None, is_single_repository, accepted_rule_ids, min_confidence }
+        Self {
+            report,
+            key,
+            accepted,
+            local,
+            repository: None,
+            is_single_repository,
+            accepted_rule_ids,
+            min_confidence,
+            secrets: HashSet::new(),
+        }
     }
 
     pub fn set_min_confidence(&mut self, confidence: Confidence) {
@@ -48,7 +60,7 @@ impl Collector {
     pub fn use_ignore_list(&mut self, file: &str, text: &str) {
         self.local = Ignored::new(self.key.clone());
         for line in self.local.read_ignore_list(text) {
-            self.warn(format!("{file}: not a fingerprint: {line}"));
+            self.warn(format!("{file}: line {line} is not a fingerprint"));
         }
         self.accepted_rule_ids.extend(self.local.rule_ids().into_iter().map(str::to_owned));
     }
@@ -104,6 +116,7 @@ impl Collector {
         let repository =
             self.repository.get_or_insert_with(|| RepositoryFiles { name: Key(name.to_vec()), ..Default::default() });
         for file in files {
+            self.secrets.extend(file.found.iter().map(|found| found.secret));
             let all = repository.files.entry(file.key.clone()).or_insert_with(|| Item::new(file.key.clone()));
             all.skipped = all.skipped.take().or(file.skipped.map(explain));
             let is_first = |found: &Found| {
@@ -123,6 +136,7 @@ impl Collector {
 
     pub fn finish(mut self) -> Report {
         self.flush_repository();
+        redact::commits(&mut self.report.items, &self.key, &self.secrets);
         for id in self.report.rules.values().flat_map(|rule| rule.ids()) {
             self.accepted_rule_ids.remove(id);
         }

@@ -1,6 +1,6 @@
 //! Findings that the user has accepted: a baseline, which is an earlier report, and `.gitleaksignore`.
 
-use super::display;
+use super::{display, redact};
 use crate::item::{Found, Key, REDACTED, SecretId, SecretKey};
 use crate::text;
 use serde::Deserialize;
@@ -59,6 +59,20 @@ struct BaselineEntry {
     secret_check: Option<u16>,
 }
 
+/// The gitleaks rules whose secret includes more text than that of the equivalent built-in rule.
+const LONGER_IN_GITLEAKS: [&str; 5] =
+    ["curl-auth-header", "curl-auth-user", "kubernetes-secret-yaml", "private-key", "slack-webhook-url"];
+
+/// The parts of such a secret that a built-in rule may report.
+fn shorter_secrets(secret: &str) -> Vec<&str> {
+    /// The built-in rules report only this much of a long private key.
+    const KEY_LENGTHS: std::ops::Range<usize> = 1_000..1_400;
+    if secret.starts_with("-----") {
+        return KEY_LENGTHS.filter_map(|length| secret.get(..length)).collect();
+    }
+    redact::candidates(secret).map(|range| &secret[range]).collect()
+}
+
 /// Rounds an entropy for comparison. Zero means that the report does not have it.
 fn rounded(entropy: f32) -> Option<u32> {
     (entropy > 0.0).then(|| (entropy * 1e4).round() as u32)
@@ -71,7 +85,11 @@ impl Ignored {
 
     fn insert(&mut self, file: &str, rule: &str, scope: Scope, identity: Identity) {
         let file = file.strip_prefix("./").unwrap_or(file).to_owned();
-        self.entries.entry(file).or_default().entry(rule.to_owned()).or_default().insert((scope, identity));
+        let rules = self.entries.entry(file).or_default();
+        // The model finds most of the credentials in curl commands.
+        for rule in [rule].into_iter().chain(rule.starts_with("curl-auth-").then_some("generic-api-key")) {
+            rules.entry(rule.to_owned()).or_default().insert((scope.clone(), identity));
+        }
     }
 
     /// Reads a report in the format `json` or `jsonl`, from gitleaks or this program.
@@ -100,20 +118,35 @@ impl Ignored {
             let scope = if is_redacted && !commit.is_empty() { Scope::CurrentFiles } else { Scope::Anywhere };
             self.insert(&file, &rule_id, scope, identity);
             if !commit.is_empty() {
-                self.insert(&file, &rule_id, Scope::Commit(commit), identity);
+                self.insert(&file, &rule_id, Scope::Commit(commit.clone()), identity);
+            }
+            if secret_check.is_some() || !LONGER_IN_GITLEAKS.contains(&rule_id.as_str()) {
+                continue;
+            }
+            if !is_redacted {
+                for part in shorter_secrets(&secret) {
+                    self.insert(&file, &rule_id, Scope::Anywhere, Identity::Secret(self.key.id(part)));
+                }
+            } else if !commit.is_empty() {
+                // The entropy differs too, but the line of a commit cannot have changed.
+                let line = Identity::Redacted { line: start_line, entropy: None, check: None };
+                self.insert(&file, &rule_id, Scope::Commit(commit), line);
             }
         }
         Ok(())
     }
 
-    /// Reads a `.gitleaksignore`, which has one fingerprint on each line. Returns the lines that are invalid.
-    pub fn read_ignore_list(&mut self, text: &str) -> Vec<String> {
+    /// Reads a `.gitleaksignore`, which has one fingerprint on each line. Returns the numbers of the invalid lines,
+    /// whose text may be a secret.
+    pub fn read_ignore_list(&mut self, text: &str) -> Vec<usize> {
         let mut invalid = Vec::new();
-        for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        for (line, position) in
+            text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
+        {
             let mut parts = line.rsplitn(3, ':');
             let (Some(Ok(number)), Some(rule), Some(file)) = (parts.next().map(str::parse), parts.next(), parts.next())
             else {
-                invalid.push(line.to_owned());
+                invalid.push(position);
                 continue;
             };
             let is_commit = |id: &str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -168,7 +168,10 @@ impl Rules {
     fn compile(path: &Path, mut merged: Merged) -> Result<Self, RulesError> {
         if merged.rules.is_empty() {
             // A scan without rules would find nothing, and its result would look clean.
-            return Err(RulesError::File { path: path.to_owned(), reason: "has no rules".into() });
+            return Err(RulesError::File {
+                path: path.to_owned(),
+                reason: "has no rules: add some, or set useDefault = true under [extend]".into(),
+            });
         }
         let mut rules = Vec::with_capacity(merged.rules.len());
         for rule in &merged.rules {

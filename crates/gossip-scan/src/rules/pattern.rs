@@ -13,6 +13,8 @@ use std::sync::OnceLock;
 #[derive(Debug)]
 pub(crate) struct Expression {
     source: String,
+    /// The limit in bytes on each thread's cache of automaton states.
+    cache_size: usize,
     groups: OnceLock<usize>,
     regex: OnceLock<Regex>,
 }
@@ -35,7 +37,9 @@ impl Expression {
         if validation == Validation::Now && states(&parse(go).map_err(|error| describe(&error))?) > MAX_STATES {
             return Err("is too large: reduce its repetition counts".into());
         }
-        Ok(Self { source: go.to_owned(), groups: OnceLock::new(), regex: OnceLock::new() })
+        // The built-in expressions are known to work with a smaller cache than those of gitleaks.
+        let cache_size = if validation == Validation::InTests { 2 << 20 } else { 8 << 20 };
+        Ok(Self { source: go.to_owned(), cache_size, groups: OnceLock::new(), regex: OnceLock::new() })
     }
 
     /// The number of explicit capture groups.
@@ -50,7 +54,8 @@ impl Expression {
     pub(crate) fn regex(&self) -> &Regex {
         self.regex.get_or_init(|| {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
-            let builder = Regex::builder().configure(config.hybrid_cache_capacity(8 << 20)).build_from_hir(&self.hir());
+            let builder =
+                Regex::builder().configure(config.hybrid_cache_capacity(self.cache_size)).build_from_hir(&self.hir());
             builder.expect("the pattern's size was validated")
         })
     }
@@ -103,7 +108,8 @@ impl Pattern {
     pub(crate) fn core(&self) -> Option<&Regex> {
         let build = || {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
-            let config = config.which_captures(WhichCaptures::Implicit).hybrid_cache_capacity(8 << 20);
+            let config =
+                config.which_captures(WhichCaptures::Implicit).hybrid_cache_capacity(self.expression.cache_size);
             Regex::builder().configure(config).build_from_hir(&core(self.expression.hir())?).ok()
         };
         self.core.get_or_init(build).as_ref()

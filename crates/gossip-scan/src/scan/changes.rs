@@ -52,7 +52,8 @@ impl Scan<'_> {
             revision.rules.extend(rules.map(|rule| rule.info()));
         }
         // A clean commit needs no metadata.
-        item.revision = (id.is_none() || !revision.files.is_empty()).then(|| Box::new(revision));
+        item.revision =
+            (id.is_none() || !revision.files.is_empty() || !revision.warnings.is_empty()).then(|| Box::new(revision));
     }
 
     /// The item of a modified file, if the text near its edits shows that they add no secret.

@@ -260,6 +260,11 @@ impl Iterator for Walk<'_> {
                 return Some(Ok(Key(key)));
             }
             if is_git_objects(self.root, &key) {
+                let reason = "this is a bare git repository: scan it with --history";
+                let skipped = (key == b"objects/").then(|| self.unlisted(Item::unscanned(Key(key), reason.into())));
+                if let Some(skipped) = skipped.flatten() {
+                    return Some(Err(skipped));
+                }
                 continue;
             }
             if let Some(skipped) = self.enter(key).err().and_then(|skipped| self.unlisted(skipped)) {

@@ -116,3 +116,35 @@ fn gitleaks_flags_and_variables_are_accepted() {
     sandbox.write("src/b.7z", b"7z\xbc\xaf\x27\x1c");
     assert_eq!(sandbox.scan("src", "--exit-code 0").code, 2);
 }
+
+#[test]
+fn a_gitleaks_baseline_matches_although_its_secret_is_longer() {
+    let sandbox = Sandbox::new();
+    let body = |step: usize| -> String {
+        let letter = |index: usize| char::from(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJK"[index * step % 37]);
+        (0..1_600).map(|index| if index % 65 == 64 { '\n' } else { letter(index) }).collect()
+    };
+    let key = |step| format!("{0}BEGIN RSA PRIVATE KEY{0}\n{1}\n{0}END RSA PRIVATE KEY{0}", "-----", body(step));
+    sandbox.init("r");
+    let commit = sandbox.commit("r", "key", key(1));
+    let code = |secret: &str, commit: &str, args: &str| {
+        let entry = serde_json::json!([
+            {"RuleID": "private-key", "File": "key", "StartLine": 1, "Secret": secret, "Commit": commit, "Entropy": 6.1}
+        ]);
+        sandbox.write("old.json", entry.to_string());
+        sandbox.scan_with_own_rules("r", &format!("-b ../old.json {args}")).code
+    };
+    assert_eq!([code(&key(1), "", ""), code(&key(2), "", "")], [0, 1]);
+    assert_eq!([code("REDACTED", &commit, "--history"), code("REDACTED", &"0".repeat(40), "--history")], [0, 1]);
+}
+
+#[test]
+fn unsupported_commands_and_formats_are_explained() {
+    let sandbox = Sandbox::new();
+    sandbox.init("r");
+    sandbox.commit("r", "a", "text");
+    for (args, hint) in [("git .", "--history"), ("-r ../out.csv", "--format"), ("--log-opts=--typo", "--log-opts")] {
+        let outcome = sandbox.scan("r", args);
+        assert!(outcome.code == 2 && outcome.stderr.contains(hint), "{outcome:?}");
+    }
+}

@@ -116,6 +116,15 @@ fn encrypted_layers_and_damaged_indexes_are_reported() {
 }
 
 #[test]
+fn a_blob_in_an_archive_must_have_its_digest() {
+    let mut files = oci_layout("layer.v1.tar");
+    files.values_mut().find(|content| **content == layer("first")).expect("a layer").fill(0);
+    let sandbox = Sandbox::new();
+    sandbox.write("image.tar", tar(&files, &[]));
+    assert!(sandbox.expect("", "image.tar", 2, &[]).stderr.contains("does not match its digest"));
+}
+
+#[test]
 fn the_other_layers_are_still_scanned() {
     let sandbox = Sandbox::new();
     let mut files = docker_save(&token(1));

@@ -87,3 +87,20 @@ fn results_of_another_engine_are_rescanned_and_a_newer_format_is_refused() {
     edit("/format", 99);
     assert!(scan(2, &[]).contains("the data has format 99"));
 }
+
+#[test]
+fn secrets_are_removed_from_other_commits_and_from_warnings() {
+    let sandbox = Sandbox::new();
+    sandbox.write("rules.toml", "[[rules]]\nid = 'password'\nregex = 'password=(\\S+)'\n");
+    sandbox.init("r");
+    sandbox.commit("r", "a", "password=hunter-2");
+    sandbox.commit("r", "b", "password=other");
+    sandbox.git("r", "commit -q --amend -m 'replace hunter-2, not hunter-23'");
+    sandbox.write("r/.gitleaksignore", "\npassword=hunter-2,\n");
+    let outcome = sandbox.expect("r", "--history", 1, &["a:1", "b:1"]);
+    assert_eq!(outcome.json_lines()[1]["Message"], "replace REDACTED, not hunter-23");
+    assert!(
+        outcome.stderr.contains("line 2 is not a fingerprint") && !outcome.stderr.contains("hunter"),
+        "{outcome:?}"
+    );
+}

@@ -1,7 +1,7 @@
 //! Turns folders and URLs into a list of repositories with pinned refs.
 
 use super::HistoryOptions;
-use crate::git::{Pins, Remote, Repository, Selection, nested_repositories};
+use crate::git::{Layout, Pins, Remote, Repository, Selection, nested_repositories};
 use crate::item::Key;
 use crate::order::in_order;
 use crate::source::{display_prefix, exclusions, reason};
@@ -23,6 +23,9 @@ pub struct PinnedRepository {
     pub(super) location: Location,
     /// The refs, or the reason why they could not be read.
     pub(super) pins: Result<Pins, String>,
+    /// Saves a git process when staged changes are scanned, which is never distributed.
+    #[serde(skip)]
+    pub(super) layout: Option<Layout>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +53,7 @@ impl PinnedRepository {
     fn folder(folder: &Path, pins: Result<Pins, String>) -> Self {
         let absolute = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
         let location = Location::Folder(Key(absolute.into_os_string().into_vec()));
-        Self { name: Key(display_prefix(folder)), location, pins }
+        Self { name: Key(display_prefix(folder)), location, pins, layout: None }
     }
 }
 
@@ -129,7 +132,7 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
         Candidate::Url(remote) => {
             let pins = remote.pin().map_err(cannot_read);
             let name = Key(format!("{}/", remote.url().trim_end_matches('/')).into_bytes());
-            (PinnedRepository { name, location: Location::Url(remote), pins }, None)
+            (PinnedRepository { name, location: Location::Url(remote), pins, layout: None }, None)
         }
         Candidate::Unreadable(folder, reason) => (PinnedRepository::folder(&folder, Err(reason)), None),
         Candidate::Folder(folder) | Candidate::Root(folder) => match Repository::open(&folder) {
@@ -138,7 +141,8 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
                 (PinnedRepository::folder(&folder, Err("git cannot read the repository: it is damaged".into())), None)
             }
             Ok(repository) => {
-                let pinned = PinnedRepository::folder(&folder, repository.pin(selection).map_err(cannot_read));
+                let mut pinned = PinnedRepository::folder(&folder, repository.pin(selection).map_err(cannot_read));
+                pinned.layout = (*selection == Selection::Staged).then(|| repository.layout());
                 let work_tree = folder.canonicalize().ok().filter(|_| *selection != Selection::All);
                 (pinned, Some((repository.common_dir, repository.prefix, work_tree)))
             }

@@ -49,7 +49,10 @@ impl OpenRepository {
         let mut pins = pinned.pins.clone().map_err(io::Error::other)?;
         let (git, folder, clone) = match &pinned.location {
             Location::Folder(folder) => {
-                let git = Repository::open(path(&folder.0))?;
+                let git = pinned
+                    .layout
+                    .clone()
+                    .map_or_else(|| Repository::open(path(&folder.0)), |layout| Ok(layout.into()))?;
                 let folder = git.has_work_tree.then(|| path(&folder.0).to_owned());
                 (git, folder, None)
             }
@@ -152,9 +155,16 @@ impl OpenRepository {
                 Kind::Tree => diff.compare(Target::Tree(id.to_owned()), Vec::new())?,
                 Kind::Blob => {
                     let path = format!("(blob {id})").into_bytes();
-                    diff.changes.push(Change { path, id: Ok(id.to_owned()), previous: Vec::new() });
+                    diff.changes.push(Change::new(path, Ok(id.to_owned())));
                 }
             },
+        }
+        // A full scan includes the submodules themselves.
+        if self.settings.options.selection != Selection::All {
+            for Key(path) in diff.submodules.iter().filter_map(|path| self.relative(path)) {
+                let path = text::readable(&path);
+                revision.warnings.push(format!("{path}: this submodule changed: scan its new commits separately"));
+            }
         }
         let mut files = Vec::new();
         for change in &diff.changes {
@@ -200,6 +210,10 @@ impl OpenRepository {
             let list = revision.ignore_list.as_deref().unwrap_or_default();
             let is_listed = |rule: &RuleInfo| rule.ids().any(|id| list.contains(&format!(":{id}:")));
             revision.rules = engine.rules().infos().into_iter().filter(is_listed).collect();
+        }
+        if !self.git.prefix.is_empty() {
+            let folder = text::readable(&self.git.prefix);
+            revision.warnings.push(format!(".: only the folder {folder} is scanned, not the rest of its repository"));
         }
         if let (Selection::All, Some(head)) = (&self.settings.options.selection, &self.pins.head) {
             for submodule in self.git.submodules(head)? {
@@ -251,6 +265,8 @@ struct Diff {
     parents: Vec<(String, OnceCell<Renames>)>,
     /// Sorted by path.
     changes: Vec<Change>,
+    /// The paths of the submodules that point to another commit.
+    submodules: Vec<Vec<u8>>,
     /// A blob that was read but is too large for the object cache, and its id.
     uncached: RefCell<Option<(String, Object)>>,
 }
@@ -262,12 +278,16 @@ impl Diff {
             target: Target::Index,
             parents: Vec::new(),
             changes: Vec::new(),
+            submodules: Vec::new(),
             uncached: RefCell::default(),
         }
     }
 
     fn compare(&mut self, target: Target, parents: Vec<String>) -> io::Result<()> {
-        self.changes = self.repository.git.changes(&target, &parents)?;
+        let changes = self.repository.git.changes(&target, &parents)?;
+        let (submodules, files): (Vec<_>, _) = changes.into_iter().partition(|change| change.is_submodule);
+        self.changes = files;
+        self.submodules = submodules.into_iter().map(|change| change.path).collect();
         self.parents = parents.into_iter().map(|tree| (tree, OnceCell::new())).collect();
         self.target = target;
         Ok(())
