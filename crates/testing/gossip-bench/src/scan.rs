@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use self::inputs::Generator;
-use self::measure::Scanner;
+use self::measure::{Expected, Scanner};
 use crate::processes::sibling;
 
 const FORMATS: [&str; 7] = ["text", "json", "jsonl", "sarif", "html", "sqlite", "postgres"];
@@ -58,23 +58,23 @@ pub(crate) fn print(corpus: Option<&Path>, rules: Option<&Path>, options: &ScanO
                 Generator::new().staged_change(folder)?;
                 println!("Scanning a staged change to ten files; the median of 11 runs");
                 let gitleaks = Scanner::gitleaks("gitleaks", &["git", "--pre-commit", "--staged"]);
-                compare(&[ours(&["--staged"]), gitleaks], folder, true, 11)?;
+                compare(&[ours(&["--staged"]), gitleaks], folder, Expected::Secrets(1), 11)?;
             }
             Benchmark::History => {
-                println!("Scanning the history of {}", options.repository.display());
-                compare(&history, &options.repository, false, 1)?;
+                println!("Scanning the history of {}; the median of 3 runs", options.repository.display());
+                compare(&history, &options.repository, Expected::Complete, 3)?;
             }
             Benchmark::Edits => {
                 Generator::new().small_edits(folder, EDITS)?;
                 println!("Scanning a history of {EDITS} one-line edits to a file of 10,000 lines");
-                compare(&history, folder, true, 1)?;
+                compare(&history, folder, Expected::Secrets(1), 1)?;
             }
             Benchmark::Findings => {
                 Generator::new().million_secrets(folder)?;
                 println!("Reporting a million findings");
                 let scanners =
                     FORMATS.map(|format| Scanner::ours(&format!("--format {format}"), &program, &["--format", format]));
-                compare(&scanners, folder, true, 1)?;
+                compare(&scanners, folder, Expected::Secrets(1_000_000), 1)?;
             }
         }
     }
@@ -103,23 +103,23 @@ fn files(program: &Path, corpus: Option<&Path>, rules: Option<&Path>, earlier: O
     let (files, bytes) = size(&corpus)?;
     let which = if rules.is_some() { "the same rules for all" } else { "each with its own rules" };
     println!("Scanning {files} files, {:.0} MB; {which}\n  {}", bytes as f64 / 1e6, corpus.display());
-    compare(&scanners, &corpus, false, 1)
+    compare(&scanners, &corpus, Expected::SomeFiles, 1)
 }
 
 /// Prints a row for each scanner, with its times as multiples of the first one's.
-fn compare(scanners: &[Scanner], folder: &Path, has_secrets: bool, runs: usize) -> Result<()> {
+fn compare(scanners: &[Scanner], folder: &Path, expected: Expected, runs: usize) -> Result<()> {
     // Unmeasured runs fill the page cache, and Kingfisher's cache of compiled rules.
-    scanners[0].measure(folder, has_secrets, 1)?;
+    scanners[0].measure(folder, expected, 1)?;
     if scanners.iter().any(|scanner| scanner.name == "kingfisher") {
         let small = tempfile::tempdir()?;
         fs::write(small.path().join("file"), "text")?;
-        Scanner::kingfisher(&[]).measure(small.path(), false, 1)?;
+        Scanner::kingfisher(&[]).measure(small.path(), Expected::Complete, 1)?;
     }
     println!("  {:26} {:>8} {:>7} {:>8} {:>7} {:>10}", "program", "CPU s", "ratio", "seconds", "ratio", "memory MB");
     let mut first = None;
     for scanner in scanners {
         let name = &scanner.name;
-        let Some(usage) = scanner.measure(folder, has_secrets, runs)? else {
+        let Some(usage) = scanner.measure(folder, expected, runs)? else {
             println!("  {name:26} skipped (not installed)");
             continue;
         };

@@ -26,6 +26,16 @@ pub(super) struct Usage {
     pub(super) megabytes: f64,
 }
 
+/// The result that a run must have, so that a broken scan cannot look fast.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expected {
+    /// Some files are read. Others may be archives that cannot be opened.
+    SomeFiles,
+    Complete,
+    /// A complete scan that finds the planted secrets. Only `gossip-scan` must report this number.
+    Secrets(usize),
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Scanner {
     pub(super) name: String,
@@ -33,27 +43,39 @@ pub(super) struct Scanner {
     arguments: Vec<PathBuf>,
     /// The exit code for findings.
     found: i32,
+    is_ours: bool,
 }
 
 impl Scanner {
     pub(super) fn ours(name: &str, program: &Path, arguments: &[&str]) -> Self {
-        Self { name: name.to_owned(), program: Some(program.to_owned()), arguments: Vec::new(), found: 1 }
-            .with(arguments)
+        Self {
+            name: name.to_owned(),
+            program: Some(program.to_owned()),
+            arguments: Vec::new(),
+            found: 1,
+            is_ours: true,
+        }
+        .with(arguments)
     }
 
     /// gitleaks or Betterleaks. Decoding is off, which halves their time; `gossip-scan` decodes.
     pub(super) fn gitleaks(name: &str, arguments: &[&str]) -> Self {
         // Their default exit code for findings is the same as for errors.
         let common = [".", "--no-banner", "--exit-code=3", "--max-decode-depth=0"];
-        Self { name: name.to_owned(), program: on_path(name), arguments: Vec::new(), found: 3 }
+        Self { name: name.to_owned(), program: on_path(name), arguments: Vec::new(), found: 3, is_ours: false }
             .with(arguments)
             .with(&common)
     }
 
     /// These options keep Kingfisher off the network.
     pub(super) fn kingfisher(arguments: &[&str]) -> Self {
-        let scanner =
-            Self { name: "kingfisher".into(), program: on_path("kingfisher"), arguments: Vec::new(), found: 200 };
+        let scanner = Self {
+            name: "kingfisher".into(),
+            program: on_path("kingfisher"),
+            arguments: Vec::new(),
+            found: 200,
+            is_ours: false,
+        };
         scanner.with(&["scan", ".", "--no-validate", "--no-update-check"]).with(arguments)
     }
 
@@ -63,16 +85,27 @@ impl Scanner {
     }
 
     /// The run with the median CPU time, or `None` if the scanner is not installed.
-    ///
-    /// With `has_secrets`, a run that finds nothing is an error, so that a broken scan cannot look fast.
-    pub(super) fn measure(&self, folder: &Path, has_secrets: bool, runs: usize) -> Result<Option<Usage>> {
+    pub(super) fn measure(&self, folder: &Path, expected: Expected, runs: usize) -> Result<Option<Usage>> {
         let Some(program) = &self.program else { return Ok(None) };
-        let mut all = (0..runs).map(|_| self.run(program, folder, has_secrets)).collect::<Result<Vec<_>>>()?;
+        let mut all = (0..runs).map(|_| self.run(program, folder, expected)).collect::<Result<Vec<_>>>()?;
         all.sort_by(|a, b| a.cpu_seconds.total_cmp(&b.cpu_seconds));
         Ok(all.get(runs / 2).copied())
     }
 
-    fn run(&self, program: &Path, folder: &Path, has_secrets: bool) -> Result<Usage> {
+    /// `summary` is the last line of standard error.
+    fn is_valid(&self, code: Option<i32>, summary: &str, expected: Expected) -> bool {
+        let has_read = summary.contains(" read in ") && !summary.contains(", 0 B read");
+        match expected {
+            _ if self.is_ours && !has_read => false,
+            Expected::Secrets(count) => {
+                code == Some(self.found) && (!self.is_ours || summary.ends_with(&format!(": {count} found")))
+            }
+            Expected::SomeFiles if self.is_ours && code == Some(2) => true,
+            Expected::SomeFiles | Expected::Complete => code == Some(0) || code == Some(self.found),
+        }
+    }
+
+    fn run(&self, program: &Path, folder: &Path, expected: Expected) -> Result<Usage> {
         let mut stderr = tempfile::tempfile()?;
         let mut command = Command::new(program);
         command
@@ -98,14 +131,8 @@ impl Scanner {
         drop(running);
         stderr.rewind()?;
         let log = io::read_to_string(stderr).unwrap_or_default();
-        // `gossip-scan` exits with 2 after a scan in which some archives were unreadable. Only then does it print a summary.
-        let is_complete = status.success() || (status.code() == Some(2) && log.contains(" read in "));
         let last_line = log.lines().next_back().unwrap_or_default();
-        ensure!(
-            status.code() == Some(self.found) || (is_complete && !has_secrets),
-            "{}: {status}: {last_line}",
-            self.name
-        );
+        ensure!(self.is_valid(status.code(), last_line, expected), "{} failed: {status}: {last_line}", self.name);
         let megabytes = memory.join().ok().context("cannot measure the memory")?;
         Ok(Usage { seconds, cpu_seconds: cpu_seconds_of_children()? - cpu_before, megabytes })
     }
@@ -121,4 +148,27 @@ fn peak_megabytes(pid: u32) -> Option<f64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
     Some(line.trim().strip_suffix(" kB")?.parse::<f64>().ok()? * 1024.0 / 1e6)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scan_that_fails_or_misses_a_secret_is_not_measured() {
+        let found = "echo '9 files, 1 MiB read in 1 s: 2 found' >&2";
+        for (script, expected, is_valid) in [
+            (format!("{found}; exit 1"), Expected::Secrets(2), true),
+            (format!("{found}; exit 1"), Expected::Secrets(3), false),
+            (format!("{found}; exit 0"), Expected::Secrets(2), false),
+            (format!("{found}; exit 2"), Expected::SomeFiles, true),
+            (format!("{found}; exit 2"), Expected::Complete, false),
+            (format!("{found}; kill $$"), Expected::SomeFiles, false),
+            ("echo '0 files, 0 B read in 0 s: 0 found' >&2".into(), Expected::SomeFiles, false),
+            ("exit 1".into(), Expected::SomeFiles, false),
+        ] {
+            let usage = Scanner::ours("script", Path::new("sh"), &["-c", &script]).measure(Path::new("/"), expected, 1);
+            assert_eq!(usage.is_ok(), is_valid, "{script}: {usage:?}");
+        }
+    }
 }
