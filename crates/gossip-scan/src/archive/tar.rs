@@ -36,14 +36,35 @@ impl Walker<'_> {
     fn tar_members(&mut self, content: &mut dyn Read, at: Position<'_>, inventory: &mut Inventory) -> io::Result<()> {
         // The limit only counts the bytes that are read.
         let mut archive = ::tar::Archive::new(content.take(u64::MAX));
-        let mut end = 0;
         archive.set_ignore_zeros(true);
+        let mut end = 0;
+        let outcome = self.tar_entries(&mut archive, at, inventory, &mut end);
+        match (u64::MAX - archive.into_inner().limit()).checked_sub(end) {
+            // Some programs omit the padding of the last member, such as `umoci insert`.
+            Some(0) if !end.is_multiple_of(BLOCK as u64) => return Ok(()),
+            // Others omit the end marker. In a compressed stream, the checksum shows that nothing was cut off.
+            Some(rest) if rest < BLOCK as u64 && at.layers == 0 && outcome.is_ok() => {
+                self.check(at.name, Err(io::Error::other("the tar archive is truncated: it has no end marker")));
+            }
+            _ => {}
+        }
+        outcome
+    }
+
+    /// Sets `end` to the offset after the content of the last member.
+    fn tar_entries(
+        &mut self,
+        archive: &mut ::tar::Archive<impl Read>,
+        at: Position<'_>,
+        inventory: &mut Inventory,
+        end: &mut u64,
+    ) -> io::Result<()> {
         for entry in archive.entries()? {
             let mut entry = entry?;
             let name = entry.path_bytes().into_owned();
             let kind = entry.header().entry_type();
             let size = entry.size();
-            end = entry.raw_file_position().saturating_add(if kind.is_gnu_sparse() {
+            *end = entry.raw_file_position().saturating_add(if kind.is_gnu_sparse() {
                 entry.header().entry_size()?
             } else {
                 size
@@ -61,11 +82,6 @@ impl Walker<'_> {
             } else {
                 self.listed_member(&mut entry, at, &name, size, inventory);
             }
-        }
-        // Some programs omit the end marker. Inside a compressed stream, its checksum shows that nothing was cut off.
-        let length = u64::MAX - archive.into_inner().limit();
-        if at.layers == 0 && length.saturating_sub(end) < BLOCK as u64 {
-            self.check(at.name, Err(io::Error::other("the tar archive is truncated: it has no end marker")));
         }
         Ok(())
     }

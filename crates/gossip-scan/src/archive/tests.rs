@@ -211,4 +211,6 @@ fn a_tar_archive_that_is_cut_between_members_is_reported() {
     let cut = &tar(&[("a", b"text"), ("b", b"text")])[..1_024];
     expect(cut, &["a"], Some("truncated"));
     expect(&gzip(cut), &["a"], None);
+    expect(&cut[..516], &["a"], None);
+    expect(&cut[..515], &[], Some("damaged"));
 }
