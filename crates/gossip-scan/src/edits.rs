@@ -18,8 +18,17 @@ const BLOCK: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Edited<'a> {
     pub(crate) text: &'a str,
-    /// Sorted. A deletion is an empty range.
-    edits: Vec<Range<usize>>,
+    /// Sorted, and never empty.
+    edits: Vec<Edit>,
+}
+
+#[derive(Debug)]
+struct Edit {
+    /// The range in the new version. It is empty for a deletion.
+    start: usize,
+    end: usize,
+    /// Where the text after the edit is in the old version.
+    old_end: usize,
 }
 
 impl<'a> Edited<'a> {
@@ -32,6 +41,13 @@ impl<'a> Edited<'a> {
         };
         let text = std::str::from_utf8(new).ok().filter(|_| is_plain(old) && is_plain(new))?;
         Some(Self { text, edits: edits(old, new) })
+    }
+
+    /// The ranges between the edits, and the offset of each in the old version.
+    pub(crate) fn copies(&self) -> impl Iterator<Item = (Range<usize>, usize)> {
+        let starts = [(0, 0)].into_iter().chain(self.edits.iter().map(|edit| (edit.end, edit.old_end)));
+        let ends = self.edits.iter().map(|edit| edit.start).chain([self.text.len()]);
+        starts.zip(ends).map(|((start, old_start), end)| (start..end, old_start))
     }
 
     /// The edited lines, and the lines within `margin` bytes of them, as sorted and disjoint ranges.
@@ -51,9 +67,10 @@ impl<'a> Edited<'a> {
     }
 }
 
-fn edits(old: &[u8], new: &[u8]) -> Vec<Range<usize>> {
+fn edits(old: &[u8], new: &[u8]) -> Vec<Edit> {
     let suffix = common_suffix(old, new);
-    let mut old = &old[..old.len() - suffix];
+    let old_end = old.len() - suffix;
+    let mut old = &old[..old_end];
     let new = &new[..new.len() - suffix];
     let mut edits = Vec::new();
     let mut searches = 0;
@@ -67,11 +84,12 @@ fn edits(old: &[u8], new: &[u8]) -> Vec<Range<usize>> {
         let anchors = offsets.map_while(|at| Some((at, new.get(at..at + ANCHOR)?)));
         let mut allowed = anchors.take(MAX_SEARCHES - searches).inspect(|_| searches += 1);
         let Some((at, found)) = allowed.find_map(|(at, anchor)| Some((at, memmem::find(old, anchor)?))) else {
-            edits.push(start..new.len());
+            edits.push(Edit { start, end: new.len(), old_end });
             return edits;
         };
-        edits.push(start..at - common_suffix(&old[..found], &new[start..at]));
+        let before = common_suffix(&old[..found], &new[start..at]);
         old = &old[found..];
+        edits.push(Edit { start, end: at - before, old_end: old_end - old.len() - before });
         start = at;
     }
 }
@@ -102,14 +120,13 @@ mod tests {
             let old: String = (0..900).map(|number| format!("{:09}\n", number % period)).collect();
             let mut new = old.clone();
             changes.iter().for_each(|(at, removed, added)| new.replace_range(*at..at + removed, added));
-            let edits = edits(old.as_bytes(), new.as_bytes());
-            prop_assert!(old.starts_with(&new[..edits[0].start]));
-            let mut rest = &old[edits[0].start..];
-            for pair in edits.windows(2) {
-                let copied = &new[pair[0].end..pair[1].start];
-                rest = rest.split_once(copied).expect("a copy").1;
+            let copies: Vec<_> = Edited::new(old.as_bytes(), new.as_bytes()).expect("plain text").copies().collect();
+            let mut old_end = 0;
+            for (copy, old_start) in copies {
+                prop_assert!(old_start >= old_end && old[old_start..].starts_with(&new[copy.clone()]));
+                old_end = old_start + copy.len();
             }
-            prop_assert!(rest.ends_with(&new[edits[edits.len() - 1].end..]));
+            prop_assert_eq!(old_end, old.len());
         }
     }
 

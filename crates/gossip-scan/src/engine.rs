@@ -9,7 +9,7 @@ pub(crate) use lines::Lines;
 pub(crate) use overlap::add_decoded;
 
 use crate::confidence::{Evidence, Reason};
-use crate::keywords::Keywords;
+use crate::keywords::{Keyword, Keywords};
 use crate::rules::{Candidate, Line, Pattern, Place, Rule, Rules};
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
@@ -204,6 +204,11 @@ impl Scanner<'_> {
 
     /// Records the ranges that each rule must search.
     fn find_spans(&mut self, text: &[u8]) {
+        self.find_spans_with(text, |keywords, found| keywords.each(text, found));
+    }
+
+    /// `search` reports the keywords in the text.
+    fn find_spans_with(&mut self, text: &[u8], search: impl FnOnce(&Keywords, &mut dyn FnMut(Keyword))) {
         let Engine { rules, keywords, rules_of, always, .. } = self.engine;
         let whole = Span { start: 0, end: text.len() };
         for &rule in always {
@@ -211,7 +216,7 @@ impl Scanner<'_> {
             self.scratch.touched.push(rule);
         }
         let Some(keywords) = keywords else { return };
-        keywords.each(text, |found| {
+        search(keywords, &mut |found| {
             for &rule in &rules_of[found.number] {
                 let spans = &mut self.scratch.spans[rule];
                 let user = &rules.as_slice()[rule];

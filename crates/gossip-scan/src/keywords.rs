@@ -3,8 +3,11 @@
 //! This is an Aho-Corasick automaton. That of the `aho-corasick` crate takes a sixth of a pre-commit scan to build. Each step waits
 //! for a memory load, so several lanes of the text are searched in an interleaved loop.
 
+mod versions;
+
 use std::collections::VecDeque;
 use std::io;
+use versions::Versions;
 
 const LANES: usize = 6;
 /// Shorter lanes are not worth interleaving.
@@ -23,6 +26,7 @@ pub(crate) struct Keywords {
     outputs: Vec<Vec<usize>>,
     lengths: Vec<usize>,
     longest: usize,
+    versions: Versions,
 }
 
 /// A keyword's index and position.
@@ -53,7 +57,8 @@ impl Keywords {
         let longest = lengths.iter().copied().max().unwrap_or(0);
         let mut table = Vec::with_capacity(capacity);
         table.resize(width, 0);
-        let mut this = Self { columns, width, table, outputs: vec![Vec::new()], lengths, longest };
+        let mut this =
+            Self { columns, width, table, outputs: vec![Vec::new()], lengths, longest, versions: Versions::default() };
         words.iter().enumerate().for_each(|(number, word)| this.insert(number, word));
         this.complete();
         Ok(this)
@@ -97,6 +102,10 @@ impl Keywords {
         }
     }
 
+    fn keyword(&self, number: usize, end: usize) -> Keyword {
+        Keyword { number, start: end - self.lengths[number], end }
+    }
+
     fn step(&self, state: u32, byte: u8) -> u32 {
         self.table[(state & !MATCH) as usize + usize::from(self.columns[usize::from(byte)])]
     }
@@ -105,7 +114,7 @@ impl Keywords {
     pub(crate) fn each(&self, text: &[u8], mut found: impl FnMut(Keyword)) {
         let mut report = |end: usize, state: u32| {
             for &number in &self.outputs[(state & !MATCH) as usize / self.width] {
-                found(Keyword { number, start: end - self.lengths[number], end });
+                found(self.keyword(number, end));
             }
         };
         // An empty keyword occurs in every text.

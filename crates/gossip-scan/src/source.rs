@@ -203,6 +203,14 @@ pub struct Blob {
     pub id: String,
 }
 
+/// The content of a modified file before and after a change.
+#[derive(Debug)]
+pub struct Versions {
+    pub old_id: String,
+    pub old: Bytes,
+    pub new: Bytes,
+}
+
 /// Reads the files of a [`ChangeSet`].
 pub trait Blobs: Debug {
     fn open(&self, blob: &Blob) -> io::Result<Stream>;
@@ -210,8 +218,8 @@ pub trait Blobs: Debug {
     /// The versions that a changed file had before, following renames.
     fn previous(&self, blob: &Blob) -> Vec<Blob>;
 
-    /// The content of a modified file before and after the change, if both are in memory.
-    fn both_versions(&self, blob: &Blob) -> Option<(Bytes, Bytes)>;
+    /// Returns `None` for a new file, and if a version is too large to be held in memory.
+    fn both_versions(&self, blob: &Blob) -> Option<Versions>;
 
     /// Shared by all change sets that have the same rules.
     fn cache(&self) -> &BlobCache;

@@ -85,13 +85,25 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
             || matches!(&paths[..], [one] if one.is_dir() || Remote::parse(one).is_some()),
         "--results needs one folder or bucket to scan"
     );
-    let (rules, rules_file) = args.source.rules.read(folder)?;
-    let engine = Engine::new(rules, !args.source.ignore_gitleaks_allow)?;
+    let options = selection.clone().map(|selection| history_options(args, selection));
+    let (loaded, pinned) = std::thread::scope(|scope| {
+        // Compiling the rules and running git take similar times, which matters in a pre-commit hook.
+        let staged = options.as_ref().filter(|_| args.staged);
+        let pinning = staged.map(|options| scope.spawn(|| history::pin(&paths, options)));
+        let loaded = load_engine(args, folder);
+        (loaded, pinning.map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))))
+    });
+    let (engine, rules_file) = loaded?;
     let open_results = |path| Results::open(path, &args.source.access());
     let mut results = args.results.as_deref().map(open_results).transpose().context("--results")?;
     let key = results.as_ref().map_or_else(|| SecretKey::new(rand::random()), |results| results.key().clone());
-    let (sources, repositories) = match selection.clone() {
-        Some(selection) => open_history(args, &paths, selection, rules_file)?,
+    let (sources, repositories) = match options {
+        Some(options) => {
+            let repositories = pinned.unwrap_or_else(|| history::pin(&paths, &options))?;
+            let count = repositories.len();
+            let history = History::new(repositories, HistoryOptions { default_rules_file: rules_file, ..options })?;
+            (vec![Box::new(history) as Box<dyn Source>], count)
+        }
         None => (open_files(args, &paths, rules_file.as_deref())?, 0),
     };
     let report = Report::new(&std::env::current_dir().unwrap_or_default(), engine.rules().infos());
@@ -154,23 +166,20 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     Ok(args.output.exit_code(&report))
 }
 
-/// One source for all repositories, and the number of repositories.
-fn open_history(
-    args: &ScanArgs,
-    paths: &[PathBuf],
-    selection: Selection,
-    default_rules_file: Option<PathBuf>,
-) -> anyhow::Result<(Vec<Box<dyn Source>>, usize)> {
-    let options = HistoryOptions {
+/// The compiled rules, and the file that they come from.
+fn load_engine(args: &ScanArgs, folder: Option<&Path>) -> anyhow::Result<(Engine, Option<PathBuf>)> {
+    let (rules, file) = args.source.rules.read(folder)?;
+    Ok((Engine::new(rules, !args.source.ignore_gitleaks_allow)?, file))
+}
+
+fn history_options(args: &ScanArgs, selection: Selection) -> HistoryOptions {
+    HistoryOptions {
         selection,
         exclude: args.source.exclude.clone(),
         repository_rules: !args.source.rules.is_explicit(),
-        default_rules_file,
+        default_rules_file: None,
         obey_marks: !args.source.ignore_gitleaks_allow,
-    };
-    let repositories = history::pin(paths, &options)?;
-    let count = repositories.len();
-    Ok((vec![Box::new(History::new(repositories, options)?)], count))
+    }
 }
 
 /// One source for each folder or bucket, followed by one for all individual files.

@@ -14,15 +14,16 @@ const NAME_CONTEXT: usize = 1_536;
 impl Scanner<'_> {
     /// Whether a rule has a match that may depend on the edited lines. Ignores encoded text.
     ///
-    /// Every search that runs is the same as in [`Self::scan`], so that both find the same matches.
-    pub(crate) fn has_match_near(&mut self, place: Place<'_>, edited: &Edited<'_>) -> bool {
+    /// Every search that runs is the same as in [`Self::scan`], so that both find the same matches. `ids` identify
+    /// the content of the old and the new version.
+    pub(crate) fn has_match_near(&mut self, place: Place<'_>, edited: &Edited<'_>, ids: [&str; 2]) -> bool {
         let part = Part::whole(edited.text);
         let ranges = edited.lines(VALUE_CONTEXT);
         let is_near = |span: &Span| {
             let next = ranges.partition_point(|range| range.end + NAME_CONTEXT < span.start);
             ranges.get(next).is_some_and(|range| range.start <= span.end + NAME_CONTEXT)
         };
-        self.find_spans(part.text.as_bytes());
+        self.find_spans_with(part.text.as_bytes(), |keywords, found| keywords.each_in_version(edited, ids, found));
         let mut lines = Lines::default();
         let mut hits = Vec::new();
         while let Some(number) = self.scratch.touched.pop() {

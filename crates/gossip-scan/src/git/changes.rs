@@ -152,13 +152,13 @@ impl Repository {
     }
 
     /// The trees that the next commit will have as parents: `HEAD`, and `MERGE_HEAD` during a merge.
-    pub(crate) fn index_parents(&self, head: Option<&str>) -> io::Result<Vec<String>> {
-        let Some(head) = head else {
+    pub(crate) fn index_parents(&self) -> io::Result<Vec<String>> {
+        let Some(head) = self.objects.head_tree()? else {
             let empty_tree = self.git.output(&["hash-object", "-t", "tree", "--stdin"])?;
             return Ok(vec![object_id(empty_tree.trim_ascii())?]);
         };
         let merged = std::fs::read_to_string(self.git.dir.join("MERGE_HEAD")).unwrap_or_default();
-        std::iter::once(head).chain(merged.lines()).map(|id| self.objects.tree_of(id)).collect()
+        std::iter::once(Ok(head)).chain(merged.lines().map(|id| self.objects.tree_of(id))).collect()
     }
 
     /// The content of the regular file at `path` in a commit.

@@ -16,6 +16,7 @@ use std::time::{Duration, SystemTime};
 
 /// Larger objects are buffered in a temporary file.
 pub(super) const MAX_IN_MEMORY: u64 = 8 << 20;
+const HEAD: &str = "HEAD";
 const CACHE_SIZE: usize = 16 << 20;
 /// The last second that RFC 3339 can express.
 const MAX_TIMESTAMP: u64 = 253_402_300_799;
@@ -106,6 +107,17 @@ impl Objects {
         Ok(object)
     }
 
+    /// The tree of `HEAD`, or `None` if the current branch has no commit.
+    pub(super) fn head_tree(&self) -> io::Result<Option<String>> {
+        let mut batch = self.take_batch()?;
+        let head = match batch.request(HEAD) {
+            Ok(head) => head,
+            Err(error) => return Err(batch.explain(error)),
+        };
+        lock(&self.idle).push(batch);
+        head.map(tree_in).transpose()
+    }
+
     fn take_batch(&self) -> io::Result<Batch> {
         let idle = lock(&self.idle).pop();
         idle.map_or_else(|| Batch::start(&self.git), Ok)
@@ -137,14 +149,18 @@ impl Objects {
 
     /// A commit's tree. This is faster than parsing the whole commit.
     pub(crate) fn tree_of(&self, commit: &str) -> io::Result<String> {
-        let content = self.read(commit)?.into_bytes()?;
-        object_id(records(&content, b'\n').next().and_then(|line| line.strip_prefix(b"tree ")).unwrap_or_default())
+        tree_in(self.read(commit)?)
     }
 
     /// Reads a commit or an annotated tag.
     pub(crate) fn record(&self, id: &str) -> io::Result<Record> {
         Record::parse(id, &self.read(id)?.into_bytes()?)
     }
+}
+
+fn tree_in(commit: Object) -> io::Result<String> {
+    let content = commit.into_bytes()?;
+    object_id(records(&content, b'\n').next().and_then(|line| line.strip_prefix(b"tree ")).unwrap_or_default())
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -180,7 +196,7 @@ impl Batch {
             [name, "missing"] if name == id => return Ok(None),
             [name, "blob", size] if name == id => (Kind::Blob, size),
             [name, "tree", size] if name == id => (Kind::Tree, size),
-            [name, "commit", size] if name == id => (Kind::Commit, size),
+            [name, "commit", size] if name == id || id == HEAD => (Kind::Commit, size),
             [name, "tag", size] if name == id => (Kind::Tag, size),
             _ => return Err(invalid()),
         };

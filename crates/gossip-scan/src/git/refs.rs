@@ -31,6 +31,9 @@ pub struct Pins {
 
 impl Repository {
     pub(crate) fn pin(&self, selection: &Selection) -> io::Result<Pins> {
+        if *selection == Selection::Staged {
+            return Ok(Pins::default());
+        }
         let head = self.ids(&["rev-list", "--no-walk", "--ignore-missing", "HEAD", "--"])?.pop();
         let mut pins = Pins { head, ..Pins::default() };
         match selection {

@@ -6,7 +6,7 @@ use aho_corasick::dfa::DFA;
 use aho_corasick::{Anchored, MatchKind};
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson::{self, NFA, State, WhichCaptures};
-use regex_syntax::hir::{Class, Hir, HirKind};
+use regex_syntax::hir::{Class, Hir, HirKind, Repetition};
 use std::sync::OnceLock;
 
 /// An expression that is compiled on first use, because most scans need only a few of the rules.
@@ -120,7 +120,7 @@ impl Pattern {
     pub(crate) fn reach(&self, keywords: &[String]) -> Option<usize> {
         *self.reach.get_or_init(|| {
             let hir = self.expression.hir();
-            hir.properties().maximum_len().filter(|_| has_keyword(&hir, keywords))
+            hir.properties().maximum_len().filter(|_| has_keyword(&loosen(&hir), keywords))
         })
     }
 }
@@ -130,6 +130,23 @@ fn core(hir: Hir) -> Option<Hir> {
     let is_optional = |part: &Hir| matches!(part.kind(), HirKind::Repetition(repetition) if repetition.min == 0);
     let first = parts.iter().position(|part| !is_optional(part)).filter(|first| *first > 0)?;
     Some(Hir::concat(parts.split_off(first)))
+}
+
+/// Replaces long repetitions with unbounded ones. The result matches more texts, and its automaton is much smaller.
+fn loosen(hir: &Hir) -> Hir {
+    const LONG: u32 = 32;
+    match hir.kind() {
+        HirKind::Repetition(Repetition { min, max, greedy, sub }) => Hir::repetition(Repetition {
+            min: LONG.min(*min),
+            max: max.filter(|max| *max <= LONG),
+            greedy: *greedy,
+            sub: Box::new(loosen(sub)),
+        }),
+        HirKind::Capture(capture) => loosen(&capture.sub),
+        HirKind::Concat(parts) => Hir::concat(parts.iter().map(loosen).collect()),
+        HirKind::Alternation(parts) => Hir::alternation(parts.iter().map(loosen).collect()),
+        HirKind::Empty | HirKind::Literal(_) | HirKind::Class(_) | HirKind::Look(_) => hir.clone(),
+    }
 }
 
 /// Whether every match of the expression contains a keyword, ignoring case.
@@ -180,7 +197,7 @@ mod tests {
     use super::*;
 
     fn proven(go: &str, keywords: &[&str]) -> bool {
-        has_keyword(&parse(go).expect(go), &keywords.iter().map(ToString::to_string).collect::<Vec<_>>())
+        has_keyword(&loosen(&parse(go).expect(go)), &keywords.iter().map(ToString::to_string).collect::<Vec<_>>())
     }
 
     #[test]
@@ -219,6 +236,7 @@ mod tests {
         assert!(proven(r"\b(ghp_[0-9a-z]{36})\b", &["ghp_"]));
         assert!(proven(r"(?i)(?:sk|rk)_(?:live|test)_\w+", &["sk_live", "sk_test", "rk_live", "rk_test"]));
         assert!(!proven(r"(?i)(?:sk|rk)_(?:live|test)_\w+", &["sk_live", "sk_test", "rk_live"]));
+        assert!(proven(r"a{40,90}b", &["aab"]) && !proven(r"ka{0,90}b", &["kb", "kab"]));
         assert!(!proven(r"AKIA[0-9]{16}", &["aws"]));
         assert!(!proven(r"(?:key)?[0-9]{16}", &["key"]));
     }

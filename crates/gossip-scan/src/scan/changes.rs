@@ -6,7 +6,7 @@ use crate::edits::Edited;
 use crate::engine::Scratch;
 use crate::item::{Commit, Item, Key, REDACTED, SecretId, hex};
 use crate::rules::Place;
-use crate::source::{Blob, Blobs, ChangeSet, Stream, reason};
+use crate::source::{Blob, Blobs, ChangeSet, Stream, Versions, reason};
 use crate::text;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{self, Cursor};
@@ -59,11 +59,12 @@ impl Scan<'_> {
     /// The item of a modified file, if the text near its edits shows that they add no secret.
     fn clean_edit(&self, scratch: &mut Scratch, place: Place<'_>, blobs: &dyn Blobs, blob: &Blob) -> Option<Item> {
         let place = Place { path: &text::readable(&blob.path.0), ..place };
-        let (old, new) = (!self.engine.rules().allow(place)).then(|| blobs.both_versions(blob))??;
+        let Versions { old_id, old, new } =
+            (!self.engine.rules().allow(place)).then(|| blobs.both_versions(blob))??;
         let edited = Edited::new(&old, &new)?;
         let mut scanner = self.engine.scanner_with(std::mem::take(scratch));
         let is_clean = scanner.scan_path(place).is_empty()
-            && !scanner.has_match_near(place, &edited)
+            && !scanner.has_match_near(place, &edited, [&old_id, &blob.id])
             && !decode::may_add_secret(&mut scanner, place, &edited);
         *scratch = scanner.into_scratch();
         is_clean.then(|| {

@@ -6,9 +6,8 @@ use crate::engine::Engine;
 use crate::git::{Change, Kind, Object, Pins, Renames, Repository, Selection, Target};
 use crate::item::{Item, Key, Revision, RuleInfo, Version};
 use crate::rules::Rules;
-use crate::source::{Blob, BlobCache, Blobs, ChangeSet, Stream};
+use crate::source::{Blob, BlobCache, Blobs, ChangeSet, Stream, Versions};
 use crate::text;
-use bytes::Bytes;
 use std::cell::{OnceCell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -132,9 +131,7 @@ impl OpenRepository {
         let mut message = None;
         let mut diff = Diff::new(self);
         match suffix.split_once(':') {
-            None if suffix == INDEX => {
-                diff.compare(Target::Index, self.git.index_parents(self.pins.head.as_deref())?)?
-            }
+            None if suffix == INDEX => diff.compare(Target::Index, self.git.index_parents()?)?,
             None => revision = self.describe()?,
             Some((_, id)) => match self.git.objects().read(id)?.kind {
                 Kind::Commit => {
@@ -308,7 +305,7 @@ impl Blobs for Diff {
         self.repository.open_blob(object)
     }
 
-    fn both_versions(&self, blob: &Blob) -> Option<(Bytes, Bytes)> {
+    fn both_versions(&self, blob: &Blob) -> Option<Versions> {
         let objects = self.repository.git.objects();
         let previous = self.change(blob)?.previous.iter().flatten().next()?;
         // The content of a smaller blob may be in Git LFS.
@@ -318,7 +315,7 @@ impl Blobs for Diff {
             self.uncached.replace(Some((blob.id.clone(), object)));
             return None;
         };
-        Some((read(previous)?.in_memory()?.clone(), new.clone()))
+        Some(Versions { old_id: previous.clone(), old: read(previous)?.in_memory()?.clone(), new: new.clone() })
     }
 
     fn cache(&self) -> &BlobCache {
