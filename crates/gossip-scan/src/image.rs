@@ -132,12 +132,17 @@ impl<'a> Image<'a> {
     fn follow(&self, files: &dyn Files, reference: &Reference) -> Result<Vec<Reference>, String> {
         let unreadable = |error: io::Error| match (error.kind(), &reference.platform) {
             (io::ErrorKind::NotFound, Some(Platform { os, architecture })) => {
-                format!("for {os}/{architecture} is missing (save all platforms, or select one with --platform)")
+                format!("for {os}/{architecture} is missing (copy all platforms, or only one without the index)")
             }
             (io::ErrorKind::NotFound, None) => "is missing".to_owned(),
             _ => format!("was not read ({error})"),
         };
-        let size = files.size(&reference.path).map_err(unreadable)?;
+        let size = match files.size(&reference.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && self.may_omit(files, reference) => {
+                return Ok(Vec::new());
+            }
+            size => size.map_err(unreadable)?,
+        };
         match reference.size {
             Some(expected) if size != expected => return Err(format!("has {size} of {expected} bytes")),
             None if size == 0 => return Err("is empty".into()),
@@ -146,6 +151,16 @@ impl<'a> Image<'a> {
             _ => {}
         }
         self.parse(&files.read_manifest(&reference.path).map_err(unreadable)?).ok_or_else(|| "is damaged".into())
+    }
+
+    /// `docker save` keeps the index of a multi-platform image, but saves only the platforms that were pulled. Its `manifest.json`
+    /// lists what it saved, and is checked separately.
+    fn may_omit(&self, files: &dyn Files, reference: &Reference) -> bool {
+        let lists_an_image = || {
+            let content = files.read_manifest(&format!("{}manifest.json", self.folder)).unwrap_or_default();
+            serde_json::from_slice::<Vec<Saved>>(&content).is_ok_and(|images| !images.is_empty())
+        };
+        reference.role == Role::Manifest && reference.platform.is_some() && lists_an_image()
     }
 
     fn describe(&self, reference: &Reference, problem: &str) -> String {

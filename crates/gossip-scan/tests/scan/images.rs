@@ -108,6 +108,19 @@ fn each_missing_or_empty_file_is_reported() {
 }
 
 #[test]
+fn docker_save_may_omit_platforms_that_were_not_pulled() {
+    let mut files = oci_layout("layer.v1.tar");
+    files.retain(|_, content| {
+        !content.starts_with(b"{\"config\"") && !content.starts_with(b"{\"schemaVersion\":2,\"config\"")
+    });
+    expect(&files, Some("for linux/arm64 is missing"));
+    files.extend(docker_save("second"));
+    expect(&files, None);
+    files.remove("a/layer.tar");
+    expect(&files, Some("a/layer.tar"));
+}
+
+#[test]
 fn encrypted_layers_and_damaged_indexes_are_reported() {
     expect(&oci_layout("layer.v1.tar+gzip+encrypted"), Some("is encrypted\n"));
     let mut files = oci_layout("layer.v1.tar");
