@@ -44,7 +44,7 @@ impl Assigned {
             value.map_err(|error| format!("regex: {error}"))
         };
         Ok(Some(match (&rule.assigned_to, rule.extractor) {
-            (None, None) if rule.also.is_some() => return Err("has also, but no assigned_to".into()),
+            (None, None) if rule.also.is_some() => return Err("sets `also` without `assigned_to`".into()),
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => return Err("has both assigned_to and extractor: keep one".into()),
             (Some(name), None) => {

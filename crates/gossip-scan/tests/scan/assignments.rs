@@ -216,7 +216,7 @@ fn invalid_assignment_rules_are_rejected() {
         ("assigned_to = 'a'", "needs a regex for the value"),
         ("assigned_to = '(a'\nregex = 'b'", "assigned_to: unclosed group"),
         ("assigned_to = 'a'\nregex = 'b)(c'", "regex: unopened group"),
-        ("regex = 'a'\nalso = 'b'", "has also, but no assigned_to"),
+        ("regex = 'a'\nalso = 'b'", "sets `also` without `assigned_to`"),
         ("extractor = 'password'\nmin_score = 100", "needs a min_score from 0 to 99"),
         ("extractor = 'other'", "unknown variant"),
     ] {
