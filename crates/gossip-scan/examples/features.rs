@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 
 fn main() -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let names = model::samples("", "password=value").pop().map(|sample| sample.features.names).unwrap_or_default();
-    writeln!(out, "project\tpath\tline\tstart\tend\tscore\t{}", names.join("\t"))?;
+    writeln!(out, "project\tpath\tline\tstart\tend\tscore\t{}", model::Features::names().join("\t"))?;
     for project in std::env::args_os().skip(1).map(PathBuf::from) {
         write_folder(&mut out, &project, &project)?;
     }

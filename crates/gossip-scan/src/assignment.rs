@@ -3,11 +3,13 @@
 //! The parser starts at a name and reads only the text around it. So it needs no file type, and works on fragments and
 //! on one syntax embedded in another.
 
+mod call;
 mod command;
 mod cursor;
 mod kubernetes;
 mod record;
 
+pub(crate) use call::bytes_of;
 pub(crate) use kubernetes::secret_values;
 
 use cursor::{Cursor, Value, is_name_byte, line_before};
@@ -16,7 +18,7 @@ use std::ops::Range;
 /// The maximum length of a name. A longer word is encoded data.
 const MAX_NAME: usize = 120;
 /// Operators that give a name a value or a default. Each is listed before any operator that is a prefix of it.
-const OPERATORS: [&str; 12] = ["=>", ":=", ":-", "?=", "||=", "||", "??", "?:", "<-", "=", ":", "："];
+const OPERATORS: [&str; 13] = ["=>", ":=", ":-", "?=", "+=", "||=", "||", "??", "?:", "<-", "=", ":", "："];
 const COMPARISONS: [&str; 4] = ["===", "!==", "==", "!="];
 /// The words that precede a credential in an `Authorization` header.
 const SCHEMES: [&str; 6] = ["bearer ", "basic ", "token ", "oauth ", "apikey ", "bot "];
@@ -38,15 +40,21 @@ pub(crate) enum Syntax {
     Argument,
     /// `name value`
     Space,
-    /// `--name value`, `mysql -pvalue`
+    /// `--name value`
     Flag,
+    /// `mysql -pvalue`, `echo user:value | chpasswd`
+    Command,
+    /// `login("user", "value")`
+    Positional,
+    /// `name = {0x1f, 0x8b, ...}`
+    Bytes,
     /// `<name>value</name>`
     Element,
-    /// `{"name": "name", "value": "value"}`
+    /// `{"name": "name", "value": "value"}`, `name: {value: "value"}`
     Record,
     /// `Bearer value`
     Header,
-    /// `scheme://user:value@host`
+    /// `scheme://user:value@host`, `user:value@tcp(host)`
     Url,
     /// `IDENTIFIED BY 'value'`
     Sql,
@@ -86,9 +94,13 @@ pub(crate) fn find(text: &str, part: Range<usize>) -> Option<Assignment> {
     if &bytes[part.clone()] == b"://" {
         return command::url_password(bytes, part);
     }
+    if bytes[part.clone()].eq_ignore_ascii_case(b"@tcp") {
+        return command::data_source_password(bytes, part);
+    }
     let name = whole_name(bytes, part)?;
     let cursor = Cursor::new(bytes, name.end);
     let (syntax, value) = command::credential(bytes, &name)
+        .or_else(|| call::argument(bytes, &name).map(|value| (Syntax::Positional, value)))
         .or_else(|| record::value(bytes, &name).map(|value| (Syntax::Record, value)))
         .or_else(|| value_after(cursor, &name))?;
     let mut assignment = Assignment { name, value: value.range, syntax, is_quoted: value.is_quoted };
@@ -109,13 +121,21 @@ fn whole_name(text: &[u8], part: Range<usize>) -> Option<Range<usize>> {
 /// Parses what follows a name.
 fn value_after(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
     let is_name_quoted = cursor.closing_quote();
-    cursor.take_any(&["[]", "]", "**"]);
+    let mut size = cursor;
+    if size.take("[") && size.skip(3, |byte| byte.is_ascii_digit()).take("]") {
+        cursor = size;
+    }
+    cursor.take_any(&["]", "**", ", _", ", err"]);
     let is_closed = cursor.take(")");
     let end = cursor.at;
     cursor.blanks();
     let is_spaced = cursor.at > end;
-    if cursor.take_any(&COMPARISONS).is_some() {
-        return Some((Syntax::Comparison, cursor.blanks().quoted()?));
+    let mut compared = cursor;
+    if compared.take_any(&COMPARISONS).is_some() {
+        // In `NAME==value` at the start of a line, the second `=` belongs to the value.
+        let is_setting = !is_spaced && line_before(cursor.text, name.start).is_empty() && cursor.take("=");
+        let setting = || is_setting.then(|| cursor.bare(true)).flatten().map(|value| (Syntax::Equals, value));
+        return compared.blanks().quoted().map(|value| (Syntax::Comparison, value)).or_else(setting);
     }
     if cursor.take("::") {
         return None;
@@ -124,8 +144,23 @@ fn value_after(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, V
         let syntax = if matches!(operator, ":" | "：") { Syntax::Colon } else { Syntax::Equals };
         return after_type(cursor).filter(|_| operator.ends_with(':')).or_else(|| assigned(cursor, name, syntax));
     }
+    if is_closed && cursor.take_any(&["or ", "{"]).is_some() {
+        return Some((Syntax::Equals, cursor.blanks().quoted()?));
+    }
+    if cursor.text[name.start..].starts_with(b"--") && cursor.is_at_line_end() {
+        cursor.whitespace().take("- ").then_some(())?;
+        return flag_value(*cursor.blanks());
+    }
     match cursor.next()? {
-        b'>' => Some((Syntax::Element, cursor.element_text()?)),
+        b'>' => {
+            cursor.whitespace().take("<value>");
+            Some((Syntax::Element, cursor.element_text()?))
+        }
+        b'{' if cursor.whitespace().take("get;") => {
+            cursor.skip(40, |byte| byte != b'}').take("}");
+            cursor.blanks().take("=").then_some(())?;
+            Some((Syntax::Equals, cursor.whitespace().quoted()?))
+        }
         b'(' | b'{' if !is_name_quoted => Some((Syntax::Call, cursor.whitespace().quoted()?)),
         b',' if is_name_quoted || cursor.text[..name.start].ends_with(b":") => {
             cursor.whitespace().take_any(&["with:", "default=", "default:"]);
@@ -167,23 +202,28 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     if !is_name_quoted && is_last && quote.is_some_and(is_in_string) {
         return None;
     }
-    let mut continued = cursor;
-    continued.take_any(&["|-", ">-", "|", ">", "\\", "(", "["]);
-    if continued.blanks().is_at_line_end() {
-        continued.whitespace();
-        let is_indented = line_before(cursor.text, continued.at).len() > line_before(cursor.text, name.start).len();
-        let is_scalar = |value: &Value| syntax == Syntax::Colon && is_indented && value.is_alone_on_line(cursor.text);
-        let value = continued.quoted().or_else(|| continued.bare(true).filter(is_scalar))?;
-        let is_key = cursor.text[value.range.end - 1] == b':' || continued.blanks().peek() == Some(b':');
-        return (!is_key).then_some((syntax, value));
+    if syntax == Syntax::Colon {
+        cursor.yaml_property();
     }
     if let Some(value) = cursor.quoted() {
         return Some((syntax, value));
     }
+    if let Some(value) = call::byte_array(cursor) {
+        return Some((Syntax::Bytes, value));
+    }
+    let mut continued = cursor;
+    continued.take_any(&["|-", ">-", "|", ">", "\\", "(", "["]);
+    if continued.blanks().is_at_line_end() {
+        return on_next_line(*continued.whitespace(), name, syntax);
+    }
+    if let Some(value) = record::in_object(cursor) {
+        return Some((Syntax::Record, value));
+    }
     let mut call = cursor;
     call.take_any(&["new ", "[]"]);
     call.skip(60, |byte| is_name_byte(byte) || b":!$>".contains(&byte));
-    if call.take_any(&["(", "["]).is_some()
+    let is_typed_list = call.at > cursor.at && call.take("{");
+    if (is_typed_list || call.take_any(&["(", "["]).is_some())
         && let Some(first) = call.whitespace().quoted()
     {
         // The second argument of `getenv("NAME", "value")` is a default.
@@ -195,18 +235,38 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     Some((syntax, cursor.bare(is_statement)?))
 }
 
+/// Parses a value that starts on the line after its name: a literal, the first item of a list, or a field of a mapping.
+fn on_next_line(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Option<(Syntax, Value)> {
+    let text = cursor.text;
+    let is_item = syntax == Syntax::Colon && cursor.take("- ");
+    let start = cursor.blanks().at;
+    let column = line_before(text, start).len();
+    let is_nested = syntax == Syntax::Colon && column > line_before(text, name.start).len();
+    let is_scalar = |value: &Value| is_nested && value.is_alone_on_line(text);
+    let value = cursor.quoted().or_else(|| cursor.bare(true))?;
+    if text[value.range.end - 1] == b':' || cursor.blanks().peek() == Some(b':') {
+        let field = (is_nested && !is_item).then(|| record::in_mapping(text, start, column)).flatten();
+        return Some((Syntax::Record, field?));
+    }
+    (value.is_quoted || is_scalar(&value)).then_some((syntax, value))
+}
+
+/// Parses the argument after a command-line option, unless it is another option.
+fn flag_value(mut cursor: Cursor<'_>) -> Option<(Syntax, Value)> {
+    let value = cursor.quoted().or_else(|| cursor.bare(false).filter(|value| cursor.text[value.range.start] != b'-'));
+    Some((Syntax::Flag, value?))
+}
+
 /// Parses a value that is separated from its name only by whitespace.
 fn after_space(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
     if cursor.text[name.start] == b'-' {
         if cursor.take("\\") {
             cursor.whitespace();
         }
-        let value =
-            cursor.quoted().or_else(|| cursor.bare(false).filter(|value| cursor.text[value.range.start] != b'-'));
-        return Some((Syntax::Flag, value?));
+        return flag_value(cursor);
     }
     let before = line_before(cursor.text, name.start).trim_ascii();
-    let is_directive = matches!(before, b"" | b"ENV" | b"set" | b"setx" | b"setenv" | b"SetEnv");
+    let is_directive = matches!(before, b"" | b"ENV" | b"set" | b"setx" | b"\\set" | b"setenv" | b"SetEnv");
     let bare = |mut cursor: Cursor<'_>| cursor.bare(true).filter(|value| value.is_alone_on_line(cursor.text));
     Some((Syntax::Space, cursor.quoted().or_else(|| is_directive.then(|| bare(cursor)).flatten())?))
 }

@@ -10,15 +10,33 @@ use std::ops::Range;
 pub use features::Features;
 
 /// The parts of a name that suggest a password, and the words that precede one in URLs, SQL and commands.
-pub(crate) const PASSWORD_KEYWORDS: [&str; 6] = ["pass", "pw", "://", "identified", "mysql", "curl "];
+pub(crate) const PASSWORD_KEYWORDS: [&str; 13] = [
+    "pass",
+    "pw",
+    "psk",
+    "://",
+    "@tcp(",
+    "identified",
+    "mysql",
+    "curl ",
+    "login ",
+    "login(",
+    "redis-cli ",
+    "securestring ",
+    "getconnection(",
+];
 /// The parts of a name that suggest a key or token.
-pub(crate) const SECRET_KEYWORDS: [&str; 9] =
-    ["otp", "secret", "token", "key", "auth", "cred", "bearer", "basic ", "ticket"];
+pub(crate) const SECRET_KEYWORDS: [&str; 10] =
+    ["otp", "secret", "token", "key", "auth", "cred", "bearer", "basic ", "ticket", "jwt."];
+/// The keywords that name a program or a function. A value that is merely assigned to them is not a candidate.
+const CALLEES: [&str; 7] = ["mysql", "curl", "login", "redis-cli", "securestring", "getconnection", "jwt."];
 
 const LENGTHS: Range<usize> = 4..2048;
 const MAX_SPACES: usize = 4;
 /// Values that start like this are templates.
 const TEMPLATES: [&str; 9] = ["${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
+/// Values that start like this are encrypted, or identify something that is stored elsewhere.
+const PROTECTED: [&str; 8] = ["ENC(", "ENC[", "{cipher}", "$ANSIBLE_VAULT", "vault:", "op://", "arn:aws", "urn:"];
 const CONSTANTS: [&str; 9] = ["true", "false", "null", "none", "undefined", "string", "required", "function", "self"];
 
 /// Whether a path has the extension of a language in which string literals need quotes.
@@ -28,16 +46,17 @@ pub(crate) fn is_source_code(path: &str) -> bool {
 
 /// The assignment at a keyword, unless its value is obviously not a secret.
 pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option<Assignment> {
-    let word = text.get(keyword.clone())?.trim_end();
+    let word = text.get(keyword.clone())?.trim_end_matches([' ', '(']);
     let found = assignment::find(text, keyword.start..keyword.start + word.len())?;
     let value = &text[found.value.clone()];
     let is = |words: &[&str]| words.iter().any(|other| word.eq_ignore_ascii_case(other));
+    if found.syntax == Syntax::Bytes {
+        return (!is(&CALLEES)).then_some(found);
+    }
     let has_digit = value.bytes().any(|byte| byte.is_ascii_digit());
-    let is_plausible = if is(&["mysql", "curl"]) {
-        found.syntax == Syntax::Flag
-            && found.name.len() <= "mysqladmin".len()
-            && !text[found.name.clone()].starts_with('-')
-    } else if is(&["pass", "pw", "secret", "://", "identified"]) {
+    let is_plausible = if is(&CALLEES) {
+        matches!(found.syntax, Syntax::Command | Syntax::Positional)
+    } else if is(&["pass", "pw", "secret", "://", "@tcp", "identified"]) {
         true
     } else {
         // These words have many other meanings, so the value must look generated.
@@ -45,12 +64,14 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
     };
     let is_candidate = is_plausible
         && LENGTHS.contains(&value.len())
-        && !TEMPLATES.iter().any(|start| value.starts_with(start))
+        && !TEMPLATES.iter().chain(&PROTECTED).any(|start| value.starts_with(start))
         && !CONSTANTS.iter().any(|constant| value.eq_ignore_ascii_case(constant))
         && !is_masked(value)
         && !value.contains(char::is_control)
         && value.bytes().filter(|byte| *byte == b' ').count() <= MAX_SPACES
-        && !(is_source_code(path) && found.is_expression(text));
+        && !(is_source_code(path) && found.is_expression(text))
+        // Manifests map file names, such as `token.js`, to checksums.
+        && !is_source_code(&text[found.name.clone()]);
     is_candidate.then_some(found)
 }
 

@@ -1,6 +1,6 @@
 //! Credentials that are identified by their position: in URLs, headers, SQL statements and command lines.
 
-use super::cursor::{Cursor, Value};
+use super::cursor::{Cursor, Value, line_before};
 use super::{Assignment, Syntax};
 use std::ops::Range;
 
@@ -21,14 +21,30 @@ pub(super) fn url_password(text: &[u8], separator: Range<usize>) -> Option<Assig
     (end > start).then_some(Assignment { name, value: start..end, syntax: Syntax::Url, is_quoted: false })
 }
 
-/// Parses the credential that follows a keyword or the name of a program.
+/// Parses `user:password` before the `@tcp` of a data source name of Go's MySQL driver.
+pub(super) fn data_source_password(text: &[u8], protocol: Range<usize>) -> Option<Assignment> {
+    let word = line_before(text, protocol.start).rsplit(|byte| *byte <= b' ' || b"\"'`".contains(byte)).next()?;
+    let after_scheme = memchr::memmem::find(word, b"://").map_or(word, |at| &word[at + 3..]);
+    let length = after_scheme.len() - memchr::memchr(b':', after_scheme)? - 1;
+    let value = protocol.start - length..protocol.start;
+    (length > 0).then_some(Assignment { name: protocol, value, syntax: Syntax::Url, is_quoted: false })
+}
+
+/// Parses the credential that belongs to a keyword or to the name of a program.
 pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Value)> {
+    let word = &text[name.clone()];
+    let is = |words: &[&str]| words.iter().any(|other| word.eq_ignore_ascii_case(other.as_bytes()));
+    if is(&["chpasswd", "--password-stdin"]) {
+        let mut value = piped(text, name.start)?;
+        if is(&["chpasswd"]) {
+            value.range.start += memchr::memchr(b':', &text[value.range.clone()])? + 1;
+        }
+        return Some((Syntax::Command, value));
+    }
     let mut cursor = Cursor::new(text, name.end);
     if !cursor.take(" ") {
         return None;
     }
-    let word = &text[name.clone()];
-    let is = |words: &[&str]| words.iter().any(|other| word.eq_ignore_ascii_case(other.as_bytes()));
     cursor.blanks();
     if is(&["bearer", "basic"]) {
         Some((Syntax::Header, cursor.bare(false)?))
@@ -38,21 +54,39 @@ pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Va
         }
         cursor.take("by ").then_some(())?;
         Some((Syntax::Sql, cursor.blanks().quoted().or_else(|| cursor.bare(false))?))
-    } else if is(&["mysql", "mysqldump", "mysqladmin", "sshpass"]) {
-        let mut option = option(Cursor::new(text, name.end), &[" -p"])?;
-        // For the MySQL programs, a word after a space is the database name, not the password.
-        if is(&["sshpass"]) {
-            option.blanks();
-        }
-        Some((Syntax::Flag, option.quoted().or_else(|| option.bare(false))?))
+    } else if is(&["mysql", "mysqldump", "mysqladmin"]) {
+        // A word after a space is the database name, not the password.
+        argument(option(Cursor::new(text, name.end), &[" -p"])?)
+    } else if is(&["sshpass"]) {
+        argument(*option(Cursor::new(text, name.end), &[" -p"])?.blanks())
+    } else if is(&["login"]) {
+        argument(*option(Cursor::new(text, name.end), &[" -p "])?.blanks())
+    } else if is(&["redis-cli"]) {
+        argument(*option(Cursor::new(text, name.end), &[" -a "])?.blanks())
+    } else if is(&["ConvertTo-SecureString"]) {
+        while cursor.take_any(&["-String ", "-AsPlainText ", "-Force "]).is_some() {}
+        Some((Syntax::Command, cursor.quoted()?))
     } else if is(&["curl"]) {
         let mut option = option(Cursor::new(text, name.end), &[" -u ", " --user "])?;
         option.blanks().closing_quote();
         option.skip(100, |byte| byte > b' ' && byte != b':').take(":").then_some(())?;
-        Some((Syntax::Flag, option.bare(false)?))
+        Some((Syntax::Command, option.bare(false)?))
     } else {
         None
     }
+}
+
+fn argument(mut cursor: Cursor<'_>) -> Option<(Syntax, Value)> {
+    Some((Syntax::Command, cursor.quoted().or_else(|| cursor.bare(false))?))
+}
+
+/// Parses `echo value |` before the command that contains a position.
+fn piped(text: &[u8], at: usize) -> Option<Value> {
+    let before = line_before(text, at);
+    let mut cursor = Cursor::new(&text[..at], at - before.len() + memchr::memmem::rfind(before, b"echo ")?);
+    cursor.take_any(&["echo -n ", "echo "]);
+    let value = cursor.blanks().quoted().or_else(|| cursor.bare(false))?;
+    cursor.blanks().take("|").then_some(value)
 }
 
 /// The position after the first of `options` in the current command.

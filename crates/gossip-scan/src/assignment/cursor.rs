@@ -88,6 +88,15 @@ impl<'a> Cursor<'a> {
         matches!(self.peek(), None | Some(b'\r' | b'\n'))
     }
 
+    /// Consumes a YAML anchor or standard tag, such as `&name` or `!!str`, if a value follows it.
+    pub(super) fn yaml_property(&mut self) {
+        let mut ahead = *self;
+        let is_property = ahead.take_any(&["&", "!!"]).is_some() && ahead.skip(60, is_name_byte).take(" ");
+        if is_property && !ahead.blanks().is_at_line_end() && ahead.peek() != Some(b'#') {
+            *self = ahead;
+        }
+    }
+
     /// Consumes a quote, which may be escaped.
     pub(super) fn closing_quote(&mut self) -> bool {
         let mut ahead = *self;

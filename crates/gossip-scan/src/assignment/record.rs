@@ -69,6 +69,17 @@ fn in_brackets(text: &[u8], field: Range<usize>) -> Option<Value> {
     later.or_else(|| before.filter(starts_word).take_while(is_same_record).find_map(value_at))
 }
 
+/// The value field of the object that starts at the cursor.
+pub(super) fn in_object(mut cursor: Cursor<'_>) -> Option<Value> {
+    cursor.take("{").then(|| in_brackets(cursor.text, cursor.at..cursor.at)).flatten()
+}
+
+/// The value field of the YAML mapping whose first key is at `first`.
+pub(super) fn in_mapping(text: &[u8], first: usize, column: usize) -> Option<Value> {
+    let later = || siblings(text, first, column, MAX_DISTANCE).into_iter().filter(|at| *at > first);
+    value_field(text, first, true).or_else(|| later().find_map(|at| value_field(text, at, true)))
+}
+
 fn in_block(text: &[u8], field: usize, column: usize) -> Option<Value> {
     siblings(text, field, column, MAX_DISTANCE).into_iter().find_map(|at| value_field(text, at, true))
 }

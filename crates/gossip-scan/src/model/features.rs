@@ -1,13 +1,14 @@
 //! The inputs of the model. Changing one requires retraining.
 
 use super::vocabulary::{self, Vocabulary, has_extension, normalize};
-use crate::assignment::{Assignment, Syntax};
+use crate::assignment::{self, Assignment, Syntax};
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 /// How much text on each side of an assignment is its context.
 const CONTEXT: usize = 120;
 
-const SYNTAXES: [(&str, Syntax); 13] = [
+const SYNTAXES: [(&str, Syntax); 16] = [
     ("equals", Syntax::Equals),
     ("colon", Syntax::Colon),
     ("comparison", Syntax::Comparison),
@@ -16,6 +17,9 @@ const SYNTAXES: [(&str, Syntax); 13] = [
     ("argument", Syntax::Argument),
     ("space", Syntax::Space),
     ("flag", Syntax::Flag),
+    ("command", Syntax::Command),
+    ("positional", Syntax::Positional),
+    ("bytes", Syntax::Bytes),
     ("element", Syntax::Element),
     ("record", Syntax::Record),
     ("header", Syntax::Header),
@@ -36,21 +40,34 @@ fn triple_index(letters: &[u8]) -> usize {
     letters.iter().fold(0, |index, letter| index * 26 + usize::from(letter.to_ascii_lowercase() - b'a'))
 }
 
-/// Named numbers that describe a candidate.
+/// The numbers that describe a candidate.
 #[derive(Debug)]
 pub struct Features {
-    pub names: Vec<&'static str>,
     pub values: Vec<f32>,
+    /// Recorded only for [`Features::names`].
+    names: Option<Vec<&'static str>>,
 }
 
 impl Features {
     pub(super) fn of(path: &str, text: &str, candidate: &Assignment) -> Self {
-        let mut this = Self { names: Vec::with_capacity(160), values: Vec::with_capacity(160) };
-        let value = &text[candidate.value.clone()];
+        Self::compute(path, text, candidate, None)
+    }
+
+    /// The name of each value.
+    pub fn names() -> Vec<&'static str> {
+        let candidate = Assignment { name: 0..3, value: 4..9, syntax: Syntax::Equals, is_quoted: false };
+        Self::compute("", "key=value", &candidate, Some(Vec::new())).names.unwrap_or_default()
+    }
+
+    fn compute(path: &str, text: &str, candidate: &Assignment, names: Option<Vec<&'static str>>) -> Self {
+        let mut this = Self { values: Vec::with_capacity(192), names };
+        let value = &*literal(text, candidate);
+        let value_words = normalize(&value.as_bytes()[..value.len().min(CONTEXT)]);
         let name = &text.as_bytes()[candidate.name.clone()];
         this.add_statistics(value.as_bytes());
         this.add_shape(value);
-        this.add_name(name, value.as_bytes());
+        this.words(&vocabulary::VALUE, &value_words);
+        this.add_name(name, &value_words);
         this.add_context(text.as_bytes(), candidate);
         for (feature, syntax) in SYNTAXES {
             this.flag(feature, candidate.syntax == syntax);
@@ -67,15 +84,20 @@ impl Features {
         this
     }
 
+    fn push(&mut self, name: &'static str, value: f32) {
+        self.values.push(value);
+        if let Some(names) = &mut self.names {
+            names.push(name);
+        }
+    }
+
     /// Values are rounded, so that they do not depend on the platform's logarithm.
     fn number(&mut self, name: &'static str, value: f32) {
-        self.names.push(name);
-        self.values.push((value * 64.0).round() / 64.0);
+        self.push(name, (value * 64.0).round() / 64.0);
     }
 
     fn count(&mut self, name: &'static str, count: usize) {
-        self.names.push(name);
-        self.values.push(count as f32);
+        self.push(name, count as f32);
     }
 
     fn flag(&mut self, name: &'static str, is_set: bool) {
@@ -139,6 +161,7 @@ impl Features {
         let is_hex = value.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
         let stem = value.trim_end_matches(|character: char| !character.is_ascii_alphabetic());
         let extension = value.rsplit_once('.').map_or("", |(_, extension)| extension);
+        self.flag("generated", is_generated(value));
         self.flag("hex", is_hex);
         self.flag("uuid", is_hex && value.split('-').map(str::len).eq([8, 4, 4, 4, 12]));
         self.flag("hex_number", value.starts_with("0x"));
@@ -148,27 +171,24 @@ impl Features {
         self.flag("identifier", consists_of(b"_.") && !value.starts_with(|first: char| first.is_ascii_digit()));
         self.flag("word_with_suffix", stem.len() < value.len() && stem.bytes().all(|byte| byte.is_ascii_alphabetic()));
         self.flag("capitalized", value.starts_with(|first: char| first.is_ascii_uppercase()));
-        self.flag(
-            "starts_like_variable",
-            value.starts_with(['$', '%', '<', '{', '[', '#', '@', '*', ':', '&', '!', '(']),
-        );
+        self.flag("variable", is_variable(value));
+        self.count("final_digits", value.bytes().rev().take(8).take_while(u8::is_ascii_digit).count());
         self.flag("starts_like_path", value.starts_with(['.', '/', '~', '-', '_']));
         self.flag("ends_like_text", value.ends_with(['.', ':', ' ', '_', '-', '>', ')', ']', '}', '/']));
         self.flag("template", ["${", "#{", "{{", "%s", "%d", "%v", "{}", "{0"].iter().any(|mark| value.contains(mark)));
         self.flag("truncated", value.contains("...") || value.contains("***") || value.contains('…'));
         self.flag("has_url", value.contains("://"));
         self.flag("extension", (2..=4).contains(&extension.len()) && extension.bytes().all(|byte| class(byte) == 0));
-        self.flag("password_hash", value.starts_with(['$', '{']) && value.matches(['$', '{', '}']).count() >= 2);
+        self.flag("password_hash", is_password_hash(value));
         self.flag("encoded_json", value.starts_with("eyJ"));
         self.flag(
             "encoded_public_key",
             ["MII", "MIG", "MFk", "AAAA", "LS0t"].iter().any(|start| value.starts_with(start)),
         );
         self.flag("non_ascii", !value.is_ascii());
-        self.words(&vocabulary::VALUE, &normalize(&value.as_bytes()[..value.len().min(CONTEXT)]));
     }
 
-    fn add_name(&mut self, name: &[u8], value: &[u8]) {
+    fn add_name(&mut self, name: &[u8], value_words: &[u8]) {
         let mut words = normalize(name);
         // `password2` is a password too.
         while words.len() > 4 && words[words.len() - 3].is_ascii_digit() {
@@ -181,7 +201,6 @@ impl Features {
         self.flag("name_dotted", name.contains(&b'.'));
         let (common, rare) = count_triples(name);
         self.number("name_rare_triples", rare as f32 / (common + rare).max(1) as f32);
-        let value_words = normalize(&value[..value.len().min(CONTEXT)]);
         let parts = value_words.split(|byte| *byte == b'_').filter(|word| word.len() > 2);
         let is_in_name = |word: &&[u8]| words.windows(word.len()).any(|part| part == *word);
         self.number(
@@ -208,16 +227,61 @@ impl Features {
         self.flag("before_word", next.first().is_some_and(u8::is_ascii_alphabetic));
         self.flag("before_key", next.first().is_some_and(|byte| b":=".contains(byte)));
         self.flag("value_on_next_line", between.contains(&b'\n'));
+        let host = line_after.strip_prefix(b"@").unwrap_or_default().split(|byte| b":/\"' ".contains(byte)).next();
+        self.words(&vocabulary::HOST, &normalize(host.unwrap_or_default()));
+        self.words(&vocabulary::PREFIX, &normalize(&line_before[line_before.len().saturating_sub(24)..]));
         self.words(&vocabulary::OPERATOR, &normalize(between));
         let context = [before, b" ", after].concat();
         self.flag("binary", context.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace()));
         self.flag("near_non_ascii", !context.is_ascii());
+        let is_between_words = |bytes: &&[u8]| bytes[1] == b' ' && class(bytes[0]) == 0 && class(bytes[2]) == 0;
+        self.count("near_prose", context.windows(3).filter(is_between_words).count());
         let is_long_hex = |word: &&[u8]| word.len() >= 16;
         self.count("near_hex", context.split(|byte| !byte.is_ascii_hexdigit()).filter(is_long_hex).count());
         let value = &text[candidate.value.clone()];
         self.flag("value_in_context", memchr::memmem::find(&context, &value[..value.len().min(16)]).is_some());
         self.words(&vocabulary::CONTEXT, &normalize(&context));
     }
+}
+
+/// The value's text. An array of bytes is converted to hexadecimal, so that it is described like other keys.
+fn literal<'a>(text: &'a str, candidate: &Assignment) -> Cow<'a, str> {
+    let value = &text[candidate.value.clone()];
+    match (candidate.syntax == Syntax::Bytes).then(|| assignment::bytes_of(value.as_bytes())).flatten() {
+        Some(bytes) => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
+        None => Cow::Borrowed(value),
+    }
+}
+
+/// Whether a value is long, has no pattern, and mixes characters as a random generator does.
+fn is_generated(value: &str) -> bool {
+    let bytes = value.as_bytes();
+    let pairs = |test: fn(u8, u8) -> bool| bytes.windows(2).filter(|pair| test(pair[0], pair[1])).count();
+    let (common, _) = count_triples(bytes);
+    bytes.len() >= 14
+        && bytes.iter().all(u8::is_ascii_graphic)
+        && common * 4 < bytes.len()
+        && pairs(|a, b| class(a) != class(b)) * 4 > bytes.len()
+        && pairs(|a, b| a == b || a.wrapping_add(1) == b) * 3 < bytes.len()
+}
+
+/// Whether a value is a name with a sigil or in brackets, such as `$name` or `<name>`. A generated password may start with the same
+/// characters, but does not continue with words.
+fn is_variable(value: &str) -> bool {
+    let name = value.trim_start_matches(['$', '%', '<', '{', '[', '#', '@', '*', ':', '&', '!', '(']);
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.:/ %@>}])[('\",;".contains(&byte));
+    let (common, rare) = count_triples(name.as_bytes());
+    let changes = name.as_bytes().windows(2).filter(|pair| class(pair[0]) != class(pair[1])).count();
+    name.len() < value.len() && is_name && (common > rare * 2 && common * 4 > name.len() || changes * 3 < name.len())
+}
+
+/// Recognizes `$id$salt$hash`, `algorithm$salt$hash` and `{SCHEME}hash`.
+fn is_password_hash(value: &str) -> bool {
+    let is_scheme = |name: &str| name.len() > 2 && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let has_scheme =
+        value.strip_prefix('{').and_then(|rest| rest.split_once('}')).is_some_and(|(name, _)| is_scheme(name));
+    let is_encoded = value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"$./+=,_-:{}".contains(&byte));
+    is_encoded && (has_scheme || value.len() >= 24 && value.matches('$').count() >= 2)
 }
 
 /// 0 for lower case, 1 for upper case, 2 for a digit, and 3 for anything else.

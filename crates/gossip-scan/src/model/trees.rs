@@ -2,6 +2,7 @@
 //!
 //! The file's first line names the features. Each further line is a tree in preorder: `FEATURE:THRESHOLD` is a split whose
 //! first subtree takes the values up to the threshold, and a single number is a leaf. The leaves add up to the log-odds.
+//! All numbers are integers, which are quick to parse: thresholds are in 64ths, and leaves in thousandths.
 
 use super::Features;
 use std::sync::LazyLock;
@@ -18,7 +19,7 @@ enum Node {
         threshold: f32,
         second: u16,
     },
-    Leaf(f32),
+    Leaf(i32),
 }
 
 fn parse(line: &str) -> Vec<Node> {
@@ -28,7 +29,7 @@ fn parse(line: &str) -> Vec<Node> {
         if let Some((feature, threshold)) = word.split_once(':') {
             incomplete.push(nodes.len());
             let feature = feature.parse().expect("the built-in model is valid");
-            nodes.push(Node::Split { feature, threshold: number(threshold), second: 0 });
+            nodes.push(Node::Split { feature, threshold: number(threshold) as f32 / 64.0, second: 0 });
         } else {
             nodes.push(Node::Leaf(number(word)));
             let next = nodes.len() as u16;
@@ -40,11 +41,11 @@ fn parse(line: &str) -> Vec<Node> {
     nodes
 }
 
-fn number(word: &str) -> f32 {
+fn number(word: &str) -> i32 {
     word.parse().expect("the built-in model is valid")
 }
 
-fn evaluate(tree: &[Node], features: &[f32]) -> f32 {
+fn evaluate(tree: &[Node], features: &[f32]) -> i32 {
     let mut index = 0;
     loop {
         match tree[index] {
@@ -57,8 +58,8 @@ fn evaluate(tree: &[Node], features: &[f32]) -> f32 {
 
 /// The probability in percent, rounded down.
 pub(super) fn score(features: &Features) -> u8 {
-    let log_odds: f32 = TREES.iter().map(|tree| evaluate(tree, &features.values)).sum();
-    (100.0 / (1.0 + (-f64::from(log_odds)).exp())) as u8
+    let thousandths: i32 = TREES.iter().map(|tree| evaluate(tree, &features.values)).sum();
+    (100.0 / (1.0 + (-f64::from(thousandths) / 1000.0).exp())) as u8
 }
 
 #[cfg(test)]
@@ -67,14 +68,13 @@ mod tests {
 
     #[test]
     fn the_model_was_trained_on_the_current_features() {
-        let sample = crate::model::samples("", "password=value").pop().expect("a candidate");
-        assert_eq!(SOURCE.lines().next(), Some(sample.features.names.join(" ").as_str()), "retrain the model");
+        assert_eq!(SOURCE.lines().next(), Some(Features::names().join(" ").as_str()), "retrain the model");
     }
 
     #[test]
     fn a_tree_is_read_in_preorder() {
-        let tree = parse("0:1 1:5 10 20 1:7 30 40");
+        let tree = parse("0:64 1:320 10 20 1:448 30 40");
         let leaves = [[1.0, 5.0], [0.0, 6.0], [2.0, 7.0], [2.0, 8.0]].map(|features| evaluate(&tree, &features));
-        assert_eq!(leaves, [10.0, 20.0, 30.0, 40.0]);
+        assert_eq!(leaves, [10, 20, 30, 40]);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Text is normalized before the search: `dbPassword2` becomes `^_db_password_2_$`. So `_` marks the boundary of a word.
 
-use aho_corasick::{AhoCorasick, AhoCorasickKind};
+use crate::keywords::Keywords;
 use std::sync::LazyLock;
 
 pub(super) const SOURCE_CODE: &str = "py pyi js mjs cjs ts mts cts tsx jsx vue map go java rb php cs c h cc cpp hpp m mm rs \
@@ -22,7 +22,11 @@ type Group = (&'static str, &'static str);
 
 pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
-        ("name_ends_password", "password_$ passwd_$ passphrase_$ pass_phrase_$ pass_word_$"),
+        (
+            "name_ends_password",
+            "password_$ passwd_$ passphrase_$ pass_phrase_$ pass_word_$ _pass_$ pwd_$ _pw_$ storepass_$ keypass_$ \
+            requirepass_$ password_prod password_dev password_staging password_confirm",
+        ),
         ("name_ends_pass", "pass_$ pwd_$ _pw_$"),
         ("name_password", "password passwd passphrase _pass_ pwd_ _pw_"),
         ("name_ends_secret", "secret_$"),
@@ -34,6 +38,11 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
             "name_ends_credential",
             "api_key_$ apikey_$ access_key_$ secret_key_$ secretkey_$ auth_key_$ app_key_$ signing_key_$ \
             encryption_key_$ master_key_$ api_token_$ access_token_$ auth_token_$ client_secret_$ app_secret_$ jwt_secret_$",
+        ),
+        (
+            "name_for_secret",
+            "password_$ passwd_$ passphrase_$ _pass_$ pwd_$ secret_$ secret_key_$ secretkey_$ api_key_$ apikey_$ api_keys_$ \
+            api_token_$ access_token_$ auth_token_$ signing_key_$ encryption_key_$ requirepass_$ storepass_$ keypass_$",
         ),
         ("name_only_key", "^_key_$ ^_keys_$"),
         ("name_only_keyword", "^_password_$ ^_token_$ ^_secret_$ ^_auth_$ ^_pass_$"),
@@ -49,7 +58,7 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
             "name_database",
             "_db_ database sql postgres _pg mongo redis rabbit smtp mail ldap datasource jdbc _root_ admin",
         ),
-        ("name_public", "_pub site_key host_key fingerprint _cert thumbprint gpg"),
+        ("name_public", "_pub site_key host_key fingerprint _cert thumbprint gpg_key"),
         ("name_identifier", "_id_$ _ids_$ name_$ _arn_$ _ref_$ _sid_$ _user_$ alias_$ _uid_$"),
         ("name_location", "_url _uri path _file_$ _dir_$ endpoint _host location _page_$ route _link"),
         (
@@ -110,6 +119,23 @@ pub(super) static OPERATOR: LazyLock<Vocabulary> = LazyLock::new(|| {
     ])
 });
 
+/// For the host of a URL that contains a password.
+pub(super) static HOST: LazyLock<Vocabulary> = LazyLock::new(|| {
+    Vocabulary::new(&[
+        ("host_local", "localhost _127_0_"),
+        ("host_sample", "example ^_host _foo _bar_ ^_my ^_some ^_your ^_server_ domain"),
+        ("host_public", "_com_$ _net_$ _org_$ _io_$"),
+    ])
+});
+
+/// For the text directly before a name.
+pub(super) static PREFIX: LazyLock<Vocabulary> = LazyLock::new(|| {
+    Vocabulary::new(&[
+        ("after_qualifier", "checksum_$ public_$ primary_$ unique_$ foreign_$ hashed_$ _user_$ _account_$"),
+        ("after_declaration", "const_$ _var_$ _let_$ _val_$ string_$ export_$ define_$ _env_$"),
+    ])
+});
+
 pub(super) static CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
         ("near_account", "user login email"),
@@ -128,7 +154,7 @@ pub(super) static CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
         ("near_request", "curl http _post_ header"),
         ("near_badge", "badge shields _svg_ _img_ href"),
         ("near_test", "_test mock fake"),
-        ("near_hash", "hash _sha_ crypt"),
+        ("near_hash", "hash _sha_ crypt checksum"),
     ])
 });
 
@@ -145,7 +171,7 @@ pub(super) static PATH: LazyLock<Vocabulary> = LazyLock::new(|| {
 #[derive(Debug)]
 pub(super) struct Vocabulary {
     names: Vec<&'static str>,
-    words: AhoCorasick,
+    words: Keywords,
     /// The index of each word's group.
     groups: Vec<usize>,
 }
@@ -155,15 +181,14 @@ impl Vocabulary {
         let words =
             groups.iter().enumerate().flat_map(|(index, (_, words))| words.split(' ').map(move |word| (index, word)));
         let (indexes, words): (Vec<_>, Vec<_>) = words.unzip();
-        let words = AhoCorasick::builder().kind(Some(AhoCorasickKind::DFA)).prefilter(false).build(words);
         let names = groups.iter().map(|(name, _)| *name).collect();
-        Self { names, words: words.expect("the vocabulary is small"), groups: indexes }
+        Self { names, words: Keywords::new(&words).expect("the vocabulary is small"), groups: indexes }
     }
 
     /// Each group's name, and whether one of its words occurs in a normalized text.
     pub(super) fn search(&self, normalized: &[u8]) -> impl Iterator<Item = (&'static str, bool)> {
-        let matches = self.words.find_overlapping_iter(normalized);
-        let present = matches.fold(0u64, |present, word| present | 1 << self.groups[word.pattern()]);
+        let mut present = 0u64;
+        self.words.each(normalized, |word| present |= 1 << self.groups[word.number]);
         self.names.iter().enumerate().map(move |(index, name)| (*name, present >> index & 1 == 1))
     }
 }

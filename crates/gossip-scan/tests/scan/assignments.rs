@@ -61,6 +61,19 @@ const SYNTAXES: &[(&str, &str)] = &[
     ("app.c", "char §[]~=~\"¤\";\n"),
     ("app.c", "#define § ~\"¤\"\n"),
     ("App.java", "builder.§(~\"¤\"~).build();\n"),
+    ("app.yaml", "§: &shared ~‹¤‹\n"),
+    ("app.yaml", "§: !!str ~‹¤‹\n"),
+    ("app.yaml", "§:\n  - ‹¤‹\n"),
+    ("app.yaml", "§:\n  type: string\n  value: ~‹¤‹\nport: 80\n"),
+    ("job.yaml", "args:\n  - --§\n  - ‹¤‹\n"),
+    ("terraform.tfstate", "{\"§\":~{~\"type\":\"string\",~\"value\":~\"¤\"}}"),
+    ("beans.xml", "<property name=«§«>~<value>¤</value></property>"),
+    ("Info.plist", "<key>§</key>\n~<string>¤</string>"),
+    ("App.cs", "public string § { get; set; }~=~\"¤\";\n"),
+    ("app.rb", "value = ENV.fetch(«§«)~{~«¤«~}\n"),
+    ("app.py", "value = os.environ.get(«§«) or ~«¤«\n"),
+    ("app.go", "§, err := decode(\"¤\")\n"),
+    ("app.c", "char §[65]~=~\"¤\";\n"),
 ];
 
 fn random_text(random: &mut ChaCha8Rng, alphabet: &[u8], length: usize) -> String {
@@ -111,9 +124,14 @@ fn each_kind_of_secret_is_found_once_in_each_syntax() {
 fn placeholders_and_references_are_not_found_in_any_syntax() {
     let mut random = ChaCha8Rng::seed_from_u64(2);
     for (path, template) in SYNTAXES {
-        for value in
-            ["${DB_PASSWORD}", "your-password-here", "xxxxxxxxxxxxxxxx", "/run/secrets/db", "settings.db_password"]
-        {
+        for value in [
+            "${DB_PASSWORD}",
+            "your-password-here",
+            "xxxxxxxxxxxxxxxx",
+            "/run/secrets/db",
+            "settings.db_password",
+            "ENC(k8Zr2LmX7vTn4KpW9sYb)",
+        ] {
             let text = render(&mut random, template, "DB_PASSWORD", value);
             assert_eq!(find(path, &text), [], "{text}");
         }
@@ -130,6 +148,18 @@ fn credentials_are_found_by_their_position() {
         ("users.sql", "CREATE USER app IDENTIFIED BY '¤';"),
         ("users.sql", "CREATE USER app WITH PASSWORD '¤';"),
         ("app.env", "BROKER=mqtt://app:¤@broker.internal:1883"),
+        ("app.env", "DSN=app:¤@tcp(db.internal:3306)/shop"),
+        ("Dockerfile", "RUN echo 'root:¤' | chpasswd"),
+        ("push.sh", "docker login -u ci -p ¤ registry.internal"),
+        ("push.sh", "echo \"¤\" | docker login -u ci --password-stdin"),
+        ("flush.sh", "redis-cli -h cache -a '¤' ping"),
+        ("setup.ps1", "$password = ConvertTo-SecureString \"¤\" -AsPlainText -Force"),
+        ("wpa.conf", "psk=\"¤\""),
+        ("app.py", "requests.get(url, auth=('admin', '¤'))"),
+        ("app.py", "requests.get(url, auth=('¤', 'api_token'))"),
+        ("app.py", "smtp.login(sender(a, b), \"¤\")"),
+        ("app.js", "jwt.sign({ id: 1, role: 'a' }, '¤');"),
+        ("App.java", "DriverManager.getConnection(url, \"app\", \"¤\");"),
         ("redis.conf", "requirepass ¤\n"),
         (".netrc", "machine git.internal login app password ¤\n"),
         (".netrc", "machine git.internal\n            password ¤\n            login app\n"),
@@ -137,6 +167,38 @@ fn credentials_are_found_by_their_position() {
         let secrets: Vec<_> =
             find(path, &template.replace('¤', &value)).into_iter().map(|(_, secret)| secret).collect();
         assert_eq!(secrets, [value.as_str()], "{template}");
+    }
+}
+
+#[test]
+fn a_key_is_found_in_an_array_of_bytes() {
+    let key: [u8; 32] = ChaCha8Rng::seed_from_u64(8).random();
+    let hexadecimal = key.map(|byte| format!("{byte:#04x}"));
+    let lines = format!("{},\n    {}", hexadecimal[..16].join(", "), hexadecimal[16..].join(", "));
+    for (path, template) in [
+        ("app.c", "static const uint8_t secret_key[32] = {\n    ¤,\n};"),
+        ("app.go", "var signingKey = []byte{¤}"),
+        ("app.rs", "const SECRET_KEY: [u8; 32] = [¤];"),
+        ("App.cs", "byte[] EncryptionKey = new byte[] { ¤ };"),
+        ("app.js", "const secretKey = Buffer.from([¤]);"),
+    ] {
+        for list in [&lines, &key.map(|byte| byte.to_string()).join(",")] {
+            assert_eq!(find(path, &template.replace('¤', list)), [("generic-secret", list.clone())], "{template}");
+        }
+        assert_eq!(find(path, &template.replace('¤', &["0"; 32].join(", "))), [], "{template}");
+    }
+}
+
+#[test]
+fn generated_passwords_are_found_whatever_symbol_they_start_with() {
+    const SYMBOLS: &str = "!@#$%^&*()-_=+[]{}<>:?";
+    let mut random = ChaCha8Rng::seed_from_u64(9);
+    let alphabet = [ALPHANUMERIC, SYMBOLS.as_bytes()].concat();
+    for symbol in SYMBOLS.chars() {
+        for (path, template) in [(".env", "DB_PASSWORD='¤'\n"), ("app.json", "{\"password\": \"¤\"}")] {
+            let value = format!("{symbol}7q{}", random_text(&mut random, &alphabet, 17));
+            assert_eq!(find(path, &template.replace('¤', &value)), [("generic-password", value.clone())], "{value}");
+        }
     }
 }
 
@@ -228,7 +290,7 @@ fn invalid_assignment_rules_are_rejected() {
 /// Fragments of all syntaxes.
 fn fragments() -> impl Strategy<Value = String> {
     let words = "password|key|aws_secret|kind: Secret|\"kind\":\"Secret\"|data:|name|value|://|mysql |-p|curl |-u |Bearer |\
-                 identified by |- |</|<![CDATA[|x7Kq9Zr2Lm4Vb8|é|：|\r\n|\n|\n  | |\t|\\|\"|'|=|:|,|;|@|#|(|)|[|]|{|}|<|>";
+                 identified by |@tcp(|login(|login |echo |chpasswd|--password|&a |{ get;|1,2,3,4,5,6,7,8,|- |</|<![CDATA[|x7Kq9Zr2Lm4Vb8|é|：|\r\n|\n|\n  | |\t|\\|\"|'|=|:|,|;|@|#|(|)|[|]|{|}|<|>";
     prop::collection::vec(prop::sample::select(Vec::from_iter(words.split('|'))), 0..30)
         .prop_map(|parts| parts.concat())
 }
