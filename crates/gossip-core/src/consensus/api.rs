@@ -317,7 +317,7 @@ pub enum Refusal {
         problem: String,
     },
     /// This op id was used for another change.
-    #[error("this op id was used for another change")]
+    #[error("this op id was already used for a different membership change")]
     OpIdConflict,
     /// The node is stopping.
     #[error("the node is stopping")]

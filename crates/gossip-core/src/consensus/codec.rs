@@ -32,7 +32,7 @@ fn with_format(format: u8, value: &impl Serialize) -> Vec<u8> {
 }
 
 fn append(bytes: Vec<u8>, value: &impl Serialize) -> Vec<u8> {
-    postcard::to_extend(value, bytes).expect("our own types can be encoded into memory")
+    postcard::to_extend(value, bytes).expect("serializing into memory cannot fail")
 }
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {

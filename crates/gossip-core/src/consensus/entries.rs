@@ -44,7 +44,11 @@ impl Entries {
     }
 
     pub(super) fn push(&mut self, entry: Entry) {
-        assert!(self.last().is_none_or(|last| last.index + 1 == entry.index), "a gap before entry {}", entry.index);
+        assert!(
+            self.last().is_none_or(|last| last.index + 1 == entry.index),
+            "the log has a gap before entry {}",
+            entry.index
+        );
         let stored = Stored { entry, offset: self.ends().map_or(0, |(_, last)| last.offset + size_of(&last.entry)) };
         match self.0.last_mut().filter(|page| page.len() < PAGE) {
             Some(page) => page.push(stored),

@@ -383,7 +383,7 @@ impl<M: StateMachine> Group<M> {
         }
         if let Some(index) = self.conflicting_entry(&message) {
             return self.fail(format!(
-                "entry {index} was committed, but the leader has another one in its place: a node was rolled back to an older copy of its \
+                "entry {index} was committed, but the leader has a different entry at that index: a node was rolled back to an older copy of its \
                  disk, and the cluster has lost acknowledged writes. Keep this data folder, which still has them"
             ));
         }

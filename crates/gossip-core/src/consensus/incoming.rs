@@ -55,7 +55,7 @@ pub enum BadMessage {
         bytes: usize,
     },
     /// The follower acknowledges an entry beyond the leader's log.
-    #[error("it acknowledges entry {index} of a log that ends at {last}")]
+    #[error("the message acknowledges entry {index}, but the log ends at {last}")]
     Acknowledged {
         /// The acknowledged index.
         index: u64,
@@ -63,10 +63,10 @@ pub enum BadMessage {
         last: u64,
     },
     /// A ReadIndex request or response must have exactly one context.
-    #[error("it has {0} read contexts instead of one")]
+    #[error("the message has {0} read contexts instead of one")]
     Reads(usize),
     /// The snapshot's configuration is invalid.
-    #[error("its snapshot's configuration is wrong: {0}")]
+    #[error("the snapshot's configuration is invalid: {0}")]
     Configuration(&'static str),
 }
 

@@ -10,7 +10,7 @@ use super::entries::{Entries, size_of};
 
 /// The recovered log is inconsistent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the stored log cannot be trusted: {0}")]
+#[error("the stored log is inconsistent: {0}")]
 pub struct StartError(pub String);
 
 /// Raft's storage. Entries stay readable until [`Log::compact`].
@@ -122,7 +122,7 @@ impl Log {
 
     /// Stores a snapshot that this node took. Returns the previous one.
     pub(super) fn keep(&mut self, record: SnapshotRecord) -> Option<SnapshotRecord> {
-        assert!(record.index >= self.snapshot_index(), "an older snapshot replaces a newer one");
+        assert!(record.index >= self.snapshot_index(), "an older snapshot must not replace a newer one");
         self.wanted.set(false);
         self.snapshot.replace(record)
     }

@@ -63,7 +63,8 @@ impl Contexts {
     pub(super) fn untag_response(&self, message: &mut Message) {
         if self.unique && message.get_msg_type() == MessageType::MsgReadIndexResp {
             for entry in message.entries.iter_mut() {
-                let length = entry.data.len().checked_sub(SERIAL).expect("the leader has tagged each request");
+                let length =
+                    entry.data.len().checked_sub(SERIAL).expect("the leader tags every read request with a context");
                 entry.data.truncate(length);
             }
         }

@@ -136,12 +136,16 @@ fn check_references(run: &Run) -> Checked {
     let (roots, children) = shards.split_at_checked(run.roots.len()).unwrap_or((&shards, &[]));
     for (slot, shard) in (0..).zip(roots) {
         let right = shard.parent.is_none() && shard.root == slot;
-        ensure(right, Rule::Bookkeeping, Some(shard), || "it is in a root's slot, but is not that root".into())?;
+        ensure(right, Rule::Bookkeeping, Some(shard), || {
+            "the shard is stored in the slot of a different root shard".into()
+        })?;
     }
     for (number, shard) in (0..).zip(children) {
         let known = shard.parent.is_some_and(|parent| u64::from(parent) < slots);
         let named = roots.get(shard.root as usize).is_some_and(|root| root.name.child(number) == shard.name);
-        ensure(known && named, Rule::Bookkeeping, Some(shard), || "its name or parent does not match its slot".into())?;
+        ensure(known && named, Rule::Bookkeeping, Some(shard), || {
+            "the shard's name or parent does not match its slot".into()
+        })?;
     }
     let made = run.children;
     ensure(made == children.len() as u64 && roots.len() == run.roots.len(), Rule::Bookkeeping, None, || {
@@ -153,37 +157,40 @@ fn check_references(run: &Run) -> Checked {
     })?;
     let kept = shards.iter().fold((0, 0), |(n, bytes), shard| (n + shard.recent.len(), bytes + shard.recent_bytes));
     ensure(kept == run.log.evictable(), Rule::Bookkeeping, None, || {
-        format!("the shards list {kept:?} evictable responses and bytes, the op log {:?}", run.log.evictable())
+        format!(
+            "evictable (responses, bytes): the shards count {kept:?}, but the op log counts {:?}",
+            run.log.evictable()
+        )
     })?;
     let named = (0..).zip(&shards).all(|(slot, shard)| run.shards.find(&shard.name) == Some(slot));
-    ensure(named, Rule::Bookkeeping, None, || "the index of names does not match the shards".into())?;
+    ensure(named, Rule::Bookkeeping, None, || "the name index does not match the shards".into())?;
     let roots = run.roots.len();
-    ensure(roots <= MAX_ROOTS, Rule::Bookkeeping, None, || format!("there are {roots} roots"))
+    ensure(roots <= MAX_ROOTS, Rule::Bookkeeping, None, || format!("too many root shards: {roots}"))
 }
 
 fn check_shard(run: &Run, shard: &Shard, planted: Planted) -> Checked {
     let this = Some(shard);
     if let Some(lease) = &shard.lease {
         ensure(shard.status == ShardStatus::Active, Rule::Lease, this, || {
-            format!("it has a lease, but is {}", shard.status.name())
+            format!("the shard has a lease, but is {}", shard.status.name())
         })?;
         ensure(lease.granted <= lease.deadline, Rule::Lease, this, || "the lease ends before it begins".into())?;
-        ensure(shard.fence > Fence(0), Rule::Fence, this, || "it has a lease, but its fence is 0".into())?;
+        ensure(shard.fence > Fence(0), Rule::Fence, this, || "the shard has a lease, but its fence is 0".into())?;
     }
     ensure(!shard.skipped || shard.status == ShardStatus::Done, Rule::Ending, this, || {
-        format!("it is marked as skipped, but is {}", shard.status.name())
+        format!("the shard is marked as skipped, but is {}", shard.status.name())
     })?;
     let unfinished = !shard.status.is_terminal();
     ensure(!(unfinished && run.status.is_terminal()), Rule::Ending, this, || {
-        format!("it is {} in a run that is {}", shard.status.name(), run.status.name())
+        format!("the shard is {}, but its run is {}", shard.status.name(), run.status.name())
     })?;
-    ensure(shard.range.is_proper(), Rule::Coverage, this, || format!("it owns no key: {}", shard.range))?;
+    ensure(shard.range.is_proper(), Rule::Coverage, this, || format!("the shard's range is empty: {}", shard.range))?;
     if let Some(cursor) = &shard.cursor {
         let inside = shard.range.contains(&cursor.key, planted);
-        ensure(inside, Rule::Cursor, this, || format!("its cursor is outside of {}", shard.range))?;
+        ensure(inside, Rule::Cursor, this, || format!("the shard's cursor is outside of {}", shard.range))?;
     }
     let kept = shard.recent.len();
-    ensure(kept <= OP_LOG_PER_SHARD, Rule::Bookkeeping, this, || format!("{kept} evictable responses are kept"))
+    ensure(kept <= OP_LOG_PER_SHARD, Rule::Bookkeeping, this, || format!("too many stored responses: {kept}"))
 }
 
 fn check_counts(run: &Run) -> Checked {
@@ -196,7 +203,9 @@ fn check_counts(run: &Run) -> Checked {
     }
     let found = (counts, highest);
     let indexed = (run.shards.counts(), run.shards.highest_fence());
-    ensure(found == indexed, Rule::Bookkeeping, None, || format!("the shards have {found:?}, their index {indexed:?}"))
+    ensure(found == indexed, Rule::Bookkeeping, None, || {
+        format!("the shard counts and highest fence are {found:?}, but the index has {indexed:?}")
+    })
 }
 
 fn check_claims(run: &Run) -> Checked {
@@ -206,11 +215,11 @@ fn check_claims(run: &Run) -> Checked {
         indexed += 1;
         // A shard in the free set may have an expired lease. A shard in the leased set must have a lease.
         let right = shard.status == ShardStatus::Active && (free || shard.lease.is_some());
-        ensure(right, Rule::Bookkeeping, Some(shard), || "the index of claims does not match it".into())?;
+        ensure(right, Rule::Bookkeeping, Some(shard), || "the claim index does not match the shard".into())?;
     }
     let active = run.shards.counts().active;
     ensure(indexed == active, Rule::Bookkeeping, None, || {
-        format!("{active} shards are Active, {indexed} can be claimed")
+        format!("{active} shards are Active, but the claim index has {indexed}")
     })
 }
 
@@ -219,7 +228,9 @@ fn check_coverage(run: &Run) -> Checked {
     let leaves = run.shards.records.iter().filter(|shard| shard.status != ShardStatus::Split);
     let leaves = union(leaves.map(|shard| &*shard.range))?;
     let roots = union(run.roots.iter().map(|root| &*root.range))?;
-    ensure(leaves == roots, Rule::Coverage, None, || "the leaves do not cover what the roots do".into())
+    ensure(leaves == roots, Rule::Coverage, None, || {
+        "the leaf shards do not cover the same keys as the root shards".into()
+    })
 }
 
 /// Merges adjacent ranges, and rejects overlapping ones.

@@ -147,7 +147,7 @@ impl RecordIndex {
 
     fn put_snapshot(&self, changes: &mut Changes, record: &SnapshotRecord) {
         let parts = record.data.len().div_ceil(self.part_size);
-        let parts = u32::try_from(parts).expect("a snapshot of less than 16 TiB");
+        let parts = u32::try_from(parts).expect("a snapshot is smaller than 16 TiB");
         let parts = record.stored.map_or(parts, |stored| stored.parts);
         let head = SnapshotHeader::new(record.index, record.term, parts, &record.conf_state);
         changes.push(Change { key: SNAPSHOT.to_vec(), value: Some(seal(SNAPSHOT, &head)) });

@@ -12,7 +12,7 @@ fn point(field: &str, problem: &str) -> Rejection {
 
 const INSIDE: &str = "must lie strictly inside the shard's range";
 const CURSOR: &str = "must be above the cursor";
-const RISING: &str = "must be above the cut before it";
+const RISING: &str = "must be above the previous cut";
 
 fn children(answer: Answer) -> Vec<(String, Range)> {
     match answer {

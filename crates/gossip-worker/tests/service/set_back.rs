@@ -93,7 +93,7 @@ async fn a_node_with_entries_that_the_majority_lost_exits_and_keeps_them() {
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].ended().code(), Some(3), "{}", cluster.nodes[0].log());
     assert!(
-        cluster.nodes[0].log().contains("but the leader has another one in its place"),
+        cluster.nodes[0].log().contains("but the leader has a different entry at that index"),
         "{}",
         cluster.nodes[0].log()
     );

@@ -100,13 +100,13 @@ pub const ALL: &[Planted] = &[
 pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
     (
         Nemesis::ClockSkewStrong,
-        "beyond the drift margin only fences protect, and a bug in them shows without skew as well: this one shows that they do not \
-         lean on clocks, and that what holders believed is not judged then",
+        "beyond the drift margin only fencing is safe, and fencing bugs also appear without skew: this nemesis checks that fencing \
+         does not depend on clocks, and that lease overlap is then not reported",
     ),
     (
         Nemesis::DamageDisk,
-        "the database drops what does not match its own checksums before ours are asked (`checksum-unchecked`): this one shows that \
-         a node misses what it had promised to keep",
+        "the database drops corrupt records before our checksums are verified (`checksum-unchecked`): this nemesis checks that \
+         a node detects the loss of acknowledged writes",
     ),
     (Nemesis::Combined, "each of its faults has its own planted bug; this nemesis looks for unknown ones"),
 ];

@@ -232,7 +232,7 @@ impl Nemesis {
                 let nodes = self.resolve_running(who, cluster).await?;
                 for &node in &nodes {
                     if !cluster.pause(node).await? {
-                        return Err(Miss("no-effect", format!("{} was never seen stopped", node_name(node))));
+                        return Err(Miss("no-effect", format!("{} was never observed as paused", node_name(node))));
                     }
                 }
                 Ok(names(&nodes))
@@ -285,7 +285,7 @@ impl Nemesis {
                 let timeout = self.timeout(cluster);
                 cluster.shrink(node, timeout).await?;
                 if !refused {
-                    return Err(Miss("no-effect", format!("{what}, and {} ran on", node_name(node))));
+                    return Err(Miss("no-effect", format!("{what}, and {} kept running", node_name(node))));
                 }
                 Ok(Value::map([("node", node_name(node)), ("what", what)]))
             }
@@ -445,7 +445,7 @@ impl Nemesis {
     /// # Errors
     /// The step that the service did not complete in time.
     pub async fn recovery(&self, cluster: &mut Cluster, limit: Duration) -> Result<()> {
-        cluster.grow(limit).await.context("healing the membership")?;
+        cluster.grow(limit).await.context("restoring the membership")?;
         cluster.serving(limit).await?;
         cluster.await_voters(limit).await?;
         if cluster.has_older_build() {

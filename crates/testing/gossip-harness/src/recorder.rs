@@ -127,7 +127,7 @@ impl Call {
 
     /// Records a critical section that ran past the time until which its holder relied on the lease, and so claims no protection.
     pub fn overstayed(self, add: impl FnOnce(Value) -> Value) {
-        let detail = "the holder's belief ended during the section";
+        let detail = "the lease expired on the holder's clock during the critical section";
         self.end(|op| op.with_error("lease-expired", detail), OpType::Fail, add);
     }
 

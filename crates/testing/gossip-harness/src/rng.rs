@@ -35,7 +35,7 @@ impl Stream {
 
     /// Uniform in `[0, bound)`; the bias of the multiplication is below 2^-32 for the small bounds used here.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "nothing lies below zero");
+        assert!(bound > 0, "the bound must be positive");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 

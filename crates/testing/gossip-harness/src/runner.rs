@@ -278,7 +278,7 @@ pub fn analyze(folder: &Path) -> Result<Outcome> {
         check_logs(run.spec.nodes, &folder, &mut diagnostics);
         recording
             .truncated
-            .get_or_insert_with(|| "the harness was ended before the run was over, or its disk was full".into());
+            .get_or_insert_with(|| "the harness was killed before the run finished, or its disk was full".into());
     }
     let mut store = Store::of(folder, conditions);
     store.keep_original_reports();

@@ -177,7 +177,7 @@ impl Spec {
             return Err(format!("--nemesis {nemesis}: the faults of --schedule are {own}; omit --nemesis"));
         }
         if self.nemesis.parts().contains(&Nemesis::Upgrade) != self.old_bin.is_some() {
-            return Err(format!("--nemesis {nemesis}: upgrade needs --old-bin, and --old-bin needs upgrade"));
+            return Err(format!("--nemesis {nemesis}: upgrade and --old-bin must be used together"));
         }
         if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {
             let help = ask("--tls with --old-bin", old_bin, &["--help"])?;
@@ -210,7 +210,7 @@ impl Spec {
             }
             None => (
                 self.planner.cycle_ms(self.nemesis, self.workload.lease_ms()),
-                format!("one fault of {} and its end take up to", self.nemesis.name()),
+                format!("one {} fault and its recovery take up to", self.nemesis.name()),
             ),
         };
         let needed = needed_ms.div_ceil(1000);

@@ -41,7 +41,7 @@ impl Folder {
                 Err(error) => return Err(unwritable(error)),
             }
         }
-        unreachable!("some number is free")
+        unreachable!("the range of numeric suffixes is unbounded")
     }
 
     /// Opens the folder of a stored run.

@@ -106,7 +106,7 @@ impl Criteria<'_> {
         // Earlier releases dropped the last steps of most runs by design.
         let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
         if executed < required {
-            diagnostics.harness.push(format!("the run was cut short after {executed} of {planned} steps"));
+            diagnostics.harness.push(format!("the run stopped early after {executed} of {planned} steps"));
         }
         if self.conditions.rules >= 2 && self.nemesis != Nemesis::None && !had_load_during_a_fault(ops) {
             diagnostics.harness.push("the workers sent no request while a fault was active".into());
@@ -278,7 +278,7 @@ mod tests {
             diagnostics.harness
         };
         assert_eq!(problems(RULES, 220, false), [""; 0]);
-        assert_eq!(problems(RULES, 219, false), ["the run was cut short after 219 of 220 steps"]);
+        assert_eq!(problems(RULES, 219, false), ["the run stopped early after 219 of 220 steps"]);
         assert_eq!(problems(RULES, 220, true), ["no two node faults overlapped"]);
         assert_eq!(problems(1, 219, false), [""; 0], "an earlier release keeps its verdict");
         assert_eq!(problems(1, 104, false).len(), 1, "unless most of its faults are missing");

@@ -147,7 +147,7 @@ fn a_run_without_an_end_is_judged_as_far_as_it_was_recorded() {
         let output = verify(&["analyze", folder.path().to_str().expect("a name")], folder.path());
         assert_eq!(output.status.code(), Some(code), "{}", stderr(&output));
         let report = String::from_utf8_lossy(&output.stdout);
-        assert!(report.contains("the harness was ended before the run was over"), "{report}");
+        assert!(report.contains("the harness was killed before the run finished"), "{report}");
     }
     let packed = Command::new("gzip").arg(folder.path().join("history.edn")).status().expect("gzip runs");
     let output = verify(&["analyze", folder.path().to_str().expect("a name")], folder.path());

@@ -96,7 +96,7 @@ impl Runner {
         let Some(result) = result else {
             // Leiningen exits with 1 if it cannot start, so an exit code alone does not prove a violation.
             let cause = match exit.0 {
-                Some(124 | 137) => format!("it did not end within {within} s"),
+                Some(124 | 137) => format!("the run did not finish within {within} s"),
                 _ => exit.to_string(),
             };
             let notes = vec![format!("no result, {cause}; see {}", log.display())];

@@ -149,7 +149,7 @@ impl Searcher {
                 self.search(bug)
             } else {
                 Search {
-                    reason: format!("the control is {}", Verdict::Test(control).word()),
+                    reason: format!("the control run without a bug is {}", Verdict::Test(control).word()),
                     ..undecided(bug.name, bug)
                 }
             };

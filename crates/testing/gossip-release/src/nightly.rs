@@ -42,7 +42,7 @@ pub(crate) fn run(settings: &Settings) -> Result<Status> {
         run_tier(tier, &mut record)?;
         interrupted = process::is_interrupted();
         if interrupted {
-            record.add(Row::unknown(tier, "the rest", "ended by a signal"))?;
+            record.add(Row::unknown(tier, "remaining tests", "interrupted by a signal"))?;
             break;
         }
     }
@@ -58,14 +58,14 @@ pub(crate) fn run(settings: &Settings) -> Result<Status> {
 fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
     let before = record.rows().len();
     if let Err(error) = tiers::run(tier, record) {
-        record.add(Row::unknown(tier, "as a whole", format!("{error:#}")))?;
+        record.add(Row::unknown(tier, "entire tier", format!("{error:#}")))?;
     } else if record.rows().len() == before {
         record.add(Row::unknown(tier, "", "nothing was run"))?;
     }
     // Some tiers compile the code, so after a change to the checkout they would not have tested the recorded commit.
     let now = Checkout::read().map_or_else(|error| format!("{error:#}"), |checkout| checkout.describe());
     if record.facts.get(environment::COMMIT) != Some(&now) {
-        record.add(Row::unknown(tier, "as a whole", format!("the checkout changed during the run: {now}")))?;
+        record.add(Row::unknown(tier, "entire tier", format!("the checkout changed during the run: {now}")))?;
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ impl fmt::Display for Exit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             Some(code) => write!(f, "exit {code}"),
-            None => f.write_str("ended by a signal"),
+            None => f.write_str("killed by a signal"),
         }
     }
 }

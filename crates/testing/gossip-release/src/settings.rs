@@ -63,7 +63,7 @@ impl Tier {
 
     pub(crate) fn parse(name: &str) -> Result<Tier, String> {
         let tier = Tier::ALL.into_iter().find(|tier| tier.name() == name);
-        tier.ok_or_else(|| format!("no such tier; there are: {}", Tier::ALL.map(Tier::name).join(" ")))
+        tier.ok_or_else(|| format!("no such tier; valid: {}", Tier::ALL.map(Tier::name).join(" ")))
     }
 }
 
@@ -112,7 +112,7 @@ impl Selection {
 /// Accepts only a name from `valid`.
 pub(crate) fn one_of(kind: &str, name: &str, valid: &[String]) -> Result<String, String> {
     let found = valid.iter().find(|valid| *valid == name).cloned();
-    found.ok_or_else(|| format!("no {kind} is called {name}; there are: {}", valid.join(" ")))
+    found.ok_or_else(|| format!("no {kind} is named {name}; valid: {}", valid.join(" ")))
 }
 
 /// Everything that determines one nightly run.

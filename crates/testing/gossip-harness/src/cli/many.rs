@@ -283,7 +283,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     };
     let bugs: Vec<&Planted> = mutants::ALL.iter().filter(wanted).collect();
     if bugs.is_empty() {
-        return Ok(refuse("--quick: it excludes every bug of --only"));
+        return Ok(refuse("--quick excludes every bug that --only selects"));
     }
     let mut results = Vec::new();
     let write = |results: &[serde_json::Value]| {

@@ -52,11 +52,11 @@ pub struct Cli {
 /// The subcommands of `gossip-verify`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Run one workload under one nemesis and judge the history
+    /// Run one workload under one nemesis and check the history
     Test(RunArgs),
     /// Run the whole matrix of workloads and nemeses, or a part of it
     TestAll(AllArgs),
-    /// Judge a stored run again and rewrite its reports
+    /// Check a stored run again and rewrite its reports
     Analyze {
         /// For example store/latest
         #[arg(default_value = "store/latest")]
@@ -68,7 +68,7 @@ pub enum Command {
     Serve(ServeArgs),
     /// Check that every planted bug is caught; needs a build with the feature `mutants`
     Mutants(MutantArgs),
-    /// Judge a history of any tier
+    /// Check a history file from the simulator, Jepsen or a local run
     Check {
         /// For example store/latest/history.edn
         file: PathBuf,
@@ -78,21 +78,21 @@ pub enum Command {
     },
     /// Print the fault schedule for these options
     Plan(RunArgs),
-    /// Judge a run of the Jepsen tier, and write its reports
+    /// Check a Jepsen run, and write its reports
     Judge {
         /// The run's folder, with its history.edn and run.edn
         folder: PathBuf,
     },
-    /// Measure CPU starvation for the Jepsen tier, until standard input ends
+    /// Measure CPU starvation during a Jepsen run, until standard input ends
     #[command(hide = true)]
     Monitor {
         /// The run's folder
         folder: PathBuf,
     },
-    /// Inject disk faults on a node of the Jepsen tier
+    /// Inject disk faults on a Jepsen node
     #[command(hide = true, subcommand)]
     Disk(DiskCommand),
-    /// Generate files to scan on a node of the Jepsen tier, and print the expected findings
+    /// Generate files to scan on a Jepsen node, and print the expected findings
     #[command(hide = true)]
     Plant {
         /// The folder for the files and their rules

@@ -61,7 +61,7 @@ pub(super) async fn shrink(args: &RunArgs) -> Result<u8> {
         stdout::line(format_args!("still fails: {}", smaller.command()));
         spec = smaller;
     }
-    let end = if *stop.borrow() { "Stopped; the smallest so far" } else { "The smallest failing run" };
+    let end = if *stop.borrow() { "Interrupted; the smallest failing run so far" } else { "The smallest failing run" };
     stdout::line(format_args!("\n{end}:\n  {}", spec.command()));
     Ok(Validity::False.exit_code())
 }

@@ -15,7 +15,7 @@ pub(super) struct Certs(PathBuf);
 impl Certs {
     /// Creates certificates for `nodes` and for an operator, using the `gossipctl` next to this program.
     pub(super) fn make(folder: PathBuf, nodes: &[&str]) -> Result<Certs> {
-        std::fs::create_dir(&folder).with_context(|| format!("making {}", folder.display()))?;
+        std::fs::create_dir(&folder).with_context(|| format!("creating {}", folder.display()))?;
         let gossipctl =
             std::env::current_exe().context("finding this program's own folder")?.with_file_name("gossipctl");
         for what in [&["init"][..], &[&["node"], nodes].concat(), &["client", "operator"]] {
@@ -23,7 +23,7 @@ impl Certs {
             command.arg("certs").args(what).arg("--dir").arg(&folder).stdin(Stdio::null());
             let made = command.output().with_context(|| format!("starting {}", gossipctl.display()))?;
             if !made.status.success() {
-                bail!("making certificates: {}", String::from_utf8_lossy(&made.stderr).trim());
+                bail!("creating certificates: {}", String::from_utf8_lossy(&made.stderr).trim());
             }
         }
         Ok(Certs(folder))

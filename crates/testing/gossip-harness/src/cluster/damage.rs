@@ -27,7 +27,7 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
     let (Damage::Flip { at } | Damage::PartitionShape { at }) = damage;
     let candidates = candidates(folder)?;
     let chosen = candidates.iter().cycle().nth(at as usize);
-    let (kind, (written, path)) = chosen.ok_or_else(|| io::Error::other("it holds no file"))?;
+    let (kind, (written, path)) = chosen.ok_or_else(|| io::Error::other("the folder contains no file"))?;
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let name = path.strip_prefix(folder).unwrap_or(path).display();
     let offset = written * at / 1000;

@@ -116,7 +116,7 @@ impl Cluster {
     /// # Errors
     /// A port, folder or process could not be created, or a node did not serve in time.
     pub async fn start(plan: Plan) -> Result<Cluster> {
-        let folder = tempfile::Builder::new().prefix("gossip-verify-").tempdir().context("making a folder")?;
+        let folder = tempfile::Builder::new().prefix("gossip-verify-").tempdir().context("creating a folder")?;
         let watchdog = Arc::new(Watchdog::start()?);
         watchdog.remove_with_us(folder.path());
         let machine = Machine::now(vec![folder.path().to_owned(), plan.logs.clone()]);
@@ -445,8 +445,8 @@ fn describe_unready(late: &[(&str, bool)]) -> String {
     };
     match (named(false), named(true)) {
         (silent, others) if silent.is_empty() => others,
-        (silent, others) if others.is_empty() => format!("{silent}: no answer"),
-        (silent, others) => format!("{silent}: no answer, and {others} cannot serve alone"),
+        (silent, others) if others.is_empty() => format!("{silent}: no response"),
+        (silent, others) => format!("{silent}: no response, and {others} cannot serve alone"),
     }
 }
 
@@ -457,10 +457,10 @@ mod tests {
     #[test]
     fn a_silent_node_is_named_before_those_that_wait_for_it() {
         assert_eq!(describe_unready(&[("n1", true), ("n3", true)]), "n1, n3");
-        assert_eq!(describe_unready(&[("n1", false), ("n2", false)]), "n1, n2: no answer");
+        assert_eq!(describe_unready(&[("n1", false), ("n2", false)]), "n1, n2: no response");
         assert_eq!(
             describe_unready(&[("n1", true), ("n2", false), ("n3", true)]),
-            "n2: no answer, and n1, n3 cannot serve alone"
+            "n2: no response, and n1, n3 cannot serve alone"
         );
     }
 }

@@ -121,7 +121,7 @@ impl Process {
                 false
             }
             Err(error) => {
-                self.died = Some(format!("{} cannot be waited for: {error}", self.name));
+                self.died = Some(format!("cannot wait for {}: {error}", self.name));
                 self.forget(pid);
                 false
             }
@@ -184,7 +184,7 @@ impl Process {
         let Some(child) = self.child.as_mut() else { bail!("{} is not running", self.name) };
         let pid = child.id();
         let Ok(status) = timeout(limit, child.wait()).await else {
-            bail!("{} did not end within {limit:?}", self.name)
+            bail!("{} did not exit within {limit:?}", self.name)
         };
         self.forget(pid);
         Ok(status?)

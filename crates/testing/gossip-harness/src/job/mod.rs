@@ -195,7 +195,7 @@ impl Jobs {
     /// Adds what `gossipctl` reports about the job, before and after its failed items are skipped.
     async fn outcome(&self, job: &Job, value: Value) -> Result<Value> {
         let name = job.list.job.as_str();
-        let exit_code = job.exit_code.context("it did not finish in time")?;
+        let exit_code = job.exit_code.context("the job did not finish in time")?;
         let listing = self.settings.succeed(&["--json", "run", "failed", name]).await?;
         let listing: serde_json::Value = serde_json::from_slice(&listing).context("parsing `run failed`")?;
         let rows = listing["failed"].as_array().context("`run failed` returned no list")?;

@@ -108,14 +108,14 @@ impl<'a> Stage<'a> {
         }
         self.steps = Some(nemesis.steps());
         let seconds = begun.elapsed().as_secs_f64();
-        progress.print(&format!("ending the faults; every node must serve again within {} s", LIVENESS.as_secs()));
+        progress.print(&format!("healing the faults; every node must serve again within {} s", LIVENESS.as_secs()));
         // The load continues, so that clients observe the recovery.
         let mut unended = nemesis.end_faults(&mut self.cluster).err().map(|error| format!("{error:#}"));
         // If every node has died, none will respond.
         let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
         let mut timeout = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &unended {
-            self.diagnostics.harness.push(format!("faults could not be ended: {why}"));
+            self.diagnostics.harness.push(format!("faults could not be healed: {why}"));
         } else if let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await {
             let problem = format!("after the faults healed: {error:#}");
             progress.print(&problem);

@@ -256,7 +256,7 @@ fn arguments(endpoints: &[String], command: &str, scan: &str, more: &[&str]) -> 
 /// # Errors
 /// If a file cannot be written.
 pub fn plant(folder: &Path, scan: &str, seed: u64) -> Result<Value> {
-    std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+    std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
     std::fs::write(folder.join("rules.toml"), RULES).context("writing the rules")?;
     Ok(Corpus::generate(seed, scan, &folder.join(scan)).context("creating a corpus")?.truth())
 }

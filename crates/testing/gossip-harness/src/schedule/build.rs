@@ -106,7 +106,7 @@ impl Plan {
             Nemesis::DamageDisk => self.damage(at),
             Nemesis::PowerLoss => self.power_loss(at),
             Nemesis::Upgrade => self.upgrade(at),
-            Nemesis::Turns(_) => unreachable!("each part has its own turn"),
+            Nemesis::Turns(_) => unreachable!("a list of nemeses is planned one nemesis at a time"),
         }
     }
 

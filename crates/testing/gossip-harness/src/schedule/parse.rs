@@ -18,10 +18,10 @@ impl Schedule {
     /// # Errors
     /// The file cannot be read, or a step is not valid for this run. The error names the step.
     pub fn read(path: &Path, nodes: &[String], workers: usize) -> Result<Schedule> {
-        ensure!(!path.is_dir(), "it is a folder: name the schedule.edn in it");
+        ensure!(!path.is_dir(), "the path is a folder: pass the schedule.edn inside it");
         let mut text = String::new();
         history::text(BufReader::new(File::open(path)?))?.take(MAX_BYTES + 1).read_to_string(&mut text)?;
-        ensure!(text.len() as u64 <= MAX_BYTES, "it is larger than {} MiB", MAX_BYTES >> 20);
+        ensure!(text.len() as u64 <= MAX_BYTES, "the file is larger than {} MiB", MAX_BYTES >> 20);
         Parser { nodes, workers }.schedule(text.trim_start_matches('\u{feff}'))
     }
 }

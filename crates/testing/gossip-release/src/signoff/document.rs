@@ -56,7 +56,9 @@ impl fmt::Display for Document<'_> {
         for name in rows::distinct(self.facts.0.iter().map(|(name, _)| name)) {
             writeln!(f, "| {name} | {} |", self.fact(name))?;
         }
-        for (title, lines) in [("Not valid", &self.failures()[..]), ("Not run: at best unknown", self.gaps)] {
+        for (title, lines) in
+            [("Not valid", &self.failures()[..]), ("Not run, so the result is at best unknown", self.gaps)]
+        {
             if !lines.is_empty() {
                 writeln!(f, "\n## {title}\n\n- {}", lines.join("\n- "))?;
             }

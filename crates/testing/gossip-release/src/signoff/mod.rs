@@ -62,7 +62,7 @@ pub(crate) fn command(Args { version, mut from, selection }: Args) -> Result<Sta
     process::create_folder(&work)?;
     process::write(&work.join(rows::FILE), &rows::to_tsv(&rows))?;
     process::write(file.as_ref(), &document.to_string())?;
-    stdout::line(format_args!("\n{file} says: {}", Verdict::Test(document.status()).word()));
+    stdout::line(format_args!("\n{file}: {}", Verdict::Test(document.status()).word()));
     Ok(document.status())
 }
 
@@ -71,7 +71,7 @@ fn run_nightly(mut selection: Selection, out: PathBuf) -> Result<PathBuf> {
     let shown = out.display();
     ensure!(
         !out.exists(),
-        BadInput(format!("{shown} holds earlier results: write their document with --from {shown}, or remove it"))
+        BadInput(format!("{shown} contains earlier results: sign them off with --from {shown}, or remove it"))
     );
     if selection.tiers.is_empty() {
         selection.tiers = Tier::of_signoff().collect();
@@ -84,8 +84,7 @@ fn run_nightly(mut selection: Selection, out: PathBuf) -> Result<PathBuf> {
 fn read_folder(folder: &Path, commit: &str) -> Result<(Vec<Row>, Facts), String> {
     let shown = folder.display();
     let read = |name| {
-        fs::read_to_string(folder.join(name))
-            .map_err(|error| format!("{shown}: no results of nightly: {name}: {error}"))
+        fs::read_to_string(folder.join(name)).map_err(|error| format!("{shown}: no nightly results: {name}: {error}"))
     };
     let parse = |(line, number)| Row::parse(line).map_err(|error| format!("{shown}/{}:{number}: {error}", rows::FILE));
     let rows = read(rows::FILE)?.lines().zip(1..).map(parse).collect::<Result<_, _>>()?;

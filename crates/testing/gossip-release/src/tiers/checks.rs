@@ -80,7 +80,9 @@ pub(super) fn compatibility(record: &mut Record<'_>) -> Result<()> {
         let exit = process::run_logged(command, &record.new_path(&log)?)?;
         let (verdict, note) = match exit.0 {
             Some(0) => (Verdict::Test(Status::Pass), String::new()),
-            Some(127) => (Verdict::Skipped, format!("its tool or the last release's commit is missing; see {log}")),
+            Some(127) => {
+                (Verdict::Skipped, format!("the check's tool or the last release's commit is missing; see {log}"))
+            }
             // The linters' exit code for a breaking change.
             Some(100) => (Verdict::Test(Status::Fail), format!("{exit}; see {log}")),
             _ => (Verdict::Test(exit.status()), format!("{exit}; see {log}")),

@@ -33,7 +33,7 @@ pub(crate) fn run(tier: Tier, record: &mut Record<'_>) -> Result<()> {
 
 fn in_containers(tier: Tier, record: &mut Record<'_>, run: fn(&mut Record<'_>) -> Result<()>) -> Result<()> {
     if process::output(process::command("docker").arg("info")).is_none() {
-        return record.add(Row::new(tier, "", Verdict::Skipped, "no docker engine here"));
+        return record.add(Row::new(tier, "", Verdict::Skipped, "Docker is not available"));
     }
     run(record)?;
     // Jepsen runs in the control container, which has its own versions.

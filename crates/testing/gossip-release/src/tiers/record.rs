@@ -49,14 +49,14 @@ impl<'a> Record<'a> {
     /// Adds the rows from one program's result file. A missing file, or an exit code that is worse than the rows, adds a row too.
     pub(super) fn add_result(&mut self, tier: Tier, exit: Exit, log: &str, rows: Result<Vec<Row>>) -> Result<()> {
         let whole = |status: Status, problem: &str| {
-            Row::new(tier, "as a whole", Verdict::Test(status), format!("{exit}, {problem}; see {log}"))
+            Row::new(tier, "entire tier", Verdict::Test(status), format!("{exit}, {problem}; see {log}"))
         };
         let mut rows =
             rows.unwrap_or_else(|error| vec![whole(exit.status().max(Status::Unknown), &format!("{error:#}"))]);
         if rows.is_empty() {
             rows.push(whole(exit.status().max(Status::Unknown), "and nothing was run"));
         } else if exit.status() > rows::worst(&rows) {
-            rows.push(whole(exit.status(), "which no row explains"));
+            rows.push(whole(exit.status(), "although no test result explains this exit code"));
         }
         rows.into_iter().try_for_each(|row| self.add(row))
     }
@@ -90,5 +90,6 @@ impl<'a> Record<'a> {
 
 /// The row for runs that were planned but have no result.
 pub(super) fn missing_runs(tier: Tier, planned: usize, finished: usize) -> Option<Row> {
-    (finished < planned).then(|| Row::unknown(tier, "the rest", format!("only {finished} of {planned} have a result")))
+    (finished < planned)
+        .then(|| Row::unknown(tier, "remaining tests", format!("only {finished} of {planned} have a result")))
 }

@@ -35,5 +35,5 @@ fn a_survivor_fails_and_a_mutation_without_a_result_is_unknown() {
     survivor.assert_row("cargo-mutants|a.rs:1:1: replace + with * in f|-|-|7|MISSED|*");
     let untried = checkout("/dev/null");
     untried.expect(2, "tools/nightly cargo-mutants");
-    untried.assert_row("cargo-mutants|the rest|*|only 0 of 9 have a result|*");
+    untried.assert_row("cargo-mutants|remaining tests|*|only 0 of 9 have a result|*");
 }

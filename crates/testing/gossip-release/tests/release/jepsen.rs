@@ -88,7 +88,7 @@ fn a_run_that_hangs_times_out_and_the_next_one_runs() {
     let checkout = checkout();
     prepare(&checkout, "crash-recovery.membership.", &["exec sleep 300".into()]);
     checkout.expect(2, &format!("JEPSEN_MARGIN=1 JEPSEN_GRACE=1 NIGHTLY_TIME_LIMIT=1 {THREE_RUNS}"));
-    checkout.assert_row("*|membership|*|unknown|#|-|no result, it did not end within 2 s*");
+    checkout.assert_row("*|membership|*|unknown|#|-|no result, the run did not finish within 2 s*");
     checkout.assert_row("*|combined|*");
 }
 
@@ -99,7 +99,7 @@ fn a_signal_ends_nightly_and_keeps_earlier_verdicts() {
         prepare(&checkout, "crash-recovery.none.", &[first]);
         prepare(&checkout, "crash-recovery.membership.", &[format!("kill -TERM $(<pid); {}", pass())]);
         checkout.expect(code, "echo $$ >pid; exec tools/nightly --workload crash-recovery jepsen");
-        checkout.assert_row("jepsen|the rest|-|-|-|unknown|#|-|ended by a signal|*");
+        checkout.assert_row("jepsen|remaining tests|-|-|-|unknown|#|-|interrupted by a signal|*");
         assert!(!checkout.read("out/environment.tsv").contains("ended"));
     }
 }
@@ -151,12 +151,12 @@ fn bad_arguments_exit_with_254_and_a_failed_build_with_255() {
     let checkout = checkout();
     for (command, message) in [
         ("tools/nightly jepzen", "no such tier"),
-        ("tools/nightly --workload three jepsen", "no workload is called three; there are: "),
-        ("tools/nightly --nemesis '' jepsen", "no nemesis is called"),
+        ("tools/nightly --workload three jepsen", "no workload is named three; valid: "),
+        ("tools/nightly --nemesis '' jepsen", "no nemesis is named"),
         ("tools/nightly --part 4/3 jepsen", "must be K/N"),
         ("NIGHTLY_SIM_SECONDS=0 tools/nightly simulation", "NIGHTLY_SIM_SECONDS=0: must be"),
         ("NIGHTLY_SEED=-1 tools/nightly simulation", "NIGHTLY_SEED=-1: must be"),
-        ("tools/jepsen-mutants fourth", "no mutant is called fourth"),
+        ("tools/jepsen-mutants fourth", "no mutant is named fourth"),
         ("JEPSEN_MUTANT_TRIES=0 tools/jepsen-mutants", "JEPSEN_MUTANT_TRIES=0: must be"),
         ("tools/signoff ''", "make signoff VERSION="),
         ("tools/signoff ../1", "make signoff VERSION="),
@@ -203,8 +203,8 @@ fn a_bug_is_caught_only_by_a_guarantee_that_it_breaks() {
 #[test]
 fn a_bug_is_unproven_without_a_passing_control_or_without_a_verdict() {
     for (control, with_bug, code, cell) in [
-        (violation(&["S1"]), violation(&["S2"]), 1, "**unproven**: the control is INVALID"),
-        (unknown("too slow", 2), violation(&["S2"]), 2, "**unproven**: the control is unknown"),
+        (violation(&["S1"]), violation(&["S2"]), 1, "**unproven**: the control run without a bug is INVALID"),
+        (unknown("too slow", 2), violation(&["S2"]), 2, "**unproven**: the control run without a bug is unknown"),
         (pass(), harness_failure(), 2, "**unproven**: retried after a harness failure *"),
         (pass(), unknown("too slow", 2), 2, "**unproven**: too slow"),
     ] {
@@ -226,6 +226,6 @@ fn nightly_fails_for_a_missed_bug_and_is_unknown_without_a_build() {
     assert!(checkout.path("out/jepsen-mutants/table.md").exists());
     checkout.script("tools/build-mutants", "exit 101");
     checkout.expect(2, "tools/nightly jepsen-mutants");
-    checkout.assert_row("jepsen-mutants|as a whole|*|unknown|#|-|the build with planted bugs failed|*");
+    checkout.assert_row("jepsen-mutants|entire tier|*|unknown|#|-|the build with planted bugs failed|*");
     checkout.expect(255, "tools/jepsen-mutants");
 }

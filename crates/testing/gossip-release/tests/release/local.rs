@@ -91,7 +91,7 @@ fn the_result_of_an_earlier_nightly_is_not_used_again() {
     checkout.expect(1, &format!("tools/nightly {PAIR} local"));
     wrap_verify(&checkout, "exit 0");
     checkout.expect(2, &format!("tools/nightly {PAIR} local"));
-    checkout.assert_row("local|as a whole|-|-|-|unknown|#|-|exit 0, no result in *");
+    checkout.assert_row("local|entire tier|-|-|-|unknown|#|-|exit 0, no result in *");
 }
 
 #[test]

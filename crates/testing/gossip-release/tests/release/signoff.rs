@@ -108,7 +108,7 @@ fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
     checkout.expect(2, "MAELSTROM=/missing tools/signoff 1");
     let document = checkout.read("signoff-1.md");
     assert!(!document.contains(": not run"), "{document}");
-    assert_line(&document, "- tier jepsen: skipped, no docker engine here");
+    assert_line(&document, "- tier jepsen: skipped, Docker is not available");
     assert_line(&document, "- tier jepsen-mutants: skipped, *");
     assert_line(&document, "- tier maelstrom: skipped, *");
     assert_line(&document, "| sizes | * long runs of Jepsen 300 s |");
@@ -135,8 +135,8 @@ fn a_refused_sign_off_changes_nothing() {
         assert!(output.contains(message), "{command}: {output}");
         assert_eq!(outputs(), before);
     };
-    refused(signoff, "target/signoff/1/nightly holds earlier results");
-    refused("tools/signoff 1 --from nowhere", "nowhere: no results of nightly");
+    refused(signoff, "target/signoff/1/nightly contains earlier results");
+    refused("tools/signoff 1 --from nowhere", "nowhere: no nightly results");
     checkout.write("cut/rows.tsv", "jepsen\tcrash-recovery\tnone");
     refused("tools/signoff 1 --from cut", "cut/rows.tsv:1: 3 fields instead of 10");
     checkout.write("tracked", "edited");

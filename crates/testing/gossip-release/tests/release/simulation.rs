@@ -45,7 +45,7 @@ fn a_failing_exit_code_counts_even_if_the_result_shows_no_failure() {
     shorten(&checkout, "\"$@\" --unjudged", "exit 1");
     checkout.expect(1, "tools/nightly simulation");
     checkout
-        .assert_row("simulation|as a whole|-|-|-|INVALID|#|-|exit 1, which no row explains; see simulation-1.log|*");
+        .assert_row("simulation|entire tier|-|-|-|INVALID|#|-|exit 1, although no test result explains this exit code; see simulation-1.log|*");
 }
 
 #[test]

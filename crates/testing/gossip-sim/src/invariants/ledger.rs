@@ -306,7 +306,7 @@ impl StateMachine for Watched {
         Box::new(move |sink| {
             let mut state = Vec::new();
             later(&mut |piece| state.extend_from_slice(piece));
-            assert!(state == bytes[size_of::<u64>()..], "a later entry changed a frozen state");
+            assert!(state == bytes[size_of::<u64>()..], "a later entry modified the snapshot's copy of the state");
             sink(&bytes);
         })
     }

@@ -83,7 +83,7 @@ impl World {
                 self.settled_at = process.group.status().applied + COMMIT_MARGIN;
                 self.replacement = None;
                 self.reach.fault(Fault::Membership);
-                self.trace.line(self.queue.now(), || format!("n{} votes again", place + 1));
+                self.trace.line(self.queue.now(), || format!("n{} is a voter again", place + 1));
             }
             // The new node cannot be the leader yet, so this transfer must be rejected without side effects.
             (Stage::CatchesUp, _, Some(_)) => self.change(leader, Change::TransferLeader { to: Some(name) }),

@@ -28,7 +28,7 @@ impl World {
         let recovered = match machine.disk.recover() {
             Ok(recovered) => recovered,
             Err(why) if !machine.disk.is_damaged() => {
-                let problem = format!("n{} does not start from a healthy disk: {why}", place + 1);
+                let problem = format!("n{} fails to start although its disk is healthy: {why}", place + 1);
                 return self.fail(Violation::new(Rule::Stopped, problem));
             }
             Err(why) => {
@@ -70,7 +70,7 @@ impl World {
             self.nemesis("start", place);
         }
         if damaged && !self.blind {
-            let what = format!("n{} serves from a corrupt disk", place + 1);
+            let what = format!("n{} started normally although its disk is corrupt", place + 1);
             return self.fail(Violation::new(Rule::Disk, what));
         }
         self.drain(place);
@@ -117,7 +117,7 @@ impl World {
         let Some(process) = &mut self.machines[place].process else { return false };
         process.stopped.get_or_insert_default();
         self.pauses[place] = Some((fault, self.ledger.borrow().model().live_leases()));
-        self.trace.line(self.queue.now(), || format!("n{} is stopped", place + 1));
+        self.trace.line(self.queue.now(), || format!("n{} is paused", place + 1));
         self.nemesis("pause", place);
         true
     }
@@ -133,7 +133,7 @@ impl World {
         {
             self.reach.fault(fault);
         }
-        self.trace.line(now, || format!("n{} goes on", place + 1));
+        self.trace.line(now, || format!("n{} resumes", place + 1));
         self.history.nemesis(now, "resume", Value::Vec(vec![machine.name.as_str().into()]));
         inputs.push(Input::Wake);
         process.wake = Nanos::MAX;

@@ -72,7 +72,9 @@ impl World {
                 Output::Changed { token, .. } => self.respond(place, token, Reply::Changed),
                 Output::Refused { token, refusal } => self.respond(place, token, Reply::Refused(refusal)),
                 // The simulated network never alters a message, so the core has rejected a message that the core itself produced.
-                Output::BadMessage { from, problem } => self.fatal(place, &format!("a message of {from}: {problem}")),
+                Output::BadMessage { from, problem } => {
+                    self.fatal(place, &format!("invalid message from {from}: {problem}"))
+                }
                 Output::Fatal(line) => self.fatal(place, &line),
             }
         }

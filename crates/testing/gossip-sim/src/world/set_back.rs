@@ -95,7 +95,8 @@ impl World {
 
     /// Stops a node that has learned of its rollback, and replaces it.
     pub(super) fn notice_set_back(&mut self, place: usize) {
-        self.trace.line(self.queue.now(), || format!("n{} was set back, and stops", place + 1));
+        self.trace
+            .line(self.queue.now(), || format!("n{} detects that its disk was rolled back, and stops", place + 1));
         self.kill(place);
         self.replace(place);
     }

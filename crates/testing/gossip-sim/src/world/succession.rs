@@ -81,9 +81,11 @@ impl Successor {
         }
         let Ok(Answer::Granted(grant)) = answer else { return Ok(()) };
         ensure(grant.fence > old.fence, Rule::S2, || {
-            format!("after a restore {grant:?} has no higher fence than {old:?}")
+            format!("after a restore, the fence of {grant:?} is not above that of {old:?}")
         })?;
         let late = self.apply(tenant, run, Op::Renew { lease: old.clone(), lease_ms: 1_000 });
-        ensure(late.is_err(), Rule::S2, || format!("after a restore {old:?} of the lost cluster is still valid"))
+        ensure(late.is_err(), Rule::S2, || {
+            format!("after a restore, the original cluster's lease {old:?} is still valid")
+        })
     }
 }

@@ -65,7 +65,9 @@ impl World {
             return;
         }
         self.machines[place].build = build;
-        self.trace.line(self.queue.now(), || format!("n{} gets the build of level {build}", place + 1));
+        self.trace.line(self.queue.now(), || {
+            format!("n{} switches to the build that supports cluster level {build}", place + 1)
+        });
         if self.machines[place].process.is_some() {
             self.kill(place);
             self.queue.after(RESTART_DELAY, Event::Start { place });

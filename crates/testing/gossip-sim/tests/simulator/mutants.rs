@@ -205,7 +205,7 @@ fn model_is_independent_of_the_core() {
 fn refusing_a_healthy_disk_is_a_violation() {
     let violation = caught_unjudged(M::RecoverySeesAHole, Stormy, 300).expect("it is caught");
     assert_eq!(violation.rule, Rule::Stopped);
-    assert!(violation.what.contains("does not start from a healthy disk"), "{violation}");
+    assert!(violation.what.contains("fails to start although its disk is healthy"), "{violation}");
 }
 
 #[test]

@@ -108,15 +108,16 @@ impl Cluster {
         while begun.elapsed() < REFUSAL_TIMEOUT {
             if let Some((code, words)) = self.nodes[number].process.ended(Duration::from_millis(100)).await {
                 if code != Some(DAMAGED) {
-                    self.deaths.push(format!("{name}: {what}; it ended with {code:?} instead of {DAMAGED}: {words}"));
+                    self.deaths.push(format!("{name}: {what}; it exited with {code:?} instead of {DAMAGED}: {words}"));
                 }
                 return Ok((what, true));
             }
             if self.ready(number).await == Some(true) {
                 if is_live {
-                    self.deaths.push(format!("{name} serves although {what}"));
+                    self.deaths.push(format!("{name} started normally although {what}"));
                 } else if self.export(intact.path()).await? != self.export(damaged.path()).await? {
-                    self.deaths.push(format!("{name} serves although {what}, which changed its stored state"));
+                    self.deaths
+                        .push(format!("{name} started normally although {what}, which changed its stored state"));
                 }
                 break;
             }

@@ -115,7 +115,7 @@ impl Cluster {
                     if missing.is_empty() {
                         return Ok(());
                     }
-                    format!("{} does not vote", missing.join(", "))
+                    format!("{} is not a voter", missing.join(", "))
                 }
                 Ok(Err(error)) => format!("{error:#}"),
                 Err(_) => "the leader does not respond".to_owned(),

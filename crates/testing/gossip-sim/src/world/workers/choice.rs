@@ -212,7 +212,7 @@ impl Worker {
 
     fn other_worker(&mut self) -> gossip_core::coordination::WorkerId {
         let place = if self.place == 0 { 1 } else { 0 };
-        gossip_core::coordination::WorkerId::parse("worker", &format!("w{place}")).expect("a good name")
+        gossip_core::coordination::WorkerId::parse("worker", &format!("w{place}")).expect("a valid name")
     }
 
     /// The keys that remain after the cursor.

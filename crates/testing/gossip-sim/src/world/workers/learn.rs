@@ -49,7 +49,7 @@ impl Directory {
 
 /// The name of a recorded run.
 pub(super) fn run_name(number: usize) -> RunId {
-    RunId::parse("run", &format!("r{number}")).expect("a good name")
+    RunId::parse("run", &format!("r{number}")).expect("a valid name")
 }
 
 /// A key of three bytes.

@@ -165,7 +165,7 @@ impl Worker {
         let extra = if eviction.is_some() { eviction::STEPS } else { 0 };
         let mut worker = Worker {
             place,
-            name: WorkerId::parse("worker", &name).expect("a good name"),
+            name: WorkerId::parse("worker", &name).expect("a valid name"),
             process: place as i64,
             clock: Clock::new(reading, rate),
             steps: if place == options.workers { 0 } else { options.steps.saturating_add(extra) },
@@ -233,12 +233,12 @@ impl Worker {
 /// later shards.
 fn tenant_of(run: &RunId) -> TenantId {
     let name = if is_recorded_run(run) { "main" } else { "side" };
-    TenantId::parse("tenant", name).expect("a good name")
+    TenantId::parse("tenant", name).expect("a valid name")
 }
 
 /// A read as the tenant of the recorded runs.
 pub(super) fn ask_of(query: Query) -> TenantQuery {
-    TenantQuery { tenant: TenantId::parse("tenant", "main").expect("a good name"), query }
+    TenantQuery { tenant: TenantId::parse("tenant", "main").expect("a valid name"), query }
 }
 
 impl World {

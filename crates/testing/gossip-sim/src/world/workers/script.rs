@@ -15,7 +15,7 @@ pub(super) fn command(rng: &mut Rng, run: &RunId, op: Op) -> Command {
 }
 
 fn spec(name: &str, range: Range) -> ShardSpec {
-    let shard = ShardId::parse_root("shard", name).expect("a good name");
+    let shard = ShardId::parse_root("shard", name).expect("a valid name");
     ShardSpec { shard, range, metadata: Vec::new() }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn roots(rng: &mut Rng, run: &RunId, most: u64) -> Vec<ShardSpec> {
 
 /// The commands that create a side run with one shard, for one worker.
 pub(super) fn single_shard_run(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Command>, (RunId, ShardId)) {
-    let run = RunId::parse("run", &format!("y{worker}")).expect("a good name");
+    let run = RunId::parse("run", &format!("y{worker}")).expect("a valid name");
     let only = spec(&format!("{run}-a"), Range::new([], []));
     let shard = only.shard.clone();
     let ops = [Op::CreateRun { metadata: Vec::new() }, Op::RegisterShards { shards: vec![only], start: true }];
@@ -63,13 +63,13 @@ pub(super) fn single_shard_run(rng: &mut Rng, worker: &WorkerId) -> (VecDeque<Co
 
 /// The commands of a side run, which may stop early.
 pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDeque<Command> {
-    let run = RunId::parse("run", &format!("x{worker}-{number}")).expect("a good name");
+    let run = RunId::parse("run", &format!("x{worker}-{number}")).expect("a valid name");
     let half = key(1 << 23);
     let left = Range::new([], half.clone());
     let right = Range::new(half.clone(), []);
     let name = |part: &str| format!("{run}-{part}");
     let acquire = |part: &str| Op::Acquire {
-        shard: ShardId::parse("shard", &name(part)).expect("a good name"),
+        shard: ShardId::parse("shard", &name(part)).expect("a valid name"),
         worker: worker.clone(),
         lease_ms: 500,
     };
@@ -89,7 +89,7 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
         acquire("zz"),
         acquire("a"),
         Op::CompleteRun,
-        Op::Unpark { shard: ShardId::parse("shard", &name("b")).expect("a good name") },
+        Op::Unpark { shard: ShardId::parse("shard", &name("b")).expect("a valid name") },
         if rng.chance(500_000) {
             Op::FailRun { reason: "enough".into() }
         } else {
@@ -113,7 +113,7 @@ pub(super) fn side_run(rng: &mut Rng, worker: &WorkerId, number: u64) -> VecDequ
 
 /// A shard that does not exist.
 pub(super) fn no_shard() -> ShardId {
-    ShardId::parse("shard", "none").expect("a good name")
+    ShardId::parse("shard", "none").expect("a valid name")
 }
 
 /// An invalid list of roots: empty, or with a malformed one.

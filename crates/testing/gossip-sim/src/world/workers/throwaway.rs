@@ -22,7 +22,7 @@ const LEASE_MS: u64 = 500;
 
 /// The name of the throwaway run that a worker creates in one of its steps.
 pub(super) fn run_name(worker: &WorkerId, step: u32) -> RunId {
-    RunId::parse("run", &format!("{INITIAL}{worker}-{step}")).expect("a good name")
+    RunId::parse("run", &format!("{INITIAL}{worker}-{step}")).expect("a valid name")
 }
 
 /// The commands of a throwaway run, from creation to deletion.
