@@ -29,6 +29,8 @@
   :source-paths ["src"]
   ; test/ mirrors the namespaces that need Clojure alone, test-jepsen/ those that meet Jepsen.
   :test-paths ["test" "test-jepsen"]
+  ; The end-to-end test needs the built programs.
+  :test-selectors {:default (complement :end-to-end), :all (constantly true)}
   :jvm-opts ["-Xmx4g" "-Djava.awt.headless=true" "-XX:-OmitStackTraceInFastThrow"
              ; Checkers run side by side and share pools of as many threads as there are processors; two are too few.
              "-XX:ActiveProcessorCount=8"]
