@@ -67,7 +67,10 @@ impl Snapshots {
     }
 
     /// Encodes a state directly into the database, durably. The returned record holds no data.
-    pub(crate) fn encode(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
+    ///
+    /// # Errors
+    /// The database failed, or the disk is full.
+    pub fn encode(&self, state: Frozen) -> Result<SnapshotRecord, StoreError> {
         let mut writer = self.writer(state.index())?;
         let mut written = Ok(());
         let (record, head) = state.stream(&mut |bytes| {

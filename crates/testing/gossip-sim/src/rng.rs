@@ -44,6 +44,10 @@ pub enum Subject {
     Sizes(u32),
     /// Whether the operator sets lease limits and skips shards.
     Limits,
+    /// The faults that checks apply to copies of a node's disk.
+    DiskChecks(u32),
+    /// The node that misses a membership change, and the time.
+    MissedMembership,
 }
 
 impl Subject {
@@ -68,6 +72,8 @@ impl Subject {
             Subject::SwarmDelays => (17, 0, 0),
             Subject::Sizes(n) => (18, n, 0),
             Subject::Limits => (23, 0, 0),
+            Subject::DiskChecks(n) => (24, n, 0),
+            Subject::MissedMembership => (25, 0, 0),
         };
         mix(mix((u64::from(a) << 32) | u64::from(b)).wrapping_add(kind))
     }

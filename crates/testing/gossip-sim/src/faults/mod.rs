@@ -91,11 +91,14 @@ faults! {
     Triggered = "triggered",
     /// A paused process resumes with reads waiting, and handles its connections in any order.
     ResumeBacklog = "resume-backlog",
+    /// One node is isolated while the operator tries to replace another.
+    MissedMembership = "missed-membership",
 }
 
 impl Fault {
     /// These kinds have their own random streams. Omitting them leaves all other random choices of a seed unchanged.
-    pub const DELAYS: [Fault; 3] = [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog];
+    pub const INDEPENDENT: [Fault; 4] =
+        [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog, Fault::MissedMembership];
 
     /// What a power loss may do to unsynced data.
     pub const POWER_LOSS: [Fault; 3] = [Fault::LostTail, Fault::TornTail, Fault::ReorderedTail];

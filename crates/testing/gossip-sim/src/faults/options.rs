@@ -319,7 +319,7 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     let mut separate = Rng::stream(seed, Subject::SwarmDelays);
     let exists = |fault: &Fault| match fault {
         Fault::SetBackDisk => true,
-        _ if Fault::DELAYS.contains(fault) => separate.chance(share),
+        _ if Fault::INDEPENDENT.contains(fault) => separate.chance(share),
         _ => rng.chance(share),
     };
     all.iter().filter(exists).fold(FaultSet::NONE, FaultSet::with)

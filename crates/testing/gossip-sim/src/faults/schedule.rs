@@ -114,7 +114,29 @@ pub fn draw(options: &Options) -> Vec<Planned> {
     let mut schedule = draw_mixed(options);
     schedule.extend(draw_set_backs(options));
     schedule.extend(triggered::draw(options));
+    schedule.extend(draw_missed_membership(options));
     schedule
+}
+
+/// Uses its own random stream. Of five nodes, the isolated one then has to catch up across a change of the voters. Of three, the
+/// leader must refuse the removal until the partition ends.
+fn draw_missed_membership(options: &Options) -> Vec<Planned> {
+    let fault = Fault::MissedMembership;
+    let mut rng = Rng::stream(options.seed, Subject::MissedMembership);
+    let lasts = rng.within(1_500, 4_000) * MILLI;
+    let is_enabled = options.faults.has(fault) && options.faults.has(Fault::Membership);
+    if !is_enabled || lasts >= options.fault_phase || !rng.chance(300_000) {
+        return Vec::new();
+    }
+    // Workers are busiest at the start, so that the leader compacts its log during the partition.
+    let at = rng.within(0, (options.fault_phase - lasts) / 4);
+    let isolated = rng.index(options.nodes);
+    let replaced = (isolated + 1 + rng.index(options.nodes - 1)) % options.nodes;
+    let cut = Action::Cut(links(options.nodes, |from, to| from == isolated || to == isolated));
+    vec![
+        Planned { at, lasts, fault, action: cut },
+        Planned { at: at + rng.within(0, SECOND), lasts: 0, fault, action: Action::Replace(replaced) },
+    ]
 }
 
 /// Uses its own random stream. The previous release does not announce its restarts, so it cannot detect a rolled-back
@@ -160,7 +182,7 @@ fn weight(fault: Fault) -> u32 {
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => 0,
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail => 0,
         // These have their own generators.
-        Fault::SetBackDisk | Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog => 0,
+        Fault::SetBackDisk | Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog | Fault::MissedMembership => 0,
         Fault::FlippedBit | Fault::KillAll => 2,
         Fault::WildRate | Fault::WorkerRate | Fault::WallJump | Fault::SlowSync | Fault::SlowLink => 4,
         Fault::CutWorker | Fault::DiskFull | Fault::FailedSync => 4,
@@ -211,7 +233,7 @@ fn draw_action(rng: &mut Rng, options: &Options, fault: Fault) -> Action {
         Fault::TransferLeader => Action::Transfer(node),
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => unreachable!("weight 0"),
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail | Fault::SetBackDisk => unreachable!("weight 0"),
-        Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog => unreachable!("weight 0"),
+        Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog | Fault::MissedMembership => unreachable!("weight 0"),
     }
 }
 

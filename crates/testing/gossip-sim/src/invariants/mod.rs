@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | leader-per-term | at most one node leads in a term | `elections` |
 //! | log-matching | entries with the same index and term are equal, and so is what precedes them | `logs` |
-//! | applied-prefix | every node applies the same commands in the same order and gets the same results | `ledger` |
+//! | applied-prefix | every node applies the same commands in the same order and gets the same results; a restored log reuses no index | `ledger`, `world/succession` |
 //! | lease-clock | stamps never fall | `model` |
 //! | S1 | no grant or write ignores a live lease, a deadline, the owner or the run's limit | `model` |
 //! | S2 | each grant and unpark raises the fence, even across a restore; writes carry the current one | `model`, `world/succession` |
@@ -15,8 +15,8 @@
 //! | S7 | cursors move forward, inside the range | `model` |
 //! | S9 | the committed pages contain each file of a scan once | `world/workers/scan` |
 //! | state | every node's records match the responses; every rejection has the right reason | `ledger`, `model` |
-//! | disk | a node whose disk is damaged never serves | `world/process` |
-//! | voters | a new node has data before it votes | `world/operator` |
+//! | disk | a node recovers and sends exactly what it wrote, and never serves from a damaged disk | `world/disk`, `world/process` |
+//! | voters | a new node has data before it votes; a removal leaves a reachable majority | `world/operator`, `world/configuration` |
 //! | stopped | a node starts from a healthy disk, and its core never reports a fatal error | `world/process` |
 //! | panic | no assertion of the core fails | `run` |
 //! | history | the checks of `gossip-check` on the workers' history (S1-S8, L) | `run` |
@@ -61,9 +61,9 @@ pub enum Rule {
     S9,
     /// The records match the responses.
     State,
-    /// A node whose disk is damaged never serves.
+    /// A node recovers what it wrote, and never serves from a damaged disk.
     Disk,
-    /// A new voter has data.
+    /// A change of the voters keeps a working majority.
     Voters,
     /// The core stopped although no injected fault required it.
     Stopped,

@@ -1,14 +1,40 @@
-//! Checks that a node's Raft configuration matches its replicated member list. Both come from a snapshot, but by separate paths.
+//! Checks of a node's Raft configuration, and of the changes that it proposes.
 
 use std::collections::BTreeSet;
 
-use gossip_core::consensus::NodeId;
+use gossip_core::consensus::{NodeId, Role};
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
 
 use super::World;
-use crate::invariants::{Rule, Violation};
+use crate::invariants::{Checked, Rule, Violation, ensure};
 
 impl World {
-    /// Runs once the node has applied a snapshot that it received.
+    /// A leader may only remove a voter if a majority of the other voters has sent it a message within two election timeouts.
+    /// Otherwise the removal could leave a cluster that cannot commit anything.
+    pub(super) fn check_removals(&self, place: usize, entries: &[Entry]) -> Checked {
+        let machine = &self.machines[place];
+        let Some(process) = &machine.process else { return Ok(()) };
+        for (entry, removed) in entries.iter().filter_map(|entry| Some((entry, removed_node(entry)?))) {
+            let status = process.group.status();
+            let members = &process.group.members().nodes;
+            let mut voters: BTreeSet<NodeId> = members.iter().filter(|m| m.voter).map(|m| m.id).collect();
+            if status.role != Role::Leader || entry.term != status.term || !voters.remove(&removed) {
+                continue;
+            }
+            let config = machine.config();
+            let timeout = config.tick * (2 * config.election_ticks as u32);
+            let now = machine.clock.read(self.queue.now());
+            let is_recent = |id| process.last_contact.get(id).is_some_and(|at| *at + timeout >= now);
+            let reachable = voters.iter().filter(|id| **id == status.id || is_recent(*id)).count();
+            ensure(2 * reachable > voters.len(), Rule::Voters, || {
+                format!("removes node {removed}, although only {reachable} of the remaining voters {voters:?} respond")
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The configuration must match the replicated member list. Both come from a snapshot, but by separate paths, so this runs
+    /// once the node has applied a snapshot that it received.
     pub(super) fn check_configuration(&mut self, place: usize) {
         let Some(process) = &mut self.machines[place].process else { return };
         if process.installing.take_if(|index| process.group.status().applied >= *index).is_none() {
@@ -25,4 +51,13 @@ impl World {
             self.fail(Violation::new(Rule::AppliedPrefix, problem));
         }
     }
+}
+
+/// The node that this entry removes, if any.
+fn removed_node(entry: &Entry) -> Option<NodeId> {
+    if entry.entry_type != EntryType::EntryConfChange {
+        return None;
+    }
+    let change: ConfChange = protobuf::Message::parse_from_bytes(&entry.data).ok()?;
+    (change.change_type == ConfChangeType::RemoveNode).then_some(change.node_id)
 }

@@ -3,18 +3,23 @@
 //! The store is driven as by the service's storage thread. Writes that arrive during a sync form the next batch. A batch is
 //! written when its sync ends, or partly if the process dies before that.
 
+mod checks;
+mod expected;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use gossip_core::consensus::{Persist, Recovered, SnapshotRecord, Ticket};
+use gossip_core::consensus::{Frozen, Persist, Recovered, SnapshotRecord, Ticket};
 use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use gossip_storage::{Backend, DataDir, Identity, IdentityFile, Opened, Sizes, StoreError, WriteQueue};
 
+use self::expected::Expected;
 use super::queue::Nanos;
 use crate::faults::options::{DiskOptions, Options};
 use crate::faults::{Fault, FaultSet};
 use crate::fs::{Failure, SimFs};
+use crate::invariants::{Checked, Rule, Violation, ensure};
 use crate::reach::Reach;
 use crate::rng::{Rng, Subject};
 
@@ -38,6 +43,10 @@ pub struct Disk {
     store: Option<Store>,
     /// The index and term of each entry, as they will be when everything is written.
     terms: VecDeque<(u64, u64)>,
+    /// `None` from a rollback of the disk until the next start.
+    expected: Option<Expected>,
+    /// Whether a batch has removed entries since the last check.
+    removed_entries: bool,
     damaged: bool,
     full: bool,
     fail_next: bool,
@@ -46,6 +55,8 @@ pub struct Disk {
     faults: FaultSet,
     planted: Planted,
     rng: Rng,
+    /// A separate stream, so that checks do not change the run.
+    check_rng: Rng,
 }
 
 impl Disk {
@@ -56,13 +67,15 @@ impl Disk {
             segment: 256 << rng.below(8),
             preallocation: 32 << rng.below(6),
             part: 512 << rng.below(4),
-            ..Sizes::default()
+            piece: 256 << rng.below(6),
         };
         Disk {
             fs: SimFs::default(),
             sizes,
             store: None,
             terms: VecDeque::new(),
+            expected: Some(Expected::default()),
+            removed_entries: false,
             damaged: false,
             full: false,
             fail_next: false,
@@ -71,6 +84,7 @@ impl Disk {
             faults: options.faults,
             planted,
             rng: Rng::stream(options.seed, Subject::Disk(place as u32)),
+            check_rng: Rng::stream(options.seed, Subject::DiskChecks(place as u32)),
         }
     }
 
@@ -81,21 +95,57 @@ impl Disk {
         gossip_storage::Disk::open(dir, identity, self.planted)
     }
 
-    /// Opens the store for a new process, and returns its contents.
+    /// Opens the store for a new process, and returns its contents and whether they are what was written.
     ///
     /// # Errors
     /// The node refuses to start.
-    pub fn recover(&mut self) -> Result<Recovered, StoreError> {
+    pub fn recover(&mut self) -> Result<(Recovered, Checked), StoreError> {
         let Opened { disk, identity_file: identity, recovered } = self.open(&self.fs)?;
         self.store =
             Some(Store { disk, identity, queue: WriteQueue::default(), waiting: Vec::new(), syncing: Vec::new() });
         self.terms = recovered.entries.iter().map(|entry| (entry.index, entry.term)).collect();
-        Ok(recovered)
+        let checked = self.check_recovered(&recovered);
+        self.expected = Some(Expected::new(&recovered));
+        Ok((recovered, checked))
     }
 
     /// Writes the first snapshot of an initial cluster member.
     pub fn format(&mut self, snapshot: &SnapshotRecord) {
         self.open(&self.fs).and_then(|mut opened| opened.disk.found(snapshot)).expect("a new disk has no faults");
+        self.expected = Some(Expected::new(&Recovered { snapshot: Some(snapshot.clone()), ..Recovered::default() }));
+    }
+
+    /// Encodes a snapshot into the store, as the service's snapshot thread does. The record has no data. Also returns whether
+    /// the data can be read back.
+    ///
+    /// # Errors
+    /// The write failed, and the process must exit.
+    pub fn encode(&mut self, frozen: Frozen) -> Result<(SnapshotRecord, Checked), StoreError> {
+        // After an error the store must not be used again.
+        let store = self.store.take().expect("only a running process encodes");
+        let record = store.disk.snapshots().encode(frozen)?;
+        self.store = Some(store);
+        let checked = self.read_snapshot(record.index).map(|data| {
+            if let Some(expected) = &mut self.expected {
+                expected.encoded(record.index, data.unwrap_or_default());
+            }
+        });
+        Ok((record, checked))
+    }
+
+    /// Reads an encoded snapshot piece by piece, as the service does to send it. `None` if a newer one has replaced it.
+    ///
+    /// # Errors
+    /// A piece cannot be read, or the pieces do not add up to the snapshot's size.
+    pub fn read_snapshot(&self, index: u64) -> Result<Option<Vec<u8>>, Violation> {
+        let snapshots = self.store.as_ref().expect("only a running process reads").disk.snapshots();
+        let Some((size, pieces)) = snapshots.read(index, snapshots.piece_size()) else { return Ok(None) };
+        let unreadable = |why| Violation::new(Rule::Disk, format!("cannot read its snapshot at {index}: {why}"));
+        let data = pieces.collect::<Result<Vec<_>, _>>().map_err(unreadable)?.concat();
+        ensure(data.len() as u64 == size, Rule::Disk, || {
+            format!("reads {} bytes of its snapshot at {index}, which has {size}", data.len())
+        })?;
+        Ok(Some(data))
     }
 
     /// Queues a write. Returns its ticket if it need not wait for the disk.
@@ -154,10 +204,20 @@ impl Disk {
         let mut store = self.store.take().expect("only a running process syncs");
         let batch = std::mem::take(&mut store.syncing);
         store.identity.set_level(level)?;
-        store.disk.write(&batch)?;
+        if let Err(error) = store.disk.write(&batch) {
+            self.interrupted(batch);
+            return Err(error);
+        }
+        self.removed_entries |= self.expected.as_mut().is_some_and(|expected| expected.written(&batch));
         let done = store.queue.settle(Ticket(batch.last().map_or(0, |write| write.ticket)));
         self.store = Some(store);
         Ok(done)
+    }
+
+    fn interrupted(&mut self, batch: Vec<Persist>) {
+        if let Some(expected) = &mut self.expected {
+            expected.interrupted(batch);
+        }
     }
 
     /// The machine loses power, possibly in the middle of a batch.
@@ -170,6 +230,7 @@ impl Disk {
                 self.fs.fail_after(operations, Failure::Crash);
                 // The write fails unless it finishes before the injected crash.
                 let _ = store.disk.write(&batch);
+                self.interrupted(batch);
             }
         }
         self.fs.lose_power(&mut self.rng, self.faults, reach);
@@ -188,6 +249,7 @@ impl Disk {
     /// Restores an older copy of the disk. Only other nodes can detect that.
     pub(super) fn set_back(&mut self, copy: SimFs) {
         self.fs = copy;
+        self.expected = None;
     }
 
     /// Replaces the disk by an empty one.
@@ -195,6 +257,7 @@ impl Disk {
         self.fs = SimFs::default();
         self.store = None;
         self.terms.clear();
+        self.expected = Some(Expected::default());
         self.damaged = false;
         self.full = false;
         self.fail_next = false;

@@ -329,7 +329,7 @@ impl World {
         self.conclude();
     }
 
-    /// Runs the final checks: every node's full state, the scan, and a restore from the backup.
+    /// Runs the final checks: every node's full state and disk, the scan, and a restore from the backup.
     fn conclude(&mut self) {
         for machine in &self.machines {
             if let Some(process) = &machine.process {
@@ -337,6 +337,10 @@ impl World {
             }
         }
         self.check_ledger();
+        for place in 0..self.machines.len() {
+            let checked = self.machines[place].disk.check_at_end();
+            self.check_node(place, checked);
+        }
         self.stranded = self.check_scan();
         if self.violation.is_none()
             && let Err(violation) = self.lose_and_restore()

@@ -41,7 +41,7 @@ use crate::faults::options::{Options, rate_fault};
 use crate::faults::schedule::Planned;
 use crate::history::Recorder;
 use crate::invariants::model::LeaseId;
-use crate::invariants::{Elections, Ledger, Logs, Rule, Violation};
+use crate::invariants::{Checked, Elections, Ledger, Logs, Rule, Violation};
 use crate::reach::{Event as Rare, Reach};
 use crate::rng::{Rng, Subject};
 use crate::trace::Trace;
@@ -413,6 +413,15 @@ impl World {
     fn fail(&mut self, violation: Violation) {
         self.trace.line(self.queue.now(), || format!("VIOLATION {violation}"));
         self.violation.get_or_insert(violation);
+    }
+
+    /// Fails the run if a check of this node's internal state has failed.
+    fn check_node(&mut self, place: usize, checked: Checked) {
+        if let Err(Violation { rule, what }) = checked
+            && !self.blind
+        {
+            self.fail(Violation::new(rule, format!("n{} {what}", place + 1)));
+        }
     }
 
     /// Fails the run if the ledger has found a violation.

@@ -49,6 +49,8 @@ pub(super) struct Process {
     pub(super) outbox: Outbox<Box<Message>>,
     /// The index of a received snapshot that is not applied yet.
     pub(super) installing: Option<u64>,
+    /// When the process last handled a message from each peer, by its own clock.
+    pub(super) last_contact: BTreeMap<NodeId, Time>,
     pub(super) calls: BTreeMap<Token, Caller>,
     /// The inputs that arrived during a pause. `None` if the process is running.
     pub(super) stopped: Option<Vec<Input<Watched>>>,
@@ -63,6 +65,14 @@ pub(super) struct Process {
     pub(super) talk: Option<GossipNode>,
     /// The build that each peer last announced.
     pub(super) peer_builds: BTreeMap<NodeId, Known>,
+}
+
+impl Process {
+    pub(super) fn record_contact(&mut self, input: &Input<Watched>, now: Time) {
+        if let Input::Message(message) = input {
+            self.last_contact.insert(message.from, now);
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -25,7 +25,7 @@ impl World {
         if machine.process.is_some() || machine.retired || machine.disk.is_full() {
             return;
         }
-        let recovered = match machine.disk.recover() {
+        let (recovered, checked) = match machine.disk.recover() {
             Ok(recovered) => recovered,
             Err(why) if !machine.disk.is_damaged() => {
                 let problem = format!("n{} fails to start although its disk is healthy: {why}", place + 1);
@@ -54,6 +54,7 @@ impl World {
             group,
             outbox: Default::default(),
             installing: None,
+            last_contact: Default::default(),
             calls: Default::default(),
             stopped: None,
             received: Default::default(),
@@ -73,6 +74,7 @@ impl World {
             let what = format!("n{} started normally although its disk is corrupt", place + 1);
             return self.fail(Violation::new(Rule::Disk, what));
         }
+        self.check_node(place, checked);
         self.drain(place);
         self.start_gossip(place);
     }
@@ -142,6 +144,7 @@ impl World {
         let time = machine.clock.read(now);
         for batch in self.backlog_batches(place, inputs) {
             let Some(process) = &mut self.machines[place].process else { return };
+            batch.iter().for_each(|input| process.record_contact(input, time));
             process.group.handle_all(time, batch);
             self.release_held(place);
             self.drain(place);

@@ -33,7 +33,9 @@ impl World {
         }
         #[cfg(feature = "mutants")]
         process.group.set_wall_clock(machine.clock.wall(now) / MILLI);
-        process.group.handle(machine.clock.read(now), input);
+        let time = machine.clock.read(now);
+        process.record_contact(&input, time);
+        process.group.handle(time, input);
         self.drain(place);
     }
 
@@ -107,6 +109,8 @@ impl World {
     }
 
     fn write(&mut self, place: usize, write: Persist) -> Option<Ticket> {
+        let checked = self.check_removals(place, &write.entries);
+        self.check_node(place, checked);
         let machine = &mut self.machines[place];
         if let Some(first) = write.entries.first().filter(|_| !self.blind) {
             let previous = machine.disk.term_before(first.index);
@@ -140,15 +144,27 @@ impl World {
         let machine = &mut self.machines[place];
         let Some(process) = machine.process.as_ref().filter(|_| machine.generation == generation) else { return };
         match machine.disk.end_sync(process.group.level(), &mut self.reach) {
-            Ok(Ticket(durable)) => self.persisted(place, durable),
+            Ok(Ticket(durable)) => {
+                let checked = machine.disk.check_after_sync();
+                self.check_node(place, checked);
+                self.persisted(place, durable);
+            }
             Err(why) => return self.give_up(place, &why),
         }
         self.sync(place);
     }
 
     pub(super) fn encoded(&mut self, place: usize, generation: u32, frozen: Frozen) {
-        if self.machines[place].generation == generation {
-            self.input(place, Input::Encoded(Box::new(frozen.encode())));
+        let machine = &mut self.machines[place];
+        if machine.generation != generation || machine.process.is_none() {
+            return;
+        }
+        match machine.disk.encode(frozen) {
+            Ok((record, checked)) => {
+                self.check_node(place, checked);
+                self.input(place, Input::Encoded(Box::new(record)));
+            }
+            Err(why) => self.give_up(place, &why),
         }
     }
 
@@ -174,12 +190,26 @@ impl World {
         self.places.get(node as usize).copied().filter(|&place| self.machines[place].id == node)
     }
 
-    fn transmit(&mut self, from: usize, message: Box<Message>) {
+    /// Adds the data to a snapshot that only the store holds. Returns whether the message is complete.
+    fn add_snapshot_data(&mut self, from: usize, message: &mut Message) -> bool {
+        if message.get_msg_type() != MessageType::MsgSnapshot || !message.get_snapshot().data.is_empty() {
+            return true;
+        }
+        let snapshot = message.mut_snapshot();
+        match self.machines[from].disk.read_snapshot(snapshot.get_metadata().index) {
+            Ok(Some(data)) => snapshot.data = data.into(),
+            Ok(None) => {}
+            Err(violation) => self.check_node(from, Err(violation)),
+        }
+        !snapshot.data.is_empty()
+    }
+
+    fn transmit(&mut self, from: usize, mut message: Box<Message>) {
         let now = self.queue.now();
         self.trace.mark(now, 0x400 | from as u64 | message.to << 8 ^ message.index << 24 ^ message.term << 48);
         let Some(to) = self.place_of(message.to) else { return };
         let journey = self.net.send(now, from, to, &mut self.reach);
-        let Some(first) = journey.first else {
+        let Some(first) = journey.first.filter(|_| self.add_snapshot_data(from, &mut message)) else {
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 let generation = self.machines[from].generation;
                 let node = message.to;

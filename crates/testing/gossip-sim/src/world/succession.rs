@@ -46,6 +46,14 @@ impl World {
         let disk = Recovered { snapshot: Some(record), ..Recovered::default() };
         let group: Group<Watched> = Group::read_through(disk, empty()).map_err(|e| restore_failed(e.to_string()))?;
         let mut successor = Successor { state: group.machine().state().clone(), index: group.status().applied };
+        let running = self.machines.iter().filter_map(|machine| machine.process.as_ref());
+        let last_index = running.map(|process| process.group.status().last_index).max().unwrap_or(0);
+        ensure(successor.index > last_index, Rule::AppliedPrefix, || {
+            format!(
+                "a restored log continues from index {}, but the original has reached {last_index}",
+                successor.index
+            )
+        })?;
         if self.planted == Planted::NONE {
             successor.state.check_invariants().map_err(|e| restore_failed(e.to_string()))?;
         }

@@ -27,7 +27,7 @@ fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
     let mut plan = Plan::new(seed, level, Length::Normal);
     // These seeds were found before cluster levels existed, and do not reach the bug under a later level's rules.
     plan.builds = Some(Builds::Old);
-    plan.cut.kinds = FaultSet::of(&Fault::DELAYS);
+    plan.cut.kinds = FaultSet::of(&Fault::INDEPENDENT);
     plan.planted = planted;
     run(&plan)
 }
