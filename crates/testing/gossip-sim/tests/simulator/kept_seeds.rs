@@ -59,6 +59,12 @@ fn a_node_is_not_downgraded_after_a_replacement_has_let_the_level_rise() {
     assert_eq!(run(&Plan::new(92_000_318, Level::Swarm, Length::Normal)).violation, None);
 }
 
+#[test]
+fn a_paused_run_is_finished_although_the_leaders_clock_is_slow() {
+    assert_eq!(run(&Plan::new(5_186_951_600, Radioactive, Length::Normal)).violation, None);
+    assert_eq!(run(&Plan::new(7_100_002_977, Radioactive, Length::Short)).violation, None);
+}
+
 #[cfg(feature = "mutants")]
 mod mutants {
     use super::*;

@@ -52,8 +52,9 @@ impl World {
     }
 
     /// Whether a limit may have caused this failure. The final phase then removes the limit, so that the run can finish.
+    /// If the leader's clock is slow, a queued request times out before it is rejected, and its last retry may reach a follower.
     pub(in crate::world) fn may_be_limited(&self, failure: Failure) -> bool {
-        failure.reason == "LEASE_HELD" && self.uses_limits()
+        (failure.reason == "LEASE_HELD" || failure.elsewhere) && self.uses_limits()
     }
 
     /// Records coverage of limits and skips.
