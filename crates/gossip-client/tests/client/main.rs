@@ -4,7 +4,9 @@
 
 mod calls;
 mod guard;
+mod guard_retries;
 mod late_answers;
+mod old_node;
 mod released;
 mod support;
 mod work;

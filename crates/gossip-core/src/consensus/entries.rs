@@ -74,6 +74,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_page_is_filled_before_the_next_one_begins() {
+        let mut entries = Entries::default();
+        (0..=2 * PAGE as u64).for_each(|index| entries.push(Entry { index, ..Entry::default() }));
+        assert_eq!(entries.0.iter().map(Vec::len).collect::<Vec<_>>(), [PAGE, PAGE, 1]);
+    }
+
+    #[test]
     fn truncating_both_ends_keeps_the_entries_between_and_allows_appends() {
         let entry = |index| Entry { index, data: vec![0; index as usize].into(), ..Entry::default() };
         for (from, to) in (1..=14).flat_map(|from| (from..=14).map(move |to| (from, to))) {

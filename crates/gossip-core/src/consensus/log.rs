@@ -232,3 +232,20 @@ pub(super) fn from_raft(snapshot: &Snapshot) -> SnapshotRecord {
         stored: None,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compaction_keeps_as_many_entries_as_both_limits_allow() {
+        let entries: Vec<Entry> = (1..=10).map(|index| Entry { index, ..Entry::default() }).collect();
+        let size = size_of(&entries[0]);
+        let mut log = Log::default();
+        log.append(&entries);
+        assert_eq!(log.cut(9, 5, u64::MAX), 4);
+        assert_eq!(log.cut(9, 5, 3 * size), 6);
+        assert_eq!(log.cut(9, 5, 3 * size - 1), 7);
+        assert_eq!(log.cut(9, 20, u64::MAX), 0);
+    }
+}

@@ -279,6 +279,20 @@ mod tests {
     }
 
     #[test]
+    fn removals_from_either_end_leave_no_leaf_empty_or_overfull() {
+        for keys in [(0..200).collect::<Vec<u32>>(), (0..200).rev().collect()] {
+            let mut tree = Tree::default();
+            (0..200).for_each(|key| tree.insert(key, ()));
+            for key in keys {
+                tree.remove(&key);
+                let sizes = tree.len().min(1)..FULL;
+                assert!(tree.leaves().all(|leaf| sizes.contains(&leaf.len())), "after removing {key}");
+            }
+            assert_eq!(tree.leaves().count(), 1);
+        }
+    }
+
+    #[test]
     fn rising_keys_that_mostly_leave_again_do_not_pile_up_nodes() {
         for stays in [100, u32::MAX] {
             let mut tree = Tree::default();

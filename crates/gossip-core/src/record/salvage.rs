@@ -171,3 +171,23 @@ fn join_parts(parts: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> impl Iterator<
     }
     snapshots.into_iter().map(|(index, (_, data))| (index, data))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::chunks::seal_chunk;
+    use super::*;
+
+    #[test]
+    fn a_removed_chunk_is_kept_only_if_a_snapshot_covers_it() {
+        let mut salvage = Salvage { snapshots: BTreeMap::from([(5, 1)]), ..Salvage::default() };
+        let chunks = [3..=5, 6..=7, 8..=9].map(|indexes| {
+            let entries: Vec<Entry> = indexes.map(|index| Entry { index, term: 1, ..Entry::default() }).collect();
+            seal_chunk(entries[0].index, &entries).remove(0)
+        });
+        chunks.iter().for_each(|chunk| salvage.change(&chunk.key, chunk.value.as_deref()));
+        salvage.change(&chunks[0].key, None);
+        salvage.change(&chunks[2].key, None);
+        assert_eq!(salvage.log.keys().copied().collect::<Vec<_>>(), [3, 4, 5, 6, 7]);
+        assert_eq!(salvage.reach(&SnapshotRecord { index: 5, term: 1, ..SnapshotRecord::default() }), 7);
+    }
+}

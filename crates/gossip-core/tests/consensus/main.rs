@@ -130,6 +130,17 @@ fn waiters_are_answered_in_order_once_they_are_released() {
 }
 
 #[test]
+fn waiters_are_refused_when_their_leader_steps_down() {
+    let mut net = Net::new(3, 6, Config::default());
+    let leader = net.await_leader();
+    let waiting = net.submit(leader, -1, SECOND * 60);
+    net.run(SECOND);
+    net.isolate(leader);
+    net.run(SECOND * 6);
+    assert_eq!(net.replies.get(&waiting), Some(&Reply::Refused(Refusal::NotLeader { leader: None })));
+}
+
+#[test]
 fn a_request_beyond_the_limit_is_rejected_immediately() {
     let mut net = Net::new(3, 8, Config { max_in_flight: 4, ..Config::default() });
     let leader = net.await_leader();

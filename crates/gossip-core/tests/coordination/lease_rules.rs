@@ -250,6 +250,13 @@ fn the_last_cursor_move_and_the_longest_stall_are_reported() {
 }
 
 #[test]
+fn at_level_0_no_stall_is_reported() {
+    let mut world = World::one_shard();
+    world.grant("s", "w");
+    assert_eq!(world.state.longest_stall(), None);
+}
+
+#[test]
 fn a_claim_and_an_acquire_see_the_same_leases() {
     let mut world = World::with_roots(vec![spec("a", "", "m"), spec("b", "m", "")]);
     assert_eq!(granted(world.ok("r", claim("w1"))).shard, shard_id("a"));

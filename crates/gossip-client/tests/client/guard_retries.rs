@@ -1,0 +1,60 @@
+//! Tests of what a lease guard retries, against a scripted node.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use gossip_client::{Client, Cursor, LeaseGuard, LeaseOptions, Options};
+use tokio::time::{sleep, timeout};
+
+use crate::support::{Node, Reply, refuse};
+
+fn options() -> LeaseOptions {
+    LeaseOptions::lease(Duration::from_secs(600))
+}
+
+fn client(node: &Node, retries: u32) -> Client {
+    let long = Duration::from_secs(60);
+    let options = Options { retries, attempt: long, deadline: long, ..Options::default() };
+    Client::lazy(vec![node.address.clone()], options).unwrap()
+}
+
+#[tokio::test]
+async fn a_write_is_repeated_only_after_rejected_credentials_and_stays_indefinite() {
+    let node =
+        Node::start(vec![Reply::Good, Reply::Lose, refuse("UNAUTHENTICATED"), refuse("CURSOR_REGRESSION")]).await;
+    let client = client(&node, 1);
+    let guard = LeaseGuard::acquire(&client, "r", "s", "w", options()).await.unwrap();
+    let error = guard.checkpoint(client.op_id(), Cursor::at("k")).await.unwrap_err();
+    assert_eq!((&error.reason[..], error.definite), ("CURSOR_REGRESSION", false));
+    assert_eq!(node.methods(), ["acquire", "checkpoint", "checkpoint", "checkpoint"]);
+}
+
+#[tokio::test]
+async fn a_claim_is_retried_with_its_op_id_during_an_outage() {
+    let node = Node::start(vec![Reply::Lose]).await;
+    let guard = LeaseGuard::next(&client(&node, 0), "r", "w", options()).await.unwrap().unwrap();
+    assert_eq!(guard.lease().shard, "first");
+    let seen = node.seen();
+    assert_eq!(seen[0].op_id, seen[1].op_id);
+}
+
+/// A release at shutdown blocks, and all of them share one time limit. A release on a live runtime must not use that up.
+#[tokio::test]
+async fn an_unanswered_release_does_not_prevent_the_next_one() {
+    let node = Node::start(vec![Reply::Good, Reply::Good]).await;
+    node.then(Reply::Never);
+    let client = client(&node, 0);
+    let first = LeaseGuard::acquire(&client, "r", "a", "w", options()).await.unwrap();
+    let second = LeaseGuard::acquire(&client, "r", "b", "w", options()).await.unwrap();
+    drop((first, second));
+    let releases = || {
+        let seen = node.seen().into_iter().filter(|seen| seen.method == "release");
+        seen.map(|seen| seen.op_id).collect::<BTreeSet<_>>().len()
+    };
+    let both_sent = async {
+        while releases() < 2 {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), both_sent).await.expect("a lease was not released");
+}
