@@ -43,6 +43,8 @@ events! {
     CallUnanswered: "call-unanswered",
     /// A retry got the response of an earlier log entry.
     ResponseReplayed: "response-replayed",
+    /// The client library retried a call whose response was lost, and got the original response.
+    ClientRetried: "client-retried",
     /// A renewal requested less time than its lease had left.
     ShortRenewal: "short-renewal",
     /// On the shared client, a response arrived before that of an earlier call.

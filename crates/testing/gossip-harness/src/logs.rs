@@ -1,7 +1,7 @@
 //! Finds panics and errors in the nodes' logs.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read, Seek, SeekFrom};
+use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -10,7 +10,20 @@ use anyhow::{Context, Result};
 /// The number of errors that are kept for each log. The others are only counted.
 const KEPT: usize = 5;
 
-/// The first few panics and errors in a log, with line numbers, and their total count.
+/// The start of the line that [`note_damage`] writes.
+const DAMAGE_NOTE: &str = "gossip-verify damaged this node's disk:";
+
+/// Records deliberate damage in the log of a stopped node.
+///
+/// # Errors
+/// When the file cannot be written.
+pub fn note_damage(path: &Path, what: &str) -> Result<()> {
+    let written = File::options().append(true).open(path).and_then(|mut log| writeln!(log, "{DAMAGE_NOTE} {what}"));
+    written.with_context(|| format!("writing {}", path.display()))
+}
+
+/// The first few panics and errors in a log, with line numbers, and their total count. After deliberate damage, errors of the
+/// database are expected until a process has opened its store.
 ///
 /// # Errors
 /// When the file cannot be read.
@@ -18,10 +31,12 @@ pub fn bad_lines(path: &Path) -> Result<(Vec<String>, usize)> {
     let file = File::open(path).with_context(|| format!("opening {}", path.display()))?;
     let mut kept = Vec::new();
     let mut count = 0;
+    let mut is_damaged = false;
     for (number, line) in BufReader::new(file).split(b'\n').enumerate() {
         let line = line.with_context(|| format!("reading {}", path.display()))?;
         let line = String::from_utf8_lossy(&line);
-        if is_bad(&line) {
+        is_damaged = line.contains(DAMAGE_NOTE) || (is_damaged && !line.contains(r#""message":"starting""#));
+        if is_bad(&line) && !(is_damaged && line.contains(r#""target":"sled"#)) {
             count += 1;
             if kept.len() < KEPT {
                 kept.push(format!("{}: {}", number + 1, line.trim_end()));
@@ -163,6 +178,21 @@ mod tests {
         let panic = "thread 'main' panicked at a.rs:1:1:\nno room\nnote: run with `RUST_BACKTRACE=1`\n";
         assert_eq!(message(panic, 0).unwrap(), "thread 'main' panicked at a.rs:1:1: no room");
         assert_eq!(message("of another life\n", 16), None);
+    }
+
+    #[test]
+    fn database_errors_are_expected_only_between_deliberate_damage_and_the_next_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("n1.log");
+        let database = r#"{"level":"ERROR","target":"sled::pagecache"}"#;
+        let other = r#"{"level":"ERROR","target":"gossip_worker"}"#;
+        let starting = r#"{"level":"INFO","message":"starting"}"#;
+        std::fs::write(&path, format!("{database}\n")).unwrap();
+        note_damage(&path, "a bit flipped").unwrap();
+        let mut log = File::options().append(true).open(&path).unwrap();
+        writeln!(log, "{database}\n{other}\n{starting}\n{database}").unwrap();
+        let expected = [format!("1: {database}"), format!("4: {other}"), format!("6: {database}")];
+        assert_eq!(bad_lines(&path).unwrap().0, expected);
     }
 
     #[test]

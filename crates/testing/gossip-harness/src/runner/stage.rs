@@ -88,6 +88,7 @@ impl<'a> Stage<'a> {
         let side_load = SideLoad::start(&side_load::Context {
             client: shared.shared_client.clone(),
             nodes: shared.nodes.clone(),
+            tls: shared.tls.clone(),
             recorder: self.recorder.clone(),
             events: self.events.clone(),
             seed: spec.seed,

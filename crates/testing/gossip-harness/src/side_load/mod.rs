@@ -6,11 +6,12 @@ mod backups;
 mod guards;
 mod overtaking;
 pub mod restore;
+mod retries;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec};
+use gossip_client::{Client, Consistency, Error, LeaseRef, Reason, RunStatus, ShardSpec, Tls};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -26,6 +27,8 @@ pub struct Context {
     pub client: Client,
     /// The nodes.
     pub nodes: Vec<NodeAddress>,
+    /// The credentials for further clients.
+    pub tls: Option<Tls>,
     /// The history.
     pub recorder: Recorder,
     /// The rare events.
@@ -75,6 +78,7 @@ impl SideLoad {
         }
         tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
+        tasks.spawn(until_over(context.over.clone(), retries::run(context.clone(), violations.clone())));
         SideLoad { tasks, guards, violations }
     }
 

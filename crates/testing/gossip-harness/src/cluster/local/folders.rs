@@ -9,6 +9,7 @@ use tokio::process::Command;
 
 use super::{Cluster, Membership, STOP_TIMEOUT};
 use crate::cluster::damage::{self, Damaged};
+use crate::logs;
 use crate::power_loss::Disk;
 use crate::schedule::Damage;
 
@@ -16,6 +17,8 @@ use crate::schedule::Damage;
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The exit code of a node that detects a damaged disk.
 const DAMAGED: i32 = 3;
+/// The exit code of an export that may lack entries, such as a torn last write.
+const INCOMPLETE_EXPORT: i32 = 4;
 
 impl Cluster {
     /// Creates an initial member's data folder from the plan's backup, if there is one.
@@ -34,7 +37,7 @@ impl Cluster {
         let mut command = Command::new(&self.plan.binary);
         command.arg("export").arg("--data").arg(data).arg("-").stdin(Stdio::null()).kill_on_drop(true);
         let output = command.output().await.with_context(|| format!("exporting {}", data.display()))?;
-        Ok(output.status.success().then_some(output.stdout))
+        Ok(matches!(output.status.code(), Some(0 | INCOMPLETE_EXPORT)).then_some(output.stdout))
     }
 
     /// Restarts a node on its data with the `newer` build or the older one. A node that is down gets that build at its next start.
@@ -58,22 +61,35 @@ impl Cluster {
         self.plan.older.is_some()
     }
 
-    /// Kills these nodes at the same moment, and discards everything that they have not synced.
+    /// Kills these nodes at the same moment, and discards everything that they have not synced. Their syncs stop completing
+    /// shortly before, so that a node that acknowledges a write too early always loses it.
     ///
     /// # Errors
     /// A node is not running, or its disk could not be rebuilt.
     pub async fn lose_power(&mut self, numbers: &[usize]) -> Result<()> {
+        /// Longer than the slowest scheduled sync, which may be in progress.
+        const BLOCKED_FOR: Duration = Duration::from_millis(400);
+        const FOREVER_MS: u64 = 1_000_000;
+        self.delay_syncs(numbers.iter().copied(), FOREVER_MS)?;
+        tokio::time::sleep(BLOCKED_FOR).await;
+        let killed = self.kill_together(numbers).await;
+        self.delay_syncs(numbers.iter().copied(), 0)?;
+        killed?;
+        // A process that had only just been started may not have loaded the sync recorder. In that case it has written nothing.
+        let disks = numbers.iter().filter_map(|&number| self.nodes[number].disk.clone());
+        let (used, unused): (Vec<Disk>, Vec<Disk>) = disks.partition(Disk::was_used);
+        let disks = if used.is_empty() { unused } else { used };
+        tokio::task::spawn_blocking(move || disks.iter().try_for_each(Disk::lose_power)).await?
+    }
+
+    async fn kill_together(&mut self, numbers: &[usize]) -> Result<()> {
         for &number in numbers {
             self.nodes[number].process.pause()?;
         }
         for &number in numbers {
             self.kill(number).await?;
         }
-        // A process that had only just been started may not have loaded the sync recorder. In that case it has written nothing.
-        let disks = numbers.iter().filter_map(|&number| self.nodes[number].disk.clone());
-        let (used, unused): (Vec<Disk>, Vec<Disk>) = disks.partition(Disk::was_used);
-        let disks = if used.is_empty() { unused } else { used };
-        tokio::task::spawn_blocking(move || disks.iter().try_for_each(Disk::lose_power)).await?
+        Ok(())
     }
 
     /// Makes each sync of these nodes take this much longer.
@@ -102,8 +118,9 @@ impl Cluster {
         let Damaged { what, is_live } =
             damage::damage(&node.data, damage).with_context(|| format!("damaging {}", node.data.display()))?;
         let damaged = damage::copy(&node.data).context("copying the data folder")?;
-        node.process.start()?;
         let name = node.name.clone();
+        logs::note_damage(&self.log(number), &what)?;
+        self.nodes[number].process.start()?;
         let begun = Instant::now();
         while begun.elapsed() < REFUSAL_TIMEOUT {
             if let Some((code, words)) = self.nodes[number].process.ended(Duration::from_millis(100)).await {
