@@ -17,8 +17,6 @@ use crate::schedule::Damage;
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The exit code of a node that detects a damaged disk.
 const DAMAGED: i32 = 3;
-/// The exit code of an export that may lack entries, such as a torn last write.
-const INCOMPLETE_EXPORT: i32 = 4;
 
 impl Cluster {
     /// Creates an initial member's data folder from the plan's backup, if there is one.
@@ -37,7 +35,7 @@ impl Cluster {
         let mut command = Command::new(&self.plan.binary);
         command.arg("export").arg("--data").arg(data).arg("-").stdin(Stdio::null()).kill_on_drop(true);
         let output = command.output().await.with_context(|| format!("exporting {}", data.display()))?;
-        Ok(matches!(output.status.code(), Some(0 | INCOMPLETE_EXPORT)).then_some(output.stdout))
+        Ok(output.status.success().then_some(output.stdout))
     }
 
     /// Restarts a node on its data with the `newer` build or the older one. A node that is down gets that build at its next start.
