@@ -1,4 +1,4 @@
-//! The items of a shard that have not been started, shared between its holder and idle workers.
+//! A shard's unstarted items, which its lease holder can split off for idle workers.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ pub struct Backlog {
 #[derive(Debug)]
 struct Unstarted {
     items: Range<u64>,
-    /// The item at which a split was attempted whose outcome is unknown.
+    /// The split point of an earlier split request whose outcome is unknown.
     undecided: Option<u64>,
 }
 
@@ -66,7 +66,7 @@ impl Backlog {
             self.over_limit.store(demand.release, Ordering::Relaxed);
             if demand.split {
                 match self.split(guard, &key).await {
-                    // A waiting worker has probably claimed the new shard already.
+                    // A waiting worker has probably claimed the new shard already, so check again at once.
                     Ok(true) => continue,
                     Ok(false) => {}
                     Err(error) => return error,

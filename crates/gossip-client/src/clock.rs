@@ -1,4 +1,4 @@
-//! The holder's clock.
+//! The monotonic clock with which a worker times its leases.
 
 use std::fmt;
 use std::sync::Arc;

@@ -33,7 +33,7 @@ impl Backup {
     /// The connection broke. Start a new backup.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
         let piece = self.0.message().await.map_err(|status| Error {
-            // A backup has no side effects, so the error is definite.
+            // A backup has no side effects, so the failed call certainly changed nothing.
             definite: true,
             ..Error::from_status(&status, "backup")
         })?;
@@ -163,7 +163,7 @@ impl Client {
     /// # Errors
     /// `BAD_CHANGE` if the node was not added.
     pub async fn join(&self, node: &str, address: &str) -> Result<JoinResponse, Error> {
-        // This is only a query. A node reports its real level when it joins.
+        // This call is only a query. A node reports its supported cluster level when it really joins.
         let request = v1::JoinRequest { node: node.into(), address: address.into(), level: u32::MAX };
         self.unary(Kind::Read, request).await
     }

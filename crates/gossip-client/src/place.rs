@@ -15,8 +15,8 @@ tokio::task_local! {
 /// The position of a call in the cluster's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogPlace {
-    /// The entry that decided the response. For a read, this is the newest entry it reflects. Pass it to
-    /// [`Client::at_least`](crate::Client::at_least) to see the call's effect on any node.
+    /// The index of the log entry that produced the response. For a read, this is the newest entry it reflects. Pass it
+    /// to [`Client::at_least`](crate::Client::at_least) to see the call's effect on any node.
     pub index: u64,
     /// The entry in which the mutation took effect. It is below `index` for a replayed response. It is 0 for reads and
     /// rejections, and if the service has forgotten it.
@@ -65,7 +65,7 @@ impl LogPlace {
 
 /// A response from the service.
 pub(crate) trait Answer {
-    /// Its log position, if it includes one.
+    /// The response's log position, if it includes one.
     fn place(&self) -> Option<LogPlace> {
         None
     }

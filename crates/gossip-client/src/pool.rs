@@ -22,7 +22,7 @@ pub(crate) struct Connection {
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
-    /// The node that the last response or leader hint pointed to.
+    /// Keep using the node that sent the last response, or that the last leader hint named.
     Stay,
     /// The leader, whose address was reported by the node at `from`.
     To { leader: String, from: String },
@@ -62,7 +62,7 @@ struct State {
     silent: HashMap<String, Silence>,
     /// How many times the client has switched away from an address.
     turns: u64,
-    /// For each endpoint, the number of the last switch away from it.
+    /// For each endpoint, the value of `turns` when the client last switched away from it.
     left: HashMap<String, u64>,
     /// The remaining time budget for releasing leases at runtime shutdown.
     last_wait: Duration,

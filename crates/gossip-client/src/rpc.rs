@@ -91,7 +91,7 @@ macro_rules! rpcs {
     };
 }
 
-// `as` gives the RPC's name in a pipeline.
+// The name after `as` is the RPC's variant in the pipeline protocol.
 rpcs! {
     ClusterService.Status(StatusRequest) -> StatusResponse;
     ClusterService.Members(MembersRequest) -> MembersResponse;

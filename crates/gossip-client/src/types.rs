@@ -39,11 +39,11 @@ impl Cursor {
 /// A root shard to register.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardSpec {
-    /// Its name, unique in the run.
+    /// The shard's name, unique in the run.
     pub shard: String,
     /// The shard's keys. Root shards must not overlap.
     pub range: Range,
-    /// Opaque to the service; children inherit it.
+    /// User metadata. It is opaque to the service, and child shards inherit it.
     pub metadata: Vec<u8>,
 }
 
@@ -57,9 +57,9 @@ impl ShardSpec {
 /// Identifies a lease. Every write under the lease carries it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct LeaseRef {
-    /// The shard.
+    /// The shard's name.
     pub shard: String,
-    /// The holder.
+    /// The id of the worker that holds the lease.
     pub worker: String,
     /// The fence of the grant.
     pub fence: u64,
@@ -80,9 +80,9 @@ pub struct Grant {
     pub believed_until: Moment,
     /// The shard's keys.
     pub range: Range,
-    /// Where the last holder stopped.
+    /// The last checkpoint, from which the new holder resumes.
     pub cursor: Option<Cursor>,
-    /// As registered.
+    /// The metadata that the shard was registered with.
     pub metadata: Vec<u8>,
 }
 
@@ -100,7 +100,7 @@ pub struct Renewal {
 /// A shard made by a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Child {
-    /// Its name.
+    /// The new shard's name.
     pub shard: String,
     /// The shard's keys.
     pub range: Range,
@@ -115,9 +115,9 @@ pub enum RunStatus {
     Active,
     /// All shards are finished.
     Done,
-    /// Ended by `fail`.
+    /// The run was ended by a `fail` request.
     Failed,
-    /// Ended by `cancel`.
+    /// The run was ended by a `cancel` request.
     Cancelled,
 }
 
@@ -128,11 +128,11 @@ pub enum ShardStatus {
     Active,
     /// Set aside until an operator unparks it.
     Parked,
-    /// Processed to its end.
+    /// The whole range has been processed.
     Done,
-    /// Replaced by its children.
+    /// The shard was split, and replaced by its children.
     Split,
-    /// Its run failed or was cancelled.
+    /// The shard's run failed or was cancelled.
     Cancelled,
 }
 
@@ -182,13 +182,13 @@ impl fmt::Display for ShardStatus {
 /// A run with its shard counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunInfo {
-    /// Its name.
+    /// The run's name.
     pub run: String,
     /// The status of a run.
     pub status: RunStatus,
     /// The metadata that the run was created with.
     pub metadata: Vec<u8>,
-    /// Why it failed or was cancelled; empty otherwise.
+    /// Why the run failed or was cancelled; empty otherwise.
     pub reason: String,
     /// The number of registered root shards.
     pub roots: u64,
@@ -217,20 +217,20 @@ pub struct RunLoad {
 pub struct Counts {
     /// The number of active shards, leased or not.
     pub active: u64,
-    /// Parked.
+    /// The number of parked shards.
     pub parked: u64,
-    /// Done.
+    /// The number of completed shards.
     pub done: u64,
-    /// Split.
+    /// The number of shards that were replaced by their children.
     pub split: u64,
-    /// Cancelled.
+    /// The number of cancelled shards.
     pub cancelled: u64,
 }
 
 /// The state of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShardInfo {
-    /// Its name.
+    /// The shard's name.
     pub shard: String,
     /// The shard that this one was split from.
     pub parent: Option<String>,
@@ -244,9 +244,9 @@ pub struct ShardInfo {
     pub lease: Option<LeaseRecord>,
     /// How far the shard has been processed.
     pub cursor: Option<Cursor>,
-    /// As registered.
+    /// The metadata that the shard was registered with.
     pub metadata: Vec<u8>,
-    /// Why it is parked. A skipped or cancelled shard keeps the reason.
+    /// Why the shard is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,
 }
 
@@ -274,14 +274,14 @@ pub struct ShardSummary {
     pub shard: ShardInfo,
     /// As in [`ShardProgress::moved_ms`].
     pub moved_ms: Option<u64>,
-    /// Whether it is done because an operator skipped it. Its keys beyond the cursor were not processed.
+    /// Whether the shard is done because an operator skipped it. Its keys beyond the cursor were not processed.
     pub skipped: bool,
 }
 
 /// A recorded lease. It is live while the lease clock is below its deadline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
-    /// The holder.
+    /// The id of the worker that holds the lease.
     pub worker: String,
     /// When the lease was granted or last renewed, in milliseconds on the lease clock.
     pub granted_ms: u64,

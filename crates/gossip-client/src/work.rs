@@ -103,7 +103,7 @@ enum End {
 }
 
 impl Shard {
-    /// Its name.
+    /// The shard's name.
     pub fn name(&self) -> &str {
         &self.guard.lease().shard
     }
@@ -202,7 +202,7 @@ impl Shard {
             () = lease_lost(guard) => return Ok(End::Left),
         };
         let (finish, end) = match outcome {
-            // The lease is lost, or `each` itself ended it.
+            // The lease is lost, or the callback has released or finished the shard.
             _ if guard.check().is_err() => return Ok(End::Left),
             Ok(()) => (Finish::Complete, End::Completed),
             Err(failure) if is_transient(&*failure) => {

@@ -64,7 +64,7 @@ impl AtomicFile {
     }
 }
 
-/// Best effort: a file that belongs to another user stays.
+/// Removes temporary files that killed processes left behind. Best effort: another user's file is not removed.
 fn remove_abandoned(directory: &Path) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())

@@ -27,15 +27,15 @@ pub const LONGEST_HEAD: usize = 1 << 20;
 /// The header of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// The id of the cluster that it was taken from.
+    /// The id of the cluster that the backup was taken from.
     pub cluster: String,
     /// The last log index that the backup includes.
     pub index: u64,
-    /// That entry's term.
+    /// The Raft term of the last included entry.
     pub term: u64,
     /// The cluster's level.
     pub level: u32,
-    /// The lease clock at that entry.
+    /// The lease clock at the last included entry, in milliseconds.
     pub lease_clock_ms: u64,
     /// The cluster's members.
     pub members: Vec<Member>,
@@ -59,9 +59,9 @@ impl fmt::Display for Head {
 /// A member at the time of the backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Its name.
+    /// The node's name.
     pub node: String,
-    /// Its address.
+    /// The node's address.
     pub address: String,
 }
 

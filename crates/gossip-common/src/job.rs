@@ -25,7 +25,7 @@ pub struct Job {
     pub items: u64,
     /// Identifies the input: `FROM..TO` for ids and dates, and the SHA-256 of a list.
     pub input: String,
-    /// The user's own text.
+    /// Free-form metadata from the user.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub metadata: String,
 }
@@ -78,7 +78,7 @@ impl Job {
     }
 }
 
-/// The history of the item at a shard's cursor.
+/// The attempts and failures of the item at a shard's cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShardState {

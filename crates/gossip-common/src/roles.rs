@@ -7,10 +7,10 @@ use crate::names;
 /// The prefix of a role's URI.
 pub const SCHEME: &str = "gossip:";
 
-/// The scope that matches every tenant or node.
+/// The wildcard scope, which matches every tenant or node.
 pub const ANY: &str = "*";
 
-/// The kind of a role. Among the client roles, each includes the ones before it.
+/// The kind of a role. Each client role includes the permissions of those listed before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RoleKind {
     Node,

@@ -24,7 +24,7 @@ impl Level {
     /// The highest level that this build supports.
     pub const NEWEST: Level = Level(2);
 
-    /// The first cluster level that is recorded in snapshots.
+    /// The first cluster level at which snapshots record their level.
     pub(crate) const FIRST_NAMED: Level = Level(1);
 
     /// The first cluster level with lease limits and skipped shards.

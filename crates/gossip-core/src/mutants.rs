@@ -101,7 +101,7 @@ mutants! {
     AckBeforeCommit = "ack-before-commit",
     /// A restart forgets the last log entry although it was synced (violates invariant S8).
     RestartDropsTail = "restart-drops-tail",
-    /// A waiter is granted the lease without a log entry (violates invariant S1).
+    /// A queued request is granted the lease without a log entry (violates invariant S1).
     WaiterGrantedUnasked = "waiter-granted-unasked",
     /// Recovery reports a gap in a log that starts right after its snapshot (a node must recover from a crash).
     RecoverySeesAHole = "recovery-sees-a-hole",
@@ -121,7 +121,7 @@ mutants! {
     LevelRaisedUnasked = "level-raised-unasked",
     /// A snapshot uses the newest format, whatever the cluster's level (older nodes stop).
     FormatBeforeLevel = "format-before-level",
-    /// A restored cluster reuses the fences of the lost one (violates invariant S2).
+    /// A restored cluster reuses the fences of the original cluster (violates invariant S2).
     RestoreKeepsFences = "restore-keeps-fences",
     /// A holder times its lease from the response instead of from the request (violates invariant S1 on the client).
     HolderCountsFromAnswer = "holder-counts-from-answer",

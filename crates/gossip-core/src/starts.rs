@@ -1,9 +1,9 @@
 //! Detects a disk that was rolled back to an older copy, by tracking process starts.
 //!
-//! Such a node has lost what it acknowledged since the copy was made, and could help a majority to undo those writes. So each
-//! start increments a counter and stores a random mark before the node sends anything, and every node records the newest start
-//! that it has seen of each peer. A node that presents an older start, or a different mark for the recorded start, was rolled
-//! back.
+//! Such a node has lost what it acknowledged since the copy was made, and could help a majority to undo those writes.
+//! So each start increments a counter and stores a random nonce (a mark) before the node sends anything, and every node
+//! records the newest start that it has seen of each peer. A node that presents an older start, or a different mark for
+//! the recorded start, was rolled back.
 //!
 //! A copy that was taken after the newest start that any peer has seen cannot be detected.
 
@@ -21,18 +21,18 @@ pub const MARKS: usize = 64;
 pub struct Start {
     /// The start counter, from 1. Zero if the peer does not report it.
     pub count: u64,
-    /// The marks of the newest starts, ending with this one's.
+    /// The random nonces of the most recent starts, ending with this start's.
     pub marks: VecDeque<u64>,
 }
 
 impl Start {
-    /// The mark of the start with this number, if it is kept.
+    /// The nonce of the start with this number, if it is still stored.
     fn mark(&self, count: u64) -> Option<u64> {
         let back = usize::try_from(self.count.checked_sub(count)?).ok()?;
         self.marks.iter().rev().nth(back).copied()
     }
 
-    /// Whether this start can be the same as, or a successor of, the start with this count and mark.
+    /// Whether this start is the same as, or a successor of, the start with this count and nonce.
     fn follows(&self, (count, mark): (u64, u64)) -> bool {
         count <= self.count && self.mark(count).is_none_or(|own| own == mark)
     }
@@ -42,14 +42,14 @@ impl Start {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Starts {
     own: Start,
-    /// The count and mark of the newest start seen of each peer.
+    /// For each peer, the count and nonce of its newest known start.
     met: BTreeMap<u64, (u64, u64)>,
     /// Why this disk must not be used again.
     pub set_back: Option<String>,
 }
 
 impl Starts {
-    /// Records a new start with a unique mark. It must be persisted before it is announced.
+    /// Records a new start with a unique nonce. It must be persisted before it is announced.
     pub fn begin(&mut self, mark: u64) {
         self.own.count += 1;
         self.own.marks.push_back(mark);

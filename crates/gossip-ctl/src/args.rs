@@ -403,7 +403,7 @@ pub enum ShardCommand {
     },
 }
 
-/// A lease to take.
+/// The arguments for acquiring a lease.
 #[derive(Args, Debug)]
 pub struct NewLease {
     /// The worker id
@@ -417,7 +417,7 @@ pub struct NewLease {
     pub wait: Duration,
 }
 
-/// A lease that is held.
+/// The arguments that identify a held lease.
 #[derive(Args, Debug)]
 pub struct Held {
     pub run: String,

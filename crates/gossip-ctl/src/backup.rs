@@ -16,7 +16,7 @@ use super::{Failure, print, show};
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let unwritable = |e: std::io::Error| Failure::Internal(format!("cannot write {}: {e}", file.display()));
     check_target(global, file).map_err(Failure::Usage)?;
-    // Create the file first, so that a wrong path costs the cluster nothing.
+    // Create the file first, so that an invalid path fails before the cluster does any work.
     let mut target = if file == Path::new("-") { None } else { Some(AtomicFile::create(file).map_err(unwritable)?) };
     let consistency = if global.stale { Consistency::Stale } else { Consistency::Linearizable };
     let mut stream = client.backup(consistency).await?;

@@ -39,7 +39,7 @@ where
     responses
 }
 
-/// A command with one response from the cluster as a whole.
+/// A command that sends one request to the cluster, rather than one to each node.
 pub(super) enum Call {
     Cluster(ClusterCommand),
     Run(RunCall),
@@ -53,7 +53,8 @@ pub(super) async fn call(client: &Client, global: &Global, op: OpId, call: Call)
     let (report, place) = with_place(execute(&client, global.consistency(), op, call)).await;
     let mut report = report?;
     if let Some(place) = place {
-        // The effect index stays the same when a response is replayed.
+        // Print the index at which the mutation took effect, which stays the same when a retry gets the stored
+        // response.
         let index = if place.effect_index > 0 { place.effect_index } else { place.index };
         show::add(&mut report.json, json!({ "index": index }));
     }
@@ -129,9 +130,10 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
     }
 }
 
-/// The current lease clock. The clock of a read advances only with writes, so an expired lease could look live by it.
+/// The current lease clock. The clock in a read's response advances only with writes, so it could make an expired lease
+/// look live.
 async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
-    // The status has no log position, and must not erase that of the read.
+    // The status call has no log position. Give it its own scope, so that it does not overwrite the read's position.
     let now = with_place(client.status()).await.0.map_or(0, |node| node.lease_clock_now_ms);
     now.max(read.lease_clock_ms)
 }

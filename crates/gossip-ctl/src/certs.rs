@@ -109,7 +109,7 @@ struct Request {
 impl Request {
     fn new(roles: Vec<String>, args: &IssueArgs) -> Self {
         let default = match roles[0].strip_prefix("node/") {
-            // `ca.key` is taken, and some file systems ignore case.
+            // The name `ca` would overwrite `ca.key`. Some file systems ignore case.
             Some(name) if !name.eq_ignore_ascii_case("ca") => name.to_owned(),
             _ => roles.join("-").replace('/', "-"),
         };

@@ -1,7 +1,7 @@
 //! `gossipctl check`: whether the machines of a cluster are fast enough for it.
 //!
-//! Followers start an election when they hear nothing from the leader for the election timeout. So a machine is too slow if a write
-//! takes that long under load, or if the leader changes without a fault.
+//! Followers start an election when they receive nothing from the leader for the election timeout. So a machine is too
+//! slow if a write takes that long under load, or if the leader changes without a fault.
 
 use std::time::{Duration, Instant};
 
@@ -14,9 +14,10 @@ use super::args::Check;
 use super::call::statuses;
 use super::show::Report;
 
-/// The size of a small fleet.
+/// The number of concurrent workers, typical of a small deployment.
 const WORKERS: usize = 16;
-/// Longer than any write. Workers never renew: they take a new lease after a fixed number of checkpoints.
+/// A lease length that outlasts any write. Workers never renew: they take a new lease after a fixed number of
+/// checkpoints.
 const LEASE: Duration = Duration::from_secs(60);
 const CHECKPOINTS: u64 = 8;
 

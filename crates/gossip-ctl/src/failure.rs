@@ -50,7 +50,7 @@ impl Exit {
 pub(crate) enum Failure {
     Call {
         error: Box<Error>,
-        /// Set for a mutation.
+        /// The op id, if the request was a mutation.
         op: Option<OpId>,
     },
     /// Some of the `total` nodes did not respond, or rejected the request. The other responses were printed.
@@ -98,7 +98,7 @@ impl Failure {
 
     /// Prints the failure, and returns its exit code.
     pub(crate) fn report(&self, json: bool, err: &mut dyn Write) -> Exit {
-        // No node sends these reasons.
+        // These reasons are local to gossipctl; no node sends them.
         let mut local = |reason: &str, message: &str, exit: Exit| {
             let text = if json {
                 show::error(&local_error(reason, exit != Exit::Broken, message), None).to_string()

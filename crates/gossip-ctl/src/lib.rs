@@ -130,7 +130,7 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
         Command::Shard(command) => {
             if let ShardCommand::Register { shards, .. } = &command {
                 for warning in ranges::validate(shards).map_err(Failure::Usage)? {
-                    // With --json, stderr has only an error.
+                    // With --json, stderr is reserved for the error object.
                     let _ = (!global.json).then(|| writeln!(io::stderr(), "gossipctl: {warning}"));
                 }
             }

@@ -102,7 +102,7 @@ fn former_member<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Member, Er
     last.ok_or_else(|| bad_change(format!("{name} is not a member: add it with gossipctl add")))
 }
 
-/// An error of this program's own checks, before anything was changed.
+/// An error from gossipctl's own validation, before anything was changed.
 fn bad_change(message: String) -> Error {
     let metadata = [("field".to_owned(), "node".to_owned())].into();
     Error { reason: "BAD_CHANGE".into(), definite: true, retry_after: None, metadata, message }

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use gossip_client::{Range, ShardSpec};
 
-/// Bytes of a key; clap would take a bare `Vec` for a list of arguments.
+/// The bytes of a key. This is a newtype, because clap treats a bare `Vec` as a list of arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key(pub Vec<u8>);
 
-/// A run's limit. clap would take a bare `Option` for an optional argument.
+/// A run's lease limit. This is a newtype, because clap treats a bare `Option` as an optional argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit(pub Option<u32>);
 
@@ -75,7 +75,7 @@ pub(super) fn show_key(key: &[u8]) -> String {
     }
 }
 
-/// The key for people: like [`show_key`], but text with spaces is quoted instead of hexadecimal.
+/// Formats a key for display: like [`show_key`], but text with spaces is quoted instead of hexadecimal.
 pub(super) fn readable_key(key: &[u8]) -> String {
     let shown = show_key(key);
     match std::str::from_utf8(key) {

@@ -29,7 +29,7 @@ fn check_equals_sign(shard: &ShardArg, all: &[ShardArg]) -> Result<Option<String
     let prefix = format!("{prefix}=");
     let mut keys = all.iter().flat_map(|other| [&other.spec.range.start, &other.spec.range.end]);
     let is_suspicious = signs(&range.end) > signs(&range.start) || keys.any(|key| key.starts_with(prefix.as_bytes()));
-    // An empty start cannot be a misread key.
+    // A range with an empty start cannot come from an `=` that belongs to the key.
     match range.start.is_empty() {
         true => Ok(None),
         false if is_suspicious => Err(format!("{text} is ambiguous. {hint}. Otherwise give the keys in hexadecimal")),

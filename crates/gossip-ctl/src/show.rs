@@ -17,7 +17,7 @@ pub(super) use members::views;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Report {
     pub json: Value,
-    /// Without a final line break.
+    /// The text form, without a final line break.
     pub text: String,
 }
 
@@ -101,7 +101,7 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
     Report { json: json!({ "nodes": json.collect::<Vec<_>>() }), text: table(&HEAD, &rows) }
 }
 
-/// The cluster's level, and the highest level that the node accepts if that differs.
+/// The cluster level, and the highest level that the node accepts if that differs.
 fn level(status: &NodeStatus) -> String {
     match status.levels.get(&status.node) {
         Some(own) if *own != status.level => format!("{} (ready for {own})", status.level),
@@ -168,7 +168,7 @@ pub(super) fn runs(read: &Read<Vec<RunInfo>>) -> Report {
     Report { json: with_read(json!({ "runs": runs }), read), text: table(&head, &rows) }
 }
 
-/// One line of a watch.
+/// Formats one update of `gossipctl watch`.
 pub(super) fn change(run: &RunInfo) -> Report {
     Report { json: run_json(run), ..progress(run) }
 }
@@ -209,7 +209,7 @@ pub(super) fn shards(read: &Read<Vec<ShardProgress>>, clock: u64) -> Report {
     Report { json: with_read(json!({ "shards": shards }), read), text: table(&head, &rows) }
 }
 
-/// How long ago its cursor moved.
+/// How long ago the shard's cursor moved.
 fn moved(progress: &ShardProgress, clock: u64) -> String {
     progress.moved_ms.map_or_else(|| "-".into(), |at| format!("{} ago", time(clock.saturating_sub(at))))
 }
@@ -328,7 +328,7 @@ fn with_read<T>(mut json: Value, read: &Read<T>) -> Value {
     json
 }
 
-/// `null` is infinity.
+/// Converts a range to JSON. An unbounded end is `null`.
 fn range_json(range: &Range) -> Value {
     let bound = |key: &[u8]| if key.is_empty() { Value::Null } else { show_key(key).into() };
     let bounds = [("start".to_string(), bound(&range.start)), ("end".to_string(), bound(&range.end))];

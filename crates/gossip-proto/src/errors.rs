@@ -33,7 +33,7 @@ fn shortened(message: String) -> String {
 pub struct Reason {
     /// The stable name, for example `LEASE_HELD`.
     pub name: &'static str,
-    /// Its gRPC status code.
+    /// The gRPC status code.
     pub code: Code,
     /// Whether the error is definite. `None` if that varies from case to case.
     pub definite: Option<bool>,

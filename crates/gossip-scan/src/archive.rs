@@ -62,7 +62,7 @@ pub(crate) fn is_packed(content: &[u8]) -> bool {
     Format::detect(&content[..content.len().min(HEAD as usize)]).is_some()
 }
 
-/// Where a file is within the outer file.
+/// A nested file's location within the outer file.
 #[derive(Clone, Copy)]
 struct Position<'a> {
     name: &'a str,
@@ -93,7 +93,7 @@ impl Walker<'_> {
     fn enter(&mut self, content: &mut dyn Read, at: Position<'_>) {
         let mut content = UntilError { content, error: None };
         let outcome = self.dispatch(&mut content, at);
-        // A read error explains any error that follows from it.
+        // Prefer the read error, because it is the cause of any later error.
         self.check(at.name, content.error.map_or(outcome, Err));
     }
 

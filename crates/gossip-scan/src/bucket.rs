@@ -35,7 +35,7 @@ const MAX_RESPONSE: u64 = 1 << 30;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Address {
     pub bucket: String,
-    /// Has no leading or trailing slash.
+    /// The path within the bucket, without a leading or trailing slash.
     pub path: String,
 }
 
@@ -70,7 +70,7 @@ pub struct Bucket(Arc<Inner>);
 
 struct Inner {
     name: String,
-    /// `None` for AWS.
+    /// The endpoint URL. `None` for AWS.
     endpoint: Option<String>,
     configured: Location,
     /// Set when the store reports that the bucket is in another region.

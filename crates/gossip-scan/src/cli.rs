@@ -38,7 +38,7 @@ pub(crate) enum Command {
     Report(cluster::ReportArgs),
 }
 
-/// Holds the text of a rules file.
+/// The environment variable that holds the text of a rules file.
 const RULES_VARIABLE: &str = "GITLEAKS_CONFIG_TOML";
 
 #[derive(Args, Clone, Debug)]

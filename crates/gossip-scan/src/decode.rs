@@ -23,7 +23,7 @@ const MAX_LAYERS: usize = 3;
 struct Piece {
     source: Range<usize>,
     text: String,
-    /// Directly continues the previous piece: the line break between them is dropped.
+    /// Whether this piece directly continues the previous one. The line break between them is then dropped.
     continues: bool,
 }
 
@@ -35,11 +35,12 @@ impl Piece {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
-    /// A hit is reported at the first encoded run that it overlaps.
+    /// Runs of base64 or hex. A hit is reported at the first run that it overlaps.
     Runs,
-    /// Like `Runs`, but the rest of each line is binary data, and is dropped.
+    /// UTF-16 strings in binary data. Handled like `Runs`, but the rest of each line is dropped.
     Wide,
-    /// A hit is reported at its exact position. It may also be merely adjacent to an escape that hid a word boundary.
+    /// Escape sequences. A hit is reported at its exact position, even if it is only adjacent to an escape that hid a
+    /// word boundary.
     Escapes,
 }
 

@@ -161,7 +161,7 @@ impl Scanner<'_> {
         self.engine.rules.as_slice().iter().enumerate().filter_map(found).collect()
     }
 
-    /// All secrets that start in the part's own text, sorted by position.
+    /// All secrets that start in this chunk's own text, excluding the overlap, sorted by position.
     pub fn scan(&mut self, place: Place<'_>, part: &Part<'_>) -> Vec<Hit> {
         let place = Some(place);
         self.find_spans(part.text.as_bytes());

@@ -25,9 +25,9 @@ use std::process::{Command, Stdio};
 
 /// Variables that git sets for a hook. They hold paths, and apply only to the repository that runs the hook.
 const HOOK_PATHS: [&str; 4] = ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_OBJECT_DIRECTORY"];
-/// Other variables that apply only to that repository.
+/// Other variables that apply only to the repository that runs the hook.
 const HOOK_OTHERS: [&str; 3] = ["GIT_ALTERNATE_OBJECT_DIRECTORIES", QUARANTINE, "GIT_COMMON_DIR"];
-/// Set while a pre-receive hook runs.
+/// The variable that git sets while a pre-receive hook runs.
 const QUARANTINE: &str = "GIT_QUARANTINE_PATH";
 
 /// An open repository.

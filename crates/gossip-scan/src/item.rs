@@ -37,7 +37,7 @@ pub struct Item {
     pub version: Option<Version>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub bytes: u64,
-    /// Sorted by position.
+    /// The findings, sorted by position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub found: Vec<Found>,
     /// Why the entry was not scanned completely.
@@ -147,7 +147,7 @@ pub struct Found {
     /// The redacted text before the secret. Never stored.
     #[serde(skip)]
     pub context: Option<Box<str>>,
-    /// Never stored.
+    /// The secret and its match. Never stored.
     #[serde(skip)]
     pub text: Option<Box<Text>>,
 }

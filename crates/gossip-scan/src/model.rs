@@ -59,7 +59,7 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
     } else if is(&["pass", "pw", "secret", "://", "@tcp", "identified"]) {
         true
     } else {
-        // These words have many other meanings, so the value must look generated.
+        // These keywords have many other meanings, so the value must look randomly generated.
         value.len() >= 6 && !value.contains(' ') && (has_digit || features::looks_random(value))
     };
     let is_candidate = is_plausible

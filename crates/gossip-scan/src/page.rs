@@ -63,7 +63,7 @@ pub struct Header {
     pub format: u32,
     /// The run that the page belongs to.
     pub run: String,
-    /// The previous page.
+    /// The name of the previous page in the chain.
     pub before: Option<PageName>,
     /// The key of the first item.
     pub first: Key,
@@ -75,7 +75,7 @@ pub struct Page<State> {
     state: State,
 }
 
-/// Accepts items in key order.
+/// Page state: accepts items in key order.
 #[derive(Debug, Default)]
 pub struct Open {
     items: Vec<Item>,
@@ -83,20 +83,20 @@ pub struct Open {
     findings: usize,
 }
 
-/// Immutable, and named by its content.
+/// Page state: immutable, and named by the hash of its content.
 #[derive(Debug)]
 pub struct Sealed {
     cursor: Cursor,
     content: Vec<u8>,
 }
 
-/// Durable, but not yet checkpointed.
+/// Page state: durable, but not yet checkpointed.
 #[derive(Debug)]
 pub struct Stored {
     cursor: Cursor,
 }
 
-/// Part of the results.
+/// Page state: checkpointed, and therefore part of the results.
 #[derive(Debug)]
 pub struct Committed {
     cursor: Cursor,

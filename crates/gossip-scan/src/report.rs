@@ -63,7 +63,7 @@ struct Grouped<'a> {
 struct BySecret<'a>(Vec<Grouped<'a>>);
 
 impl<'a> BySecret<'a> {
-    /// No group is empty.
+    /// The findings of each secret. No group is empty.
     fn groups(&self) -> impl Iterator<Item = &[Grouped<'a>]> {
         self.0.chunk_by(|a, b| a.group == b.group)
     }

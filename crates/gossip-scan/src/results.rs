@@ -41,7 +41,7 @@ pub enum ResultsError {
     Seal(#[from] SealError),
 }
 
-/// What was scanned, and how.
+/// The source and settings of a scan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The canonical name of the source.
@@ -109,7 +109,7 @@ impl Results {
     pub fn open(path: &Path, access: &Access) -> Result<Self, ResultsError> {
         let failed = |error| ResultsError::Io(path.display().to_string(), error);
         let place = Place::open(path, access).map_err(failed)?;
-        // The locations of secrets are sensitive too.
+        // Keep the folder private, because even the locations of secrets are sensitive.
         place.make(0o700).map_err(failed)?;
         let state = place.see(STATE).map_err(failed)?;
         if state.is_none() && place.names().map_err(failed)?.iter().any(|name| is_foreign(name)) {

@@ -26,7 +26,8 @@ use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// An ordered set of entries. Scans resume, split and skip unchanged entries through this interface alone.
+/// An ordered set of entries to scan. Resuming, splitting and skipping unchanged entries all work through this
+/// interface.
 pub trait Source: Debug + Sync {
     /// The canonical name under which results are stored. Only runs with the same name are compared.
     fn name(&self) -> Key;
@@ -221,7 +222,7 @@ pub trait Blobs: Debug {
     /// Returns `None` for a new file, and if a version is too large to be held in memory.
     fn both_versions(&self, blob: &Blob) -> Option<Versions>;
 
-    /// Shared by all change sets that have the same rules.
+    /// The cache of findings, shared by all change sets that have the same rules.
     fn cache(&self) -> &BlobCache;
 }
 

@@ -29,7 +29,7 @@ pub struct Parts<R: Read> {
     utf16: Option<&'static Encoding>,
 }
 
-/// One part. It reports the findings that start within `own`; the rest is context.
+/// One chunk of a file. Only findings that start within `own` are reported; the rest is context.
 #[derive(Clone, Debug)]
 pub struct Part<'a> {
     pub text: &'a str,

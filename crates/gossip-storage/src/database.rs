@@ -14,7 +14,7 @@ use crate::journal::Journal;
 
 pub(crate) const FOLDER: &str = "db";
 
-/// The layout: [`VERSION`] or [`JOURNALED`].
+/// The key of the layout version: [`VERSION`] or [`JOURNALED`].
 pub(crate) const FORMAT: &[u8] = b"meta/format";
 /// The [`crate::Identity::folder_id`] that this database belongs to.
 pub(crate) const OWNER: &[u8] = b"meta/owner";

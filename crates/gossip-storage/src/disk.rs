@@ -33,7 +33,7 @@ pub struct Disk {
     dir: DataDir,
     identity: Arc<IdentityFile>,
     pub(crate) db: Db,
-    /// `None` at cluster level 0, where the database also holds the log.
+    /// The Raft log's files. `None` at cluster level 0, where the database also holds the log.
     pub(crate) journal: Option<Journal>,
     snapshots: Snapshots,
     records: RecordIndex,
@@ -168,7 +168,7 @@ fn read_journal(db: &Db, folder_id: u64) -> Result<Option<Journal>, StoreError> 
     (db.meta(FORMAT)? == Some(JOURNALED)).then(|| Journal::read(&db.dir, folder_id)).transpose()
 }
 
-/// Empties the folder of a founding member that never took part in a cluster.
+/// Empties the data folder of a founding member that never took part in a cluster.
 ///
 /// # Errors
 /// The folder is in use, or a file cannot be removed.

@@ -25,7 +25,8 @@ pub(crate) struct Frame<'a> {
     pub(crate) bytes: &'a [u8],
 }
 
-/// Includes the random folder id, so that neither another folder's frames nor user data can be mistaken for a frame.
+/// The checksum includes the data folder's random id, so that neither another folder's frames nor user data can be
+/// mistaken for a frame.
 fn checksum(folder_id: u64, frame: &[u8]) -> [u8; CHECKSUM_LEN] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&folder_id.to_le_bytes());

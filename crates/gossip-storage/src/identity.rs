@@ -30,7 +30,7 @@ const MAX_PEERS: usize = 256;
 /// The node and cluster that a data folder belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The layout of everything in the folder: `VERSION` and the cluster's level.
+    /// The format version of the data folder: `VERSION` plus the cluster level.
     pub format: u32,
     /// The cluster's id, a hash of its initial state.
     pub cluster: String,
@@ -59,7 +59,7 @@ pub struct Identity {
 impl Identity {
     /// The identity of a new folder.
     pub fn new(cluster: String, node: String, id: u64, founding: String) -> Self {
-        // Never zero, which means "none" on the wire.
+        // The id must not be zero, which means "none" on the wire.
         let folder_id = Os.random() | 1;
         let met = founding.is_empty();
         Identity {
@@ -83,7 +83,7 @@ impl Identity {
 
     /// The identity of a founding member that is restored from a backup. `alone` is true if it is the only one.
     pub fn restored(cluster: String, node: String, id: u64, founding: String, alone: bool) -> Self {
-        // A newer format, because the first release would create an empty cluster in a restored folder.
+        // Use a newer format version, because the first release would create an empty cluster in a restored folder.
         const FORMAT: u32 = VERSION + 1;
         Identity { format: FORMAT, met: alone, restored: true, ..Identity::new(cluster, node, id, founding) }
     }
@@ -151,7 +151,7 @@ pub enum PeerRejection {
     OtherFolder,
     /// Too many peers are remembered.
     TooMany,
-    /// Its data folder was rolled back to an older copy.
+    /// The peer's data folder was rolled back to an older copy.
     RolledBack,
 }
 
@@ -193,7 +193,7 @@ impl IdentityFile {
         self.lock().clone()
     }
 
-    /// Watches [`Identity::met`].
+    /// Subscribes to [`Identity::met`]: whether all other founding members have stored this node's folder id.
     pub fn met(&self) -> watch::Receiver<bool> {
         self.met.subscribe()
     }
@@ -247,12 +247,12 @@ impl IdentityFile {
         self.starts.give_up(why)
     }
 
-    /// Whether this start of `node` is the newest one that is known.
+    /// Whether `node`'s process start is the newest one recorded for it.
     pub fn knows_start(&self, node: u64, start: &Start) -> bool {
         self.starts.knows(node, start)
     }
 
-    /// Records this start of a known peer.
+    /// Records a process start of a known peer.
     ///
     /// # Errors
     /// The peer was rolled back, or the folder cannot be written.

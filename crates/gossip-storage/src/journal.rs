@@ -36,7 +36,7 @@ pub(crate) struct Journal {
     pub(crate) file: Option<Box<dyn File>>,
     /// The offset at which the last segment's frames end.
     end: usize,
-    /// The offset at which its preallocated zeros end.
+    /// The offset at which the last segment's preallocated zeros end.
     zeroed: usize,
 }
 
@@ -81,8 +81,8 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the witness file determine
-    /// whether the invalid frame may be dropped.
+    /// Reads the frames up to the first invalid one, and changes nothing. [`Journal::check_tail`] and the last durable
+    /// write number (the witness file) determine whether the invalid frame may be dropped.
     pub(crate) fn read(dir: &DataDir, folder_id: u64) -> Result<Self, StoreError> {
         let mut journal = Journal::new(dir, folder_id);
         let segments = list_segments(dir)?;

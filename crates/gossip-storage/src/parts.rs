@@ -13,7 +13,7 @@ pub(crate) struct PartWriter {
     db: Db,
     part_size: usize,
     index: u64,
-    /// Part 0 is written last, because it starts with the header.
+    /// The data of part 0. It is written last, because it starts with the header.
     first: Vec<u8>,
     next: Vec<u8>,
     stored: Stored,

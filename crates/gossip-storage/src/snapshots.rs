@@ -21,7 +21,7 @@ pub struct Snapshots {
 
 #[derive(Debug)]
 struct Indexes {
-    /// A restart would read this snapshot or a newer one.
+    /// The index of the snapshot that the log durably refers to. A restart would read this snapshot or a newer one.
     current: u64,
     /// The snapshots from `current` on whose data is in the database but not in memory.
     encoded: BTreeMap<u64, Stored>,
@@ -50,7 +50,7 @@ impl Snapshots {
         self,
         done: impl Fn(Result<SnapshotRecord, StoreError>) + Send + 'static,
     ) -> std::io::Result<std::sync::mpsc::Sender<Frozen>> {
-        /// Threads that serve requests take priority.
+        /// The encoder thread's nice value, so that threads that serve requests take priority.
         const NICE: i32 = 10;
         let (sender, states) = std::sync::mpsc::channel::<Frozen>();
         std::thread::Builder::new().name("snapshot".into()).spawn(move || {

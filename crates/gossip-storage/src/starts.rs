@@ -1,4 +1,4 @@
-//! The file of process starts. See [`gossip_core::starts`].
+//! The file that records process starts, to detect a rolled-back disk. See [`gossip_core::starts`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -42,7 +42,7 @@ impl Starts {
         self.lock().own().clone()
     }
 
-    /// Whether this start of `node` is the one that is known.
+    /// Whether `node`'s process start is the one recorded for it.
     pub(crate) fn knows(&self, node: u64, start: &Start) -> bool {
         self.lock().knows(node, start)
     }
@@ -96,7 +96,7 @@ mod tests {
         let start = || Starts::begin(&n3.path().into()).unwrap().own();
         assert!(observer.meet(N3, &start(), &known_peers()).unwrap());
         copy(n3.path(), old.path());
-        // One start that no peer sees, and one that n2 sees.
+        // Start twice: no peer sees the first start, and n2 sees the second.
         let _ = start();
         let newest = start();
         assert!(

@@ -72,7 +72,7 @@ pub struct TlsConfig {
     /// Entries of the files that are not used.
     pub ignored: Vec<Problem>,
     pub(crate) client: Arc<ClientConfig>,
-    /// `None` without a certificate of our own.
+    /// The server configuration. `None` without a certificate of our own.
     server: Option<Arc<ServerConfig>>,
     client_verifier: Arc<dyn ClientCertVerifier>,
 }

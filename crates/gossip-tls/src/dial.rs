@@ -44,7 +44,7 @@ impl Dialer {
         Dialer(Some(Secure { credentials, plain, runtime: Some(runtime) }))
     }
 
-    /// Connects.
+    /// Connects to a node.
     ///
     /// # Errors
     /// The node cannot be reached, or its certificate is invalid.

@@ -14,7 +14,7 @@ const DASHES: &str = "-----";
 /// The certificates of a file.
 #[derive(Debug)]
 pub struct Bundle {
-    /// Never empty.
+    /// The certificates. Never empty.
     pub certificates: Vec<CertificateDer<'static>>,
     /// A description of each block that is neither a certificate nor part of a key.
     pub ignored: Vec<String>,

@@ -26,7 +26,8 @@ use crate::auth::{Accepted, Auth, Caller, HANDSHAKE, PREFACE};
 /// The timeout for the preface. Pings detect a connection that goes silent later.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The timeout for the preface, and then for the first call, while only peers are accepted.
+/// The timeout for the preface, and then for the first call, while the connection limit is reached and only peers are
+/// accepted.
 const PROBATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// While only peers are accepted, this many unidentified connections may wait. A new one evicts the oldest, once the oldest has

@@ -75,7 +75,7 @@ pub enum Command {
     Restore(Restore),
 }
 
-/// The flags for restoring one founder of a new cluster from a backup.
+/// The flags for restoring one initial member of a new cluster from a backup.
 #[derive(Args, Clone, Debug)]
 pub struct Restore {
     /// The backup, the same for each founder; - for stdin. Of several exports, the newest is restored
@@ -183,9 +183,9 @@ pub struct NodeArgs {
 /// How the node finds its cluster. At least one field is set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// From `--peers`.
+    /// The initial members, from `--peers`.
     pub founders: Option<Members>,
-    /// From `--join`.
+    /// The addresses from `--join`.
     pub seeds: Vec<String>,
 }
 
@@ -377,7 +377,7 @@ impl NodeArgs {
                 return Err(Invalid::new("--join", "contains no address"));
             }
             cluster.seeds.iter().try_for_each(|seed| check_address("--join", seed))?;
-            // The node would join, but no peer could connect to it.
+            // With such an address the node would join, but no peer could connect to it.
             if address == listen.to_string() && (listen.ip().is_unspecified() || listen.port() == 0) {
                 return Err(Invalid::new("--advertise", format!("is missing: other nodes cannot connect to {listen}")));
             }
@@ -412,8 +412,8 @@ impl NodeArgs {
                 keep_bytes: (self.snapshot_mib << 20) / 4,
                 catch_up_bytes: 4 * (self.snapshot_mib << 20),
                 max_uncommitted_bytes: u64::from(self.in_flight_mib) << 20,
-                // Long enough for an election, and short enough that a client with a one-second timeout gets the
-                // reason.
+                // The read timeout is long enough for an election, and short enough that a client with a one-second
+                // timeout gets the reason.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),
                 raise_to: self.hold_level.map_or(Level::NEWEST, |level| Level(level).min(Level::NEWEST)),
                 max_message_bytes: tuning.message_bytes,

@@ -17,7 +17,7 @@ pub struct Founding {
     pub description: String,
     /// The cluster id: a hash of the description and the initial state.
     pub cluster: String,
-    /// The first record of every founder's log.
+    /// The first record of every founding member's log.
     pub record: SnapshotRecord,
 }
 
@@ -28,8 +28,8 @@ impl Founding {
         Founding::on(record, members, &quota_flags(quotas).join(" "))
     }
 
-    /// A cluster of `members` that is restored from `backup`. The first founder passes the cluster's first log `index`. The
-    /// others pass `None`, and get their state from the first founder.
+    /// A cluster of `members` that is restored from `backup`. The first founding member passes the cluster's first log
+    /// `index`. The others pass `None`, and get their state from that member.
     ///
     /// # Errors
     /// The backup is from a newer build.
@@ -67,7 +67,7 @@ impl Founding {
         Founding { description, cluster, record }
     }
 
-    /// Whether another founder's `description` has the same `--peers`.
+    /// Whether another founding member's `description` has the same `--peers`.
     pub fn same_peers(&self, description: &str) -> bool {
         peers_in(&self.description).eq(peers_in(description))
     }

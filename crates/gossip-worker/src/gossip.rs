@@ -212,7 +212,7 @@ fn statuses(core: Handle) -> mpsc::Receiver<StatusPage> {
     statuses
 }
 
-/// Passes the full list, so that the gossip drops removed members and contacts forgotten ones.
+/// Passes the full member list, so that gossip drops removed members and contacts those that it has forgotten.
 fn join(node: &mut Node, members: &[Member], clock: &mut Clock) {
     let peers = members.iter().map(|member| Peer { id: member.id, address: member.address.clone() }).collect();
     if let Err(error) = node.handle(clock.now(), Input::Join { peers }) {

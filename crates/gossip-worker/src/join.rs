@@ -23,14 +23,15 @@ use crate::transport::{Addresses, Local, Refused, connect, greet, root_cause};
 
 /// The retry interval for `--join`.
 const JOIN_RETRY: Duration = Duration::from_millis(500);
-/// The first retry interval for contacting founders. It is short, because no client is served until all have been reached.
+/// The first retry interval for contacting founding members. It is short, because no client is served until all have
+/// been reached.
 const FIRST_GREETING_RETRY: Duration = Duration::from_millis(50);
 const MAX_GREETING_RETRY: Duration = Duration::from_secs(1);
-/// How long a founder with an empty folder waits to hear whether it had data before.
+/// How long a founding member with an empty folder waits for peers to report whether it had data before.
 const DATA_LOSS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the same warning is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
-/// The node warns of founders that are still missing after this long.
+/// The node warns of founding members that are still unreachable after this long.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
 /// A node's identity, and the members it knows before it reads its log.
@@ -57,7 +58,7 @@ pub async fn identify(settings: &Settings) -> Result<Bootstrap, Exit> {
     let founding = Founding::of(members, &settings.quotas);
     let others = members.nodes.clone();
     let identity = match found {
-        // A founder that has never participated may still find that it needs to be replaced.
+        // A founding member that has never participated may still learn from its peers that it must be replaced.
         Some(identity) if identity.met || identity.restored || !joins => check_founder(settings, &founding, identity)?,
         found => {
             let is_new = found.is_none();
@@ -119,7 +120,7 @@ fn check_name(settings: &Settings, identity: &Identity) -> Result<(), Exit> {
     )))
 }
 
-/// Checks the stored identity against the flags. A founder that has never participated may change its flags.
+/// Checks the stored identity against the flags. A founding member that has never participated may change its flags.
 fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identity) -> Result<Identity, Exit> {
     check_name(settings, &identity)?;
     if !identity.met && !identity.restored {
@@ -163,8 +164,8 @@ async fn greet_one(addresses: &Addresses, local: &Local, member: &Member, dry_ru
     greet(connect(&addresses.of(member), &local.auth.dialer()).await?, local.hello(member.id), dry_run).await.map(drop)
 }
 
-/// Asks the other founders whether this node had a data folder before. Getting no response is safe, because the node does not
-/// participate until it has reached all of them.
+/// Asks the other founding members whether this node had a data folder before. Getting no response is safe, because the
+/// node does not participate until it has reached all of them.
 async fn check_for_data_loss(settings: &Settings, identity: &Identity, others: &[Member]) -> Result<(), Exit> {
     let local = local(settings, identity, Start::default());
     let addresses = Addresses::new(&settings.detours, None, &[]);
@@ -188,7 +189,8 @@ async fn check_for_data_loss(settings: &Settings, identity: &Identity, others: &
     tokio::time::timeout(DATA_LOSS_CHECK_TIMEOUT, responses).await.unwrap_or(Ok(()))
 }
 
-/// The message of a rejection that stops a new founder. If two new founders merely disagree, both wait for an operator.
+/// The message of a rejection that makes a new founding member exit. If two new members only have different flags, both
+/// wait for an operator instead.
 fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
     let founded = detail.metadata.get("founded").is_some_and(|founded| founded == "true");
     let is_fatal = matches!(&detail.reason[..], "NODE_REPLACED" | "NODE_REMOVED" | "LEVEL_UNKNOWN")
@@ -196,10 +198,10 @@ fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
     is_fatal.then(|| detail.message.clone())
 }
 
-/// Returns once every other founder has stored this node's folder id, and this node has recorded that.
+/// Returns once every other founding member has stored this node's folder id, and this node has recorded that.
 ///
 /// # Errors
-/// Another founder has recorded a different data folder for this node.
+/// Another founding member has recorded a different data folder for this node.
 pub async fn contact_founders(
     settings: &Settings,
     addresses: &Addresses,
@@ -289,7 +291,7 @@ async fn request_join(settings: &Settings, seed: &str) -> Result<v1::JoinRespons
     let response = ClusterServiceClient::new(channel).join(request).await;
     response.map(tonic::Response::into_inner).map_err(|status| {
         let detail = ErrorDetail::from_status(&status);
-        // A founder waits until an operator has replaced it.
+        // A founding member that lost its data keeps retrying until an operator has replaced it.
         let lost = detail.reason == "NODE_REPLACED" && settings.cluster.founders.is_none();
         let is_fatal = lost || detail.reason == "LEVEL_UNKNOWN";
         (detail.message, is_fatal)

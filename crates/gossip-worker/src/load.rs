@@ -44,7 +44,7 @@ pub(crate) async fn load(settings: &Settings, bootstrap: &Bootstrap, listen: Soc
     loading.await.map_err(|e| Exit::Fatal(format!("cannot load the data folder: {e}")))?
 }
 
-/// Opens the folder, and writes a founder's initial state if it has none yet.
+/// Opens the data folder. On a founding member's first start, also writes the initial state.
 fn open(settings: &Settings, bootstrap: &Bootstrap) -> Result<Opened, Exit> {
     let dir = gossip_storage::DataDir { sizes: settings.tuning.sizes, ..(&settings.data).into() };
     let mut opened = Disk::open(dir, bootstrap.identity.clone(), settings.planted)?;

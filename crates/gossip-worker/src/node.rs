@@ -200,7 +200,7 @@ fn start_core(
     let outbound = Arc::new(Mutex::new(outbound));
     let shared = Arc::clone(&outbound);
     let send = move |message, members: &[_]| {
-        // A founder must not vote or acknowledge before all founders have recorded its data folder.
+        // A founding member must not vote or acknowledge entries before all others have recorded its folder id.
         if !*met.borrow() {
             return;
         }

@@ -19,7 +19,8 @@ const EARLIEST_TIME: u64 = 1_735_689_600_000_000;
 /// The index increment per step of `--times`. A cluster would need an hour at a million entries per second to use it up.
 const STEP: u64 = 1 << 32;
 
-/// Creates a founder's folder from a backup. It can be repeated until the node has taken part in the new cluster.
+/// Creates a founding member's data folder from a backup. It can be repeated until the node has taken part in the new
+/// cluster.
 ///
 /// # Errors
 /// The arguments, the backup or the folder are not usable.
@@ -48,7 +49,7 @@ pub fn restore(args: Restore) -> Result<(), Exit> {
     let alone = members.nodes.len() == 1;
     let identity = Identity::restored(founding.cluster, id.clone(), own.id, founding.description, alone);
     let identity = match earlier {
-        // Other founders may already know this folder, so it keeps its identity.
+        // Other founding members may already have recorded this folder, so it keeps its identity.
         Some(found) if found.stored && found.cluster == identity.cluster => found,
         Some(found) if found.stored => return Err(not_empty(&id)),
         Some(_) => clear(&data).map(|()| identity)?,
@@ -90,7 +91,7 @@ fn first_index(backup_index: u64, times: Option<u64>, now: SystemTime) -> Result
     })
 }
 
-/// The work is done, even if stdout is closed.
+/// Prints a line. Errors are ignored, because the command has succeeded even if stdout is closed.
 fn print(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }

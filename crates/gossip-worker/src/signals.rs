@@ -9,7 +9,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
-    /// Stops the node only if it was started from a terminal.
+    /// SIGHUP stops the node only if it was started from a terminal.
     hangup: Signal,
     has_terminal: bool,
 }

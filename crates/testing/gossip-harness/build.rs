@@ -9,7 +9,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={SOURCE}");
     let library = PathBuf::from(std::env::var("OUT_DIR")?).join("preload.so");
     if std::env::var("CARGO_CFG_TARGET_OS")? != "linux" {
-        // The nemesis reports that the library was not loaded.
+        // Write an empty file. The nemesis then reports that the library was not loaded.
         return Ok(std::fs::write(library, "")?);
     }
     let compiler = cc::Build::new().warnings(true).extra_warnings(true).try_get_compiler()?;

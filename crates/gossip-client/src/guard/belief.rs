@@ -40,7 +40,7 @@ pub(crate) struct Belief {
     lost: watch::Sender<Option<Lost>>,
     /// The number of in-flight calls that end the lease if they succeed.
     ending: AtomicUsize,
-    /// Prevents the lease from being extended after it is lost.
+    /// A lock that prevents the lease from being extended after it is lost.
     turn: Mutex<()>,
 }
 

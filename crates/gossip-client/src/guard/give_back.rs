@@ -1,4 +1,4 @@
-//! Releases the lease of a dropped guard, even while the program exits.
+//! Releases the lease of a dropped guard, even while the program is exiting.
 
 use std::sync::mpsc;
 use std::thread;

@@ -147,7 +147,7 @@ impl LeaseGuard {
         &self.grant
     }
 
-    /// The token that every write carries.
+    /// The shard, worker and fence that identify this lease in every write.
     pub fn lease(&self) -> &LeaseRef {
         &self.grant.lease
     }
@@ -157,7 +157,7 @@ impl LeaseGuard {
         &self.grant.range
     }
 
-    /// The run.
+    /// The name of the run.
     pub fn run(&self) -> &str {
         &self.run
     }

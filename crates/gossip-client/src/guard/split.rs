@@ -13,7 +13,8 @@ use crate::types::{Consistency, ShardStatus};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// Each lease of a run adds this much to the polling interval. All holders together then send about 200 reads a second.
+/// The polling interval grows by this much for each live lease of the run, so all holders together send about 200 reads
+/// per second.
 const POLL_PER_LEASE: Duration = Duration::from_millis(5);
 const MIN_POLL: Duration = Duration::from_millis(50);
 const MAX_POLL: Duration = Duration::from_secs(5);

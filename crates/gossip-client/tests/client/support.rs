@@ -51,7 +51,7 @@ pub(crate) struct Seen {
     pub(crate) forward: bool,
 }
 
-/// A scripted node. After the script ends, every call gets the response `then`.
+/// A scripted node. After the script ends, every call gets the default response, `then`.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) address: String,
@@ -151,7 +151,8 @@ impl Node {
 
 type Answer<'f, R> = Pin<Box<dyn Future<Output = Result<Response<R>, Status>> + Send + 'f>>;
 
-/// Generates a service's methods as `async_trait` would. Those with `=>` respond, and the others are unimplemented.
+/// Generates a service's methods as `async_trait` would. Methods listed with `=>` get a handler, and the others are
+/// unimplemented.
 macro_rules! methods {
     ($($name:ident($request:ident) -> $response:ident $(=> $op:expr, $good:expr)?;)*) => {
         $(methods!(@one $name $request $response $($op, $good)?);)*

@@ -40,7 +40,7 @@ pub enum Input<M: StateMachine> {
     Persisted(Ticket),
     /// A mutation. It results in exactly one [`Output::Applied`] or [`Output::Refused`].
     Submit {
-        /// Returned with the response.
+        /// The request's id, which is returned with the response.
         token: Token,
         /// The command to apply.
         command: M::Command,
@@ -49,7 +49,7 @@ pub enum Input<M: StateMachine> {
     },
     /// A read. It results in exactly one [`Output::Read`] or [`Output::Refused`].
     Query {
-        /// Returned with the response.
+        /// The request's id, which is returned with the response.
         token: Token,
         /// The query.
         query: M::Query,
@@ -59,7 +59,7 @@ pub enum Input<M: StateMachine> {
     /// A membership change or leadership transfer. It results in exactly one [`Output::Changed`] or
     /// [`Output::Refused`].
     Change {
-        /// Returned with the response.
+        /// The request's id, which is returned with the response.
         token: Token,
         /// The requested change.
         change: Change,
@@ -71,7 +71,7 @@ pub enum Input<M: StateMachine> {
     Cancel(Token),
     /// Another node cannot be reached at the moment: stop pipelining to it.
     Unreachable(NodeId),
-    /// Another node has announced the highest level that it supports.
+    /// Another node has announced the highest cluster level that it supports.
     Level(NodeId, Level),
     /// A snapshot sent to this node arrived (`true`) or was lost (`false`).
     SnapshotSent(NodeId, bool),
@@ -95,26 +95,26 @@ pub enum Consistency {
 pub enum Change {
     /// Adds a learner, which is promoted to voter once it has caught up. Returns its new [`NodeId`].
     AddNode {
-        /// Its name, unique in the group.
+        /// The node's name, unique in the group.
         name: String,
         /// The address that its peers connect to.
         address: String,
     },
     /// Removes a node. A leader transfers leadership first.
     RemoveNode {
-        /// Its name.
+        /// The node's name.
         name: String,
     },
     /// Records a node's new address.
     MoveNode {
         /// The node's id.
         node: NodeId,
-        /// Its new address.
+        /// The node's new address.
         address: String,
     },
     /// Makes this voter the leader.
     TransferLeader {
-        /// Its name. `None` selects the most up-to-date voter.
+        /// The voter's name. `None` selects the most up-to-date voter.
         to: Option<String>,
     },
 }
@@ -135,16 +135,16 @@ pub enum Output<M: StateMachine> {
     },
     /// The mutation was committed and applied, at this node too.
     Applied {
-        /// The request.
+        /// The request's id.
         token: Token,
-        /// Its position in the log.
+        /// The mutation's position in the log.
         place: Decided,
         /// The state machine's response.
         answer: M::Answer,
     },
     /// The result of a read.
     Read {
-        /// The request.
+        /// The request's id.
         token: Token,
         /// The log index whose state was read.
         applied: u64,
@@ -153,14 +153,14 @@ pub enum Output<M: StateMachine> {
     },
     /// The membership change or leadership transfer took effect.
     Changed {
-        /// The request.
+        /// The request's id.
         token: Token,
         /// The node that was added, removed or made leader.
         node: NodeId,
     },
     /// The request failed, or its outcome is unknown: see [`Refusal::is_definite`].
     Refused {
-        /// The request.
+        /// The request's id.
         token: Token,
         /// The reason.
         refusal: Refusal,
@@ -203,16 +203,17 @@ pub struct Persist {
     pub entries: Vec<eraftpb::Entry>,
     /// Entries up to this index are removed: they are in `snapshot` or in an earlier one.
     pub compact_to: Option<u64>,
-    /// Whether it must be durable before anything depends on it. `false`: the driver may batch it with the next one.
+    /// Whether the write must be durable before anything depends on it. If `false`, the driver may batch it with the
+    /// next write.
     pub must_sync: bool,
 }
 
 /// A snapshot on disk or on the wire.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SnapshotRecord {
-    /// The last index it contains.
+    /// The last log index that the snapshot covers.
     pub index: u64,
-    /// That entry's term.
+    /// The term of the entry at `index`.
     pub term: u64,
     /// Raft's configuration at that index.
     pub conf_state: eraftpb::ConfState,
@@ -270,7 +271,7 @@ pub struct Members {
 pub struct Member {
     /// The Raft id.
     pub id: NodeId,
-    /// The name it was given at start, for example `n1`.
+    /// The name that the node was started with, for example `n1`.
     pub name: String,
     /// The address that its peers connect to.
     pub address: String,
@@ -438,7 +439,7 @@ impl Default for Config {
 pub struct Status {
     /// This node.
     pub id: NodeId,
-    /// Its role.
+    /// The node's Raft role.
     pub role: Role,
     /// Raft's term.
     pub term: u64,
@@ -454,7 +455,7 @@ pub struct Status {
     pub snapshot: u64,
     /// The number of log entries in memory.
     pub log_entries: u64,
-    /// Their size in bytes.
+    /// The size of the log entries in memory, in bytes.
     pub log_bytes: u64,
     /// The lease clock as of the last applied entry, in milliseconds.
     pub stamp: u64,
@@ -467,7 +468,7 @@ pub struct Status {
     pub in_flight: usize,
     /// Queued waiters on this node.
     pub waiters: usize,
-    /// The cluster's level, as applied here.
+    /// The cluster level, as of the last entry that this node applied.
     pub level: Level,
 }
 

@@ -7,7 +7,7 @@ use crate::level::Level;
 
 /// A group's state at one entry, not encoded yet.
 pub struct Frozen {
-    /// Without data.
+    /// The snapshot's header fields, with empty data.
     pub(super) record: Box<SnapshotRecord>,
     pub(super) form: Level,
     pub(super) state: SnapshotData<Encoder>,

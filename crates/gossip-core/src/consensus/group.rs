@@ -323,7 +323,8 @@ impl<M: StateMachine> Group<M> {
             }
             self.next_tick = self.next_tick + self.config.tick;
             if self.must_not_campaign() {
-                // Let the leader's lease expire, so that this node votes for others, but stay below the election timeout.
+                // Expire raft's leader lease, so that this node can vote for other candidates, but stay below the
+                // election timeout.
                 let elapsed = &mut self.raft.raft.election_elapsed;
                 *elapsed = (*elapsed).min(self.config.election_ticks);
             }

@@ -23,7 +23,7 @@ pub enum BadMessage {
     Field {
         /// The field's name in raft.
         field: &'static str,
-        /// Its value.
+        /// The field's value.
         value: u64,
     },
     /// The entries' indexes are not consecutive.
@@ -39,7 +39,7 @@ pub enum BadMessage {
     EntryTerm {
         /// The entry's index.
         index: u64,
-        /// Its term.
+        /// The entry's term.
         term: u64,
         /// The term of the entry before it.
         after: u64,
@@ -51,7 +51,7 @@ pub enum BadMessage {
     Change {
         /// The entry's index.
         index: u64,
-        /// Its length.
+        /// The size of the change, in bytes.
         bytes: usize,
     },
     /// The follower acknowledges an entry beyond the leader's log.

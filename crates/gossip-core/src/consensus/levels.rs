@@ -16,7 +16,7 @@ pub(super) struct Levels {
     pub(super) current: Level,
     /// The highest level that each other node has announced.
     announced: BTreeMap<NodeId, Level>,
-    /// The index of this leader's entry that raises the level, or 0 if it has proposed none.
+    /// The index of the entry that this leader proposed to raise the cluster level, or 0 if there is none.
     raising: u64,
 }
 
@@ -36,7 +36,7 @@ impl<M: StateMachine> Group<M> {
         if id == self.id { Some(self.config.raise_to) } else { self.levels.announced.get(&id).copied() }
     }
 
-    /// Another node has announced the highest level that it supports.
+    /// Records the highest cluster level that another node supports.
     pub(super) fn record_level(&mut self, node: NodeId, level: Level) {
         self.levels.announced.insert(node, level);
     }
@@ -61,7 +61,7 @@ impl<M: StateMachine> Group<M> {
         if next <= self.levels.current {
             return;
         }
-        // This fails during a transfer, or with too many uncommitted entries. It is retried.
+        // The proposal fails during a leadership transfer, or with too many uncommitted entries. It is retried later.
         if self.raft.propose(Vec::new(), encode_raise(next)).is_ok() {
             self.levels.raising = self.raft.raft.raft_log.last_index();
         }

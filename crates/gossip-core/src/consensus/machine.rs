@@ -57,8 +57,8 @@ pub trait StateMachine: Debug {
     /// Switches to this cluster level's rules and snapshot format. The level is 0 before the first call.
     fn set_level(&mut self, _: Level) {}
 
-    /// Makes this the first state of a restored cluster. Revokes everything that the lost cluster may have granted, and raises all fences
-    /// to at least `floor`.
+    /// Prepares this state for a cluster that is restored from a backup. Revokes everything that the original cluster
+    /// may have granted, and raises all fences to at least `floor`.
     fn take_over(&mut self, _floor: u64) {}
 
     /// Encodes the state. Nodes that applied the same entries produce the same bytes.

@@ -30,7 +30,7 @@ pub(super) fn clock_may_fall(planted: Planted) -> bool {
     planted.is(Mutant::LeaseClockRestarts) || planted.is(Mutant::WallClockLease)
 }
 
-/// A learner is only promoted if it has at least one entry.
+/// A learner is promoted to voter only if its log has at least one entry.
 pub(super) fn has_entries(matched: u64, planted: Planted) -> bool {
     matched > 0 || planted.is(Mutant::EmptyLearnerVotes)
 }
@@ -45,7 +45,7 @@ pub(super) fn campaigns_while_installing(planted: Planted) -> bool {
     planted.is(Mutant::CampaignsWhileInstalling)
 }
 
-/// A linearizable read waits for a majority, also at the leader.
+/// A linearizable read waits for confirmation by a majority, even on the leader.
 pub(super) fn reads_at_once(leads: bool, planted: Planted) -> bool {
     planted.is(Mutant::StaleRead) || (leads && planted.is(Mutant::LeaseBasedRead))
 }
@@ -80,7 +80,7 @@ pub(super) fn awaits_commit(planted: Planted) -> bool {
     !planted.is(Mutant::AckBeforeCommit)
 }
 
-/// A waiter's grant goes through the log like any other.
+/// A lease grant to a queued request is replicated like any other grant.
 pub(super) fn logs_waiters(planted: Planted) -> bool {
     !planted.is(Mutant::WaiterGrantedUnasked)
 }

@@ -25,7 +25,7 @@ struct Write {
     persisted: u64,
     /// When the write was first seen pending.
     since: Time,
-    /// When a majority was first seen beyond `persisted`.
+    /// When a majority of the nodes was first seen to have persisted more entries than the leader.
     ahead: Option<Time>,
 }
 

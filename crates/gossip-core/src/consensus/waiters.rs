@@ -21,9 +21,9 @@ pub(super) struct Waiter<M: StateMachine> {
 #[derive(Debug)]
 struct Queue<M: StateMachine> {
     waiting: VecDeque<Waiter<M>>,
-    /// The first waiter's command is in the log. The others wait for its result.
+    /// Whether the first waiter's command has been proposed. The other waiters wait for its result.
     in_log: bool,
-    /// The latest lease clock time for a retry. Zero means immediately.
+    /// When to retry the first waiter at the latest, on the lease clock. Zero means immediately.
     wake: Stamp,
 }
 

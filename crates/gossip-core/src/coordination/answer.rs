@@ -16,7 +16,7 @@ pub enum Answer {
     RunDeleted,
     /// The result of an acquire or a claim.
     Granted(Grant),
-    /// After renew.
+    /// The result of a renewal.
     Renewed {
         /// When the lease was renewed, on the lease clock.
         granted: Stamp,
@@ -28,28 +28,28 @@ pub enum Answer {
         /// The cursor.
         cursor: Cursor,
     },
-    /// After release.
+    /// The result of a release.
     Released,
-    /// After complete.
+    /// The result of completing a shard.
     Completed,
-    /// After park.
+    /// The result of parking a shard.
     Parked,
-    /// After unpark.
+    /// The result of unparking a shard.
     Unparked {
-        /// The raised fence.
+        /// The shard's new fence.
         fence: Fence,
     },
-    /// After split-replace.
+    /// The result of a split-replace.
     Replaced {
         /// The new shards in order of their ranges.
         children: Vec<ChildShard>,
     },
-    /// After split-residual.
+    /// The result of a split-residual.
     Split {
-        /// The new right sibling.
+        /// The new shard, which has the upper part of the range.
         residual: ChildShard,
     },
-    /// After skip.
+    /// The result of skipping a shard.
     Skipped,
 }
 
@@ -58,7 +58,7 @@ pub enum Answer {
 pub struct Grant {
     /// The shard: for a claim, the one that was chosen.
     pub shard: ShardId,
-    /// Its holder.
+    /// The worker that holds the lease.
     pub worker: WorkerId,
     /// The fence that every write under this lease must include.
     pub fence: Fence,
@@ -68,18 +68,18 @@ pub struct Grant {
     pub deadline: Stamp,
     /// The shard's keys.
     pub range: Range,
-    /// Where the last holder stopped.
+    /// The last checkpoint, from which the new holder resumes.
     pub cursor: Option<Cursor>,
-    /// As registered.
+    /// The metadata that the shard was registered with.
     pub metadata: Vec<u8>,
 }
 
 /// A shard made by a split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChildShard {
-    /// Its name.
+    /// The new shard's name.
     pub shard: ShardId,
-    /// Its keys.
+    /// The new shard's key range.
     pub range: Range,
 }
 
@@ -92,9 +92,9 @@ pub enum RunStatus {
     Active,
     /// All shards are finished.
     Done,
-    /// Ended by `fail`.
+    /// The run was ended by a `fail` request.
     Failed,
-    /// Ended by `cancel`.
+    /// The run was ended by a `cancel` request.
     Cancelled,
 }
 
@@ -105,11 +105,11 @@ pub enum ShardStatus {
     Active,
     /// Set aside until an operator unparks or skips it.
     Parked,
-    /// Processed to its end.
+    /// The whole range has been processed.
     Done,
-    /// Replaced by its children.
+    /// The shard was split, and replaced by its children.
     Split,
-    /// Its run failed or was cancelled.
+    /// The shard's run failed or was cancelled.
     Cancelled,
 }
 
@@ -119,7 +119,7 @@ impl RunStatus {
         matches!(self, RunStatus::Done | RunStatus::Failed | RunStatus::Cancelled)
     }
 
-    /// The name used in histories: `open`, `active`, ...
+    /// The status name in test histories: `open`, `active`, ...
     pub fn name(self) -> &'static str {
         match self {
             RunStatus::Open => "open",
@@ -137,7 +137,7 @@ impl ShardStatus {
         matches!(self, ShardStatus::Done | ShardStatus::Split | ShardStatus::Cancelled)
     }
 
-    /// The name used in histories: `active`, `parked`, ...
+    /// The status name in test histories: `active`, `parked`, ...
     pub fn name(self) -> &'static str {
         match self {
             ShardStatus::Active => "active",
@@ -152,13 +152,13 @@ impl ShardStatus {
 /// A run with its shard counts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunSummary {
-    /// Its name.
+    /// The run's name.
     pub run: RunId,
-    /// Its status.
+    /// The run's status.
     pub status: RunStatus,
     /// The metadata that the run was created with.
     pub metadata: Vec<u8>,
-    /// Why it failed or was cancelled; empty otherwise.
+    /// Why the run failed or was cancelled; empty otherwise.
     pub reason: String,
     /// The number of registered root shards.
     pub roots: u64,
@@ -175,9 +175,9 @@ pub struct RunSummary {
 /// A tenant's runs and shards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TenantSummary {
-    /// Its name.
+    /// The tenant's name.
     pub tenant: TenantId,
-    /// The number of its runs, including ended ones.
+    /// The number of runs, including ended ones.
     pub runs: u64,
     /// The number of shards in each status, over all its runs.
     pub counts: ShardCounts,
@@ -188,13 +188,13 @@ pub struct TenantSummary {
 pub struct ShardCounts {
     /// The number of active shards, leased or not.
     pub active: u64,
-    /// Parked.
+    /// The number of parked shards.
     pub parked: u64,
-    /// Done.
+    /// The number of completed shards.
     pub done: u64,
-    /// Split.
+    /// The number of shards that were replaced by their children.
     pub split: u64,
-    /// Cancelled.
+    /// The number of cancelled shards.
     pub cancelled: u64,
     /// The Done shards that were skipped. The op log's format predates this field, and stores it separately.
     #[serde(skip)]
@@ -204,13 +204,13 @@ pub struct ShardCounts {
 /// The current state of a shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardView {
-    /// Its name.
+    /// The shard's name.
     pub shard: ShardId,
     /// The shard that it was split from.
     pub parent: Option<ShardId>,
-    /// Its current keys.
+    /// The shard's current key range.
     pub range: Range,
-    /// Its status.
+    /// The shard's status.
     pub status: ShardStatus,
     /// The current fence.
     pub fence: Fence,
@@ -220,18 +220,18 @@ pub struct ShardView {
     pub cursor: Option<Cursor>,
     /// The metadata given at registration. Child shards inherit it.
     pub metadata: Vec<u8>,
-    /// Why it is parked. A skipped or cancelled shard keeps the reason.
+    /// Why the shard is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,
     /// When the cursor last moved. `None` if it has not moved since the upgrade to cluster level 1.
     pub moved: Option<Stamp>,
-    /// Whether it is Done because an operator skipped it.
+    /// Whether the shard is Done because an operator skipped it.
     pub skipped: bool,
 }
 
 /// A recorded lease.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseView {
-    /// Its holder.
+    /// The worker that holds the lease.
     pub worker: WorkerId,
     /// When the lease was granted or last renewed, on the lease clock.
     pub granted: Stamp,
@@ -272,7 +272,7 @@ pub enum Query {
     },
     /// One shard.
     Shard {
-        /// Its run.
+        /// The shard's run.
         run: RunId,
         /// The shard.
         shard: ShardId,

@@ -138,9 +138,9 @@ pub enum Op {
 /// A root shard to register.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardSpec {
-    /// Its name, without `~`.
+    /// The shard's name, which must not contain `~`.
     pub shard: ShardId,
-    /// Its keys.
+    /// The shard's key range.
     pub range: Range,
     /// Opaque to the service.
     #[serde(with = "crate::bytes")]
@@ -152,7 +152,7 @@ pub struct ShardSpec {
 pub struct LeaseRef {
     /// The shard.
     pub shard: ShardId,
-    /// The holder.
+    /// The worker that holds the lease.
     pub worker: WorkerId,
     /// The fence of the grant.
     pub fence: Fence,
@@ -170,7 +170,7 @@ pub struct Cursor {
 }
 
 impl Command {
-    /// Its size in the log, in bytes.
+    /// The command's encoded size in the log, in bytes.
     pub fn size(&self) -> usize {
         size(self)
     }

@@ -34,7 +34,7 @@ pub enum Rejection {
     /// The run is Active, so no more root shards can be registered.
     #[error("the run is {}, shards can be registered only while it is open", status.name())]
     RunNotOpen {
-        /// Its status.
+        /// The run's status.
         status: RunStatus,
     },
     /// The run is Open: start it first.
@@ -43,7 +43,7 @@ pub enum Rejection {
     /// The run is Done, Failed or Cancelled.
     #[error("the run is {}", status.name())]
     RunEnded {
-        /// Its status.
+        /// The run's status.
         status: RunStatus,
     },
     /// Completion is rejected while shards are unfinished.
@@ -57,7 +57,7 @@ pub enum Rejection {
     /// Only an ended run can be deleted.
     #[error("the run is {}, only an ended run can be deleted", status.name())]
     RunNotEnded {
-        /// Its status.
+        /// The run's status.
         status: RunStatus,
     },
     /// The run has no such shard.
@@ -69,7 +69,7 @@ pub enum Rejection {
         /// The name.
         shard: String,
     },
-    /// Two roots would own the same key.
+    /// The ranges of two root shards would overlap.
     #[error("shard {shard} overlaps shard {other}")]
     ShardOverlap {
         /// The new shard.
@@ -80,7 +80,7 @@ pub enum Rejection {
     /// The shard is Done, Split or Cancelled.
     #[error("the shard is {}", status.name())]
     ShardTerminal {
-        /// Its status.
+        /// The shard's status.
         status: ShardStatus,
     },
     /// The shard is Parked.
@@ -89,10 +89,10 @@ pub enum Rejection {
     /// Unpark and skip need a parked shard.
     #[error("the shard is not parked")]
     ShardNotParked,
-    /// A lease is live.
+    /// The shard has an unexpired lease.
     #[error("the shard is leased, and the lease expires in {remaining_ms} ms")]
     LeaseHeld {
-        /// The time until it expires, unless it is renewed or released first.
+        /// The time until the lease expires, unless it is renewed or released first.
         remaining_ms: u64,
     },
     /// A claim found no free shard.
@@ -124,7 +124,7 @@ pub enum Rejection {
     SplitPointInvalid {
         /// The invalid cut.
         field: String,
-        /// What is wrong with it.
+        /// Why the cut is invalid.
         problem: String,
     },
     /// An acquire or claim found a free shard, but the run has reached its lease limit.
@@ -180,7 +180,7 @@ impl Rejection {
             Rejection::CursorRegression => "CURSOR_REGRESSION",
             Rejection::CursorOutOfRange => "CURSOR_OUT_OF_RANGE",
             Rejection::SplitPointInvalid { .. } => "SPLIT_POINT_INVALID",
-            // Clients that predate limits wait and retry after these two reasons.
+            // Reuse two older reasons, because clients that predate lease limits already wait and retry after them.
             Rejection::RunAtLimit { is_claim: false, .. } => "LEASE_HELD",
             Rejection::RunAtLimit { is_claim: true, .. } => "NO_SHARD_FREE",
         }

@@ -24,7 +24,7 @@ pub struct Violation {
     pub run: Option<RunId>,
     /// The shard, if the violation concerns one.
     pub shard: Option<ShardId>,
-    /// What is wrong.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -33,7 +33,7 @@ pub struct Violation {
 pub enum Rule {
     /// Invariant S1: only an Active shard has a lease, and the lease's deadline is not before its grant time.
     Lease,
-    /// Invariant S2: a lease has a fence that a grant has raised.
+    /// Invariant S2: a leased shard has a nonzero fence.
     Fence,
     /// Invariant S3: an ended run has no unfinished shard.
     Ending,

@@ -70,7 +70,7 @@ pub(super) fn write<S: Serializer>(
     sequence.end()
 }
 
-/// Hands each item of a sequence to a function, without a second copy of all of them.
+/// Deserializes a sequence item by item into a callback, without collecting it first.
 pub(super) fn read<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
     each: impl FnMut(T),

@@ -40,7 +40,7 @@ pub(super) fn grant_raises_fence(shard: &Shard, planted: Planted) -> bool {
     shard.lease.is_none() || !planted.is(Mutant::FenceNotRaisedOnTakeover)
 }
 
-/// A Done shard stays Done. The planted bug that grants one must reopen it first.
+/// A Done shard is never reopened, except by the planted bug that grants a lease on one.
 pub(super) fn reopen(shard: &mut Shard, planted: Planted) {
     if planted.is(Mutant::DoneIsAcquirable) {
         shard.status = ShardStatus::Active;
@@ -94,7 +94,7 @@ pub(super) fn is_finished(unfinished: u64, planted: Planted) -> bool {
     unfinished == 0 || planted.is(Mutant::CompleteRunIgnoresActive)
 }
 
-/// The end of a run ends its shards and raises their fences.
+/// Ending a run cancels its unfinished shards and raises their fences.
 pub(super) fn end_fences(planted: Planted) -> bool {
     !planted.is(Mutant::CancelDoesNotFence)
 }
@@ -126,12 +126,12 @@ pub(super) fn is_same_request(known: CommandHash, payload: CommandHash, planted:
     known == payload || planted.is(Mutant::OpIdConflictUnchecked)
 }
 
-/// The residual of a split begins at the cut.
+/// The new shard of a residual split starts at the split point.
 pub(super) fn residual_start<'a>(whole: &'a Range, at: &'a Key, planted: Planted) -> &'a Key {
     if planted.is(Mutant::ResidualOverlaps) { &whole.start } else { at }
 }
 
-/// A child begins at its cut, so that no key falls between two children.
+/// A child shard starts exactly at its split point, so that no key falls between two children.
 pub(super) fn child_start(cut: &Key, planted: Planted) -> Key {
     if planted.is(Mutant::SplitDropsBoundary) { [&cut[..], &[0]].concat().into() } else { cut.clone() }
 }
@@ -145,7 +145,7 @@ pub(super) fn first_cursor(parent: &Shard, planted: Planted) -> Option<Arc<Curso
     parent.cursor.clone()
 }
 
-/// A restored cluster never repeats a fence of the lost one.
+/// A cluster that is restored from a backup never reuses a fence of the original cluster.
 pub(super) fn restored_fence_floor(floor: u64, planted: Planted) -> u64 {
     if planted.is(Mutant::RestoreKeepsFences) { 0 } else { floor }
 }

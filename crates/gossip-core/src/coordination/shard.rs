@@ -17,7 +17,7 @@ pub(super) type Slot = u32;
 /// The data that a root shard shares with all its descendants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Root {
-    /// The registered range. The leaves always cover it exactly.
+    /// The registered range. The root's unsplit descendants always cover it exactly.
     pub(super) range: Arc<Range>,
     /// Opaque to the service; children inherit it.
     #[serde(with = "crate::bytes")]
@@ -37,18 +37,18 @@ pub(super) struct Shard {
     /// The recorded lease, which may have expired.
     pub(super) lease: Option<Lease>,
     pub(super) cursor: Option<Arc<Cursor>>,
-    /// Why it is parked.
+    /// Why the shard is parked.
     pub(super) reason: Box<str>,
     /// The evictable entries of the op log that belong to this shard, oldest first. Derived from the op log.
     #[serde(skip)]
     pub(super) recent: VecDeque<OpId>,
-    /// Their size: see [`super::limits::OP_LOG_BYTES_PER_SHARD`].
+    /// The total size of the entries in `recent`: see [`super::limits::OP_LOG_BYTES_PER_SHARD`].
     #[serde(skip)]
     pub(super) recent_bytes: usize,
     /// Encoded separately: see [`super::snapshot`].
     #[serde(skip)]
     pub(super) timing: Timing,
-    /// Whether it is Done because an operator skipped it. Encoded separately: see [`super::snapshot`].
+    /// Whether the shard is Done because an operator skipped it. Encoded separately: see [`super::snapshot`].
     #[serde(skip)]
     pub(super) skipped: bool,
 }
@@ -56,11 +56,11 @@ pub(super) struct Shard {
 /// A shard's grant and checkpoint times, recorded from cluster level 1 on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Timing {
-    /// The log index of its last grant, or 0 if it was never granted. Claims take the lowest first.
+    /// The log index of the shard's last grant, or 0 if it was never granted. Claims take the lowest first.
     pub(super) turn: u64,
-    /// The time of that grant.
+    /// The time of the last grant.
     pub(super) since: Stamp,
-    /// When its cursor last moved.
+    /// When the cursor last moved.
     pub(super) moved: Option<Stamp>,
 }
 

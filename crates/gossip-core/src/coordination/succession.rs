@@ -1,7 +1,7 @@
 //! The initial state of a restored cluster.
 //!
-//! The lost cluster may have granted leases after the backup. So every lease is dropped, and every fence is raised above any that
-//! the lost cluster could have granted.
+//! The original cluster may have granted leases after the backup. So every lease is dropped, and every fence is raised
+//! above any that the original cluster could have granted.
 
 use super::ids::Fence;
 use super::rules;

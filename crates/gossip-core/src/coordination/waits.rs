@@ -67,7 +67,7 @@ impl State {
         let has_limit = || self.run(&command.tenant, &command.run).is_ok_and(|run| run.limit.is_some());
         match &command.op {
             Op::FailRun { .. } | Op::CancelRun { .. } | Op::SetRunLimit { .. } => whole_run(),
-            // Under a limit, the end of any lease makes room for a lease on any shard.
+            // With a lease limit, the end of any lease may unblock requests for any shard of the run.
             Op::Release { .. } | Op::SplitReplace { .. } | Op::Complete { .. } | Op::Park { .. } if has_limit() => {
                 whole_run()
             }

@@ -1,4 +1,4 @@
-//! One node's view of its cluster: the failure detector and the facts, joined into one sans-IO machine.
+//! Gossip for one node: failure detection and the exchange of key-value facts, in one sans-IO state machine.
 //!
 //! It runs alongside the Raft [`crate::consensus::Group`], and only provides hints: it never decides a lease.
 

@@ -7,7 +7,7 @@ pub(super) fn newer_fact_wins(planted: Planted) -> bool {
     !planted.is(Mutant::OlderFactOverwrites)
 }
 
-/// A node passes on other nodes' facts.
+/// A node forwards the facts that other nodes published.
 pub(super) fn relays_facts(planted: Planted) -> bool {
     !planted.is(Mutant::GossipOwnFactsOnly)
 }
@@ -22,7 +22,7 @@ pub(super) fn delays_reported_death(planted: Planted) -> bool {
     !planted.is(Mutant::DeathBelievedUnheard)
 }
 
-/// Claims from a member that counts as dead are ignored.
+/// Status reports from a member that is considered dead are ignored.
 pub(super) fn ignores_dead_members(planted: Planted) -> bool {
     !planted.is(Mutant::DeadAreHeard)
 }
@@ -47,12 +47,12 @@ pub(super) fn detects_stalls(planted: Planted) -> bool {
     !planted.is(Mutant::NoStallDetection)
 }
 
-/// A forwarded suspicion keeps its original accuser.
+/// A forwarded suspicion still names the node that first raised it.
 pub(super) fn names_accuser(planted: Planted) -> bool {
     !planted.is(Mutant::HearsayConfirms)
 }
 
-/// A helper's ack counts even after its nack.
+/// An indirect probe's ack is accepted even if the relaying node sent a nack before.
 pub(super) fn remembers_helpers(planted: Planted) -> bool {
     !planted.is(Mutant::NackForgetsHelper)
 }

@@ -68,9 +68,9 @@ pub fn read_part<V: Values>(
 #[derive(Debug)]
 pub struct RecordIndex {
     chunks: Chunks,
-    /// Entries up to this index may be removed.
+    /// Log entries up to this index may be compacted.
     compact_to: u64,
-    /// The size of a part of a snapshot that is not `stored` yet.
+    /// The part size for a snapshot whose data the store has not written yet.
     part_size: usize,
 }
 
@@ -275,8 +275,8 @@ mod tests {
             RecordIndex::recover(&memory, PIECE, Planted::NONE).is_err()
         };
         let noticed: Vec<bool> = keys.iter().map(gone).collect();
-        // Three entries, two parts and the header. Only the store's witness file can detect the loss of the newest
-        // entry.
+        // The records are three entries, two snapshot parts and the header. Only the loss of the newest entry goes
+        // unnoticed here; the store's witness file detects that.
         assert_eq!(noticed, [true, true, false, true, true, true]);
     }
 }

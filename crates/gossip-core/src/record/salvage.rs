@@ -15,7 +15,7 @@ use crate::mutants::Planted;
 /// snapshot may need.
 #[derive(Debug, Default)]
 pub struct Salvage {
-    /// Each entry, with the number of gaps that occurred before the entry was written.
+    /// Each entry, with the number of gaps in the journal before it was written.
     log: BTreeMap<u64, (Entry, usize)>,
     /// The first and last index of each chunk.
     chunks: BTreeMap<u64, u64>,
@@ -25,7 +25,7 @@ pub struct Salvage {
     snapshots: BTreeMap<u64, u64>,
     /// The commit index before each gap.
     gaps: Vec<u64>,
-    /// No entries were written after the last gap, so it may hide the end of the log.
+    /// Whether the log may have continued in the last gap, because no entries were written after it.
     end_unknown: bool,
     damage: Vec<String>,
 }
@@ -64,7 +64,7 @@ impl Salvage {
         self.damage.extend(read.err().map(|Damaged(what)| what));
     }
 
-    /// Records that changes are missing here.
+    /// Records a gap: some changes were lost at this point.
     pub fn gap(&mut self) {
         self.gaps.push(self.hard_state.commit);
         self.reader = ChunkReader::default();

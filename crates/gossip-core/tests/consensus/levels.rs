@@ -16,7 +16,7 @@ fn net(nodes: u64) -> Net {
     Net::new(nodes, 5, Config { snapshot_entries: 8, keep_entries: 2, ..Config::default() })
 }
 
-/// Announces the highest level of `node` to all nodes.
+/// Announces the highest cluster level that `node` supports to all nodes.
 fn tell(net: &mut Net, node: u64, level: Level) {
     let others: Vec<u64> = net.hosts.keys().copied().filter(|other| *other != node).collect();
     others.into_iter().for_each(|other| net.input(other, Input::Level(node, level)));

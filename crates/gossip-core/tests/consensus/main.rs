@@ -270,7 +270,7 @@ fn a_node_whose_snapshot_is_not_durable_yet_does_not_campaign() {
     cut_off_while_its_snapshot_is_written(Planted::NONE);
 }
 
-/// Raft would panic if such a node campaigned.
+/// Raft would panic if a node campaigned while its snapshot is being written.
 fn cut_off_while_its_snapshot_is_written(planted: Planted) {
     let snapshot_timeout = Duration::from_millis(500);
     let config = Config { snapshot_entries: 20, keep_entries: 5, snapshot_timeout, ..Config::default() };
@@ -303,7 +303,8 @@ fn an_empty_learner_is_not_promoted() {
     join_with_a_disk_that_takes_seconds(Planted::NONE);
 }
 
-/// Otherwise only two of three voters would have data, and losing one of them could lose the majority.
+/// Promoting an empty learner would leave only two of three voters with data, and losing one of them could lose the
+/// majority.
 fn join_with_a_disk_that_takes_seconds(planted: Planted) {
     let mut net = Net::with_bug(3, 10, Config::default(), planted);
     let leader = net.await_leader();

@@ -8,7 +8,7 @@ use raft::eraftpb::{Message, MessageType};
 use crate::net::{Net, Reply};
 use crate::{NO_WAIT, SECOND, items};
 
-/// etcd-io/etcd#14370.
+/// Regression test for etcd-io/etcd#14370.
 #[test]
 fn a_single_voter_responds_only_when_the_entry_is_durable() {
     let mut net = Net::new(1, 1, Config::default());

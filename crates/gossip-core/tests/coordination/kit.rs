@@ -158,7 +158,7 @@ impl World {
         rejection
     }
 
-    /// The state without its clock, which moves with every entry.
+    /// The encoded state without its clock, which advances with every entry.
     fn frozen(&self) -> Vec<u8> {
         let mut state = self.state.clone();
         let probe = Command { tenant: tenant_id("nobody"), run: run_id("none"), op_id: OpId(0), op: Op::StartRun };

@@ -238,7 +238,7 @@ fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     let moved = world.now;
     world.ok("r", checkpoint("a", "w", 1, "c"));
     world.now += 200;
-    // Changing only the token does not count as a move.
+    // Changing only the cursor's token does not count as progress.
     world.ok("r", Op::Checkpoint { lease: lease("a", "w", 1), cursor: Cursor { key: key("c"), token: vec![9] } });
     assert_eq!(world.shard("a").moved, Some(Stamp(moved)));
     world.now += 50;

@@ -147,7 +147,7 @@ fn only_the_newest_responses_of_each_shard_are_kept() {
     world.apply("r", 99, renewal).unwrap();
     let oldest = world.apply("r", 2, acquire("s", "w"));
     assert_eq!(oldest, Err(Rejection::LeaseHeld { remaining_ms: LEASE }), "one more and the oldest is forgotten");
-    // The other shard has its own limit.
+    // The op log's limit applies to each shard separately.
     world.apply("r", 1, acquire("t", "w")).unwrap();
     // The run has two entries, t has one, and s has 64.
     assert_eq!(world.state.totals().op_log_entries, 2 + 1 + OP_LOG_PER_SHARD as u64);
@@ -219,7 +219,7 @@ fn visit(world: &mut World, tenant: &str) -> u64 {
 #[test]
 fn only_the_newest_idle_tenants_are_remembered() {
     let mut world = World::empty(limits::Quotas::default(), gossip_core::mutants::Planted::NONE);
-    // The last operation of each visit was the deletion of the run.
+    // The last operation of each `visit` call deleted the run.
     let again = |world: &mut World, tenant: &str, op_id: u128| {
         let command = Command { tenant: tenant_id(tenant), run: run_id("r"), op_id: OpId(op_id), op: Op::DeleteRun };
         world.apply_command(&command)

@@ -62,7 +62,7 @@ fn a_restored_state_behaves_like_the_original() {
 #[test]
 fn a_cancelled_run_reads_the_same_and_leaves_the_same_fences_after_a_restore() {
     use ShardStatus::{Active, Cancelled, Done, Parked, Split};
-    // The shard with the highest fence is finished, or the cancellation raises its fence.
+    // Two cases: the shard with the highest fence is already finished, or the cancellation raises its fence.
     for (last, next_fence) in [(complete("a", "w", 2), 3), (park("a", "w", 2), 4)] {
         let [kept, restored] = [false, true].map(|restore| {
             let mut world = busy();
@@ -130,7 +130,8 @@ fn a_retry_reports_the_original_entry_even_after_a_restart() {
 
 #[test]
 fn failed_claims_do_not_change_the_snapshot() {
-    // A claim moves expired leases within an index; a node that was restored in between must not differ.
+    // A claim moves expired leases within a derived index. A node that was restored from a snapshot in between must
+    // behave the same.
     let with_two_expired = || {
         let mut world = busy();
         world.grant("b~2", "w");

@@ -1,4 +1,4 @@
-//! A restored cluster, in which the lost cluster's leases and fences are invalid.
+//! A cluster that is restored from a backup, in which the original cluster's leases and fences are invalid.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::*;

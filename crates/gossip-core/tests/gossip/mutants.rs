@@ -92,7 +92,7 @@ fn without_stall_detection_a_paused_node_accuses_healthy_peers() {
     assert!(failing(Mutant::NoStallDetection, verdict(25)) >= 15);
 }
 
-/// Under message loss some node is always suspected, and only survives by refuting.
+/// Under message loss some node is always suspected, and stays alive only by refuting the suspicion.
 #[test]
 fn without_a_new_incarnation_healthy_nodes_are_declared_dead() {
     let verdict = |nodes| move |plan: Plan| check_paused_node(nodes, Plan { loss: 0.1, ..plan });

@@ -105,7 +105,7 @@ fn ack_counts_after_a_nack() {
     assert!(!is_suspected_after_a_late_ack(Planted::NONE));
 }
 
-/// A helper waits for the target as long as the slowest requester may wait.
+/// A relaying node waits for the target as long as the slowest requester may wait.
 #[test]
 fn helper_sends_nack_on_time_and_forwards_a_late_ack() {
     let mut scripted = ScriptedNode::new(Planted::NONE);

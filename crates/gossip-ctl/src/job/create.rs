@@ -15,7 +15,7 @@ use crate::args::JobInput;
 use crate::failure::Failure;
 use crate::show::{self, Report};
 
-/// Keeps a request at 1 MiB.
+/// Limits a request to 1 MiB.
 const SHARDS_PER_REQUEST: usize = 64;
 
 pub(crate) async fn create(client: &Client, run: &str, input: &JobInput, metadata: String) -> Result<Report, Failure> {
@@ -44,7 +44,7 @@ fn plan(input: &JobInput, metadata: String) -> Result<(Job, Vec<ShardSpec>), Str
         _ => (Kind::Uuids, (input.uuids.unwrap_or(1), String::new())),
     };
     let job = job(kind, items, input);
-    // Workers split it as needed, between whole batches.
+    // Start with one root shard. Workers split it as needed, at batch boundaries.
     let roots = vec![root(&job, 0..items, Vec::new())];
     Ok((job, roots))
 }
@@ -70,7 +70,7 @@ async fn store(client: &Client, run: &str, job: &Job, roots: &[ShardSpec]) -> Re
         info = match register_next(client, run, roots, registered).await {
             Ok(info) => info,
             Err(error) => match current().await {
-                // Another `run create` made progress, or our own request did after all.
+                // Another `run create` made progress, or our own request took effect despite the error.
                 Ok(now) if now.roots != info.roots || now.status != info.status => now,
                 _ => return Err(error),
             },

@@ -17,7 +17,7 @@ struct Entry {
     shard: ShardInfo,
     /// `None` if the shard was parked by hand or by another kind of worker.
     failure: Option<ItemFailure>,
-    /// How many items it stands for; 1 outside a job.
+    /// The number of items that this entry represents; 1 if the run is not a job.
     items: u64,
 }
 
@@ -62,7 +62,7 @@ impl Entry {
     }
 }
 
-/// Also returns the noun for what the entries count.
+/// Lists the failed or skipped entries. Also returns the noun for them: item or shard.
 async fn entries(
     client: &Client,
     run: &str,
@@ -120,7 +120,8 @@ pub(crate) async fn skip(client: &Client, selection: &Selection) -> Result<Repor
     Ok(show::done(format!("{run}: {} skipped", count(items, noun)), json!({ "run": run, "skipped": items })))
 }
 
-/// Changes nothing if a name matches no entry. Returns how many items it changed.
+/// Applies an operation to the selected entries, and returns how many items it changed. Changes nothing if a name
+/// matches no entry.
 async fn for_each_selected(
     client: &Client,
     selection: &Selection,

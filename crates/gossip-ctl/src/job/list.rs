@@ -79,7 +79,7 @@ fn is_binary(bytes: &[u8]) -> bool {
     control.count() >= MAX_CONTROL_CHARACTERS || start.windows(16).any(|window| window == [0; 16])
 }
 
-/// Returns `None` for a blank line. Between NULs, spaces and line breaks belong to the item.
+/// Extracts one item, or `None` for a blank line. In a NUL-separated list, spaces and line breaks belong to the item.
 fn item(line: &[u8], separator: u8) -> Option<&[u8]> {
     // Concatenated files may each start with a byte order mark.
     let mut line = line.strip_prefix(BOM).unwrap_or(line);

@@ -1,4 +1,5 @@
-//! Jobs: runs over a list or a range whose loop belongs to `gossipctl`. `gossip_common::job` defines how they are stored.
+//! Jobs: runs in which `gossipctl` executes a command for each item of a list or range. `gossip_common::job` defines
+//! how they are stored.
 
 pub(crate) mod blocks;
 pub(crate) mod create;

@@ -18,7 +18,7 @@ pub(crate) struct Progress {
     pub(super) done: u64,
     failed: u64,
     skipped: u64,
-    /// Free, leased or cancelled.
+    /// The number of unfinished items or shards: free, leased or cancelled.
     left: u64,
 }
 
@@ -66,7 +66,7 @@ impl Progress {
         Ok(())
     }
 
-    /// `rate` is in items or shards a second.
+    /// `rate` is in items or shards per second.
     pub(crate) fn report(&self, rate: Option<f64>) -> Report {
         let run = &self.load.run;
         let time_left = rate.and_then(|rate| Duration::try_from_secs_f64(self.left as f64 / rate).ok());

@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(250);
 /// The time between two lines in a log or a pipe.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
-/// As long as workers retry.
+/// How long to tolerate a cluster outage. Workers retry for the same time.
 const MAX_OUTAGE: Duration = Duration::from_secs(10 * 60);
 
 /// The rate is measured over this many changes.
@@ -34,7 +34,8 @@ pub(crate) async fn wait(client: &Client, run: &str, json: bool, out: &mut dyn W
         let _ = printer.print(if json { report.json.to_string() } else { report.text }, outcome.is_some());
         if let Some(outcome) = outcome {
             if outcome.is_ok() && progress.load.run.status == RunStatus::Active {
-                // The last worker may have died. A reader may not do this, and the work is done either way.
+                // Complete the run, in case the last worker died first. Ignore errors: a read-only caller is not
+                // allowed to, and the work is done either way.
                 let _ = client.complete_run(client.op_id(), run).await;
             }
             return outcome;
@@ -42,7 +43,7 @@ pub(crate) async fn wait(client: &Client, run: &str, json: bool, out: &mut dyn W
         let started = Instant::now();
         progress = read_with_retries(client, run).await?;
         if progress.outcome().is_none() {
-            // Listing a large job takes a while. Leave the node most of its time.
+            // Listing a large job is slow, so poll less often to limit the load on the node.
             sleep((started.elapsed() * 5).clamp(POLL, LOG_INTERVAL)).await;
         }
     }

@@ -21,7 +21,7 @@ const HEAD: [&str; 13] = [
     "BUILD",
 ];
 
-/// One block for each endpoint: the nodes that its node knows, as that node sees them.
+/// Formats each endpoint's view of the cluster as one block.
 pub(crate) fn views(views: &[(String, Result<ClusterView, Error>)]) -> Report {
     let text = views.iter().map(|(endpoint, view)| match view {
         Ok(view) => format!("{} at {endpoint} sees\n{}", view.node, table(&HEAD, &rows(view))),
@@ -35,7 +35,7 @@ pub(crate) fn views(views: &[(String, Result<ClusterView, Error>)]) -> Report {
     Report { json, text: text.collect::<Vec<_>>().join("\n\n") }
 }
 
-/// Members first, then other known nodes.
+/// Lists the members first, then other known nodes.
 fn all(view: &ClusterView) -> impl Iterator<Item = (&Member, &'static str)> {
     let members = view.members.iter().map(|member| (member, if member.voter { "voter" } else { "learner" }));
     members.chain(view.others.iter().map(|other| (other, "no member")))

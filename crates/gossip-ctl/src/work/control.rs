@@ -1,4 +1,5 @@
-//! Decides what a supervisor must be told while its command runs: lease deadlines, signals and the end of the grace period.
+//! Produces the messages for a supervisor while its command runs: lease deadlines, signals and the end of the grace
+//! period.
 
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ pub(super) struct Control<'a> {
     worker: &'a Worker,
     guard: &'a LeaseGuard,
     signals: watch::Receiver<Option<Signal>>,
-    /// The deadline that the supervisor has.
+    /// The lease deadline that was last sent to the supervisor.
     until: Moment,
     is_revoked: bool,
     next_check: Instant,
@@ -58,7 +59,8 @@ impl<'a> Control<'a> {
         self.last_progress = Instant::now();
     }
 
-    /// If this is set, exit code 0 does not mean success: many programs exit with 0 on a signal.
+    /// Why the command was told to stop, if it was. Exit code 0 then does not mean success, because many programs exit
+    /// with 0 on a signal.
     pub(super) fn interruption(&self) -> Option<Interruption> {
         self.interrupted.map(|(interruption, _)| interruption)
     }
@@ -96,7 +98,7 @@ impl<'a> Control<'a> {
             _ => {}
         }
         let until = match self.guard.check() {
-            // Another worker may have the shard, or the run has ended. Allow only the notice period.
+            // Another worker may have the shard, or the run has ended. Give the command only the notice period to exit.
             Err(Lost::Refused(_)) if !self.is_revoked => {
                 self.is_revoked = true;
                 now.after(self.worker.notice())

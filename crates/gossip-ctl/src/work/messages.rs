@@ -17,7 +17,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 pub(super) struct Deadline {
     /// The time until which the lease can be relied on, in nanoseconds of the client's clock.
     pub(super) until: u64,
-    /// The command gets SIGTERM this long before, and SIGKILL after four fifths of this time.
+    /// How long before the deadline the command gets SIGTERM. SIGKILL follows after four fifths of this time.
     pub(super) notice: Duration,
 }
 
@@ -53,7 +53,7 @@ pub(super) enum Event {
         cause: Cause,
         /// For a shard's command, the last line of its stderr.
         last_line: Option<String>,
-        /// It was stopped because of its deadline.
+        /// Whether the command was stopped because its lease deadline was near.
         expired: bool,
     },
 }

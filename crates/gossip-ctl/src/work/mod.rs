@@ -51,7 +51,7 @@ pub(super) async fn work(client: Client, json: bool, args: Work) -> Result<(), F
     worker.shutdown.signal().map_or(outcome, |signal| Err(Failure::Stopped(signal)))
 }
 
-/// Waits for the start, because workers may come up while shards are still being registered.
+/// Waits until the run has started, because workers may come up while shards are still being registered.
 async fn started_run(worker: &Worker) -> Result<RunInfo, Failure> {
     let read = async || worker.client.get_run(worker.run(), Consistency::Linearizable).await.map(|read| read.value);
     // Report a wrong address or name immediately. Later outages are retried.
@@ -69,7 +69,8 @@ async fn started_run(worker: &Worker) -> Result<RunInfo, Failure> {
     Ok(run)
 }
 
-/// Users of xargs expect a piped list to be processed. This does not consume the input.
+/// Warns if stdin has data, because users of xargs expect a piped list to be processed. This does not consume the
+/// input.
 async fn warn_of_ignored_input() {
     if io::stdin().is_terminal() {
         return;

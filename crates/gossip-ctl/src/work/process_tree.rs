@@ -88,7 +88,7 @@ impl Monitor {
 }
 
 struct ProcessTree {
-    /// Also the id of its process group.
+    /// The command's process id, which is also the id of its process group.
     command: Pid,
     exit: Option<(Cause, Instant)>,
 }
@@ -96,7 +96,7 @@ struct ProcessTree {
 impl ProcessTree {
     fn signal(&self, number: i32) {
         if let Ok(signal) = Signal::try_from(number) {
-            // It may have exited just now.
+            // Ignore errors, because the process group may have just exited.
             let _ = killpg(self.command, signal);
         }
     }

@@ -28,11 +28,11 @@ pub(super) enum Ended {
     /// This process received a signal.
     Stopped,
     NotStarted(String),
-    /// It succeeded, but had resumed from a cursor that may have skipped keys.
+    /// The command succeeded, but had resumed from a cursor that may have skipped keys.
     MustRestart,
 }
 
-/// Also returns whether the cursor moved.
+/// Runs the command. Returns how it ended, and whether the cursor moved.
 pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ended, bool)> {
     let granted = guard.grant().cursor.as_ref();
     let is_unordered = granted.is_some_and(|cursor| cursor.token == UNORDERED);
@@ -79,7 +79,7 @@ pub(super) async fn run(worker: &Worker, guard: &LeaseGuard) -> io::Result<(Ende
     tokio::join!(supervise, save(worker, guard, unsaved)).0
 }
 
-/// Checks a command's checkpoints before they are coalesced, which would hide their order.
+/// Checks the order of a command's checkpoints before they are coalesced.
 struct Checkpoints<'a> {
     guard: &'a LeaseGuard,
     last: Option<Vec<u8>>,

@@ -44,7 +44,7 @@ pub(super) fn supervise(line: &[OsString]) -> io::Result<()> {
 
 /// A pipe whose writing end is file descriptor 3, which the command inherits.
 fn third_descriptor() -> io::Result<(PipeReader, OwnedFd)> {
-    // The caller's shell may have left it open.
+    // The caller's shell may have left descriptor 3 open.
     let _ = nix::unistd::close(3);
     let (reader, writer): (PipeReader, PipeWriter) = io::pipe()?;
     let moved = reader.try_clone()?;
@@ -161,7 +161,7 @@ pub(super) fn exec_command(line: &[OsString]) -> io::Error {
     let message = format!("cannot start {}: {error}\n", program.to_string_lossy());
     let three = std::fs::OpenOptions::new().write(true).open("/dev/fd/3");
     if three.and_then(|mut three| three.write_all(&[NOT_STARTED, message.as_bytes()].concat())).is_ok() {
-        // `gossipctl work` prints the error.
+        // Exit silently, because `gossipctl work` prints the error.
         std::process::exit(1);
     }
     error

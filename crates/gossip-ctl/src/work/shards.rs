@@ -33,7 +33,7 @@ pub(super) async fn work(worker: &Worker) -> Result<(), Failure> {
             worker.run()
         )));
     }
-    // Commands that ended without progress since the last one that made some.
+    // The number of consecutive commands that ended without progress.
     let failures = Cell::new(0);
     let busy = Cell::new(0);
     let slot = async || {

@@ -69,7 +69,7 @@ impl Supervisor {
     }
 }
 
-/// Returns whether there were any. Their own children then become orphans.
+/// Kills orphaned child processes, and returns whether there were any. Their own children then become orphans.
 fn kill_orphans() -> bool {
     let known = known_children();
     let mut has_killed = false;

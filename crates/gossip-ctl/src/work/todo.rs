@@ -33,7 +33,7 @@ fn needed(mut input: impl BufRead, start: &[u8], end: &[u8], cursor: &[u8]) -> i
     let mut line = Vec::new();
     while input.read_until(b'\n', &mut line)? > 0 {
         let key = line.strip_suffix(b"\n").unwrap_or(&line);
-        // No key is empty.
+        // Skip empty lines, because a key cannot be empty.
         if !key.is_empty() && RangeBounds::<[u8]>::contains(&range, key) {
             lines.push(key.to_vec());
         }

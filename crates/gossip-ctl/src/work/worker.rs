@@ -56,8 +56,9 @@ impl Worker {
         LeaseGuard::acquire(&self.client, self.run(), shard, &self.name, self.lease_options()).await.ok()
     }
 
-    /// Checks that the shard belongs to the job that this worker started with, or to no job. The run may have been deleted and
-    /// created again, and its positions would then stand for other items. Returns `false` if the lease was lost first.
+    /// Checks that the run still has the job that this worker started with, or still has none. The run may have been
+    /// deleted and created again, and its positions would then refer to other items. Returns `false` if the lease was
+    /// lost first.
     pub(super) async fn verify_run(&self, guard: &LeaseGuard, expected: Option<&Job>) -> Result<bool, Failure> {
         while guard.check().is_ok() {
             match self.client.get_run(self.run(), Consistency::Linearizable).await {

@@ -1,4 +1,4 @@
-//! Recognizes packed formats by their first bytes.
+//! Recognizes archive and compression formats by their first bytes.
 
 use super::tar;
 use super::unpack::Packing;
@@ -9,7 +9,7 @@ pub(super) enum Format {
     Compressed(Packing),
     Tar,
     Zip,
-    /// Includes Debian packages.
+    /// An `ar` archive, including Debian packages.
     Ar,
     Pdf,
     Unsupported(&'static str),
@@ -63,7 +63,7 @@ impl Format {
             _ if head.starts_with(b"# v2 git bundle\n") || head.starts_with(b"# v3 git bundle\n") => {
                 Self::Unsupported("git bundle")
             }
-            // A tar file whose first header is damaged.
+            // Recognize a tar file even if its first header is damaged.
             _ if head.get(257..262) == Some(b"ustar") && is_binary() => Self::Tar,
             _ => Self::Unsupported(UNSUPPORTED.iter().find(|(magic, _)| head.starts_with(magic) && is_binary())?.1),
         })

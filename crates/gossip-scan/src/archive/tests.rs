@@ -122,7 +122,7 @@ fn nested_files_are_visited_with_their_names() {
 
 #[test]
 fn a_zip_after_a_script_is_opened() {
-    // These lengths put the signature across the end of the first read.
+    // With these lengths, the signature spans the end of the first read.
     for length in 505..515 {
         let script = format!("#!/bin/sh\ntext\n{}", "#".repeat(length - 15));
         expect(&zip_after(script.as_bytes(), &[("a", b"text")]), &["", "a"], None);

@@ -88,7 +88,7 @@ impl Walker<'_> {
             Ok(_) if at.depth >= self.max_depth => Err(self.too_deep()),
             Ok(archive) => self.zip_members(archive, &file, at),
             Err(error) if end.is_last => Err(error.into()),
-            // Programs that handle zip files contain both signatures.
+            // Not a zip archive after all: executables that handle zip files contain both signatures.
             Err(_) => Ok(()),
         }
     }
@@ -96,7 +96,7 @@ impl Walker<'_> {
 
 struct EndRecord {
     members: u16,
-    /// Whether the file ends with the record's comment.
+    /// Whether the end record and its comment are the last bytes of the file.
     is_last: bool,
 }
 
@@ -115,7 +115,7 @@ fn end_record(mut file: &File) -> io::Result<Option<EndRecord>> {
 struct CopyFromSignature<'a> {
     content: &'a mut dyn Read,
     position: u64,
-    /// The bytes before `position`, because a signature can span two reads.
+    /// The last three bytes before `position`, kept because a signature can span two reads.
     tail: [u8; 3],
     copy: Option<File>,
 }

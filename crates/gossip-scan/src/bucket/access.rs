@@ -1,10 +1,10 @@
-//! The endpoint and region of a store.
+//! The endpoint and region of an S3-compatible store.
 
 use super::BucketError;
 use super::profile::{Profile, variable};
 use serde::{Deserialize, Serialize};
 
-/// Where a store is. Missing values come from the AWS environment variables and the profile.
+/// The location of an S3-compatible store. Missing values come from the AWS environment variables and the profile.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! Turns a store's error responses into messages that say what to change.
+//! Converts an object store's error responses into actionable messages.
 
 use super::credentials::Keys;
 use super::request::{Failure, Request};

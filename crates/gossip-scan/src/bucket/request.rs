@@ -12,7 +12,7 @@ use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
 pub(super) struct Request<'a> {
     pub(super) method: Method,
-    /// Empty for a request on the bucket itself.
+    /// The object's key. Empty for a request on the bucket itself.
     pub(super) key: &'a str,
     pub(super) query: &'a [(&'a str, &'a str)],
     pub(super) headers: &'a [(&'static str, String)],

@@ -266,7 +266,7 @@ pub(crate) fn report(args: &ReportArgs) -> anyhow::Result<ExitCode> {
     }
     let mut report = collector.finish();
     if !progress.ended {
-        // Recorded in the report too, so that a SARIF or HTML file does not look complete.
+        // Record this in the report too, so that a SARIF or HTML file does not look complete.
         report.push(Key::default(), Item::unscanned(Key::default(), unfinished(progress)));
     }
     args.output.write(&report)?;

@@ -126,7 +126,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
         if is_history {
             collector.add_history(item);
         } else if !item.is_clean() && (paths.len() == 1 || seen.insert(source.canonical_key(&item.key))) {
-            // The check above skips a file that is in two of the given paths.
+            // The check above ensures that a file under two of the given paths is reported only once.
             collector.add_file(source.display_key(&item.key), item);
         }
     };
@@ -214,7 +214,7 @@ fn open_files(args: &ScanArgs, paths: &[PathBuf], rules_file: Option<&Path>) -> 
 /// The source, and every option and rule that affects the findings.
 fn plan(args: &ScanArgs, engine: &Engine, source: &dyn Source, selection: Option<&Selection>) -> Plan {
     let SourceArgs { exclude, gitignore, ignore_gitleaks_allow, max_archive_depth, .. } = &args.source;
-    // Of the selections, only log options can change how a commit is compared with its parents.
+    // Only `--log-opts` can change how a commit is compared with its parents; other ways to select commits cannot.
     let log_options = selection.filter(|selection| matches!(selection, Selection::LogOptions(_)));
     let options = (exclude, gitignore, ignore_gitleaks_allow, max_archive_depth, source.rule_prefix(), log_options);
     let policy = format!("{} {options:?} {}", env!("CARGO_PKG_VERSION"), engine.rules().json());

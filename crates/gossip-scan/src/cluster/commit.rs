@@ -11,7 +11,7 @@ use std::ops::Bound;
 /// Why a worker stops scanning a shard early.
 #[derive(Debug)]
 pub enum Stop {
-    /// Uncommitted results are discarded.
+    /// The lease was lost, so uncommitted results are discarded.
     LeaseLost,
     Failed(ClusterError),
 }
@@ -32,9 +32,9 @@ impl From<SealError> for Stop {
 #[derive(Clone, Copy, Debug)]
 pub struct Granted<'a> {
     pub run: &'a str,
-    /// Empty if the range has no lower bound.
+    /// The shard's first key. Empty if the range has no lower bound.
     pub start: &'a [u8],
-    /// Empty if the range has no upper bound.
+    /// The shard's exclusive end key. Empty if the range has no upper bound.
     pub end: &'a [u8],
     /// The key and token of the last checkpoint.
     pub cursor: Option<(&'a [u8], &'a [u8])>,

@@ -52,7 +52,7 @@ impl<'a> Hooks<'a> {
     /// Writes the postponed page.
     pub(super) fn flush(&mut self) {
         if let Some((name, content)) = self.postponed.take() {
-            // A failed write has the same effect as the bug.
+            // Ignore errors: a failed write has the same effect as the planted bug.
             _ = self.store.put(&name, &content);
         }
     }

@@ -15,9 +15,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// A worker's identity and settings.
 #[derive(Debug)]
 pub struct Worker {
-    /// Unique to this process.
+    /// The worker id, unique to this process.
     pub name: String,
-    /// `None` selects the source's default.
+    /// The number of scanning threads. `None` selects the source's default.
     pub threads: Option<usize>,
     /// How long a shard stays blocked after its worker dies.
     pub lease: Duration,

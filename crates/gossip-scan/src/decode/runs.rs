@@ -9,7 +9,7 @@ use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use std::ops::Range;
 
-/// Shorter runs hold no secret, and are too common.
+/// The minimum length of a run. Shorter ones cannot hold a secret, and are too common.
 pub(super) const SHORTEST: usize = 16;
 /// The narrowest width at which a run counts as wrapped.
 const MIN_WIDTH: usize = 32;
@@ -67,7 +67,7 @@ fn run_end(text: &[u8], start: usize) -> usize {
 
 /// The runs decoded one by one, and the wrapped blocks decoded as a whole.
 ///
-/// Both are needed: consecutive lines of equal width can also be unrelated values.
+/// Both forms are needed, because consecutive lines of equal width can also be unrelated values.
 pub(super) fn pieces(text: &[u8]) -> (Vec<Piece>, Vec<Piece>) {
     let mut single = Vec::new();
     let mut wrapped = Vec::new();

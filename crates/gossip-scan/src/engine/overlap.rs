@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Separates secrets. No secret contains it.
+/// The separator between joined secrets. No secret contains it.
 const SEPARATOR: char = '\u{10ffff}';
 
 /// Applies gitleaks' rule: drops a generic rule's hit if another rule found the same secret on that line.
@@ -44,7 +44,7 @@ pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
                 custom.insert(range.clone());
                 return true;
             }
-            // One token can contain another.
+            // One secret can contain another.
             Specificity::Format => taken.overlap(range).as_ref() != Some(range),
             Specificity::Named | Specificity::Context => taken.overlap(range).is_none(),
             Specificity::Scored => taken.overlap(range).or_else(|| custom.overlap(range)).is_none(),

@@ -23,7 +23,7 @@ impl Change {
     }
 }
 
-/// What is compared with the parents.
+/// The tree or index that is compared with the parent commits.
 #[derive(Clone, Debug)]
 pub(crate) enum Target {
     Tree(String),
@@ -35,7 +35,7 @@ pub(crate) type Renames = HashMap<Vec<u8>, (Vec<u8>, String)>;
 
 /// A tree to compare with the trees at the same path in the parents.
 struct Folder {
-    /// Empty, or with a trailing slash.
+    /// The folder's path: empty, or with a trailing slash.
     path: Vec<u8>,
     id: String,
     previous: Vec<Option<String>>,

@@ -172,7 +172,7 @@ struct Batch {
     child: Child,
     requests: ChildStdin,
     responses: BufReader<ChildStdout>,
-    /// A file rather than a pipe, because git would block on a full pipe.
+    /// The child's stderr. This is a file rather than a pipe, because git would block on a full pipe.
     stderr: File,
 }
 

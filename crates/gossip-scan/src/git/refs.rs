@@ -23,7 +23,7 @@ pub enum Selection {
 /// The refs of a repository at one moment. Later changes to the refs do not affect a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pins {
-    /// `None` if the current branch has no commit.
+    /// The commit at `HEAD`. `None` if the current branch has no commit.
     pub(crate) head: Option<String>,
     pub(crate) include: BTreeSet<String>,
     pub(crate) exclude: BTreeSet<String>,

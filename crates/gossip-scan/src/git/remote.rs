@@ -34,7 +34,7 @@ impl Remote {
             return (is_scp && !path.exists()).then(|| Self { url: text.to_owned(), private_url: None });
         };
         let (user, location) = split_credentials(scheme, rest);
-        // For SSH the user name selects the account. Elsewhere it can be a token.
+        // Keep the user name for SSH, where it selects the account. In other schemes it can be a token.
         let account = user.split(':').next().filter(|name| scheme.contains("ssh") && !name.is_empty());
         let url = format!("{scheme}://{}{location}", account.map_or(String::new(), |name| format!("{name}@")));
         Some(Self { private_url: (url != text).then(|| text.to_owned()), url })

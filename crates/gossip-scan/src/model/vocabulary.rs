@@ -110,7 +110,7 @@ pub(super) static VALUE: LazyLock<Vocabulary> = LazyLock::new(|| {
     ])
 });
 
-/// For the text between a name and its value.
+/// The word groups for the text between a name and its value.
 pub(super) static OPERATOR: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
         ("through_lookup", "env get fetch read load find param query select require"),

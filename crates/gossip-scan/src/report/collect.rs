@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct Collector {
     report: Report,
     key: SecretKey,
-    /// Matched against names as the report shows them.
+    /// The accepted findings, matched against file names as the report shows them.
     accepted: Ignored,
     /// The ignore list in the scanned folder or current repository. Matched against paths relative to that location.
     local: Ignored,

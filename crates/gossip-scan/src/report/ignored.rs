@@ -26,7 +26,7 @@ pub struct Ignored {
 enum Scope {
     Anywhere,
     Commit(String),
-    /// Findings that have no commit.
+    /// Applies to findings in current files, which have no commit.
     CurrentFiles,
 }
 

@@ -24,10 +24,10 @@ enum Target {
     Line,
 }
 
-/// Where a text is located.
+/// The file path and commit of a scanned text.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Place<'a> {
-    /// Relative to the scanned folder.
+    /// The path, relative to the scanned folder.
     pub path: &'a str,
     /// The scanned folder as gitleaks would prefix it. Paths in rules match with or without it.
     pub prefix: &'a str,
@@ -39,7 +39,7 @@ impl<'a> Place<'a> {
         Self { path, ..Self::default() }
     }
 
-    /// Whether a rule's path pattern matches this place.
+    /// Whether a rule's path pattern matches this file.
     pub(crate) fn matches(self, regex: &Expression) -> bool {
         regex.is_match(self.path) || (!self.prefix.is_empty() && regex.is_match(&[self.prefix, self.path].concat()))
     }

@@ -20,7 +20,7 @@ const MAX_FILES: usize = 8;
 pub(super) enum Builtin {
     Providers,
     Default,
-    /// For `useDefault`: gitleaks also reports identifiers that are not secret.
+    /// The set for `useDefault`. Like gitleaks, it also reports identifiers that are not secret.
     Gitleaks,
     All,
 }
@@ -184,7 +184,7 @@ impl Merged {
         Ok(all)
     }
 
-    /// Takes everything but the rules from another file.
+    /// Merges all settings of another file, except its rules.
     fn absorb(&mut self, other: Self) {
         self.allowlists.extend(other.allowlists);
         self.warnings.extend(other.warnings);
@@ -346,7 +346,7 @@ impl Rule {
     }
 }
 
-/// Other scanners give this key other values, which must not make their files unreadable.
+/// Ignores unknown confidence values, so that files written for other scanners still load.
 fn known_confidence<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Confidence>, D::Error> {
     Ok(toml::Value::deserialize(deserializer)?.try_into().ok())
 }

@@ -59,14 +59,14 @@ pub struct Rule {
     pub(crate) assigned: Option<Assigned>,
     pub(crate) confidence: Confidence,
     pub(crate) checksum: Option<Checksum>,
-    /// Whether the id contains "generic", which has a meaning in gitleaks.
+    /// Whether the id contains "generic". gitleaks gives such rules a lower priority.
     pub(crate) is_generic: bool,
     pub(crate) specificity: Specificity,
     pub(crate) secret_group: usize,
     pub(crate) entropy: f64,
     pub(crate) allowlists: Vec<Allowlist>,
     pub(crate) required: Vec<Required>,
-    /// Not reported; only used by rules that require it.
+    /// Whether the rule's matches are hidden, and only serve rules that require it.
     pub(crate) silent: bool,
 }
 
@@ -74,7 +74,7 @@ pub struct Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Specificity {
     Scored,
-    /// Recognizes what surrounds the secret, such as a URL.
+    /// The rule recognizes the text around the secret, such as a URL.
     Context,
     Named,
     Format,
@@ -153,7 +153,7 @@ impl Rules {
         self.allowlists.iter().any(|list| list.allows_file(place))
     }
 
-    /// Whether any allowlist treats this commit specially.
+    /// Whether any allowlist lists this commit.
     pub(crate) fn names_commit(&self, id: &str) -> bool {
         self.allowlists
             .iter()

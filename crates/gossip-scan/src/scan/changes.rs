@@ -14,7 +14,7 @@ use std::io::{self, Cursor};
 impl Scan<'_> {
     pub(super) fn changes(&self, scratch: &mut Scratch, changes: ChangeSet, item: &mut Item) {
         let ChangeSet { mut revision, message, files, blobs, engine, rule_prefix } = changes;
-        // The secrets are needed to redact the commit's metadata.
+        // Keep the secrets' text, which is needed to redact the commit's metadata.
         let scan = Scan { engine: engine.as_deref().unwrap_or(self.engine), keep_text: true, ..*self };
         let id = revision.commit.as_ref().map(|commit| commit.id.clone());
         // Commits that no allowlist mentions are all treated alike, so they can share cached results.

@@ -8,7 +8,7 @@ use ignore::gitignore::Gitignore;
 use std::io;
 use std::ops::Bound;
 
-/// Sorts after every key with the same prefix.
+/// A character that sorts after all others, used as the upper bound of a key prefix.
 const LAST: char = char::MAX;
 /// Threads that read a bucket mostly wait for its responses.
 const MIN_THREADS: usize = 16;

@@ -49,7 +49,7 @@ struct Settings {
 
 #[derive(Debug)]
 pub struct History {
-    /// Sorted by name. A repository stays open while one of its entries exists.
+    /// The repositories, sorted by name. A repository stays open while one of its entries exists.
     repositories: Vec<(PinnedRepository, Mutex<Weak<OpenRepository>>)>,
     /// Keeps the most recently used repository open.
     recent: Mutex<Option<Arc<OpenRepository>>>,
@@ -88,7 +88,8 @@ impl History {
         let open = match self.repository(index) {
             Ok(open) => open,
             Err(error) => {
-                // If the range starts inside the repository, the item needs a key that no other range has.
+                // If the range starts inside the repository, the error item needs a key that no other shard's range
+                // contains.
                 let start = range.start_key().map(|start| Key([&start.0[..], b"\0"].concat()));
                 let key = Some(pinned.key("")).filter(|key| range.contains(key)).or(start).unwrap_or_default();
                 return Box::new(std::iter::once(Err(Item::unscanned(key, error.to_string()))));
@@ -143,7 +144,8 @@ impl Source for History {
             hash.update(format!("{pinned:?}"));
         }
         if let Selection::LogOptions(_) = self.settings.options.selection {
-            // These selections are resolved only when a repository is opened, so no earlier snapshot is known to be the same.
+            // These selections are resolved only when a repository is opened. Use a random value, so that no earlier
+            // scan is resumed.
             hash.update(rand::random::<[u8; 16]>());
         }
         hex(&hash.finalize())

@@ -274,7 +274,7 @@ fn archives_are_opened_and_what_cannot_be_unpacked_is_named() {
 
 #[test]
 fn secrets_behind_base64_are_found_at_their_place() {
-    // "a user and tok_0123456789abcdef"
+    // The encoded text is "a user and tok_0123456789abcdef".
     let folder = Folder::new(&[(
         "secret.yaml",
         b"kind: Secret\ndata:\n  key: YSB1c2VyIGFuZCB0b2tfMDEyMzQ1Njc4OWFiY2RlZg== # mine\n",

@@ -6,7 +6,7 @@ use std::io::{BufReader, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
-/// The role `step` yields keys that the store does not know.
+/// The prefix of the role ARNs. The role `step` yields keys that the store rejects.
 const ROLES: &str = "arn:aws:iam::123456789012:role";
 const BASE: &str = "[profile base]\naws_access_key_id = base\naws_secret_access_key = x\n";
 

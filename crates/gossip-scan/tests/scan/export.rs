@@ -23,7 +23,7 @@ fn export(folder: &Path, args: &[&str]) {
     sqlite(folder, &scan.output().expect("it runs").stdout);
 }
 
-/// `make test` runs this test if sqlite3 is installed.
+/// Needs sqlite3. `make test` runs this test if it is installed.
 #[test]
 #[ignore = "needs the program sqlite3"]
 fn a_report_can_be_sent_again_and_a_later_one_adds_what_is_new() {

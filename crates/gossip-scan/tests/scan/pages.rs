@@ -35,7 +35,7 @@ struct Shard {
     active: bool,
 }
 
-/// What a checkpoint carries.
+/// The payload of a checkpoint.
 type Checkpoint = (usize, u64, Cursor);
 
 enum Step {

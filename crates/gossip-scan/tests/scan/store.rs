@@ -34,13 +34,13 @@ pub(crate) struct Faults {
 
 #[derive(Default)]
 struct State {
-    /// By `bucket/key`.
+    /// The objects, keyed by `bucket/key`.
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
     faults: Mutex<Faults>,
     requests: AtomicU64,
 }
 
-/// Has the buckets `corpus` and `sec`.
+/// A mock S3 server with the buckets `corpus` and `sec`.
 pub(crate) struct Store {
     address: SocketAddr,
     state: Arc<State>,

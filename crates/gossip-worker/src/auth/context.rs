@@ -36,7 +36,7 @@ pub struct Caller {
     pub(super) address: Option<SocketAddr>,
     /// Whether this node gives plaintext callers full access.
     pub(super) allows_plaintext: bool,
-    /// Empty for plaintext connections, on which tokens could be intercepted.
+    /// The token keys and role grants. Empty for plaintext connections, on which tokens could be intercepted.
     pub(super) policy: Policy,
     pub(super) planted: Planted,
 }

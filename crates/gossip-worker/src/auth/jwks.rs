@@ -12,7 +12,7 @@ use serde_json::Value;
 /// The keys that can verify tokens.
 #[derive(Debug)]
 pub(super) struct KeySet {
-    /// Never empty.
+    /// The usable keys. Never empty.
     pub(super) keys: Vec<Arc<Key>>,
     /// The unusable entries, each with the reason.
     pub(super) ignored: Vec<String>,

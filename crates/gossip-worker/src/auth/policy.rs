@@ -19,7 +19,8 @@ const DEFAULT_AUDIENCE: &str = "gossip";
 /// The number of verified tokens to cache, so that a signature is not checked on every request.
 const CACHE_SIZE: usize = 10_000;
 
-/// Which tokens are valid, and which roles each subject has. Clones share it. The default has neither.
+/// Which tokens are valid, and which roles each subject has. Clones share it. The default accepts no tokens and grants
+/// no roles.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Policy(Option<Arc<Inner>>);
 

@@ -71,7 +71,7 @@ pub(super) enum Principal {
     Anonymous,
     /// No access, for this reason.
     Unauthenticated(Arc<str>),
-    /// Never empty.
+    /// The caller's roles. Never empty.
     Roles(Arc<[Role]>),
 }
 

@@ -12,7 +12,8 @@ use super::certificates::time_left;
 use super::policy::Policy;
 use crate::log_throttle::LogThrottle;
 
-/// With the one-second checks of open requests and connections, this makes a change take effect well within 10 s.
+/// How often the files are reloaded. Open requests and connections are rechecked every second, so a change takes effect
+/// well within 10 s.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the same reload error is logged.

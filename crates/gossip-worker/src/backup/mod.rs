@@ -32,9 +32,9 @@ pub fn summary(head: &Head) -> String {
 /// A backup in memory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Backup {
-    /// Its header.
+    /// The backup's header.
     pub head: Head,
-    /// The state.
+    /// The encoded state.
     state: Bytes,
 }
 
@@ -91,7 +91,7 @@ impl Backup {
 
     fn read_from(mut input: impl Read) -> Result<Self, String> {
         let mut bytes = Vec::new();
-        // Input that is not a backup may be endless.
+        // Read only the header first, because input that is not a backup may be endless.
         input.by_ref().take(LONGEST_HEAD as u64).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
         let (_, whole) = head(&bytes)?;
         input.take(whole.saturating_add(1)).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
@@ -104,7 +104,7 @@ impl Backup {
         Ok(Backup { head, state })
     }
 
-    /// Converts it to a snapshot record.
+    /// Converts the backup to a snapshot record.
     pub fn record(self) -> SnapshotRecord {
         let Head { index, term, .. } = self.head;
         // Raft terms start at 1.

@@ -27,7 +27,7 @@ impl Disk {
         self.since = self.newest.is_some_and(|newest| newest > ticket).then(Instant::now);
     }
 
-    /// A node whose disk hangs cannot serve, although its network works.
+    /// Whether a write has been pending for too long. Such a node cannot serve, although its network works.
     pub(super) fn hangs(&self) -> bool {
         self.since.is_some_and(|since| since.elapsed() > HUNG)
     }

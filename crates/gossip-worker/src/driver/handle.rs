@@ -36,7 +36,7 @@ pub enum Failure {
 pub struct StatusPage {
     /// The Raft status.
     pub status: Status,
-    /// The members.
+    /// The cluster's members.
     pub members: Members,
     /// Whether this node was removed.
     pub removed: bool,

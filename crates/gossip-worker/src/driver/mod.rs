@@ -17,7 +17,7 @@ use gossip_core::coordination::State;
 
 /// The group that the service replicates.
 pub type ServiceGroup = Group<State>;
-/// Its inputs.
+/// The group's input type.
 pub type ServiceInput = Input<State>;
-/// Its outputs.
+/// The group's output type.
 pub type ServiceOutput = Output<State>;

@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 pub(super) type Pieces = ReceiverStream<Result<v1::BackupResponse, Status>>;
 
-/// One backup at a time: each is a copy of the state in memory.
+/// Allows one backup at a time, because each holds a copy of the state in memory.
 #[derive(Clone, Debug)]
 pub(super) struct Backups(Arc<Semaphore>);
 
@@ -47,7 +47,7 @@ pub(super) async fn send(draft: Draft, permit: OwnedSemaphorePermit, auth: AuthC
         (backup.seal(), permit)
     };
     let (sealed, permit) = tokio::task::spawn_blocking(encode).await.map_err(|e| broken(e.to_string()))?;
-    // One slot is for a piece, and one is kept free for an error.
+    // One channel slot is for a chunk of data, and one is kept free for an error.
     let (out, stream) = mpsc::channel(2);
     tokio::spawn(async move {
         let _permit = permit;

@@ -56,7 +56,7 @@ pub struct Forwarder {
 
 #[derive(Debug, Default)]
 struct State {
-    /// `None` if this node is the leader, or knows of none.
+    /// The leader to forward to. `None` if this node is the leader, or knows of none.
     leader: Option<Member>,
     cached_at: Option<Instant>,
     channels: BTreeMap<Arc<str>, Channel>,

@@ -8,7 +8,8 @@ use tonic::{Code, Status};
 
 use super::error::rejected;
 
-/// Adds details to tonic's decoding errors, and passes other responses through. A status in the headers concerns the request.
+/// Adds details to tonic's decoding errors, and passes other responses through. Such an error is sent in the response
+/// headers.
 pub(super) fn explain(response: Response<Body>) -> Response<Body> {
     match Status::from_header_map(response.headers()).as_ref().and_then(decoding_error) {
         Some((operation, rejection)) => {

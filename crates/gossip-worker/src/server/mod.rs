@@ -193,7 +193,7 @@ pub fn finished(response: http::Response<Body>) -> http::Response<Body> {
     response_memory::counted(malformed::explain(response))
 }
 
-/// Adds the gossip's leader hint to an error that has none.
+/// Adds the leader hint from gossip to an error that has none.
 async fn hinted(core: &Handle, known: &GossipView, failure: Failure) -> Failure {
     let Failure::Refused(refusal @ (Refusal::NotLeader { .. } | Refusal::ReadUnconfirmed), None) = failure else {
         return failure;

@@ -25,7 +25,7 @@ pub const LARGEST_REQUEST: usize = 8 << 20;
 /// The timeout for receiving a message. The largest message needs 2.3 Mbit/s to arrive in time.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The size limit for a peer's handshake message. It fits the names and addresses of five founders.
+/// The size limit for a peer's handshake message. It fits the names and addresses of five founding members.
 const MAX_HELLO: usize = 16 << 10;
 
 /// The gRPC message prefix: a compression flag and the length.
@@ -75,7 +75,7 @@ struct CountedBody {
     left: usize,
     reservation: Option<Reserved>,
     started: Instant,
-    /// Created lazily, because most messages arrive at once.
+    /// The timer for the receive timeout. Created lazily, because most messages arrive at once.
     late: Option<Pin<Box<Sleep>>>,
 }
 

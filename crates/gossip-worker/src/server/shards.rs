@@ -1,4 +1,4 @@
-//! `ShardService`.
+//! Implements `ShardService`.
 
 use gossip_core::coordination::answer::{Query, View};
 use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId, WorkerId};

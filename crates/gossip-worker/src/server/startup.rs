@@ -82,7 +82,7 @@ impl Inner {
     async fn status(&self, mut request: Request<Body>) -> Result<Response<Body>, Status> {
         let connection = request.extensions().get::<ConnectionInfo>().cloned();
         let connection = connection.ok_or_else(|| Status::unavailable("the request has no connection"))?;
-        // The members are not known yet, so no node may forward.
+        // The members are not known yet, so forwarded requests are not accepted.
         authenticate(&connection.caller, &mut request, &|_| false)?;
         let uptime_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let respond = service_fn(|_: tonic::Request<v1::StatusRequest>| {

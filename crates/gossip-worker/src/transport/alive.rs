@@ -1,7 +1,7 @@
 //! Distinguishes a restarted node from a second process on a copy of its data folder.
 //!
-//! Both have a higher start count. But after a restart the old stream is closed, whereas with a copy the original process keeps
-//! sending.
+//! Both cases have a higher start count. But after a restart the old stream is closed, whereas with a copy the original
+//! process keeps sending.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 /// A stream that is silent for this long counts as closed. After a power failure, it stays open for a while.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// Frames of a process that has exited arrive within this time.
+/// The last frames of a process that has exited arrive within this time.
 const LATE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]

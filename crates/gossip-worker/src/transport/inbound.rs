@@ -176,7 +176,8 @@ pub struct Inbound {
     gossip: Packets,
     met: watch::Receiver<bool>,
     draining: watch::Receiver<bool>,
-    /// Each node's newest stream. When another stream replaces it, it is closed with a displacement token.
+    /// Each node's newest stream. When another stream replaces it, it is closed with a token that helps to detect
+    /// duplicate processes.
     streams: Mutex<BTreeMap<u64, oneshot::Sender<u64>>>,
     processes: Mutex<Processes>,
     addresses: Addresses,
@@ -184,7 +185,7 @@ pub struct Inbound {
 }
 
 impl Inbound {
-    /// Serves the peers on `roster` until `draining` turns true.
+    /// Serves the peers that `roster` admits, until `draining` turns true.
     pub fn new(roster: Roster, gossip: Packets, addresses: Addresses, draining: watch::Receiver<bool>) -> Self {
         let met = roster.identity_file.met();
         let streams = Mutex::default();

@@ -65,7 +65,7 @@ pub struct Local {
     pub raise_to: Level,
     /// Identifies this process among all starts on this data folder.
     pub start: Start,
-    /// Its credentials.
+    /// This node's credentials.
     pub auth: Auth,
 }
 
@@ -105,7 +105,7 @@ pub enum Refused {
     NoSuchHost(String),
     /// The peer rejected this node.
     By(ErrorDetail),
-    /// The peer's build is too old. The fields are the cluster's level and the peer's highest one.
+    /// The peer's build is too old. The fields are the cluster level and the highest level that the peer supports.
     Behind(Level, u32),
 }
 

@@ -30,11 +30,11 @@ fn random() -> u64 {
 /// The metadata that a process sends when it connects.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Presence {
-    /// Its process id. Older builds send none, which is read as 0.
+    /// The process's id. Older builds send none, which is read as 0.
     pub(super) process: u64,
-    /// Its advertised address, if peers may not know it.
+    /// The advertised address, if peers may not know it.
     pub(super) address: Option<String>,
-    /// The token that it got when it was displaced, or 0.
+    /// The token that the process received when another one displaced it, or 0.
     pub(super) token: u64,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Processes(BTreeMap<u64, PeerProcess>);
 #[derive(Debug, Default)]
 struct PeerProcess {
     holder: u64,
-    /// The number of consecutive reconnections with a valid token.
+    /// The number of consecutive reconnections with a valid displacement token.
     returns: u32,
     lost: Option<Lost>,
     /// The newer of two live processes.
@@ -171,7 +171,7 @@ mod tests {
             assert!(enter(&mut processes, 10, 0).is_some());
             assert!(enter(&mut processes, 20 + round % 2, 0).is_some());
         }
-        // A live process was displaced by a late request of a dead one.
+        // A late request from a dead process displaces a live process.
         let token = enter(&mut processes, 10, 0).unwrap();
         assert!(enter(&mut processes, 21, token).is_some());
         assert!(enter(&mut processes, 30, 0).is_some());

@@ -1,4 +1,4 @@
-//! Backup and restore. Workers of the lost cluster must not be able to write to the restored one.
+//! Backup and restore. Workers of the original cluster must not be able to write to the restored one.
 
 use std::fs;
 use std::path::Path;
@@ -81,7 +81,7 @@ async fn a_cluster_is_restored_from_a_backup_taken_under_load() {
         let found = cursor(&cluster, node).await;
         assert!(before <= found && found <= last, "{found:?} is not from between {before:?} and {last:?}");
     }
-    // Workers of the lost cluster: one with a lease from before the backup, and one with a later lease.
+    // Two workers of the original cluster: one with a lease from before the backup, and one with a later lease.
     let held = LeaseRef { shard: "s0".into(), worker: "w1".into(), fence: old.fence };
     for (run, lease) in [(RUN, held), ("many", after.lease.clone())] {
         for node in 0..3 {

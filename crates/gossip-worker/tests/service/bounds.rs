@@ -21,7 +21,7 @@ const LEASE: Duration = Duration::from_secs(60);
 /// The minimum of `--in-flight-mib`.
 const BUDGET: u64 = 16 << 20;
 
-/// One connection. It ends with its task.
+/// One raw HTTP/2 connection. It closes when its task ends.
 struct RawClient {
     requests: SendRequest<Bytes>,
     connection: JoinHandle<()>,

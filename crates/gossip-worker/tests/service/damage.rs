@@ -55,7 +55,7 @@ async fn any_corruption_fails_the_start_with_a_message() {
         let node = &mut cluster.nodes[0];
         until("an end or a start", async || node.has_ended() || node.log().contains("leads in term")).await;
         if !node.has_ended() {
-            // The damage hit no live data.
+            // The corruption did not affect any live data.
             node.kill();
             continue;
         }

@@ -1,4 +1,4 @@
-//! Bootstrap needs founders with matching flags, and a node that lost its data is detected.
+//! Bootstrap needs founding members with matching flags, and a node that lost its data is detected.
 
 use std::fs;
 use std::path::Path;

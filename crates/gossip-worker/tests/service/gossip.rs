@@ -139,7 +139,7 @@ async fn passage(to: String) -> (String, JoinHandle<()>) {
     (address, task)
 }
 
-/// Three nodes, of which n1 and n2 are partitioned. The partition starts after the bootstrap, which needs all founders.
+/// Three nodes, of which n1 and n2 are partitioned. The partition starts after the bootstrap, which needs all three.
 async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);

@@ -91,7 +91,7 @@ async fn join_as_voter(cluster: &Cluster, address: &str) -> Node {
     node
 }
 
-/// Fewer steps would mean that the proxy did not see the command's requests.
+/// The minimum number of kill points. Fewer would mean that the proxy did not see the command's requests.
 const MIN_STEPS: usize = 4;
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn a_finished_add_or_remove_succeeds_again_but_a_mistake_is_an_error() {
         assert!(String::from_utf8_lossy(&output.stderr).contains("BAD_CHANGE"), "{output:?}");
     }
 
-    // The leader removes itself, and the others then forget their gossip.
+    // The leader removes itself, and the other nodes then drop its gossip entry.
     succeed(&cluster, &["transfer", "n4"]);
     assert!(succeed(&cluster, &["remove", "n4"]).contains("n4 is removed"));
     assert!(n4.ended().success());

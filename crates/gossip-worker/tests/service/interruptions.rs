@@ -140,7 +140,7 @@ async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
     until_voter(&cluster, "n3").await;
 }
 
-/// Copies 500 KB a second.
+/// Forwards traffic at 500 KB per second.
 async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
     let mut buffer = vec![0; 16 << 10];
     while let Ok(count @ 1..) = from.read(&mut buffer).await
@@ -175,7 +175,7 @@ async fn a_snapshot_arrives_over_a_slow_link_while_the_leader_keeps_writing() {
     let flags = ["--join", &cluster.nodes[0].address, "--advertise", &advertised];
     let _n2 = Node::new(cluster.folder.path(), "n2", &address, &flags);
     until("the transfer", async || cluster.nodes[0].log().contains("sending a snapshot")).await;
-    // More than a quarter of the state, which would otherwise cause a new snapshot.
+    // Write more than a quarter of the state's size, which would normally trigger a new snapshot.
     cluster.client.create_run(OpId::random(), "later", Vec::new()).await.unwrap();
     cluster.client.register_shards(OpId::random(), "later", (0..60).map(shard).collect(), true).await.unwrap();
     let load = Load::start(&cluster).await;

@@ -282,7 +282,7 @@ impl Cluster {
     }
 }
 
-/// Waits until `what` holds.
+/// Waits until a condition holds. `what` describes it for the timeout message.
 pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let start = Instant::now();
     while !holds().await {

@@ -20,7 +20,7 @@ async fn a_run_from_its_creation_to_its_deletion() {
     let mut watch = client.watch_run(RUN);
     assert_eq!(watch.next().await.unwrap().unwrap().value.counts.active, 3);
 
-    // Done.
+    // Complete the shard.
     let op = OpId::random();
     let grant = client.acquire(op, RUN, "s1", "w1", LEASE, NOW).await.unwrap();
     assert_eq!((grant.lease.fence, grant.deadline_ms - grant.granted_ms), (1, 30_000));

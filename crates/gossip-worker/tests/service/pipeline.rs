@@ -63,7 +63,7 @@ async fn a_call_whose_stream_breaks_is_indefinite() {
     acquire(&cluster.client, 20).await.unwrap();
 }
 
-/// Otherwise a token would be valid forever.
+/// If a stream could stay open forever, so could the token that opened it.
 #[tokio::test]
 async fn a_node_ends_a_stream_that_its_caller_keeps_open() {
     let cluster = Cluster::start(1, &[]).await;

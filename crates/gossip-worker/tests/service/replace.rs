@@ -6,7 +6,7 @@ use gossip_client::{Client, Options};
 
 use crate::kit::{Cluster, Node, TEST_TIMEOUT, free_addresses, gossipctl, until};
 
-/// Three founders as in a StatefulSet, with the same `--peers` and `--join`.
+/// Three founding members as in a StatefulSet, with the same `--peers` and `--join`.
 async fn pods() -> Cluster {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);

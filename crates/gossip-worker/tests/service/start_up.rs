@@ -122,7 +122,7 @@ async fn another_nodes_folder_is_rejected() {
     check(args("n2", &other), 2, "belongs to node n1, not n2");
     check(args("n1", &others), 2, "founded with other names");
     assert!(contents(&folder) == before, "a refused start changed the data folder");
-    // The owner can still use its folder.
+    // The node that owns the folder can still use it.
     cluster.nodes[0].start();
     cluster.ready().await;
 }

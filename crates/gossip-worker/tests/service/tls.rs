@@ -155,7 +155,7 @@ async fn the_ca_rotates_under_load_and_a_partial_update_is_ignored() {
     };
     let lost = old.copy().tls("n2");
 
-    // A certificate without its key.
+    // Invalid case: a certificate without its key.
     for node in ["n1", "n2", "n3"] {
         fs::copy(new.file(&format!("{node}.key")), old.file(&format!("{node}.key"))).unwrap();
     }
@@ -174,7 +174,7 @@ async fn the_ca_rotates_under_load_and_a_partial_update_is_ignored() {
     load.stop().await;
     let again = client(&cluster, old.tls("operator"));
     again.status().await.expect("the new ones are good");
-    // The old certificate is now useless. Its holder trusts only the old CA, and so rejects the node's certificate.
+    // The old certificate no longer works. Its holder trusts only the old CA, and so rejects the node's certificate.
     let stranger = Client::lazy_tls(
         vec![cluster.nodes[0].address.clone()],
         Options { deadline: Duration::from_secs(2), ..Options::default() },

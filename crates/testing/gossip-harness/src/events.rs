@@ -20,7 +20,7 @@ macro_rules! events {
             /// All events.
             pub const ALL: &[Event] = &[$(Event::$event),*];
 
-            /// Its name in reports.
+            /// The event's name in reports.
             pub fn name(self) -> &'static str {
                 match self { $(Event::$event => $name,)* }
             }

@@ -1,4 +1,5 @@
-//! The local tier: runs real `gossip-worker` processes on this machine under load and faults, and checks the history.
+//! The local test harness: runs real `gossip-worker` processes on this machine under load and faults, and checks the
+//! history.
 
 pub mod cli;
 pub mod clock;

@@ -1,4 +1,4 @@
-//! The planted bugs that this tier must catch, each by a workload and a nemesis.
+//! The planted bugs that the local tests must catch, each with the workload and nemesis that expose it.
 //!
 //! The other planted bugs are caught only by the simulator or the core's tests. They need exact timing (`expiry-off-by-one`,
 //! `entries-joined-unfollowed`, `campaigns-while-installing`, `empty-learner-votes`, `removed-leader-stays`), two crashes in one
@@ -23,7 +23,7 @@ pub struct Planted {
     pub nemesis: Nemesis,
     /// The run must violate one of these guarantees. `node` is listed only if the bug makes a node stop itself.
     pub violates: &'static [&'static str],
-    /// Whether `make test` checks it.
+    /// Whether `make test` checks that this bug is caught.
     pub always: bool,
     /// The minimum time limit. A shorter run does not reach the fault that exposes the bug.
     pub min_time_limit: u64,
@@ -42,7 +42,7 @@ const fn always(row: Planted) -> Planted {
     Planted { always: true, ..row }
 }
 
-/// All planted bugs that this tier must catch.
+/// All planted bugs that the local tests must catch.
 pub const ALL: &[Planted] = &[
     always(row("acquire-ignores-live-lease", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S1", "L"])),
     always(row("fence-unchecked", Kind::LeaseExclusivity, Nemesis::PauseRandomNode, &["S2", "L"])),
@@ -76,12 +76,13 @@ pub const ALL: &[Planted] = &[
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
-    // Facts must travel through a third node. The first partition of a run is never a bridge partition.
+    // Gossip must be relayed through a third node, which needs a bridge partition. The first partition of a run is
+    // never one.
     Planted {
         min_time_limit: 45,
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
     },
-    // An old fact must arrive over a slow link after a newer one.
+    // An old gossip value must arrive over a slow link after a newer one.
     row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"]),
     // A node that finds durable writes missing refuses to start.
     always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),
@@ -96,7 +97,7 @@ pub const ALL: &[Planted] = &[
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
 ];
 
-/// The nemeses that no bug above needs, each with its purpose.
+/// The nemeses that are not needed to catch any planted bug, each with the reason for keeping it.
 pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
     (
         Nemesis::ClockSkewStrong,

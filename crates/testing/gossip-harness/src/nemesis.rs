@@ -31,11 +31,11 @@ struct OnLinks {
 /// Where the effects of a link fault are counted.
 #[derive(Clone, Debug)]
 enum Hit {
-    /// On these links between nodes, as (from, to) pairs.
+    /// Counted on these links between nodes, as (from, to) pairs.
     Peers(BTreeSet<(usize, usize)>),
-    /// Between clients and this node.
+    /// Counted on the link between clients and this node.
     Clients(usize),
-    /// In requests that were sent twice and answered.
+    /// Counted as requests that were sent twice and got a response.
     Duplicates,
 }
 
@@ -56,7 +56,7 @@ pub struct Nemesis {
     has_begun: bool,
 }
 
-/// Why something was not done, or had no effect.
+/// Why a step was skipped, or had no effect.
 struct Miss(&'static str, String);
 
 impl From<anyhow::Error> for Miss {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
 
-/// A limit on operations a second, shared by all workers.
+/// A limit on operations per second, shared by all workers.
 #[derive(Debug)]
 pub struct RateLimiter {
     gap: Duration,

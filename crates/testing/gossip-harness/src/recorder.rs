@@ -125,7 +125,8 @@ impl Call {
         self.end(|op| op, OpType::Ok, add);
     }
 
-    /// Records a critical section that ran past the time until which its holder relied on the lease, and so claims no protection.
+    /// Records a critical section that ran past its holder's lease deadline as failed, because the lease did not
+    /// protect it.
     pub fn overstayed(self, add: impl FnOnce(Value) -> Value) {
         let detail = "the lease expired on the holder's clock during the critical section";
         self.end(|op| op.with_error("lease-expired", detail), OpType::Fail, add);

@@ -16,7 +16,7 @@ pub const FILE: &str = "result.json";
 pub enum Status {
     /// Every required check ran and found nothing.
     Pass,
-    /// The run proves nothing.
+    /// The run was inconclusive.
     Unknown,
     /// The service behaved incorrectly.
     Fail,
@@ -51,7 +51,7 @@ pub struct RunResult {
     pub violated: Vec<String>,
     /// The number of comparisons that each check made, by id.
     pub checks: BTreeMap<String, u64>,
-    /// How often each rare event occurred. Only the local tier counts them.
+    /// How often each rare event occurred. Only local runs count them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub events: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.

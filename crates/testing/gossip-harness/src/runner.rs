@@ -323,7 +323,8 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) {
     }
 }
 
-/// If the machine ran out of a resource, other failures cannot be blamed on the service.
+/// If the machine ran out of a resource, reports the other failures as harness problems instead of failures of the
+/// service.
 fn excuse(diagnostics: &mut Diagnostics, lack: String) {
     diagnostics.harness.push(format!("the machine ran out of resources: {lack}"));
     diagnostics.harness.append(&mut diagnostics.system);

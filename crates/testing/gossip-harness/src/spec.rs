@@ -25,13 +25,13 @@ pub struct Spec {
     pub workload: Kind,
     /// The nemesis.
     pub nemesis: Nemesis,
-    /// Nodes of the cluster.
+    /// The number of nodes.
     pub nodes: usize,
     /// Seconds of load.
     pub time_limit: u64,
-    /// Workers.
+    /// The number of workers.
     pub concurrency: usize,
-    /// Operations a second over all workers.
+    /// Operations per second over all workers.
     pub rate: f64,
     /// The seed of all random choices.
     pub seed: u64,
@@ -39,7 +39,7 @@ pub struct Spec {
     pub faults: Option<Vec<usize>>,
     /// How the faults are arranged.
     pub planner: Planner,
-    /// Replaces the planned faults.
+    /// A stored schedule that replaces the planned faults.
     pub replay: Option<Replay>,
     /// The planted bug.
     pub mutant: Option<String>,
@@ -97,7 +97,7 @@ impl Spec {
         self.probe_mutant()
     }
 
-    /// The planted bug, unless the harness plants it by itself.
+    /// The planted bug that needs a special build. `None` for a bug that the harness injects itself.
     pub fn compiled_mutant(&self) -> Option<&String> {
         self.mutant.as_ref().filter(|mutant| power_loss::missing_sync(mutant).is_none())
     }

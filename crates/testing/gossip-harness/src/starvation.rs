@@ -1,4 +1,4 @@
-//! Measures whether the machine is starved of CPU, in which case a missed deadline says nothing about the service.
+//! Measures whether the machine is starved of CPU, in which case a missed deadline is not the service's fault.
 //!
 //! A thread regularly computes for a few milliseconds, and compares the CPU time that it got with the time that passed.
 
@@ -26,9 +26,9 @@ pub const FILE: &str = "starvation.json";
 /// A period in which the machine was starved.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Period {
-    /// Its start, in milliseconds since 1970.
+    /// The start, in milliseconds since 1970.
     pub from_ms: u64,
-    /// Its end.
+    /// The end, in milliseconds since 1970.
     pub to_ms: u64,
     /// The worst slowdown factor, relative to an idle machine.
     pub slowdown: u64,

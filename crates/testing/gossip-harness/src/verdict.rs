@@ -1,4 +1,4 @@
-//! How a run of a workload under a nemesis is judged.
+//! The pass criteria for a run of a workload under a nemesis.
 
 use std::collections::BTreeSet;
 
@@ -75,14 +75,15 @@ pub struct Criteria<'a> {
     pub nemesis: Nemesis,
     /// The size of the cluster.
     pub nodes: usize,
-    /// How the run went.
+    /// The conditions that are not in the history.
     pub conditions: &'a Conditions,
     /// When the history's clock started, in milliseconds since 1970.
     pub zero_ms: u64,
 }
 
 impl Criteria<'_> {
-    /// Checks the history. Adds to `diagnostics` what the recording and the schedule lack; the caller merges them into the verdict.
+    /// Checks the history. Adds gaps in the recording or the schedule to `diagnostics`, which the caller merges into
+    /// the verdict.
     ///
     /// # Errors
     /// The operations do not form a valid history.
@@ -103,7 +104,7 @@ impl Criteria<'_> {
         diagnostics
             .notes
             .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} without effect"));
-        // Earlier releases dropped the last steps of most runs by design.
+        // Earlier releases deliberately skipped the last steps of most runs.
         let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
         if executed < required {
             diagnostics.harness.push(format!("the run stopped early after {executed} of {planned} steps"));
@@ -150,7 +151,7 @@ impl Criteria<'_> {
     /// The events without which a run cannot pass.
     fn must_happen(&self) -> Vec<MustHappen> {
         if self.conditions.rules == 0 {
-            // That suite checked its own coverage, and the caller passes its findings on.
+            // The first Jepsen suite checked its own coverage, and the caller passes its findings on.
             return Vec::new();
         }
         let mut wanted: Vec<MustHappen> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
@@ -206,7 +207,7 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
         wanted.push(MustHappen::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
     }
     if workload == Kind::ScanExactlyOnce {
-        // Without an uncommitted page, a report that wrongly counts such pages would pass.
+        // The run needs an uncommitted page. Without one, a report that wrongly includes such pages would pass.
         wanted.push(any(&["strand-page"]));
     }
     if workload == Kind::JobWithFailures {
@@ -215,7 +216,7 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
     if workload.lets_leases_run_out() {
         let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
         wanted.push(if stalls {
-            // Late writers let leases expire even without a pause.
+            // Workers that deliberately write late let leases expire even without a pause.
             MustHappen::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() }
         } else {
             MustHappen::LeaseExpiry

@@ -126,7 +126,7 @@ fn a_closed_terminal_ends_a_run_in_order() {
     assert!(line.contains("interrupted while the nodes started"), "{line}");
 }
 
-/// The folder is that of a run whose harness was killed.
+/// The folder simulates a run whose harness was killed.
 #[test]
 fn a_run_without_an_end_is_judged_as_far_as_it_was_recorded() {
     let folder = tempfile::tempdir().expect("a folder");

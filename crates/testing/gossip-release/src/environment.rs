@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::process::{command, output};
 use crate::settings::variable;
 
-/// The file with one fact on each line: its name, a tab and its value.
+/// The file with one entry on each line: its name, a tab and its value.
 pub(crate) const FILE: &str = "environment.tsv";
 
 /// The key of the commit entry.

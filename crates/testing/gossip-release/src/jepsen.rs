@@ -1,4 +1,4 @@
-//! One run of the Jepsen tier, repeated once if only the harness failed.
+//! Executes one Jepsen run, and repeats it once if only the harness failed.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ const PROJECT: &str = "jepsen/gossip-rs";
 /// The checkout's root, relative to Jepsen's working directory.
 pub(crate) const ROOT: &str = "../../";
 
-/// What is known about a run.
+/// The outcome of one Jepsen run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The worse of the result and the exit code.
@@ -69,7 +69,7 @@ impl Runner {
 
     fn try_once(&self, log: &Path, folder: &Path, seconds: u64, options: &[String]) -> Result<Outcome> {
         let project = Path::new(PROJECT);
-        // Inside the checkout, where the control container can write it.
+        // The file is inside the checkout, where the control container can write it.
         let result_file = format!("store/result-{}.json", std::process::id());
         let result_path = project.join(&result_file);
         process::create_folder(&project.join("store"))?;

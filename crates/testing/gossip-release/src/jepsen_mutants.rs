@@ -1,4 +1,4 @@
-//! Checks that the Jepsen tier catches each planted bug.
+//! Checks that the Jepsen tests catch each planted bug.
 //!
 //! A bug is caught by a run that violates a guarantee which the bug is known to break. Each pair of workload and nemesis first has
 //! a control run without a bug. If the control does not pass, a failure with a bug proves nothing.
@@ -39,7 +39,7 @@ impl Searches {
     }
 }
 
-/// The search for one bug, or a control.
+/// The attempts to catch one planted bug, or a control run without a bug.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Search {
     pub(crate) name: String,
@@ -90,7 +90,7 @@ impl Search {
     }
 }
 
-/// `tools/jepsen-mutants`.
+/// Implements `tools/jepsen-mutants`.
 pub(crate) fn command(names: &[String]) -> Result<Status> {
     let known: Vec<String> = plan::jepsen_mutants().map(|bug| bug.name.into()).collect();
     for name in names {
@@ -167,7 +167,7 @@ impl Searcher {
         Ok(verdict)
     }
 
-    /// Tries seeds until one has a verdict.
+    /// Runs the control, without a bug. Tries seeds until one has a verdict.
     fn control(&self, bug: &Planted) -> Search {
         let mut search = undecided(CONTROL, bug);
         for outcome in self.tries(CONTROL, bug) {

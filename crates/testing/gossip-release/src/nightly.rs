@@ -62,7 +62,7 @@ fn run_tier(tier: Tier, record: &mut Record<'_>) -> Result<()> {
     } else if record.rows().len() == before {
         record.add(Row::unknown(tier, "", "nothing was run"))?;
     }
-    // Some tiers compile the code, so after a change to the checkout they would not have tested the recorded commit.
+    // Some tiers compile the code. If the checkout changed meanwhile, they did not test the recorded commit.
     let now = Checkout::read().map_or_else(|error| format!("{error:#}"), |checkout| checkout.describe());
     if record.facts.get(environment::COMMIT) != Some(&now) {
         record.add(Row::unknown(tier, "entire tier", format!("the checkout changed during the run: {now}")))?;

@@ -5,7 +5,7 @@ use gossip_harness::schedule::Nemesis;
 use gossip_harness::workload::Kind;
 use sha2::{Digest, Sha256};
 
-/// The simulator's levels.
+/// The simulator's fault levels.
 pub(crate) const LEVELS: [&str; 3] = ["1", "2", "3"];
 
 /// The checks of `tools/lint` that compare this commit with the last release.
@@ -17,7 +17,7 @@ pub(crate) const RELEASED_WORKER: &str = "target/released/gossip-worker";
 /// The minimum seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
 const UPGRADE_SECONDS: u64 = 60;
 
-/// One run of the local tier or the Jepsen tier.
+/// One test run, on local processes or with Jepsen.
 #[derive(Clone, Debug)]
 pub(crate) struct Run {
     pub(crate) workload: String,
@@ -44,7 +44,8 @@ impl Run {
         self.nemesis == Nemesis::Upgrade.name()
     }
 
-    /// The options that both tiers accept. `root` is the path to the checkout from the tier's working directory.
+    /// The options that both local and Jepsen runs accept. `root` is the path to the checkout from the tier's working
+    /// directory.
     pub(crate) fn options(&self, root: &str) -> Vec<String> {
         let Run { workload, nemesis, nodes, seconds, tls } = self;
         let mut options = format!("--workload {workload} --nemesis {nemesis} --nodes {nodes} --time-limit {seconds}");
@@ -72,7 +73,7 @@ pub(crate) fn nemeses() -> Vec<String> {
     Nemesis::ALL.iter().map(|nemesis| nemesis.name().into()).collect()
 }
 
-/// Each of these workloads under each of these nemeses. An empty list means all.
+/// Every combination of these workloads and nemeses. An empty list means all.
 pub(crate) fn matrix(only_workloads: &[String], only_nemeses: &[String], seconds: u64) -> Vec<Run> {
     let workloads = if only_workloads.is_empty() { workloads() } else { only_workloads.to_vec() };
     let nemeses = if only_nemeses.is_empty() { nemeses() } else { only_nemeses.to_vec() };
@@ -87,7 +88,7 @@ pub(crate) fn long_runs() -> [Run; 2] {
     ]
 }
 
-/// The runs that both tiers make in addition to the matrix: with TLS, and an upgrade from the last release.
+/// The local and Jepsen runs in addition to the matrix: with TLS, and an upgrade from the last release.
 pub(crate) fn feature_runs(seconds: u64) -> [Run; 2] {
     [
         Run { tls: true, ..Run::new("full-lifecycle", "combined", seconds) },

@@ -22,7 +22,7 @@ static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 pub(crate) struct Exit(pub(crate) Option<i32>);
 
 impl Exit {
-    /// The verdict for this exit code. Bad arguments and crashes say nothing about the service.
+    /// The verdict for this exit code. Bad arguments and crashes give the verdict unknown.
     pub(crate) fn status(self) -> Status {
         match self.0 {
             Some(0) => Status::Pass,

@@ -1,4 +1,4 @@
-//! What was run and with which verdict: `rows.tsv`, and the Markdown tables made from it.
+//! The results table: `rows.tsv`, and the Markdown tables made from it.
 
 use std::fmt::Write as _;
 
@@ -53,14 +53,14 @@ impl Verdict {
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     pub(crate) tier: Tier,
-    /// A workload, a level of the simulator, a Maelstrom run, a planted bug or a step.
+    /// The name of the workload, simulator fault level, Maelstrom run, planted bug or step.
     pub(crate) what: String,
     pub(crate) nemesis: String,
     pub(crate) nodes: String,
     pub(crate) seed: String,
     pub(crate) verdict: Verdict,
     pub(crate) seconds: Option<u64>,
-    /// How much was checked.
+    /// The number of comparisons that each check made.
     pub(crate) checks: String,
     pub(crate) note: String,
     /// The command that repeats the run.

@@ -119,7 +119,7 @@ pub(crate) fn one_of(kind: &str, name: &str, valid: &[String]) -> Result<String,
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) selection: Selection,
-    /// Kept as text, because the other seeds are derived from it exactly as it was typed.
+    /// The master seed. It is kept as text, because the other seeds are derived from it exactly as it was typed.
     pub(crate) master_seed: String,
     pub(crate) simulation_seconds: u64,
     /// Seconds of load in a run of the matrix.

@@ -113,7 +113,7 @@ impl Recorder {
         self.lines.push(Line::new(Process::Nemesis, OpType::Info, f, value, time(now)));
     }
 
-    /// Runs with a successful creation or registration, except those that may have been deleted.
+    /// The runs that must still exist: those with a successful creation or registration, and no possible deletion.
     pub fn standing_runs(&self) -> BTreeSet<RunId> {
         let mut made = BTreeSet::new();
         // Any deletion that was not rejected may still take effect.

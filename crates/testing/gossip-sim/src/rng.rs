@@ -10,7 +10,7 @@ pub enum Subject {
     Options,
     /// The fault schedule.
     Schedule,
-    /// The choices that a fault makes when it is injected.
+    /// The random choices made when a fault is injected.
     Strike(u32),
     /// The link from one party to another.
     Link(u32, u32),
@@ -22,7 +22,7 @@ pub enum Subject {
     Worker(u32),
     /// One step of a worker.
     Step(u32, u32),
-    /// The operator who changes members.
+    /// The simulated operator, who replaces nodes.
     Operator,
     /// Whether a worker forces evictions from the op log.
     EvictionBy,

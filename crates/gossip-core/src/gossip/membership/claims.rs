@@ -1,4 +1,4 @@
-//! Handles claims about nodes, and refutes claims about this node.
+//! Handles reports (claims) about the status of nodes, and refutes false ones about this node.
 
 use super::machine::{Effect, Membership};
 use super::member::{Claim, MAX_MEMBERS, Member, MemberState, NodeId, Status};
@@ -7,12 +7,12 @@ use crate::gossip::rules;
 use crate::time::Time;
 
 impl Membership {
-    /// Handles a claim that was received from `from`.
+    /// Handles a status report (claim) that was received from `from`.
     pub fn handle_claim(&mut self, now: Time, from: NodeId, claim: &Claim) {
         if claim.node == self.id {
             return self.handle_claim_about_self(from, claim);
         }
-        // Claims from a dead node only count if they are about that node, because a node that cannot receive suspects everyone.
+        // Ignore what a dead node reports about other nodes, because a node that cannot receive suspects everyone.
         if claim.node != from && (self.is_ignored(from) || (self.is_ignored(claim.by) && claim.by != claim.node)) {
             return;
         }
@@ -30,7 +30,7 @@ impl Membership {
         }
     }
 
-    /// Applies a claim that comes from its subject, or that its subject would not refute.
+    /// Applies a status claim directly, without waiting for the affected node to refute it.
     fn take(&mut self, now: Time, claim: &Claim) {
         self.set(now, claim.node, claim.state);
         if let Some(member) = self.members.get_mut(&claim.node).filter(|_| !claim.address.is_empty()) {
@@ -65,7 +65,8 @@ impl Membership {
         }
     }
 
-    /// Records another accuser. A new confirmation is disseminated, so that it shortens the timeout on every node.
+    /// Records another node that confirms a suspicion. The confirmation is disseminated, so that it shortens the
+    /// timeout on every node.
     pub(super) fn confirm(&mut self, node: NodeId, incarnation: u64, by: NodeId) {
         let Some(suspicion) = self.suspicions.get_mut(&node) else { return };
         if rules::counts_confirmations(self.planted) && suspicion.confirm(&self.config, by) {

@@ -32,7 +32,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// How long a prober with the worst local health waits for its helpers, which do not know its health.
+    /// How long a probing node with the worst local health waits for indirect probes. The relaying nodes do not know
+    /// its health, so they assume this.
     pub(super) fn max_indirect_wait(&self) -> Duration {
         self.probe_interval.saturating_sub(self.probe_timeout).saturating_mul(self.max_health + 1)
     }

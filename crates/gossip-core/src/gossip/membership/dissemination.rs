@@ -18,7 +18,7 @@ pub(super) struct DisseminationQueue {
 }
 
 impl DisseminationQueue {
-    /// Whether there is a claim to send to a node, other than about itself.
+    /// Whether any queued claim can be sent to a node. Claims about that node itself do not count.
     pub(super) fn is_for(&self, node: NodeId) -> bool {
         self.claims.len() > usize::from(self.holds(node))
     }

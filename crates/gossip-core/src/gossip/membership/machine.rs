@@ -39,7 +39,7 @@ pub enum ProbeMessage {
         /// The node to ping.
         target: NodeId,
     },
-    /// The helper has received the request, but the target has not responded yet.
+    /// The relaying node has received the ping request, but the target has not responded yet.
     Nack {
         /// The sequence number of the request.
         seq: u32,

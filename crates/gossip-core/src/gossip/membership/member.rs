@@ -17,7 +17,7 @@ pub enum Status {
     Alive,
     /// The node missed a probe, and can still refute the suspicion.
     Suspect,
-    /// It was suspected for the whole suspicion timeout.
+    /// The node did not refute a suspicion before the suspicion timeout.
     Dead,
     /// The node announced its departure.
     Left,
@@ -40,7 +40,7 @@ pub struct MemberState {
     pub status: Status,
 }
 
-/// One node's claim about a node: the unit of dissemination.
+/// A report by one node about a node's status. This is the unit of dissemination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// The subject of the claim.

@@ -16,8 +16,8 @@
 //!
 //! # Restarts
 //!
-//! A node numbers each start from the wall clock. If the clock went back, the node raises that number after its first
-//! exchange. Twelve random bits keep such starts distinct.
+//! A node derives its initial incarnation from the wall clock. If the clock went back, the node raises the incarnation
+//! after its first exchange. Twelve random bits keep the incarnations of such restarts distinct.
 //!
 //! # Slow nodes
 //!

@@ -100,8 +100,8 @@ impl Membership {
 
     fn probe_failed(&mut self, now: Time) {
         let Some(probe) = self.probe.take() else { return };
-        // Silent helpers suggest that the fault is at this node, not at the target. Without helpers the two cases
-        // cannot be distinguished.
+        // If the relaying nodes do not respond either, the fault is probably at this node, not at the target. Without
+        // relays the two cases cannot be distinguished.
         let missed = if probe.asked.is_empty() { 1 } else { probe.silent.len() };
         self.health.increase(missed as u32);
         let Some(member) = self.members.get(&probe.target) else { return };

@@ -29,7 +29,7 @@ pub(super) enum BatchResult {
     Interrupted(u64),
     /// This item has used all its tries.
     Failed(u64, ItemFailure),
-    /// This item failed without evidence that the machine works.
+    /// This item failed, but the machine may be at fault, so another worker should try it.
     Deferred(u64, ItemFailure),
 }
 
@@ -50,7 +50,7 @@ pub(super) struct BatchRun<'a, 'b> {
 
 impl BatchRun<'_, '_> {
     pub(super) async fn run(&mut self, batch: Range<u64>) -> Result<BatchResult, Abort> {
-        // The next part to run is on top. Only the whole batch and single items are retried.
+        // A stack of sub-batches to run. Only the whole batch and single items are retried.
         let mut parts = vec![batch.clone()];
         while let Some(part) = parts.pop() {
             let length = part.end - part.start;
@@ -92,7 +92,7 @@ impl BatchRun<'_, '_> {
         let item = position..position + 1;
         let history = self.lease.history_of(position);
         let was_deferred_here = history.failed_on.iter().any(|failed| failed.process == cx.process);
-        // Tries on a machine that never had a success do not count.
+        // Failed attempts do not count against the item if no command has ever succeeded on that machine.
         let counts = was_deferred_here || history.failed_on.last().is_some_and(|failed| failed.successes > 0);
         let mut tries = history.failure.as_ref().filter(|_| counts).map_or(0, |failure| failure.tries);
         if let Some(failure) = history.failure.as_ref().filter(|_| was_deferred_here && tries >= cx.tries) {
@@ -109,9 +109,9 @@ impl BatchRun<'_, '_> {
             let started = *started_at_failure.get_or_insert(cx.health.started());
             let has_evidence = match &history.failure {
                 _ if was_deferred_here || cx.health.has_success_after(started) => true,
-                // It was set aside before, and `run retry` has brought it back.
+                // The item was set aside before, and `run retry` has requeued it.
                 Some(earlier) if history.failed_on.is_empty() => is_same_failure(earlier, &failure),
-                // It has failed on another machine too.
+                // The item has failed on another machine too.
                 Some(_) => cx.health.successes() > 0,
                 None => false,
             };

@@ -24,7 +24,8 @@ pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Opti
     }
 }
 
-/// Takes a free shard that starts at a random item. Bad items are often adjacent, so failures elsewhere say more about the machine.
+/// Takes a free shard that starts at a random item. Bad items are often adjacent, so a failure elsewhere in the list is
+/// better evidence of a broken machine.
 async fn probe(cx: &Context<'_>) -> Option<LeaseGuard> {
     let (free, _) = active_shards(cx).await?;
     let untried =

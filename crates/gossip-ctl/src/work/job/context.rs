@@ -17,7 +17,7 @@ const DEFAULT_TRIES: u32 = 3;
 pub(super) struct Context<'a> {
     pub(super) worker: &'a Worker,
     pub(super) job: Job,
-    /// `None` for a list.
+    /// The generator of computed items. `None` if the job has a stored list.
     pub(super) sequence: Option<Sequence>,
     pub(super) template: Template,
     pub(super) batch: u64,

@@ -1,4 +1,4 @@
-//! Tells a bad item from a broken machine.
+//! Decides whether a failure was caused by the item or by this machine.
 //!
 //! A worker sets an item aside only with evidence that its machine works: a command that started here after the item first
 //! failed has succeeded. Commands that were already running prove nothing, because the machine may have broken since.
@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use gossip_common::job::ItemFailure;
 
-/// Deferred items in a row that stop a worker, before and after its first success. Bad items often come in groups, so a machine
-/// that has worked gets a higher limit.
+/// The number of consecutive deferred items after which a worker exits, before and after its first success. Bad items
+/// often come in groups, so a machine that has had a success gets a higher limit.
 const LIMIT_BEFORE_SUCCESS: u32 = 8;
 const LIMIT_AFTER_SUCCESS: u32 = 100;
 
@@ -23,7 +23,7 @@ const OFFER_TIME: Duration = Duration::from_secs(2);
 #[derive(Debug, Default)]
 pub(super) struct Health {
     successes: Cell<u64>,
-    /// Commands are numbered from 1 as they start.
+    /// The number of commands started so far. They are numbered from 1.
     started: Cell<u64>,
     /// The highest number of a command that succeeded.
     latest_success: Cell<u64>,
@@ -61,7 +61,7 @@ impl Health {
         self.started()
     }
 
-    /// Whether a command has succeeded that was not among the first `started`.
+    /// Whether any command has succeeded that started after the first `started` commands.
     pub(super) fn has_success_after(&self, started: u64) -> bool {
         self.latest_success.get() > started
     }
@@ -78,8 +78,8 @@ impl Health {
         self.restart_offer(shard, done_shards);
     }
 
-    /// Whether to defer an item before its last try, so that a second opinion stays within `--tries`. During a longer streak, items
-    /// get all their tries, because they may all need them.
+    /// Whether to defer an item before its last attempt, so that another worker's attempt stays within `--tries`.
+    /// During a longer streak of failures, items get all their attempts here, because they may all need them.
     pub(super) fn saves_last_try(&self, parallel_commands: u16) -> bool {
         self.successes() > 0 && self.streak() < u32::from(parallel_commands)
     }
@@ -90,7 +90,7 @@ impl Health {
         limit > 0 && self.streak() >= limit
     }
 
-    /// Takes a deferred shard that can be decided now, because a command has succeeded since.
+    /// Takes a deferred shard whose item can be retried here, because another command has succeeded since it failed.
     pub(super) fn take_ready(&self) -> Option<String> {
         let mut deferred = self.deferred.borrow_mut();
         deferred.front().filter(|(_, started)| self.has_success_after(*started))?;

@@ -7,7 +7,8 @@ use std::os::unix::ffi::OsStringExt;
 use crate::job::blocks::Block;
 use crate::job::sequence::Sequence;
 
-/// Keeps a failure's record within a cursor's token, even if JSON escapes every character.
+/// The length limit for an item's name. It keeps a failure record within the size limit of a cursor token, even if JSON
+/// escapes every character.
 const MAX_NAME: usize = 4_096;
 
 #[derive(Debug)]

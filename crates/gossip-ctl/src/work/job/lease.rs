@@ -30,7 +30,7 @@ impl From<Error> for Abort {
 }
 
 pub(super) fn output_failed(error: std::io::Error) -> Abort {
-    // Not `Failure::Output`, for which a closed pipe is success.
+    // Do not use `Failure::Output`, which treats a closed pipe as success.
     Abort::Fatal(Failure::Internal(format!("cannot write the output: {error}")))
 }
 
@@ -38,15 +38,17 @@ pub(super) fn output_failed(error: std::io::Error) -> Abort {
 pub(super) struct ShardLease<'a> {
     cx: &'a Context<'a>,
     pub(super) guard: &'a LeaseGuard,
-    /// The history of the item at `first`, which is the cursor of the grant.
+    /// The failure history of the item at `first`, where the granted lease resumes.
     pub(super) history: ShardState,
     first: u64,
     /// The items of the last checkpoint, and its time.
     saved: Option<(Range<u64>, Instant)>,
-    /// Set after a crash. Every item then gets a checkpoint before it starts, so that the next crash names its item.
+    /// Set after a crash. Every item then gets a checkpoint before it starts, so that the next crash can be attributed
+    /// to one item.
     is_exact: bool,
-    /// The log index of this lease's first checkpoint. A shard's own fence starts again after a split, but this one is higher for
-    /// every later holder of an item. `None` on a node that does not report indexes.
+    /// The fencing token for commands: the log index of this lease's first checkpoint. A shard's own fence restarts
+    /// after a split, but this index is higher for every later holder of an item. `None` if the node does not report
+    /// indexes.
     pub(super) fence: Option<u64>,
 }
 
@@ -105,7 +107,7 @@ impl<'a> ShardLease<'a> {
     pub(super) async fn isolate(&self, items: &Range<u64>, state: &ShardState) -> Result<(), Abort> {
         let end = self.cx.job.key(items.end);
         if end != self.guard.range().end && !self.guard.split_off(end.clone()).await? {
-            // An earlier split may have ended the shard there.
+            // An earlier split may already have cut the shard at that position.
             let client = &self.cx.worker.client;
             let shard =
                 client.get_shard(self.guard.run(), &self.guard.lease().shard, Consistency::Linearizable).await?;

@@ -61,7 +61,7 @@ async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Fai
             continue;
         }
         let next = shard::process(cx, &guard, runner).await;
-        // Even a lease that the guard has given up may still be live. If the release fails, the lease expires.
+        // The lease may still be live even if the guard considers it lost. If the release fails, the lease expires.
         if guard.check() != Err(Lost::Finished) {
             let _ = guard.give_back().await;
         }
@@ -80,7 +80,8 @@ async fn process_shards(cx: &Context<'_>, runner: &mut Runner) -> Result<(), Fai
     Ok(())
 }
 
-/// A claim would wait forever for parked shards. This also reports a pause.
+/// Stops the worker when only parked shards remain, because a claim would wait for them forever. Also reports when the
+/// run is paused.
 async fn stop_when_only_failures_remain(worker: &Worker) -> Infallible {
     let mut was_paused = false;
     let mut consistency = Consistency::Stale;

@@ -19,7 +19,7 @@ const IN_MEMORY: usize = 1 << 20;
 const TAIL_LINES: usize = 5;
 const TAIL_BYTES: u64 = 16 * 1024;
 
-/// One stream of one command.
+/// The captured stdout or stderr of one command.
 #[derive(Debug)]
 pub(super) struct Captured {
     bytes: SpooledTempFile,
@@ -42,7 +42,7 @@ impl Captured {
     pub(super) fn last_lines(&mut self) -> Vec<String> {
         let mut tail = Vec::new();
         let start = SeekFrom::Start(self.length.saturating_sub(TAIL_BYTES));
-        // They only explain a failure, so an unreadable file gives none.
+        // These lines are only diagnostics, so read errors are ignored.
         let _ = self.bytes.seek(start).and_then(|_| self.bytes.read_to_end(&mut tail));
         let mut lines = LastLines::new(TAIL_LINES);
         lines.push(&tail);
@@ -113,7 +113,7 @@ impl Output {
         }
         let streams = self.0.clone();
         match spawn_blocking(move || streams.stdout.sync_data()).await? {
-            // Some file systems do not support it.
+            // Some file systems do not support syncing.
             Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
             outcome => outcome,
         }

@@ -36,7 +36,7 @@ pub(super) struct Finished {
     pub(super) stderr: Captured,
 }
 
-/// Starts its supervisor on demand.
+/// Runs commands through a supervisor process, which it starts on demand.
 #[derive(Debug, Default)]
 pub(super) struct Runner(Option<Session>);
 

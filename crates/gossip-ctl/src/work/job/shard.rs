@@ -20,7 +20,8 @@ use crate::job;
 use crate::job::blocks::Block;
 use crate::show::{self, printable};
 
-/// After this many crashes, an item runs alone in its worker. So an item that only ran beside the culprit is never set aside.
+/// After this many worker crashes, an item runs with no other command in parallel. So an item is never set aside for a
+/// crash that a concurrent item caused.
 const EXCLUSIVE_AFTER: u32 = 2;
 
 const SPLIT_TIME: Duration = Duration::from_millis(250);
@@ -42,7 +43,7 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
         return Ok(Next::Claim);
     };
     let mut history = job::state(guard.grant().cursor.as_ref());
-    // If this process held the shard last, it only lost its lease.
+    // If this process was the last holder, it did not crash; it only lost its lease.
     let crashed = history.running.take().filter(|running| running.process != cx.process);
     history.crashes = history.crashes.saturating_add(u32::from(crashed.is_some()));
     let mut lease = ShardLease::new(cx, guard, positions.start, history);
@@ -91,7 +92,8 @@ fn open(cx: &Context<'_>, guard: &LeaseGuard) -> Option<(Range<u64>, Items)> {
     Some((positions, items))
 }
 
-/// If this worker has deferred the item and still lacks evidence, returns how long to leave it to others.
+/// If this worker has deferred the item and no command has succeeded since, returns how long to leave the item to other
+/// workers.
 async fn offer_time(cx: &Context<'_>, guard: &LeaseGuard, history: &ShardState) -> Option<Duration> {
     let shard = &guard.lease().shard;
     history

@@ -16,7 +16,7 @@ pub(in crate::work) const SUPERVISE: &str = "supervise-items";
 pub(in crate::work) fn supervise() -> io::Result<()> {
     process_tree::supervise(async |mut monitor, mut events| {
         while let Some(request) = monitor.requests.next().await {
-            // Any other request is for a command that has ended meanwhile.
+            // Any other request is for a command that has already exited.
             let Request::Run(invocation, deadline) = request else { continue };
             let event = match spawn(&invocation) {
                 Ok(child) => match monitor.watch(&child, deadline).await {

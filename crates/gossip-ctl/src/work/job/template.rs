@@ -31,7 +31,7 @@ const PLACEHOLDERS: [(&[u8], Token); 3] = [(b"{}", Token::Item), (b"{from}", Tok
 #[derive(Debug)]
 pub(super) struct Template {
     words: Vec<Vec<Token>>,
-    /// The word that a shell will interpret.
+    /// The index of the argument that a shell will run as a script.
     script: Option<usize>,
     /// The context of each `{}` in that word.
     contexts: Vec<Context>,
@@ -97,7 +97,7 @@ impl Template {
         is_last && reads_arguments && !reads_item
     }
 
-    /// Whether the items decide which program runs.
+    /// Whether the program name contains a placeholder, so that it depends on the item.
     pub(super) fn has_variable_program(&self) -> bool {
         self.words.iter().take(1).flatten().any(|token| !matches!(token, Token::Text(_)))
     }

@@ -136,7 +136,7 @@ fn pin_one(candidate: Candidate, selection: &Selection) -> (PinnedRepository, Op
         }
         Candidate::Unreadable(folder, reason) => (PinnedRepository::folder(&folder, Err(reason)), None),
         Candidate::Folder(folder) | Candidate::Root(folder) => match Repository::open(&folder) {
-            // git skips a damaged repository and selects the enclosing one.
+            // git silently skips a damaged repository and selects the enclosing one, so detect that.
             Ok(repository) if is_root && !repository.prefix.is_empty() => {
                 (PinnedRepository::folder(&folder, Err("git cannot read the repository: it is damaged".into())), None)
             }

@@ -34,7 +34,7 @@ pub(super) struct OpenRepository {
     shallow: BTreeSet<String>,
     /// The repository's own rules.
     engine: Option<Arc<Engine>>,
-    /// Derived from the settings of this repository that affect a commit's findings.
+    /// A hash of the repository settings that affect a commit's findings.
     version: Version,
     settings: Arc<Settings>,
     cache: BlobCache,
@@ -165,7 +165,7 @@ impl OpenRepository {
         }
         let mut files = Vec::new();
         for change in &diff.changes {
-            // An unreadable tree can contain the scanned folder.
+            // Report an unreadable tree if it is an ancestor of the scanned folder.
             let is_above = change.id.is_err() && self.git.prefix.starts_with(&change.path);
             let Some(path) = self.relative(&change.path).or(is_above.then(Key::default)) else { continue };
             match &change.id {
@@ -194,7 +194,7 @@ impl OpenRepository {
         Ok(trees)
     }
 
-    /// The content of the repository's first entry.
+    /// Builds the repository's first entry, which carries its ignore list and warnings.
     fn describe(&self) -> io::Result<Revision> {
         let ignore_list = self.read_file(Path::new(".gitleaksignore"))?;
         let mut revision = Revision {
@@ -260,7 +260,7 @@ struct Diff {
     target: Target,
     /// Each parent's tree. Renames are detected on demand, because only files with findings need them.
     parents: Vec<(String, OnceCell<Renames>)>,
-    /// Sorted by path.
+    /// The changed files, sorted by path.
     changes: Vec<Change>,
     /// The paths of the submodules that point to another commit.
     submodules: Vec<Vec<u8>>,

@@ -14,7 +14,7 @@ use super::Node;
 /// Longer than any step takes on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The run is always named `r`.
+/// A node and a working directory for one test. The run is always named `r`.
 pub(super) struct Fixture {
     pub(super) node: Node,
     pub(super) folder: TempDir,

@@ -162,7 +162,7 @@ fn a_command_from_before_a_machine_broke_is_no_evidence_against_an_item() {
     let script = "touch started; until [ -e go ]; do sleep 0.05; done";
     let good = fixture.worker("--worker good", script).spawn().unwrap();
     until("the good worker is busy", || fixture.folder.path().join("started").exists());
-    // This worker's first command succeeds, but only after a later one has failed.
+    // This worker's first command succeeds, but only after a later command has failed.
     let script =
         "if mkdir once; then until [ -s failed ]; do sleep 0.05; done; sleep 0.2; else echo >> failed; exit 1; fi";
     let breaking = fixture.worker("--worker breaking -j 2 --tries 2", script).spawn().unwrap();

@@ -36,7 +36,7 @@ async fn an_interrupted_creation_is_finished_by_repeating_it() {
     let lines: String = (1..=6_000_u64).map(|n| format!("{:x}\n", n.wrapping_mul(0x9e37_79b9_7f4a_7c15))).collect();
     fixture.write("list", &lines);
     expect_exit(0, fixture.command("run create whole --lines list").output());
-    // Copy its first shard into two open runs, as if `run create` had been killed there.
+    // Copy the job's first shard into two open runs, as if `run create` had been killed at that point.
     let client = Client::lazy(vec![fixture.node.address.clone()], Options::default()).unwrap();
     let job = client.get_run("whole", Default::default()).await.unwrap().value;
     assert!(job.roots > 1);
@@ -151,7 +151,7 @@ fn no_process_outlives_its_worker_or_the_grace_period() {
 #[test]
 fn an_items_fence_rises_with_each_holder_even_after_a_split() {
     let fixture = Fixture::with_job("--ids 0..8");
-    // The root gets a higher fence than its children will have.
+    // Give the root shard a higher fence than its children will have.
     for _ in 0..3 {
         let fence = fixture.node.json("acquire r s0 --worker w")["fence"].clone();
         fixture.node.json(&format!("release r s0 --worker w --fence {fence}"));

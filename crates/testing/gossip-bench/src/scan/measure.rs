@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Usage {
     pub(super) seconds: f64,
-    /// Includes child processes, such as git.
+    /// The CPU time, including child processes such as git.
     pub(super) cpu_seconds: f64,
     /// The peak resident memory of the scanner's own process.
     pub(super) megabytes: f64,
@@ -60,7 +60,7 @@ impl Scanner {
 
     /// gitleaks or Betterleaks. Decoding is off, which halves their time; `gossip-scan` decodes.
     pub(super) fn gitleaks(name: &str, arguments: &[&str]) -> Self {
-        // Their default exit code for findings is the same as for errors.
+        // By default, these scanners use the same exit code for findings and for errors.
         let common = [".", "--no-banner", "--exit-code=3", "--max-decode-depth=0"];
         Self { name: name.to_owned(), program: on_path(name), arguments: Vec::new(), found: 3, is_ours: false }
             .with(arguments)

@@ -134,7 +134,7 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
     Ok(specs)
 }
 
-/// All runs of a command use the same binary.
+/// Check the binary once, because all runs of a command use the same one.
 fn probe(spec: Option<&Spec>) -> Result<(), String> {
     spec.map_or(Ok(()), Spec::probe)
 }
@@ -356,7 +356,7 @@ async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) 
                     unknown_runs.push(reasons(&outcome).join("; "));
                 }
             }
-            // A cluster that cannot start shows that something is wrong, but not what.
+            // A cluster that cannot start does not count as catching the bug, because the cause is unknown.
             Err(problem) => harness_error = Some(problem),
         }
     }

@@ -12,7 +12,7 @@ use crate::spec::{MAX_TIME_LIMIT_S, Replay};
 pub use crate::spec::{Spec, quoted};
 use crate::workload::Kind;
 
-/// As typed.
+/// The unvalidated options of `test`.
 #[derive(Args, Clone, Debug)]
 pub struct RunArgs {
     /// The workload to run; see `gossip-verify list`

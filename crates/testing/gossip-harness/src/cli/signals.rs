@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::CRASH;
 
-/// `timeout` and some shells send the same signal twice.
+/// Signals within this interval count as one, because `timeout` and some shells send the same signal twice.
 const SAME: Duration = Duration::from_millis(300);
 
 /// Returns a flag that becomes true at the first Ctrl-C or SIGTERM, or when the terminal is closed. A second Ctrl-C or SIGTERM
@@ -24,7 +24,8 @@ pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
                 () = hung_up(&mut hangup) => {
-                    // Both the kernel and the shell send this signal.
+                    // A closed terminal can cause two SIGHUPs, from the kernel and the shell, so a repeat does not
+                    // force an exit.
                     stop.send_replace(true);
                     continue;
                 }

@@ -83,7 +83,7 @@ async fn failure(spec: &Spec, wanted: Option<&[String]>, stop: &watch::Receiver<
                 }
             }
             Ok(_) => {}
-            // A harness error says nothing about the candidate.
+            // A harness error does not show whether the smaller run still fails.
             Err(error) => stderr::line(format_args!("gossip-verify: {error:#}")),
         }
     }

@@ -43,7 +43,7 @@ impl Certs {
         files.map(|(name, file)| (name, self.0.join(file))).into()
     }
 
-    /// The operator's.
+    /// The operator's TLS credentials.
     pub(super) fn client(&self) -> Result<Tls> {
         let own = (self.0.join("operator.crt"), self.0.join("operator.key"));
         Ok(Tls::open(self.0.join("ca.crt"), Some(own))?)

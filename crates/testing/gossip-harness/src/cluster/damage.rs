@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 
 use crate::schedule::Damage;
 
-/// What was damaged.
+/// The result of damaging a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damaged {
     /// A description for the history and the report.
     pub what: String,
-    /// Whether the node needs every damaged byte, and so must refuse to start. The database also contains unused pages, and the
-    /// witness file is only a hint.
+    /// Whether the damage hit data that the node needs, so that it must refuse to start. The database also contains
+    /// unused pages, and the witness file is only a hint.
     pub is_live: bool,
 }
 
@@ -43,7 +43,8 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
             format!("{name} was cut from {written} to {offset} bytes")
         }
     };
-    // Without the witness file, damage at the journal's end looks like a write that was never acknowledged.
+    // Without the witness file, which records the last durable write, damage at the journal's end looks like a write
+    // that was never acknowledged.
     let is_live = kind == "identity" || (kind == "journal" && candidates.contains_key("witness"));
     Ok(Damaged { what, is_live })
 }

@@ -82,12 +82,12 @@ impl Node {
     }
 }
 
-/// The cluster.
+/// A cluster of local node processes.
 #[derive(Debug)]
 pub struct Cluster {
     /// The cluster's nodes, by number.
     pub nodes: Vec<Node>,
-    /// The links.
+    /// The fault proxies between the nodes, and between clients and nodes.
     pub wiring: Wiring,
     /// The clients' TLS credentials.
     pub tls: Option<Tls>,
@@ -95,7 +95,7 @@ pub struct Cluster {
     pub stop_timeouts: Vec<String>,
     certs: Option<Certs>,
     plan: Plan,
-    /// Bypasses the proxies, so that the harness's own requests do not count as effects of a fault.
+    /// A client that bypasses the proxies, so that the harness's own requests do not count as effects of a fault.
     client: Client,
     deaths: Vec<String>,
     machine: Machine,
@@ -276,7 +276,7 @@ impl Cluster {
         status.ok().and_then(Result::ok).map(|status| status.ready)
     }
 
-    /// Which nodes are not ready, and whether they answer at all.
+    /// The nodes that are not ready, and whether each responds at all.
     async fn not_ready(&self) -> Vec<(&str, bool)> {
         let asked = (0..self.nodes.len()).map(|number| async move {
             let ready = self.ready(number).await;
@@ -312,7 +312,7 @@ impl Cluster {
         &self.deaths
     }
 
-    /// SIGKILL.
+    /// Kills a node with SIGKILL.
     ///
     /// # Errors
     /// The node is not running.

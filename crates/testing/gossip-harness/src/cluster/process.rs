@@ -60,7 +60,7 @@ impl Process {
         }
     }
 
-    /// Starts it.
+    /// Starts the process.
     ///
     /// # Errors
     /// The process is already running, or cannot be started.
@@ -136,7 +136,7 @@ impl Process {
         self.paused = false;
     }
 
-    /// Whether the harness has paused it.
+    /// Whether the harness has paused the process.
     pub fn is_paused(&self) -> bool {
         self.paused
     }
@@ -190,7 +190,7 @@ impl Process {
         Ok(status?)
     }
 
-    /// SIGSTOP.
+    /// Pauses the process with SIGSTOP.
     ///
     /// # Errors
     /// The process is not running.
@@ -200,7 +200,7 @@ impl Process {
         Ok(())
     }
 
-    /// SIGCONT.
+    /// Resumes the process with SIGCONT.
     ///
     /// # Errors
     /// The process is not running.
@@ -210,7 +210,7 @@ impl Process {
         Ok(())
     }
 
-    /// Whether the kernel reports it as stopped.
+    /// Whether the kernel reports the process as stopped.
     pub fn is_seen_stopped(&self) -> bool {
         let Some(pid) = self.child.as_ref().and_then(Child::id) else { return false };
         match state_of(pid) {

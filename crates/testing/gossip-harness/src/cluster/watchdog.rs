@@ -33,7 +33,7 @@ pub struct Watchdog {
 }
 
 impl Watchdog {
-    /// Starts it.
+    /// Starts the watchdog.
     ///
     /// # Errors
     /// When there is no `sh`.

@@ -1,4 +1,4 @@
-//! Runs list jobs with real `gossipctl` processes, one after another, while the nemesis disturbs the nodes.
+//! Runs list jobs with real `gossipctl` processes, one after another, while faults are injected into the nodes.
 //!
 //! After the faults end, the last job is finished, and each job's outcome is recorded as a `read-job` operation.
 
@@ -55,7 +55,7 @@ pub struct Settings {
     pub environment: Environment,
     /// Whether all nodes support `run skip`.
     pub can_skip: bool,
-    /// The history.
+    /// The recorder of the test history.
     pub recorder: Recorder,
     /// The process number in the history.
     pub process: i64,

@@ -11,7 +11,7 @@ use super::list::{BROKEN, HEALTHY};
 use super::{ONLY_FAILURES_REMAIN, Settings};
 use crate::cluster::{Process, Watchdog};
 
-/// Each worker's name and script. The broken one starts first, so that it gets a shard.
+/// Each worker's name and script. The broken worker starts first, so that it gets a shard.
 const WORKERS: [(&str, &str); 4] = [("w1-broken", BROKEN), ("w2", HEALTHY), ("w3", HEALTHY), ("w4", HEALTHY)];
 
 const WORK_FLAGS: [&str; 8] = ["--lease", "4s", "--tries", "3", "--stall", "1500ms", "--grace", "200ms"];
@@ -80,7 +80,7 @@ impl Processes {
     /// Kills all processes. If the outcome was reported too early, the remaining items therefore stay unprocessed.
     pub(super) async fn kill(self) {
         for mut supervised in self.0 {
-            // It may have exited already.
+            // The process may have exited already.
             let _ = supervised.process.kill().await;
         }
     }

@@ -22,10 +22,10 @@ use self::pump::{DataLoss, Ended, pump, swallow};
 /// The fault in one direction of a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LinkState {
-    /// They arrive.
+    /// Bytes are forwarded normally.
     #[default]
     Pass,
-    /// They vanish.
+    /// Bytes are dropped.
     Drop,
     /// Each connection passes this many more bytes and is then reset. New connections hang.
     Tear {
@@ -50,7 +50,7 @@ impl LinkState {
 pub struct Rule {
     /// The direction from the connecting side to the listening side.
     pub forward: LinkState,
-    /// Back.
+    /// The direction from the listening side to the connecting side.
     pub backward: LinkState,
 }
 
@@ -135,7 +135,7 @@ impl Drop for Link {
 }
 
 async fn accept(listener: TcpListener, target: SocketAddr, rule: watch::Sender<Rule>, counters: Arc<Counters>) {
-    // Dropped with this task, which closes every connection.
+    // The set is dropped with this task, which closes every connection.
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {

@@ -16,7 +16,7 @@ const CHUNK: usize = 16 * 1024;
 /// The number of chunks that a slow direction buffers before it applies backpressure.
 const QUEUE: usize = 256;
 
-/// Whether a connection lost bytes and so cannot go on.
+/// Whether a connection has lost bytes, and so must be reset.
 #[derive(Debug, Default)]
 pub(super) struct DataLoss(AtomicBool);
 

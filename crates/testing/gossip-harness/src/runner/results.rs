@@ -69,7 +69,7 @@ struct Note {
     ended: bool,
 }
 
-/// Earlier builds wrote `run.json` only at the end of a run.
+/// The default for `ended`: earlier builds wrote `run.json` only at the end of a run.
 fn yes() -> bool {
     true
 }
@@ -129,7 +129,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         rate: note.rate,
         seed: note.seed,
         faults: note.faults,
-        // Only a run without a stored reproduction command needs the planner.
+        // The planner version matters only for a run without a stored reproduction command.
         planner: Planner { version: 1, ..Planner::default() },
         replay: None,
         mutant: note.mutant,
@@ -184,7 +184,7 @@ impl Store {
         let mut store = Store { history: Some(history), ..Store::of(folder.clone(), run.conditions()) };
         store.put("run.json", note(run, &store.conditions, &Diagnostics::default(), Times::new(0.0, wall), false));
         store.folder.point_latest();
-        // The file is written again at the end of the run.
+        // Ignore these errors, because the file is written again at the end of the run.
         store.unwritten.clear();
         store
     }

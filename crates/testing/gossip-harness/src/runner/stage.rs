@@ -191,7 +191,8 @@ impl<'a> Stage<'a> {
         if spec.workload != Kind::ScanExactlyOnce {
             return Ok(None);
         }
-        // A nemesis that disturbs client connections needs sole control of them.
+        // Scanner faults may use the client links only if the schedule has no client faults, which need sole control of
+        // them.
         let are_free = !self.run.schedule.has(|action| matches!(action, Action::StartClientFault(..)));
         let setting = scan::Setting {
             binary: scan::binary(&spec.binary().map_err(anyhow::Error::msg)?),
@@ -235,7 +236,7 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// The tasks of a load.
+/// The tasks that generate the load.
 struct Load {
     workers: JoinSet<()>,
     watcher: Option<JoinHandle<Watcher>>,

@@ -20,7 +20,7 @@ const TOKENS: usize = 60;
 /// The percentage of files that change during the scan.
 const CHANGING: u64 = 8;
 
-/// Folders whose order differs by name and by path: `a-b` and `a.b` come before `a/`, and `a0` after it.
+/// Folder names that sort differently as names and as paths: `a-b` and `a.b` come before `a/`, and `a0` after it.
 const FOLDERS: [&str; 8] = ["a", "a-b", "a.b", "a0", "B", "b", "c d", "ö"];
 const WORDS: [&str; 12] =
     ["let", "größe", "=", "value", "return", "naïve", "//", "config", "0x1f", "the", "tok", "\"name\":"];
@@ -106,7 +106,7 @@ pub(super) fn content(random: &mut Stream, tokens: &[String]) -> (String, Vec<St
     let mut planted = BTreeSet::new();
     if lines > 0 && random.chance(30) {
         for _ in 0..random.between(1, 4) {
-            // The first and last lines are edge cases.
+            // Prefer the first and last lines, which are edge cases.
             planted.insert(match random.below(4) {
                 0 => 0,
                 1 => lines - 1,

@@ -47,7 +47,7 @@ pub fn binary(worker: &Path) -> PathBuf {
 /// The settings of a run that scans need.
 #[derive(Debug)]
 pub struct Setting {
-    /// The scanner.
+    /// The path of `gossip-scan`.
     pub binary: PathBuf,
     /// A bug to plant in the scanner.
     pub mutant: Option<String>,
@@ -96,7 +96,7 @@ impl Scanning {
         watchdog.remove_with_us(files.path());
         let Setting { binary, folder, links, recorder, seed, .. } = &setting;
         let mut workers = Workers::new(binary, folder, links.clone(), recorder.clone(), *seed, &watchdog);
-        // Not in the run's folder, whose name may have characters that LD_PRELOAD cannot take.
+        // The disk is outside the run's folder, whose name may contain characters that LD_PRELOAD does not accept.
         workers.disk = setting.loses_power.then(|| Disk::create(&files.path().join("results"))).transpose()?;
         Ok(Self { workers, setting, corpora: Vec::new(), is_running: false, problem: None, files })
     }

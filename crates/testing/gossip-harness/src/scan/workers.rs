@@ -41,7 +41,7 @@ pub(super) struct Workers {
     /// The scanners are disconnected from the nodes until this time.
     cut: Option<Instant>,
     next_fault: Instant,
-    /// No fault has hit a scanner since the scan began.
+    /// Whether no fault has hit a scanner since the scan began.
     is_fresh: bool,
     random: Stream,
     recorder: Recorder,
@@ -170,7 +170,8 @@ impl Workers {
                 };
                 if succeeded {
                     self.recorder.nemesis(f, vec![worker.name.clone()].into(), None);
-                    // Staggered, so that the first to recover finds every shard still leased to another worker.
+                    // Stagger the recoveries, so that the first worker to recover finds every shard still leased to
+                    // another one.
                     worker.recovers_at = Some(now + duration + Duration::from_millis(100) * number as u32);
                 }
             }
@@ -218,7 +219,7 @@ impl Workers {
     pub(super) async fn kill_all(&mut self) {
         for worker in &mut self.workers {
             worker.recovers_at = None;
-            // It may have exited already.
+            // The process may have exited already.
             let _ = worker.process.kill().await;
             let _ = worker.process.take_death();
         }

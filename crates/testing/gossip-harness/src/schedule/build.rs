@@ -36,7 +36,7 @@ pub(super) struct Plan {
     pub(super) rng: Stream,
     pub(super) shape: Shape,
     pub(super) steps: Vec<Step>,
-    /// How many turns each nemesis has had.
+    /// How many faults each nemesis has injected so far.
     pub(super) round: u64,
     /// The mean length of faults and of the time between them, if the user chose it.
     pub(super) interval_ms: Option<u64>,

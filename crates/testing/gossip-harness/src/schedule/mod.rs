@@ -18,7 +18,7 @@ pub use build::Shape;
 pub use edn::node_name;
 pub use planner::Planner;
 
-/// The nemeses. Their names are the same in the local and the Jepsen tier.
+/// The fault injectors (nemeses). They have the same names in local and Jepsen runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Nemesis {
     /// No faults: the control run.
@@ -29,11 +29,11 @@ pub enum Nemesis {
     PartitionRandomNode,
     /// Messages pass only one way between two sides, or one node can reach two sides that cannot reach each other.
     PartitionAsymmetric,
-    /// SIGKILL, later a restart on the same data.
+    /// Kills a node with SIGKILL, and later restarts it on the same data.
     KillRandomNode,
-    /// SIGSTOP for longer than a lease; holders of leases stall as well.
+    /// Pauses a node with SIGSTOP for longer than a lease. Workers that hold leases are paused too.
     PauseRandomNode,
-    /// Wall clocks jump, monotonic rates are off by less than the drift margin.
+    /// Wall clocks jump, and monotonic clock rates deviate by less than the drift margin.
     ClockSkew,
     /// Wall clocks jump, and monotonic rates are off by more than the drift margin: two holders may rely on their leases at once,
     /// but fencing must still work.
@@ -144,7 +144,7 @@ impl Nemesis {
         (0..).zip(Nemesis::single()).filter(|(place, _)| places & (1 << place) != 0).map(|(_, part)| part).collect()
     }
 
-    /// Whether it needs more than one node.
+    /// Whether this nemesis needs more than one node.
     pub fn needs_peers(self) -> bool {
         use Nemesis as N;
         self.parts().into_iter().any(|part| {
@@ -170,7 +170,7 @@ impl Nemesis {
 /// The target of a fault. Nodes count from 0, and node 0 is called `n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
-    /// This one.
+    /// The node with this index.
     Node(usize),
     /// The current leader, or this node if there is none.
     Leader(usize),
@@ -271,11 +271,11 @@ pub enum Action {
     StartPartition(PartitionShape, How),
     /// Repairs all peer links.
     StopPartition,
-    /// SIGKILL.
+    /// Kills these nodes with SIGKILL.
     Kill(Vec<Who>),
     /// Starts every node that is down, with its existing data.
     Start,
-    /// SIGKILL, and the loss of everything unsynced.
+    /// Kills these nodes, and discards everything that they have not synced.
     PowerLoss(Vec<Who>),
     /// Like [`Action::Start`], but the node that was leader at the last power loss stays down.
     StartFollowers,
@@ -283,9 +283,9 @@ pub enum Action {
     SlowSync(SlowNodes, u64),
     /// Syncs are fast again.
     ResetSync,
-    /// SIGSTOP.
+    /// Pauses these nodes with SIGSTOP.
     Pause(Vec<Who>),
-    /// SIGCONT to every paused node.
+    /// Resumes every paused node with SIGCONT.
     Resume,
     /// These harness workers stop between deciding on a write and sending it.
     PauseWorkers(Vec<usize>),
@@ -328,7 +328,7 @@ pub struct Schedule {
 }
 
 impl Action {
-    /// Whether it begins a fault. All other actions end one.
+    /// Whether this action begins a fault. All other actions end one.
     pub fn begins(&self) -> bool {
         !matches!(
             self,

@@ -22,7 +22,7 @@ pub(super) struct Options {
     pub(super) long_faults: bool,
 }
 
-/// In the order of planning: membership changes depend on the others.
+/// A sequence of faults of one kind. Tracks are planned in this order, because membership changes depend on the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Track {
     Links,
@@ -48,7 +48,7 @@ impl Track {
         }
     }
 
-    /// Stored seeds depend on these names.
+    /// The name of the track's random stream. Stored seeds depend on these names.
     fn stream(self, seed: u64) -> Stream {
         let name = match self {
             Track::Links => "links",
@@ -62,7 +62,7 @@ impl Track {
     }
 }
 
-/// What a track does in one turn.
+/// One fault that a track can inject.
 #[derive(Clone, Copy, Debug)]
 enum Turn {
     Of(Nemesis),
@@ -96,11 +96,11 @@ impl Turn {
     }
 }
 
-/// What one track does.
+/// The faults that one track cycles through.
 #[derive(Debug, Default)]
 struct Program {
     turns: Vec<Turn>,
-    /// When its first fault begins.
+    /// When the track's first fault begins.
     start: u64,
     /// The round in which the track's fault is long. With `long_faults`, also every fourth round after that.
     long_round: Option<u64>,

@@ -9,7 +9,7 @@ use gossip_check::history::{self, Value};
 
 use super::{Action, ClientFault, Damage, How, PartitionShape, Schedule, Skew, SlowNodes, Step, Who};
 
-/// Far more than the schedule of a week's run.
+/// The size limit for a schedule file, far above that of a week-long run.
 const MAX_BYTES: u64 = 256 << 20;
 
 impl Schedule {

@@ -43,7 +43,7 @@ impl Planner {
         self.version_for(nemesis).is_some_and(|version| version >= 2)
     }
 
-    /// The shortest time limit in which each nemesis of a list has a turn.
+    /// The shortest time limit in which each nemesis of a list injects a fault.
     pub fn cycle_ms(&self, nemesis: Nemesis, lease_ms: u64) -> u64 {
         if nemesis == Nemesis::None {
             return 1_000;

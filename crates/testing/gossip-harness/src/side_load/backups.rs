@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::{Context, Violations, release_nothing};
 use crate::events::Event;
 
-/// Shorter than most faults.
+/// The time between backups, which is shorter than most faults.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Result<()> {

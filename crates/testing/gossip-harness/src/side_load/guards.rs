@@ -163,7 +163,7 @@ impl Attempt<'_> {
         let each = |shard: Shard| async move {
             let result = self.process(shard.guard(), |key| shard.needs(key), |key| shard.checkpoint(key)).await;
             if shard.guard().check().is_err_and(|lost| lost != Lost::Finished) {
-                // `work` drops this future at its next poll.
+                // `Client::work` must drop this future at its next poll.
                 for _ in 0..10 {
                     sleep(CHECK_INTERVAL).await;
                 }
@@ -250,7 +250,8 @@ impl Drop for Section<'_> {
             events.add(Event::GuardLost);
         }
         if let Some(call) = self.call.take() {
-            // The checker ignores work after `believed-until`, but here the guard itself has allowed that work.
+            // The checker ignores work after `believed-until`. Here the guard itself has allowed that work, so it must
+            // be checked.
             let until = recorder.clock().place(belief.as_nanos());
             call.ok(|sent| sent.with("entered", self.entered).with("left", self.last_valid).with("guard-until", until));
         }

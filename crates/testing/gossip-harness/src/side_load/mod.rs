@@ -29,9 +29,9 @@ pub struct Context {
     pub nodes: Vec<NodeAddress>,
     /// The credentials for further clients.
     pub tls: Option<Tls>,
-    /// The history.
+    /// The recorder of the test history.
     pub recorder: Recorder,
-    /// The rare events.
+    /// The counters of rare events.
     pub events: Events,
     /// The run's seed.
     pub seed: u64,

@@ -1,4 +1,4 @@
-//! Makes responses overtake each other on the shared client's pipeline. Each must still reach its own caller.
+//! Makes responses arrive out of order on the shared client's pipeline. Each must still reach its own caller.
 //!
 //! A node rejects a malformed request at once, but a well-formed one must go through the log.
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::{Context, Violations, release_nothing};
 use crate::events::Event;
 
-/// Short enough to keep the client's pipeline open.
+/// The time between requests, short enough to keep the client's pipeline open.
 const INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(context: Context, violations: Violations) -> anyhow::Result<()> {

@@ -20,7 +20,7 @@ pub const FOLDER: &str = "restored";
 const TENANT: &str = "backup";
 const RUN: &str = "restore";
 const SHARD: &str = "all";
-/// Long enough not to expire during the check.
+/// A lease length that does not expire during the check.
 const LEASE: Duration = Duration::from_secs(300);
 
 /// The number of grants after the backup. They put the original cluster further ahead than the restored cluster gets through its

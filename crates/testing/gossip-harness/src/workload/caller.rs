@@ -32,7 +32,7 @@ pub struct Start {
     pub options: Options,
     /// The client's TLS credentials.
     pub tls: Option<Tls>,
-    /// The history.
+    /// The recorder of the test history.
     pub recorder: Recorder,
     /// The caller's first process number. The worker is named after it.
     pub process: i64,
@@ -42,9 +42,9 @@ pub struct Start {
     pub lease: Duration,
     /// The run's seed.
     pub seed: u64,
-    /// Operations a second over all callers.
+    /// Operations per second over all callers.
     pub rate: f64,
-    /// Whether its mutations are sent twice.
+    /// Whether the caller's mutations are sent twice.
     pub duplicates: Duplicates,
 }
 
@@ -101,7 +101,7 @@ impl Caller {
         Caller { client, ..self }
     }
 
-    /// Starts a new stream of op ids, because how many ids the last session used depends on its responses.
+    /// Starts a new stream of op ids, because the number of ids that the last session used depends on its responses.
     pub(super) fn begin_session(&mut self, worker: usize, session: u64) {
         self.op_ids = Stream::new(self.seed, &format!("op-ids-{worker}-{session}"));
     }
@@ -154,8 +154,8 @@ impl Caller {
         }
     }
 
-    /// Sends a mutation, and a duplicate if the nemesis requests one. If the outcome is unknown, it is retried in the background,
-    /// because the judge needs the outcome.
+    /// Sends a mutation, and a duplicate if the nemesis requests one. If the outcome is unknown, it is retried in the
+    /// background, because the history checker needs the outcome.
     pub(super) async fn send<T, F>(
         &mut self,
         asked: &Request,

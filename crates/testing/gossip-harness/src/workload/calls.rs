@@ -38,7 +38,7 @@ impl Caller {
     /// Takes a shard's lease.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn acquire(&mut self, op: OpId, shard: &str, wait: Duration) -> Outcome<Grant> {
         let worker = self.worker.clone();
         let lease = self.lease;
@@ -54,7 +54,7 @@ impl Caller {
     /// Takes the lease of a free shard.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn claim(&mut self, op: OpId, run: &str, wait: Duration) -> Outcome<Grant> {
         let worker = self.worker.clone();
         let lease = self.lease;
@@ -67,7 +67,7 @@ impl Caller {
     /// Renews the lease. Returns the time until which the holder may rely on it.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn renew(&mut self, lease: &LeaseRef, length: Duration) -> Outcome<Moment> {
         let op = self.op_id();
         let lease = lease.clone();
@@ -79,7 +79,7 @@ impl Caller {
     /// Moves the cursor, with a token that distinguishes this checkpoint from others at the same key.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn checkpoint(&mut self, op: OpId, lease: &LeaseRef, at: &[u8]) -> Outcome<()> {
         let id = op.to_string().into_bytes();
         let lease = lease.clone();
@@ -92,7 +92,7 @@ impl Caller {
     /// Releases the lease.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn release(&mut self, lease: &LeaseRef) -> Outcome<()> {
         let op = self.op_id();
         let lease = lease.clone();
@@ -104,7 +104,7 @@ impl Caller {
     /// Finishes the shard.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn complete(&mut self, op: OpId, lease: &LeaseRef) -> Outcome<()> {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::Complete(None));
@@ -115,7 +115,7 @@ impl Caller {
     /// Parks the shard.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn park(&mut self, lease: &LeaseRef) -> Outcome<()> {
         let op = self.op_id();
         let lease = lease.clone();
@@ -127,7 +127,7 @@ impl Caller {
     /// Makes a parked shard active.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn unpark(&mut self, shard: &str) -> Outcome<u64> {
         let op = self.op_id();
         let shard = shard.to_owned();
@@ -139,7 +139,7 @@ impl Caller {
     /// Replaces the shard by its parts.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn split_replace(&mut self, op: OpId, lease: &LeaseRef, cuts: Vec<Vec<u8>>) -> Outcome<Vec<Child>> {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::SplitReplace { cuts: cuts.iter().map(|cut| cut[..].into()).collect() });
@@ -150,7 +150,7 @@ impl Caller {
     /// Splits off the end of the shard's range.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn split_residual(&mut self, op: OpId, lease: &LeaseRef, at: Vec<u8>) -> Outcome<Child> {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::SplitResidual { at: at[..].into() });
@@ -194,7 +194,7 @@ impl Caller {
     /// Registers a run's shards, and starts it.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub(super) async fn start(&mut self, run: &str, shards: Vec<ShardSpec>) -> Outcome<()> {
         let start = self.op_id();
         let run = run.to_owned();
@@ -211,7 +211,7 @@ impl Caller {
     /// Ends a run in one of the three ways: `complete-run`, `fail-run`, `cancel-run`.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn end_run(&mut self, f: &'static str, run: &str) -> Outcome<()> {
         const REASON: &str = "the workload says so";
         let op = self.op_id();
@@ -238,7 +238,7 @@ impl Caller {
     /// Deletes a run.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub(super) async fn delete_run(&mut self, run: &str) -> Outcome<()> {
         let op = self.op_id();
         let run = run.to_owned();

@@ -79,9 +79,10 @@ impl Duplicates {
 /// How late a duplicate may come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Late {
-    /// Only while the service still remembers the op id. Later, a request without a fence would count as a new request.
+    /// Within the time for which the service remembers the op id. Later, a request without a fence would count as a new
+    /// request.
     Soon,
-    /// Possibly after the lease has ended: the duplicate's fence is stale by then.
+    /// Possibly after the lease has ended, when the duplicate's fence is stale.
     PastTheLease,
 }
 

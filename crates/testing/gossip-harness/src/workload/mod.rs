@@ -127,7 +127,7 @@ impl Kind {
         self.workload().least_workers
     }
 
-    /// The distribution of its sessions.
+    /// The distribution of the workload's sessions.
     pub fn mix(self) -> Mix {
         self.workload().mix
     }

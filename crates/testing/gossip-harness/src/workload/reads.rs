@@ -20,7 +20,7 @@ impl Caller {
     /// Reads a shard from the node at `address`.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn read_shard(&mut self, shard: &str, address: &str) -> Outcome<()> {
         let call = self.begin("read-shard", Value::map([("run", run_of(shard)), ("shard", shard)]));
         let node = self.client.pinned(address);
@@ -37,7 +37,7 @@ impl Caller {
     /// Reads a run's status and shards from one node, and returns the shards. `last` marks a final read.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn read_run(&mut self, run: &str, node: &NodeAddress, last: bool) -> Outcome<Vec<ShardInfo>> {
         let value = Value::map([("run", run), ("node", node.name.as_str())]);
         let call = self.begin("read-run", if last { value.with("final?", true) } else { value });
@@ -55,7 +55,7 @@ impl Caller {
     /// Reads one node's gossip view of the cluster.
     ///
     /// # Errors
-    /// The reason.
+    /// The reason why the call was rejected or failed.
     pub async fn read_view(&mut self, node: &NodeAddress, last: bool) -> Outcome<Vec<Member>> {
         let value = Value::map([("node", node.name.as_str())]);
         let call = self.begin("read-view", if last { value.with("final?", true) } else { value });
@@ -75,8 +75,8 @@ impl Caller {
     }
 }
 
-/// A run's status and all its shards. Under load, only a single page is a consistent snapshot. The status is read first, because the
-/// judge expects the shards of an ended run to be terminal.
+/// A run's status and all its shards. Under load, only a single page is a consistent snapshot. The status is read
+/// first, because the history checker expects the shards of an ended run to be terminal.
 async fn everything(client: &Client, run: &str, last: bool) -> Result<(Read<RunInfo>, u64, Vec<ShardInfo>), Error> {
     let whole = client.get_run(run, Consistency::Linearizable).await?;
     let (mut shards, mut after) = (Vec::new(), None::<String>);

@@ -1,8 +1,8 @@
 //! The rotation of runs under load: which runs exist, and which of their shards the workers have seen.
 //!
-//! A load whose shards are all finished tests nothing. So it moves on to a fresh run after a number of sessions, and the liveness
-//! phase finishes the old one. Side runs are instead cancelled or failed while workers still use them. The sessions come from the
-//! seed, but which run a session uses depends on timing.
+//! Once all shards are finished, further load tests nothing. So the load moves on to a fresh run after a number of
+//! sessions, and the liveness phase finishes the old one. Side runs are instead cancelled or failed while workers still
+//! use them. The sessions come from the seed, but which run a session uses depends on timing.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -111,7 +111,7 @@ struct State {
 /// How many deleted runs the final reads check on each node.
 const ASKED: usize = 32;
 
-/// Shared by all workers.
+/// The state of the run rotation, shared by all workers.
 #[derive(Clone, Debug)]
 pub struct Rotation(Arc<Mutex<State>>);
 

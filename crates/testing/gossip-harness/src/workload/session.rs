@@ -1,8 +1,8 @@
 //! A worker's planned operations: sessions that are generated from the seed.
 //!
-//! A session takes one lease, works under it and ends it. Its results depend on the service and the faults. Its plan does not,
-//! and is part of the schedule's digest. Each session has its own random stream, because how many random values it consumes
-//! depends on its results.
+//! A session takes one lease, works under it and ends it. Its results depend on the service and the faults. Its plan
+//! does not, and is part of the schedule's digest. Each session has its own random stream, because the number of random
+//! values that it consumes depends on its results.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use crate::rng::Stream;
 /// How a session ends its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finish {
-    /// Releases it.
+    /// Releases the lease.
     Release,
     /// Lets the lease expire, and then writes once more.
     Zombie,
@@ -28,11 +28,11 @@ pub enum Finish {
 /// An additional operation of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extra {
-    /// Nothing.
+    /// No additional operation.
     None,
-    /// Repeats its first request under the same op id at the end.
+    /// Repeats the session's first request with the same op id at the end.
     Replay,
-    /// Uses its first op id for another request.
+    /// Reuses the session's first op id for a different request.
     Reuse,
     /// Reads a shard, from any node.
     Read,
@@ -46,24 +46,24 @@ pub enum Extra {
     Throwaway,
 }
 
-/// One session.
+/// The plan of one session: acquiring a lease, working under it, and ending it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     /// The root shard to acquire, or `None` to claim any free shard.
     pub root: Option<u64>,
-    /// Whether it uses the side run.
+    /// Whether the session uses the side run, which is cancelled or failed under load.
     pub side: bool,
-    /// Whether it queues if the lease is held.
+    /// Whether the session queues if the lease is held.
     pub wait: bool,
     /// The number of checkpoints.
     pub checkpoints: u64,
-    /// Whether it enters an unfenced section before each checkpoint.
+    /// Whether the session enters a critical section, protected only by the lease, before each checkpoint.
     pub section: bool,
-    /// Whether it renews the lease.
+    /// Whether the session renews the lease.
     pub renew: bool,
     /// How the session ends its lease.
     pub finish: Finish,
-    /// Its additional operation.
+    /// The session's additional operation.
     pub extra: Extra,
     /// The random stream for the session's remaining choices: cursor steps, split points and nodes.
     pub dice: Stream,
@@ -146,7 +146,7 @@ impl Mix {
         }
     }
 
-    /// The first sessions of each worker, as text: for the digest.
+    /// The first sessions of each worker as text, for the schedule digest.
     pub fn intents(&self, seed: u64, workers: usize) -> String {
         let mut text = String::new();
         for worker in 0..workers {

@@ -19,7 +19,7 @@ impl Worker {
         self.caller.create_once(&run, &self.nodes).await?;
         self.caller.start(&run, roots(&run, 1)).await?;
         self.turn(pace).await;
-        // The run is active, so the judge expects a rejection.
+        // The run is active, so the history checker expects a rejection.
         let _ = self.caller.delete_run(&run).await;
         self.turn(pace).await;
         // If the response is lost, the deletion shows whether the run has ended.
@@ -27,7 +27,7 @@ impl Worker {
         self.turn(pace).await;
         self.caller.delete_run(&run).await?;
         self.rotation.deleted(&run);
-        // The judge expects that the run no longer exists.
+        // The history checker expects that the run no longer exists.
         let op = self.caller.op_id();
         self.caller.acquire(op, &root_name(&run, 0), Duration::ZERO).await.map(drop)
     }

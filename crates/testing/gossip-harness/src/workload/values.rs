@@ -47,7 +47,7 @@ pub(super) fn log(place: &LogPlace) -> Value {
 
 /// The response to a mutation.
 pub(super) trait Answered {
-    /// The response in the judge's types.
+    /// The response in the history checker's types.
     fn answer(&self) -> Answer {
         Answer::Done
     }
@@ -148,10 +148,10 @@ pub(super) fn record(info: &ShardInfo) -> Value {
     service::record(&info.shard, &shard)
 }
 
-/// The facts that stop changing when writes stop. Load figures never stop changing.
+/// The gossip keys whose values stop changing when writes stop. Load figures never stop changing.
 const SETTLED: [&str; 4] = ["role", "leader", "build", "applied"];
 
-/// The version of a fact whose value only increases: its owner's applied log index, or the term of its owner's leader.
+/// The version of a gossip value that only increases: a node's applied log index, or the term of its leader.
 pub(super) fn version(key: &str, value: &str) -> Option<i64> {
     match key {
         "applied" => value.parse().ok(),

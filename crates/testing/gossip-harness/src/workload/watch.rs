@@ -18,13 +18,13 @@ use super::values::version;
 /// The pause between two rounds of final views.
 const FINAL_INTERVAL: Duration = Duration::from_millis(125);
 
-/// The fact that every view must show.
+/// The gossip key that every view must contain.
 const APPLIED: &str = "applied";
 
 /// Facts with a version: owner and key to version.
 type Versions = BTreeMap<(String, String), i64>;
 
-/// The watcher.
+/// Polls the status and the gossip view of every node.
 #[derive(Debug)]
 pub struct Watcher {
     caller: Caller,

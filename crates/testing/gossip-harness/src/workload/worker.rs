@@ -25,11 +25,11 @@ pub struct Worker {
     pub nodes: Vec<NodeAddress>,
     /// The worker's client.
     pub caller: Caller,
-    /// The distribution of its sessions.
+    /// The distribution of the worker's sessions.
     pub mix: Mix,
     /// The run's seed.
     pub seed: u64,
-    /// Shared with the other workers.
+    /// The current runs, shared with the other workers.
     pub rotation: Rotation,
     /// Blocks the worker while it is paused.
     pub gate: PauseBarrier,
@@ -99,7 +99,7 @@ impl Worker {
     /// Ends the old run if the rotation requires that, and creates the next one.
     async fn move_on(&mut self, rotate: &Rotate) {
         if let Some((run, how)) = &rotate.end {
-            // If this fails, the other workers simply continue in that run.
+            // If this fails, the other workers continue in the old run.
             let _ = self.caller.end_run(how, run).await;
         }
         let (run, count) = &rotate.open;
@@ -107,7 +107,8 @@ impl Worker {
         self.rotation.moved(rotate, opened);
     }
 
-    /// Waits at the gate, and then for the rate limiter. The end of the load interrupts the second wait.
+    /// Waits while this worker is paused, and then for the rate limiter. The end of the load interrupts the second
+    /// wait.
     pub(super) async fn turn(&self, pace: &RateLimiter) {
         self.gate.pass(self.number).await;
         let mut over = self.over.clone();
@@ -212,7 +213,7 @@ impl Worker {
             if holding.rest.left() < 2 {
                 return Ok(());
             }
-            // The cursor is chosen before the gate, so a paused worker may send it long after losing the lease.
+            // The cursor is chosen before the pause point, so a paused worker may send it long after losing the lease.
             let by = 1 + session.dice.below(holding.rest.left().min(1000));
             let at = holding.rest.key(by);
             self.turn(pace).await;
@@ -234,7 +235,7 @@ impl Worker {
         };
         if let Some(at) = at {
             let op = self.caller.op_id();
-            // The judge checks that it is rejected.
+            // The history checker verifies that this checkpoint is rejected.
             let _ = self.caller.checkpoint(op, &holding.lease, &at).await;
         }
     }

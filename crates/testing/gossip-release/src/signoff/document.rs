@@ -12,7 +12,7 @@ use crate::settings::Tier;
 pub(super) struct Document<'a> {
     pub(super) version: &'a str,
     pub(super) rows: &'a [Row],
-    /// The environment facts of all machines.
+    /// The commit and tool versions of all machines.
     pub(super) facts: &'a Facts,
     /// What is required but was not run.
     pub(super) gaps: &'a [String],
@@ -23,13 +23,13 @@ impl Document<'_> {
         rows::worst(self.rows).max(if self.gaps.is_empty() { Status::Pass } else { Status::Unknown })
     }
 
-    /// The distinct values of a fact.
+    /// The distinct values of an environment entry.
     fn fact(&self, name: &str) -> String {
         let values = self.facts.0.iter().filter(|(known, _)| known == name).map(|(_, value)| value.as_str());
         rows::distinct(values).join("; ")
     }
 
-    /// For example `20 of 21`.
+    /// The number of planted bugs that were caught, for example `20 of 21`.
     fn caught(&self, tier: Tier) -> String {
         let bugs = self.rows.iter().filter(|row| row.tier == tier && matches!(row.verdict, Verdict::Mutant(_)));
         let caught = bugs.clone().filter(|row| row.verdict == Verdict::Mutant(Status::Pass));

@@ -1,4 +1,4 @@
-//! Finds what a valid sign-off requires but the result rows lack.
+//! Finds the tests that a sign-off requires but that have no result.
 
 use gossip_harness::events::Event;
 use gossip_harness::mutants::{self, Planted};

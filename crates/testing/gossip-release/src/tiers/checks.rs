@@ -1,4 +1,4 @@
-//! The tiers `test` and `compatibility`.
+//! Runs `make test` and the compatibility checks.
 
 use std::time::Instant;
 
@@ -37,7 +37,7 @@ enum StepResult {
 
 pub(super) fn test(record: &mut Record<'_>) -> Result<()> {
     let file = record.new_path("test.json")?;
-    // Not run through make, which uses the same exit code for every failure.
+    // Do not run this through make, which uses the same exit code for every failure.
     let mut command = process::command("tools/test");
     command.arg("--result-file").arg(&file);
     let exit = process::run_logged(command, &record.new_path("test.log")?)?;

@@ -99,7 +99,8 @@ fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
     Ok(false)
 }
 
-/// The selected part of Jepsen's runs. Consecutive runs go to different parts, so no part gets all runs of a slow workload.
+/// This machine's share of the Jepsen runs. Runs are assigned round-robin, so no share gets all runs of a slow
+/// workload.
 fn jepsen_runs(settings: &Settings) -> impl Iterator<Item = Run> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
     let mut runs = plan::matrix(&selection.workload, &selection.nemesis, *time_limit);

@@ -1,4 +1,4 @@
-//! The tier `maelstrom`.
+//! Runs the Maelstrom tests.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The tiers of nightly. Each runs its program, reads the program's result file, and adds rows to the record.
+//! The groups of nightly tests (tiers). Each runs its program, reads the program's result file, and adds rows to the
+//! results.
 
 mod cargo_mutants;
 mod checks;

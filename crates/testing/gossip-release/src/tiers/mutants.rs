@@ -1,4 +1,4 @@
-//! The tiers `mutants` and `jepsen-mutants`.
+//! Runs the checks that planted bugs are caught, locally and with Jepsen.
 
 use anyhow::Result;
 use gossip_harness::result::Status;
@@ -31,7 +31,8 @@ pub(super) fn jepsen(record: &mut Record<'_>) -> Result<()> {
     process::copy_folder(&searcher.out, &record.new_path("jepsen-mutants")?)
 }
 
-/// `repeat`, followed by a bug's name, is the command that repeats the search for that bug.
+/// Converts search results to rows. `repeat`, followed by a bug's name, is the command that repeats the search for that
+/// bug.
 fn rows(tier: Tier, searches: &Searches, repeat: &str) -> Vec<Row> {
     let row = |search: &Search| {
         let (what, verdict, command) = match search.name.as_str() {

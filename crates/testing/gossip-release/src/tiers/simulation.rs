@@ -1,4 +1,4 @@
-//! The tier `simulation`.
+//! Runs the simulator sweeps.
 
 use anyhow::Result;
 use gossip_harness::result::Status;
@@ -29,7 +29,7 @@ struct Level {
     reasons: Vec<String>,
 }
 
-/// Each level has its own process, so a crash in one does not lose the others.
+/// Each fault level has its own process, so a crash in one does not lose the results of the others.
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     let settings = record.settings;
     let seconds = (settings.simulation_seconds / plan::LEVELS.len() as u64).max(1);

@@ -1,4 +1,4 @@
-//! The tiers `jepsen` and `jepsen-mutants`.
+//! Tests of the nightly tiers `jepsen` and `jepsen-mutants`.
 
 use gossip_harness::result::{RunResult, Status};
 

@@ -32,7 +32,7 @@ pub(crate) fn checkout() -> Checkout {
     checkout
 }
 
-/// The answers to consecutive runs of `WORKLOAD.NEMESIS.MUTANT`. The last one repeats.
+/// Sets the stub's results for consecutive runs of `WORKLOAD.NEMESIS.MUTANT`. The last one repeats.
 pub(crate) fn prepare(checkout: &Checkout, run: &str, answers: &[String]) {
     for (number, answer) in answers.iter().enumerate() {
         checkout.write(&format!("answers/{run}/{number}"), answer);

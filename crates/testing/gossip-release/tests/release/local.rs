@@ -96,7 +96,7 @@ fn the_result_of_an_earlier_nightly_is_not_used_again() {
 
 #[test]
 fn mutants_tells_a_caught_bug_from_a_missed_one_and_from_an_unknown_run() {
-    // Only the first bug is known to make a node stop.
+    // Only the first bug is expected to make a node exit.
     for (node, bug, code, rest) in [
         (CRASHES, "restart-drops-tail", 0, "caught|#|-|crash-recovery: caught by node"),
         (CRASHES, "fence-unchecked", 1, "MISSED|#|-|lease-exclusivity: missed"),

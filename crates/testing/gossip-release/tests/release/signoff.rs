@@ -1,4 +1,4 @@
-//! What makes a sign-off valid, and what does not.
+//! Tests of the conditions for a valid sign-off.
 
 use gossip_harness::events::Event;
 use gossip_harness::mutants;

@@ -12,7 +12,7 @@ use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 pub enum Level {
     /// Level 1: no faults.
     Sunny,
-    /// Level 2: the faults that a well-maintained cluster encounters, combined.
+    /// Level 2: combinations of the faults that a well-maintained cluster encounters.
     Stormy,
     /// Level 3: all faults, at a higher frequency. In some seeds, clocks drift beyond the margin.
     Radioactive,
@@ -74,14 +74,14 @@ pub enum Length {
     Long(u64),
 }
 
-/// How a worker causes evictions from the op log. A temporary run does not exist long enough to cause any.
+/// How a worker forces evictions from the op log. Ordinary runs are too short to cause any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
-    /// By many writes, in a run that the history records.
+    /// Evicts with many writes, in a run that the history records.
     Recorded,
-    /// By many writes, in a separate run.
+    /// Evicts with many writes, in a separate run.
     Number,
-    /// By large cursors, in a separate run.
+    /// Evicts with large cursors, in a separate run.
     Bytes,
 }
 
@@ -221,7 +221,7 @@ impl Options {
             think,
             runs: if length == Length::Short { 1 } else { rng.within(1, 3) as usize },
             roots: rng.within(1, 6),
-            // A short run has too few gossip rounds to be worth their cost.
+            // A short run has too few gossip rounds to test anything, so skip gossip there.
             gossip: length != Length::Short,
             mute: length != Length::Short && Rng::stream(seed, Subject::Mute).chance(300_000),
             eviction: draw_eviction(seed, length),

@@ -11,13 +11,13 @@ use crate::time::{MILLI, Nanos, SECOND};
 /// A scheduled fault.
 #[derive(Clone, Debug)]
 pub struct Planned {
-    /// When it starts.
+    /// When the fault starts.
     pub at: Nanos,
-    /// Its duration. Instantaneous faults ignore it.
+    /// The fault's duration. Instantaneous faults ignore it.
     pub lasts: Nanos,
-    /// Its kind.
+    /// The kind of fault.
     pub fault: Fault,
-    /// What it does.
+    /// The fault's effect and target.
     pub action: Action,
 }
 
@@ -30,7 +30,7 @@ pub enum Action {
     Slow(Vec<(usize, usize)>, u64),
     /// These directed links hold their messages.
     Hold(Vec<(usize, usize)>),
-    /// Waits for a message, and then becomes another action.
+    /// Waits for a trigger message, and then turns into another action.
     Triggered(Triggered),
     /// This worker cannot reach any node.
     CutWorker(usize),
@@ -181,7 +181,7 @@ fn weight(fault: Fault) -> u32 {
     match fault {
         Fault::Loss | Fault::Duplicate | Fault::Reorder | Fault::LostAnswer => 0,
         Fault::LostTail | Fault::TornTail | Fault::ReorderedTail => 0,
-        // These have their own generators.
+        // These kinds are scheduled by their own generators.
         Fault::SetBackDisk | Fault::HoldLink | Fault::Triggered | Fault::ResumeBacklog | Fault::MissedMembership => 0,
         Fault::FlippedBit | Fault::KillAll => 2,
         Fault::WildRate | Fault::WorkerRate | Fault::WallJump | Fault::SlowSync | Fault::SlowLink => 4,

@@ -98,13 +98,13 @@ const EFFECTS: [(Effect, Fault, u32); 4] = [
 /// A fault that waits for its trigger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Triggered {
-    /// What it waits for.
+    /// The message that starts the fault.
     pub trigger: Trigger,
     /// The time from the trigger to the start of the fault.
     pub delay: Nanos,
-    /// The node that it affects.
+    /// Whether the fault affects the sender or the receiver.
     pub end: End,
-    /// What it does.
+    /// The fault's effect on that node.
     pub effect: Effect,
 }
 

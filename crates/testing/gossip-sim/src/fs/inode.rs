@@ -104,7 +104,7 @@ fn corrupt(bytes: &mut Vec<u8>, rng: &mut Rng) {
     }
 }
 
-/// Names that change together, and their new inodes.
+/// Directory entries that change atomically, and their new inodes.
 type Links = Vec<(OsString, Option<usize>)>;
 
 #[derive(Clone, Debug, Default)]

@@ -205,7 +205,7 @@ impl State {
         }
     }
 
-    /// Changes names in the parent directory of `path`, atomically.
+    /// Atomically changes the entries of the directory that contains `path`.
     fn link(&mut self, names: &[(&Path, Option<usize>)]) -> io::Result<()> {
         self.begin().map_err(Failure::error)?;
         let name = |path: &Path| path.file_name().expect("the root is never changed").to_owned();

@@ -35,9 +35,9 @@ struct Record {
 /// A mutation that took effect, whether or not its caller got the response.
 #[derive(Debug)]
 pub struct Effect {
-    /// Its run.
+    /// The mutation's run.
     pub run: RunId,
-    /// Its op id.
+    /// The mutation's op id.
     pub op_id: OpId,
     /// The lease clock's value at the mutation's log entry.
     pub stamp: Stamp,
@@ -48,11 +48,11 @@ pub struct Effect {
 /// Every entry that any node has applied.
 #[derive(Debug)]
 pub struct Ledger {
-    /// By log index. `None` for entries without a command.
+    /// The entries, by log index. `None` for entries without a command.
     records: Vec<Option<Record>>,
     /// The newest log index in the ledger.
     newest: u64,
-    /// By index.
+    /// The mutations that took effect, by log index.
     effects: BTreeMap<u64, Effect>,
     model: Model,
     violation: Option<Violation>,
@@ -62,7 +62,7 @@ pub struct Ledger {
     compared: u64,
     /// Fingerprints of whole states, by their applied index and the cluster level at which they were written.
     digests: BTreeMap<(u64, Known), u64>,
-    /// Disables the ledger's checks, to test the history checker alone.
+    /// Whether the ledger's checks are disabled, to test the history checker alone.
     blind: bool,
 }
 
@@ -232,7 +232,7 @@ impl Watched {
         Watched { state, applied: 0, ledger }
     }
 
-    /// The real state.
+    /// The wrapped state machine.
     pub fn state(&self) -> &State {
         &self.state
     }

@@ -49,15 +49,15 @@ pub enum Rule {
     S2,
     /// Terminal irreversibility.
     S3,
-    /// Coverage.
+    /// The shards cover the key space exactly.
     S4,
     /// Idempotency.
     S5,
-    /// Progress.
+    /// Progress after the faults end.
     S6,
-    /// Cursors.
+    /// Cursors only move forward, within their range.
     S7,
-    /// Everything is scanned exactly once.
+    /// Every file is scanned exactly once.
     S9,
     /// The records match the responses.
     State,
@@ -74,7 +74,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// Its name.
+    /// The rule's name.
     pub fn name(self) -> &'static str {
         match self {
             Rule::LeaderPerTerm => "leader-per-term",

@@ -169,7 +169,7 @@ impl World {
             batches.push(process.received.drain(..).map(|message| Input::Message(Box::new(message))).collect());
         }
         self.delays.rng.shuffle(&mut batches);
-        // Requests are most at risk before the node has learned what it missed.
+        // Prefer handling client requests first: bugs are most likely before the node has caught up on peer messages.
         let position = if self.delays.rng.chance(700_000) { 0 } else { self.delays.rng.index(batches.len() + 1) };
         batches.splice(position..position, requests);
         if batches.len() > 1 {

@@ -223,7 +223,7 @@ impl Disk {
     /// The machine loses power, possibly in the middle of a batch.
     pub fn crash(&mut self, reach: &mut Reach) {
         if let Some(mut store) = self.store.take() {
-            // The storage thread may be ahead of the core's thread.
+            // The storage thread may already have started a batch that the core does not know about.
             let batch = if store.syncing.is_empty() { store.waiting } else { store.syncing };
             if !batch.is_empty() {
                 let operations = if self.rng.chance(700_000) { self.rng.below(3) } else { self.rng.below(16) };

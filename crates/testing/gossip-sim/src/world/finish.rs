@@ -168,7 +168,7 @@ impl World {
         self.next_run();
     }
 
-    /// The faults prevented every run's creation. Creates one now, to show that the nodes serve.
+    /// Creates a run if faults prevented every earlier creation, to show that the nodes serve.
     fn create_run(&mut self) {
         let run = self.directory.first_run();
         let command = self.workers[self.options.workers].command(&run, Op::CreateRun { metadata: Vec::new() });

@@ -32,7 +32,7 @@ const FIRST_PROCESS: i64 = 1 << 32;
 #[derive(Debug)]
 pub(super) struct GossipNode {
     node: Node,
-    /// Measured on the process's own clock.
+    /// When to publish next, on the process's own clock.
     next_publish: Time,
     published: u64,
     /// The members last passed to the gossip node.
@@ -50,7 +50,8 @@ pub(super) struct Packet {
     pub(super) message: Box<Message>,
 }
 
-/// Shorter intervals than in production, where the suspicion timeout alone may be longer than a run.
+/// Gossip settings with shorter intervals than in production, where the suspicion timeout alone may be longer than a
+/// run.
 fn settings() -> membership::Config {
     membership::Config {
         probe_interval: Duration::from_millis(300),

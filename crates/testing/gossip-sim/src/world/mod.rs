@@ -72,7 +72,7 @@ enum Event {
         to: NodeId,
         snapshot: Option<bool>,
     },
-    /// The thread that encodes a snapshot is done.
+    /// A background snapshot encoding has finished.
     Encoded {
         place: usize,
         generation: u32,
@@ -121,7 +121,7 @@ enum Event {
     Timeout {
         caller: Caller,
     },
-    /// Installs another build.
+    /// Restarts a node with another build.
     Install {
         place: usize,
         build: Known,
@@ -214,7 +214,7 @@ pub struct World {
     /// The nodes whose disks were rolled back.
     rolled_back: BTreeSet<NodeId>,
     backup: Option<SnapshotRecord>,
-    /// A node that has applied this index cannot lose the last replacement in a crash.
+    /// The log index after which the last node replacement can no longer be lost in a crash.
     settled_at: u64,
     finish: Option<Finish>,
     /// The number of workers that have steps left.
@@ -329,7 +329,7 @@ impl World {
         self.violation.take()
     }
 
-    /// The event queue is empty, but the run has not finished.
+    /// Reports a violation because the event queue is empty although the run has not finished.
     fn fail_empty_queue(&mut self) {
         let what = format!("the event queue is empty; {}", self.describe_stall());
         self.fail(Violation::new(Rule::S6, what));

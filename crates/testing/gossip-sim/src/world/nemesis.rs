@@ -1,4 +1,4 @@
-//! Records faults in the history when they take effect, under the names that all test tiers use.
+//! Records faults in the history when they take effect, under the same names as in local and Jepsen runs.
 
 use gossip_check::history::Value;
 

@@ -22,7 +22,7 @@ struct Link {
     cuts: Vec<Fault>,
     /// The multiplier for the link's latency.
     slowness: u64,
-    /// The arrival time of its latest message. Later messages arrive after it, unless they are reordered.
+    /// The arrival time of the link's latest message. Later messages arrive after it, unless they are reordered.
     latest: Nanos,
 }
 

@@ -26,7 +26,7 @@ use crate::faults::options::Options;
 use crate::invariants::{Ledger, Watched};
 use crate::rng::{Rng, Subject};
 
-/// The tenants' quotas. Few runs are allowed, so that workers hit the limit.
+/// The tenants' quotas. The run quota is small, so that workers hit it.
 pub(super) const ALLOWED: service::Quotas = service::Quotas { runs: 12, shards: 1_000_000 };
 
 /// An empty state machine that reports to the ledger.

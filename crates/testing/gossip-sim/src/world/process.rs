@@ -106,7 +106,8 @@ impl World {
     /// The core reports a fatal error. That is a violation, unless the disk returned wrong data.
     pub(super) fn fatal(&mut self, place: usize, line: &str) {
         if self.machines[place].set_back {
-            // A leader that stayed up remembers which entries this node had acknowledged.
+            // A leader that stayed up remembers which entries this node had acknowledged, so the node detects its
+            // rollback.
             return self.notice_set_back(place);
         }
         let excused = self.machines[place].disk.is_damaged() && self.planted.is(Mutant::ChecksumUnchecked);

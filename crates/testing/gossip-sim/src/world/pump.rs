@@ -57,7 +57,8 @@ impl World {
             match output {
                 Output::Persist(write) => done = self.write(place, *write).or(done),
                 Output::Encode(frozen) => {
-                    // 1 to 512 ms: long enough for a leader's snapshot to overtake the local one.
+                    // Encoding takes 1 to 512 ms, long enough for a leader's snapshot to arrive before the local one is
+                    // finished.
                     let takes = MILLI << (self.queue.planned() % 10);
                     let generation = self.machines[place].generation;
                     self.queue.after(takes, Event::Encoded { place, generation, frozen });

@@ -1,5 +1,5 @@
-//! Restores a new cluster from a backup taken under load. No lease of the lost cluster may be valid in the new one, whether it
-//! was granted before or after the backup.
+//! Restores a new cluster from a backup taken under load. No lease of the original cluster may be valid in the new one,
+//! whether it was granted before or after the backup.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -68,7 +68,7 @@ impl World {
 impl Successor {
     fn apply(&mut self, tenant: &TenantId, run: &RunId, op: Op) -> Result<Answer, Rejection> {
         self.index += 1;
-        // No client of the lost cluster used such an op id.
+        // No client of the original cluster used such an op id.
         let op_id = OpId(u128::MAX - u128::from(self.index));
         let command = Command { tenant: tenant.clone(), run: run.clone(), op_id, op };
         self.state.apply(self.index, Stamp(self.state.clock().0 + 1), &command)

@@ -234,7 +234,7 @@ fn after_a_flipped_bit_anywhere_in_the_journal_a_node_refuses_and_salvage_report
             fs.open(&path, OpenMode::Existing).unwrap().write_at(&[byte ^ 1 << (at % 8)], at as u64).unwrap();
             let found = salvage(dir(&fs)).unwrap_or_else(|error| panic!("{context}: {error}"));
             match open(&fs) {
-                // The zeros after the last frame of an older segment.
+                // Only the zeros after the last frame of an older segment may change without an error.
                 Ok(opened) => assert!(byte == 0 && without_covered_entries(opened.recovered) == whole, "{context}"),
                 Err(error) => assert!(matches!(error, StoreError::Damaged(_)) && !found.damage.is_empty(), "{context}"),
             }

@@ -56,7 +56,7 @@ const ALL: &[Row] = &[
     (M::AckBeforeSync, Stormy, &["applied-prefix", "stopped"]),
     (M::RestartDropsTail, Stormy, &["applied-prefix", "stopped"]),
     (M::RecoverySeesAHole, Stormy, &["stopped"]),
-    // Two leaders of one term may also give two answers to one op id.
+    // Two leaders in one term may also return different responses for one op id.
     (M::VoteNotPersisted, Radioactive, &["S5", "leader-per-term"]),
     (M::LeaseBasedRead, Stormy, &["L", "S3", "S7", "S8"]),
     (M::ChecksumUnchecked, Radioactive, &["disk", "stopped"]),

@@ -241,7 +241,7 @@ fn runs_of(state: &State, tenant: &str) -> Vec<Records> {
 struct Pair {
     state: State,
     model: Model,
-    /// Successes by log index.
+    /// The successful responses, by log index.
     answers: BTreeMap<u64, Answer>,
 }
 
@@ -357,7 +357,7 @@ proptest! {
     }
 }
 
-/// Agreement proves nothing about outcomes that never occur, so the generator must produce all of them.
+/// The generator must produce every outcome, because agreement with the model is only tested on those that occur.
 #[test]
 fn the_generator_covers_every_operation_and_every_rejection() {
     let mut runner = TestRunner::deterministic();

@@ -49,7 +49,7 @@ impl World {
         let at = worker.rng.index(worker.held.len());
         let lease = worker.held[at].clone();
         if worker.rng.chance(40_000) {
-            // The worker sleeps past its deadline, and then writes anyway.
+            // The worker sleeps past its lease deadline, and then writes anyway.
             let late = worker.clock.when(lease.believed_until, now).unwrap_or(now) - now + 30 * MILLI;
             if late < self.options.fault_phase {
                 worker.rest = Some(late);
@@ -103,7 +103,7 @@ impl World {
                 Some(self.read(place, Query::Shard { run, shard }))
             }
             7 => {
-                // A shard's run may be a throwaway run, or deleted.
+                // The shard's run may be a temporary run, or already deleted.
                 let other = target.filter(|_| worker.rng.chance(400_000)).map(|(run, _)| run);
                 Some(self.read(place, Query::Run { run: other.unwrap_or(run) }))
             }
@@ -288,7 +288,8 @@ impl Worker {
         Some(Draft::submit(command, 0))
     }
 
-    /// A malformed request, or sometimes the largest valid one. The lease is made up, because validation comes first.
+    /// A malformed request, or sometimes the largest valid one. The lease need not exist, because validation comes
+    /// first.
     fn malformed(&mut self, shard: ShardId) -> Op {
         let worker = self.name.clone();
         let lease = LeaseRef { shard: shard.clone(), worker: worker.clone(), fence: Fence(0) };

@@ -20,7 +20,7 @@ use crate::world::queue::MILLI;
 pub(super) const STEPS: u32 = 170;
 /// The maximum number of attempts to get a lease. Other workers may be faster, or the run may have ended.
 const MAX_ATTEMPTS: u32 = 12;
-/// Long enough not to expire during the worker's writes.
+/// A lease length that does not expire during the worker's writes.
 const LEASE_MS: u64 = 10_000;
 /// The number of successive leases with large cursors. The op log has room for four.
 const LARGE: usize = 8;

@@ -124,7 +124,7 @@ impl World {
     /// Handles a success. Returns the real time until which the worker relies on the granted lease.
     pub(super) fn learn(&mut self, place: usize, command: &Command, answer: &Answer, first: Time) -> Nanos {
         if self.workers[place].scanner.is_some() && !is_recorded_run(&command.run) {
-            // Only scanners use a scan's shards.
+            // Other workers must not learn of a scan's shards, which only scanners use.
             return 0;
         }
         let now = self.queue.now();

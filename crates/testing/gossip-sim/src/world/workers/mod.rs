@@ -46,7 +46,7 @@ const QUEUED_AFTER: Duration = Duration::from_millis(40);
 /// The maximum number of attempts for an operation.
 const TRIES: u32 = 5;
 
-/// A lease as its holder knows it.
+/// A lease, as its holder sees it.
 #[derive(Clone, Debug)]
 struct Lease {
     run: RunId,
@@ -67,7 +67,7 @@ pub(super) struct Worker {
     rng: Rng,
     steps: u32,
     held: Vec<Lease>,
-    /// Leases that it has released, lost or let expire.
+    /// The leases that the worker has released, lost or let expire.
     past: VecDeque<Lease>,
     /// Recent commands, each with the time and the operation count when it was first sent.
     sent: VecDeque<Sent>,
@@ -76,14 +76,14 @@ pub(super) struct Worker {
     /// The presumed leader.
     guess: usize,
     call: Option<Call>,
-    /// The node and applied index of its last stale read.
+    /// The node and applied index of the worker's last stale read.
     stale: Option<(usize, u64)>,
-    /// The events that arrived while it was paused. `None` if it is running.
+    /// The events that arrived while the worker was paused. `None` if it is running.
     pub(super) stopped: Option<Vec<Late>>,
     has_steps: bool,
-    /// A fixed delay before its next step, which overrides the random one.
+    /// A fixed delay before the next step, which overrides the random one.
     rest: Option<Nanos>,
-    /// Whether it has slept past its deadline and is about to write.
+    /// Whether the worker has slept past its lease deadline and is about to write.
     late_write: bool,
     eviction: Option<Eviction>,
     scanner: Option<Scanner>,
@@ -113,11 +113,11 @@ struct Sent {
 #[derive(Debug)]
 pub(super) struct Draft {
     ask: Request,
-    /// The node to send it to, if that matters.
+    /// The node to send the operation to, if it must be a specific one.
     at: Option<usize>,
     /// For a replay, when its op id was first sent.
     first: Option<Time>,
-    /// Not recorded here: the operation is malformed, or its caller records it.
+    /// Whether to omit the operation from the history, because it is malformed or its caller records it.
     unrecorded: bool,
 }
 
@@ -141,7 +141,7 @@ impl Draft {
 struct Call {
     f: &'static str,
     ask: Request,
-    /// Its value in the history, if it is recorded.
+    /// The operation's value in the history, if it is recorded.
     value: Option<Value>,
     /// The time just before the first attempt, on the worker's own clock.
     first: Time,
@@ -201,12 +201,12 @@ impl Worker {
         Command { tenant: tenant_of(run), run: run.clone(), op_id, op }
     }
 
-    /// The number of its process in the history.
+    /// The worker's process number in the history.
     pub(super) fn process(&self) -> i64 {
         self.process
     }
 
-    /// The lease that it holds on this shard.
+    /// The lease that the worker holds on this shard.
     pub(super) fn lease_on(&self, shard: &ShardId) -> Option<LeaseRef> {
         self.held.iter().rev().map(|lease| &lease.token).find(|token| token.shard == *shard).cloned()
     }
@@ -218,7 +218,7 @@ impl Worker {
         }
     }
 
-    /// Whether one of its leases expired during the pause.
+    /// Whether one of the worker's leases expired during the pause.
     fn expired_during_pause(&self, now: Nanos) -> bool {
         let slept = self.stopped_at..self.clock.read(now);
         self.held.iter().any(|lease| slept.contains(&lease.believed_until))
@@ -229,8 +229,7 @@ impl Worker {
     }
 }
 
-/// The tenant of a run. Side runs have their own tenant, because they are not recorded and deleting them raises the fences of
-/// later shards.
+/// The tenant of a run. Unrecorded runs have their own tenant, because deleting them raises the fences of later shards.
 fn tenant_of(run: &RunId) -> TenantId {
     let name = if is_recorded_run(run) { "main" } else { "side" };
     TenantId::parse("tenant", name).expect("a valid name")

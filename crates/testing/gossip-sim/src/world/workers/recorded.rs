@@ -6,7 +6,7 @@ use gossip_core::coordination::{Query, RunId, TenantQuery};
 use crate::history;
 use crate::world::request::Request;
 
-/// Whether calls about this run are recorded. Those about side runs are not.
+/// Whether calls about this run are recorded in the history. Auxiliary (side) runs are not recorded.
 pub(in crate::world) fn is_recorded_run(run: &RunId) -> bool {
     run.as_str().starts_with(['r', super::throwaway::INITIAL])
 }

@@ -64,7 +64,7 @@ pub(super) struct Scanner {
     /// `None` until the process has opened the page store.
     committer: Option<Rc<Committer>>,
     state: State,
-    /// The worker's current call is the scanner's.
+    /// Whether the worker's current call was made by the scanner.
     is_calling: bool,
 }
 
@@ -249,7 +249,7 @@ impl World {
     }
 }
 
-/// Plants the run's bug in the scanner's code, which has its own switches.
+/// Enables the planted bug in the scanner's code, which has its own set of switches.
 #[cfg(feature = "mutants")]
 fn plant(planted: Planted) {
     use gossip_scan::mutants::Mutant as ScanMutant;

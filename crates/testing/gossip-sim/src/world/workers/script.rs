@@ -1,4 +1,4 @@
-//! Scripted commands: the creation of runs, and side runs that trigger every rejection of a run.
+//! Scripted commands: the creation of runs, and auxiliary (side) runs that trigger every run-level rejection.
 
 use std::collections::VecDeque;
 
@@ -124,7 +124,7 @@ pub(super) fn invalid_roots(rng: &mut Rng) -> Vec<ShardSpec> {
         1 => spec("odd-1", Range::new(key(9), key(9))),
         2 => spec("odd-1", Range::new(vec![b'k'; MAX_KEY + 1], [])),
         3 => ShardSpec { metadata: vec![0; MAX_METADATA + 1], ..spec("odd-1", Range::new(key(3), key(4))) },
-        // The name of a split's child.
+        // An invalid root name, of the form reserved for a split's children.
         _ => ShardSpec { shard: no_shard().child(0), ..spec("odd-1", Range::new(key(3), key(4))) },
     };
     vec![good, odd]
