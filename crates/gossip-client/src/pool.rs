@@ -59,7 +59,7 @@ pub(crate) struct Pool {
 struct State {
     favourite: String,
     channels: HashMap<String, Arc<Connection>>,
-    silent: HashMap<String, Silence>,
+    silent: HashMap<String, Unresponsive>,
     /// How many times the client has switched away from an address.
     turns: u64,
     /// For each endpoint, the value of `turns` when the client last switched away from it.
@@ -70,7 +70,7 @@ struct State {
 
 /// The state of an unresponsive address.
 #[derive(Clone, Copy, Debug)]
-struct Silence {
+struct Unresponsive {
     look_at: Instant,
     pause: Duration,
 }
@@ -183,7 +183,7 @@ impl Pool {
 
     /// Marks this address as unresponsive. Other addresses are used until [`Pool::answers`] is called.
     pub(crate) fn is_silent(&self, address: &str) {
-        let silence = Silence { look_at: Instant::now() + FIRST_PAUSE, pause: FIRST_PAUSE };
+        let silence = Unresponsive { look_at: Instant::now() + FIRST_PAUSE, pause: FIRST_PAUSE };
         self.lock().silent.entry(address.to_string()).or_insert(silence);
     }
 
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn it_stays_follows_and_goes_round() {
+    fn the_pool_keeps_a_node_follows_hints_and_rotates_after_failures() {
         let pool = pool(&["a:1", "http://b:2/", "c:3"]).unwrap();
         let ask = |direction| pool.choose(direction).address;
         assert_eq!(ask(Direction::Stay), "a:1");
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_does_not_answer_is_looked_for_at_the_other_endpoints() {
+    async fn an_unreachable_leader_is_tried_through_the_other_endpoints() {
         let pool = pool(&["a:1", "b:2", "c:3"]).unwrap();
         pool.is_silent("internal:1");
         let mut asked = Vec::new();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_that_do_not_answer_come_last() {
+    fn unresponsive_endpoints_are_tried_last() {
         let pool = pool(&["a:1", "b:2", "c:3"]).unwrap();
         pool.is_silent("a:1");
         assert_eq!(pool.choose(Direction::Stay).address, "b:2", "a new call does not begin at a dead node");
@@ -345,12 +345,12 @@ mod tests {
     }
 
     #[test]
-    fn several_endpoints_may_stand_in_one_text() {
+    fn one_string_may_list_several_endpoints() {
         assert_eq!(pool(&["a:1, http://b:2/,", "[::1]:3"]).unwrap().endpoints(), ["a:1", "b:2", "[::1]:3"]);
     }
 
     #[test]
-    fn bad_endpoints_are_named() {
+    fn errors_name_the_invalid_endpoint() {
         for (endpoints, part) in [
             (&[][..], "at least one"),
             (&["a:1", "b"][..], "`b`"),

@@ -16,7 +16,7 @@ use crate::rules::{Rules, RulesError};
 use crate::scan::{DEFAULT_ARCHIVE_DEPTH, ENGINE_VERSION};
 use crate::source::history::{History, HistoryOptions, PinnedRepository};
 use crate::source::{self, Options, Source, SourceError};
-use crate::store::{PageStore, Place, StoreError};
+use crate::store::{PageStore, StoreError, StoreLocation};
 use gossip_client::{Client, Consistency, Reason, RunStatus, ShardSpec};
 use serde::{Deserialize, Serialize};
 use std::fs;
@@ -153,8 +153,8 @@ impl ScanSpec {
     }
 
     /// The run's folder within the results.
-    fn place(&self, run: &str) -> Result<Place, ClusterError> {
-        Ok(Place::open(&self.results, &self.access).map_err(failed(self.results.display()))?.join(run))
+    fn place(&self, run: &str) -> Result<StoreLocation, ClusterError> {
+        Ok(StoreLocation::open(&self.results, &self.access).map_err(failed(self.results.display()))?.join(run))
     }
 
     pub fn source(&self, run: &str) -> Result<Box<dyn Source>, ClusterError> {

@@ -9,7 +9,7 @@ mod wide;
 use crate::confidence::Reason;
 use crate::edits::Edited;
 use crate::engine::{Hit, Lines, Scanner};
-use crate::rules::Place;
+use crate::rules::FileContext;
 use crate::text::Part;
 use encoding_rs::Encoding;
 use std::collections::HashMap;
@@ -106,7 +106,7 @@ impl Decoded {
 }
 
 /// Finds the secrets that only decoding reveals. `plain` holds the hits that were found without decoding.
-pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>, plain: &[Hit]) -> Vec<Hit> {
+pub(crate) fn scan(scanner: &mut Scanner<'_>, place: FileContext<'_>, part: &Part<'_>, plain: &[Hit]) -> Vec<Hit> {
     let mut hits = scan_layer(scanner, place, part.text, part.utf16, None, plain, 1);
     hits.retain(|hit| part.own.contains(&hit.start));
     hits.sort_by_key(|hit| hit.start);
@@ -122,7 +122,7 @@ pub(crate) fn scan(scanner: &mut Scanner<'_>, place: Place<'_>, part: &Part<'_>,
 }
 
 /// Whether the edits touch encoded text, and the file has a secret that only decoding reveals.
-pub(crate) fn may_add_secret(scanner: &mut Scanner<'_>, place: Place<'_>, edited: &Edited<'_>) -> bool {
+pub(crate) fn may_add_secret(scanner: &mut Scanner<'_>, place: FileContext<'_>, edited: &Edited<'_>) -> bool {
     let is_encoded = |lines: &str| !escapes::pieces(lines).is_empty() || runs::may_have_piece(lines.as_bytes());
     // The adjacent lines are included, because an edit can join or split a wrapped block.
     edited.lines(1).into_iter().any(|range| is_encoded(&edited.text[range]))
@@ -132,7 +132,7 @@ pub(crate) fn may_add_secret(scanner: &mut Scanner<'_>, place: Place<'_>, edited
 /// Returns hits with ranges in `text`. If `text` was itself decoded, only its newly decoded parts are decoded further.
 fn scan_layer(
     scanner: &mut Scanner<'_>,
-    place: Place<'_>,
+    place: FileContext<'_>,
     text: &str,
     utf16: Option<&Encoding>,
     outer: Option<&Decoded>,

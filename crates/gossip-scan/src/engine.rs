@@ -10,7 +10,7 @@ pub(crate) use overlap::add_decoded;
 
 use crate::confidence::{Evidence, Reason};
 use crate::keywords::{Keyword, Keywords};
-use crate::rules::{Candidate, Line, Pattern, Place, Rule, Rules};
+use crate::rules::{Candidate, FileContext, Line, Pattern, Rule, Rules};
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
@@ -137,7 +137,7 @@ impl Scanner<'_> {
     }
 
     /// Applies the rules that match only a path.
-    pub fn scan_path(&self, place: Place<'_>) -> Vec<Hit> {
+    pub fn scan_path(&self, place: FileContext<'_>) -> Vec<Hit> {
         let path = place.path;
         let found = |(number, rule): (usize, &Rule)| {
             let named =
@@ -162,7 +162,7 @@ impl Scanner<'_> {
     }
 
     /// All secrets that start in this chunk's own text, excluding the overlap, sorted by position.
-    pub fn scan(&mut self, place: Place<'_>, part: &Part<'_>) -> Vec<Hit> {
+    pub fn scan(&mut self, place: FileContext<'_>, part: &Part<'_>) -> Vec<Hit> {
         let place = Some(place);
         self.find_spans(part.text.as_bytes());
         let mut lines = Lines::default();
@@ -188,7 +188,7 @@ impl Scanner<'_> {
     /// Whether one rule matches a text, ignoring its path conditions.
     pub fn finds(&mut self, rule: usize, text: &str) -> bool {
         if self.engine.rules.as_slice()[rule].is_path_only() {
-            return self.scan_path(Place::file(text)).iter().any(|hit| hit.rule == rule);
+            return self.scan_path(FileContext::file(text)).iter().any(|hit| hit.rule == rule);
         }
         let part = Part::whole(text);
         self.find_spans(text.as_bytes());
@@ -243,14 +243,14 @@ impl Scanner<'_> {
     fn search(
         &mut self,
         number: usize,
-        place: Option<Place<'_>>,
+        place: Option<FileContext<'_>>,
         part: &Part<'_>,
         spans: &[Span],
         lines: &mut Lines,
         hits: &mut Vec<Hit>,
     ) {
         let rule = &self.engine.rules.as_slice()[number];
-        let is_excluded = |place: Place<'_>| {
+        let is_excluded = |place: FileContext<'_>| {
             rule.path.as_ref().is_some_and(|regex| !place.matches(regex))
                 || rule.allowlists.iter().any(|list| list.allows_file(place))
         };
@@ -294,7 +294,7 @@ impl Scanner<'_> {
     fn filter(
         &mut self,
         number: usize,
-        place: Option<Place<'_>>,
+        place: Option<FileContext<'_>>,
         part: &Part<'_>,
         Match { span: found, secret, evidence }: Match,
         lines: &mut Lines,
@@ -357,7 +357,7 @@ impl Scanner<'_> {
     fn apply_required(
         &mut self,
         number: usize,
-        place: Option<Place<'_>>,
+        place: Option<FileContext<'_>>,
         part: &Part<'_>,
         lines: &mut Lines,
         hits: &mut Vec<Hit>,

@@ -5,7 +5,7 @@ use crate::item::{Item, Key, SecretKey, from_hex, hex};
 use crate::page::{Cursor, FORMAT, Open, Page, PageName, SealError, check_format, first_format};
 use crate::scan::ENGINE_VERSION;
 use crate::source::SourceError;
-use crate::store::{HALF, PageStore, Place, Seen, StoreError};
+use crate::store::{HALF, ObservedETag, PageStore, StoreError, StoreLocation};
 use fs4::fs_std::FileExt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -93,10 +93,10 @@ struct State {
 /// Results that this process holds exclusively: by a lock in a folder, and by conditional writes in a bucket.
 #[derive(Debug)]
 pub struct Results {
-    place: Place,
+    place: StoreLocation,
     store: PageStore,
     state: State,
-    seen: Seen,
+    seen: ObservedETag,
     key: SecretKey,
     _lock: Option<File>,
 }
@@ -108,7 +108,7 @@ impl Results {
     /// Opens or creates the results.
     pub fn open(path: &Path, access: &Access) -> Result<Self, ResultsError> {
         let failed = |error| ResultsError::Io(path.display().to_string(), error);
-        let place = Place::open(path, access).map_err(failed)?;
+        let place = StoreLocation::open(path, access).map_err(failed)?;
         // Keep the folder private, because even the locations of secrets are sensitive.
         place.make(0o700).map_err(failed)?;
         let state = place.see(STATE).map_err(failed)?;
@@ -116,8 +116,8 @@ impl Results {
             return Err(ResultsError::Foreign(place.to_string()));
         }
         let lock = match &place {
-            Place::Folder(folder) => Some(File::create(folder.path().join("lock")).map_err(failed)?),
-            Place::Bucket(..) => None,
+            StoreLocation::Folder(folder) => Some(File::create(folder.path().join("lock")).map_err(failed)?),
+            StoreLocation::Bucket(..) => None,
         };
         if let Some(lock) = &lock
             && !lock.try_lock_exclusive().map_err(failed)?
@@ -240,7 +240,7 @@ fn is_foreign(name: &str) -> bool {
 }
 
 /// The key for hashing secrets. It is generated once, and stored only in the results.
-fn read_key(place: &Place) -> io::Result<SecretKey> {
+fn read_key(place: &StoreLocation) -> io::Result<SecretKey> {
     let (text, _) = match place.see("key")? {
         Some(seen) => seen,
         None => {

@@ -7,7 +7,7 @@ mod image;
 use crate::engine::{Engine, Scratch};
 use crate::item::{Found, Item, SecretKey, Version};
 use crate::order::in_order;
-use crate::rules::{Place, Rules};
+use crate::rules::{FileContext, Rules};
 use crate::source::{Content, Entry, KeyRange, Source, SourceError, listed_key, reason};
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -163,7 +163,7 @@ impl Scan<'_> {
                 Some(old) => item = old,
                 None => {
                     item.version = version;
-                    let place = Place { prefix: source.rule_prefix(), ..Place::default() };
+                    let place = FileContext { prefix: source.rule_prefix(), ..FileContext::default() };
                     self.file(scratch, place, stream, &mut item);
                     image::check(source, &mut item);
                 }

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_index_follows_the_clock_and_needs_times_only_if_that_is_wrong() {
+    fn the_first_index_comes_from_the_clock_or_else_from_the_times_flag() {
         let index = |backup, times, micros| first_index(backup, times, UNIX_EPOCH + Duration::from_micros(micros)).ok();
         let now = EARLIEST_TIME + 1_000;
         for (backup, times) in [(7, None), (7, Some(3)), (now - 1, None), (now - 1, Some(3))] {

@@ -34,7 +34,7 @@ impl std::error::Error for Lost {}
 
 /// The lease's validity, shared by a guard and its renewal task. A loss is permanent.
 #[derive(Debug)]
-pub(crate) struct Belief {
+pub(crate) struct LeaseValidity {
     clock: SharedClock,
     until: AtomicU64,
     lost: watch::Sender<Option<Lost>>,
@@ -44,10 +44,10 @@ pub(crate) struct Belief {
     turn: Mutex<()>,
 }
 
-impl Belief {
+impl LeaseValidity {
     pub(crate) fn new(clock: SharedClock, until: Moment) -> Self {
         let (lost, _) = watch::channel(None);
-        Belief {
+        LeaseValidity {
             clock,
             until: AtomicU64::new(until.as_nanos()),
             lost,
@@ -110,7 +110,7 @@ impl Belief {
 
 /// An in-flight call that ends the lease if it succeeds.
 #[derive(Debug)]
-pub(crate) struct Ending<'a>(&'a Belief);
+pub(crate) struct Ending<'a>(&'a LeaseValidity);
 
 impl Drop for Ending<'_> {
     fn drop(&mut self) {

@@ -13,7 +13,7 @@ use crate::types::LeaseRef;
 
 /// A lease whose guard was dropped.
 #[derive(Debug)]
-pub(super) struct GiveBack {
+pub(super) struct ReleaseOnDrop {
     client: Client,
     op: OpId,
     run: String,
@@ -21,9 +21,15 @@ pub(super) struct GiveBack {
     answered: bool,
 }
 
-impl GiveBack {
+impl ReleaseOnDrop {
     pub(super) fn new(client: &Client, run: &str, lease: &LeaseRef) -> Self {
-        GiveBack { client: client.clone(), op: client.op_id(), run: run.into(), lease: lease.clone(), answered: false }
+        ReleaseOnDrop {
+            client: client.clone(),
+            op: client.op_id(),
+            run: run.into(),
+            lease: lease.clone(),
+            answered: false,
+        }
     }
 
     /// Releases the lease in a background task. If the runtime shuts down first, it drops the task, and `drop` releases the lease
@@ -39,7 +45,7 @@ impl GiveBack {
     }
 }
 
-impl Drop for GiveBack {
+impl Drop for ReleaseOnDrop {
     /// The runtime is shutting down, and the process may exit as soon as this returns. So this blocks until the lease is
     /// released. All leases of a client together wait at most [`crate::LAST_WAIT`].
     fn drop(&mut self) {

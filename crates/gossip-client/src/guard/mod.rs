@@ -23,8 +23,8 @@ use crate::opid::OpId;
 use crate::options::Options;
 use crate::reason::Reason;
 use crate::types::{Child, Cursor, Grant, LeaseRef, Range};
-use belief::Belief;
-use give_back::GiveBack;
+use belief::LeaseValidity;
+use give_back::ReleaseOnDrop;
 use keeper::{Timing, keep};
 
 /// The guard knew that the lease was lost, and sent nothing.
@@ -76,7 +76,7 @@ pub struct LeaseGuard {
     client: Client,
     run: String,
     grant: Grant,
-    belief: Arc<Belief>,
+    belief: Arc<LeaseValidity>,
     keeper: AbortHandle,
     runtime: Handle,
 }
@@ -113,13 +113,13 @@ impl LeaseGuard {
     /// As for [`Client::renew`].
     pub async fn keep(client: &Client, run: &str, grant: Grant, options: LeaseOptions) -> Result<LeaseGuard, Error> {
         let timing = options.timing();
-        let belief = Arc::new(Belief::new(client.options().clock.clone(), grant.believed_until));
+        let belief = Arc::new(LeaseValidity::new(client.options().clock.clone(), grant.believed_until));
         if grant.believed_until.since(client.now()) < options.lease * 2 / 3 {
             let renewed = client.renew(client.op_id(), run, &grant.lease, options.lease).await;
             match renewed {
                 Ok(renewal) => belief.extend(renewal.believed_until),
                 Err(error) => {
-                    GiveBack::new(client, run, &grant.lease).on(&Handle::current());
+                    ReleaseOnDrop::new(client, run, &grant.lease).on(&Handle::current());
                     return Err(error);
                 }
             }
@@ -309,7 +309,7 @@ impl Drop for LeaseGuard {
     fn drop(&mut self) {
         self.keeper.abort();
         if self.check().is_ok() {
-            GiveBack::new(&self.client, &self.run, self.lease()).on(&self.runtime);
+            ReleaseOnDrop::new(&self.client, &self.run, self.lease()).on(&self.runtime);
         }
         self.belief.lose(Lost::Finished);
     }

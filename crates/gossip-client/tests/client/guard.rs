@@ -41,7 +41,7 @@ async fn guard(node: &Node) -> (LeaseGuard, Client, Set) {
 }
 
 #[tokio::test]
-async fn it_renews_at_a_third_and_believes_from_before_the_request() {
+async fn a_guard_renews_after_a_third_and_times_the_lease_from_the_request() {
     let node = Node::start(vec![]).await;
     let (guard, _, clock) = guard(&node).await;
     assert_eq!(guard.believed_until(), Moment::from_nanos(1_090_000_000_000));
@@ -54,7 +54,7 @@ async fn it_renews_at_a_third_and_believes_from_before_the_request() {
 }
 
 #[tokio::test]
-async fn it_tells_before_the_lease_may_be_lost_when_the_node_is_silent() {
+async fn a_guard_warns_before_expiry_if_the_node_does_not_respond() {
     let node = Node::start(vec![]).await;
     let (guard, _, clock) = guard(&node).await;
     node.then(Reply::Never);
@@ -70,7 +70,7 @@ async fn it_tells_before_the_lease_may_be_lost_when_the_node_is_silent() {
 }
 
 #[tokio::test]
-async fn it_tells_when_the_service_says_that_the_lease_is_gone() {
+async fn a_guard_reports_a_rejected_renewal() {
     let node = Node::start(vec![]).await;
     let (guard, _, clock) = guard(&node).await;
     node.then(refuse("FENCE_MISMATCH"));
@@ -81,7 +81,7 @@ async fn it_tells_when_the_service_says_that_the_lease_is_gone() {
 }
 
 #[tokio::test]
-async fn a_write_that_finds_the_lease_gone_tells_too() {
+async fn a_rejected_write_marks_the_lease_as_lost() {
     let node = Node::start(vec![Reply::Good, refuse("LEASE_EXPIRED")]).await;
     let (guard, client, _) = guard(&node).await;
     guard.checkpoint(client.op_id(), Cursor::at("k")).await.unwrap_err();
@@ -89,7 +89,7 @@ async fn a_write_that_finds_the_lease_gone_tells_too() {
 }
 
 #[tokio::test]
-async fn dropped_it_gives_the_lease_back_but_not_after_the_end() {
+async fn dropping_a_guard_releases_the_lease_unless_it_has_ended() {
     let node = Node::start(vec![]).await;
     let (dropped, client, _) = guard(&node).await;
     drop(dropped);
@@ -106,7 +106,7 @@ async fn dropped_it_gives_the_lease_back_but_not_after_the_end() {
 }
 
 #[tokio::test]
-async fn a_lease_that_came_late_is_renewed_before_it_is_handed_out() {
+async fn a_delayed_grant_is_renewed_before_it_is_returned() {
     let node = Node::start(vec![]).await;
     let clock = Set::default();
     clock.to_secs(1_000);
@@ -136,7 +136,7 @@ fn asked_after(work: impl FnOnce(&Runtime, LeaseGuard)) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_end_of_main_gives_the_lease_back() {
+fn returning_from_main_releases_the_lease() {
     let returns = asked_after(|runtime, guard| runtime.block_on(async move { drop(guard) }));
     assert!(returns.contains(&"release"));
     let panics = asked_after(|runtime, guard| {
@@ -159,7 +159,7 @@ fn the_end_of_main_gives_the_lease_back() {
 }
 
 #[test]
-fn a_guard_that_outlives_its_runtime_gives_the_lease_back() {
+fn a_guard_that_outlives_its_runtime_releases_the_lease() {
     let runtime = Runtime::new().unwrap();
     let node = runtime.block_on(Node::start(vec![]));
     let client = Client::lazy(vec![node.address.clone()], Options::default()).unwrap();
@@ -170,7 +170,7 @@ fn a_guard_that_outlives_its_runtime_gives_the_lease_back() {
 }
 
 #[test]
-fn a_cluster_that_is_silent_does_not_hold_up_the_end_of_main_for_long() {
+fn an_unresponsive_cluster_delays_exit_only_briefly() {
     let runtime = Runtime::new().unwrap();
     let node = runtime.block_on(Node::start(vec![]));
     let client = Client::lazy(vec![node.address.clone()], Options::default()).unwrap();

@@ -10,7 +10,7 @@ fn client(node: &Node) -> Client {
 }
 
 #[tokio::test]
-async fn each_shard_is_completed_parked_or_left() {
+async fn each_shard_is_completed_parked_or_released() {
     let node = Node::start([vec![Reply::Good; 8], vec![refuse("RUN_ENDED")]].concat()).await;
     let turn = AtomicU32::new(0);
     let work = |shard: gossip_client::Shard| {
@@ -42,7 +42,7 @@ async fn an_outage_parks_nothing() {
 }
 
 #[tokio::test]
-async fn workers_run_side_by_side_and_end_with_what_no_wait_can_mend() {
+async fn workers_run_concurrently_and_return_permanent_errors() {
     let node = Node::start(vec![]).await;
     node.then(refuse("RUN_NOT_STARTED"));
     let client = client(&node);

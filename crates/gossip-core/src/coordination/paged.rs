@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_encodes_as_a_vector_and_clones_keep_their_contents() {
+    fn encodes_like_a_vec_and_clones_keep_their_contents() {
         let mut paged = PagedVec::default();
         let mut plain = Vec::new();
         let mut clones = Vec::new();

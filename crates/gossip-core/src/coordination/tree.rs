@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_acts_and_encodes_as_the_standard_map_and_clones_keep_their_contents() {
+    fn behaves_like_btree_map_and_clones_keep_their_contents() {
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(7);
         let mut tree = Tree::default();
         let mut plain = BTreeMap::new();
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn rising_keys_that_mostly_leave_again_do_not_pile_up_nodes() {
+    fn removing_most_ascending_keys_merges_sparse_nodes() {
         for stays in [100, u32::MAX] {
             let mut tree = Tree::default();
             for key in 0..100_000 {

@@ -97,7 +97,7 @@ fn a_rejoining_node_does_not_disrupt_the_leader() {
 }
 
 #[test]
-fn the_lease_clock_never_falls_over_fail_overs() {
+fn the_lease_clock_never_decreases_across_failovers() {
     let mut net = Net::new(3, 5, Config::default());
     for n in 0..6 {
         let leader = net.await_leader();
@@ -209,7 +209,7 @@ fn no_two_nodes_make_their_snapshots_at_the_same_entry() {
 }
 
 #[test]
-fn the_larger_the_state_the_rarer_its_snapshots() {
+fn a_larger_state_is_snapshotted_less_often() {
     let mut net = Net::new(3, 9, Config { snapshot_entries: 10, keep_entries: 5, ..Config::default() });
     let leader = net.await_leader();
     let mut taken = vec![0];

@@ -9,7 +9,7 @@ use crate::net::{Net, Reply};
 use crate::{NO_WAIT, SECOND, items, order_to_campaign};
 
 #[test]
-fn nodes_join_and_leave_the_leader_last() {
+fn nodes_can_be_added_and_removed_including_the_leader() {
     let mut net = Net::new(3, 10, Config { snapshot_entries: 20, keep_entries: 5, ..Config::default() });
     let leader = net.await_leader();
     net.submit(leader, 1, NO_WAIT);

@@ -284,7 +284,7 @@ fn changed_at_is_the_index_of_the_last_change() {
 }
 
 #[test]
-fn a_restored_state_still_leaves_freeing_a_run_to_its_driver() {
+fn a_restored_state_passes_deleted_runs_to_the_discard_hook() {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     use gossip_core::consensus::StateMachine;

@@ -8,7 +8,7 @@ use crate::kit::*;
 const RISE: u64 = 1 << 32;
 
 #[test]
-fn no_lease_and_no_fence_of_the_lost_cluster_matches_again() {
+fn leases_and_fences_of_the_original_cluster_are_invalid() {
     let mut world = World::with_roots(vec![spec("a", "", "g"), spec("b", "g", "p"), spec("c", "p", "")]);
     world.apply("r", 7, acquire("a", "w")).unwrap();
     world.ok("r", checkpoint("a", "w", 1, "c"));

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn doubtful_input_is_rejected_with_its_cause() {
+    fn ambiguous_input_is_rejected_with_its_cause() {
         let long = [&b"a\n"[..], &[b'x'; MAX_ITEM_BYTES + 1]].concat();
         for (bytes, cause) in [
             (&b"\n \r\n"[..], "empty"),

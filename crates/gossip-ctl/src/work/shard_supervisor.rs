@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_names_the_key() {
+    fn checkpoint_lines_are_parsed() {
         assert_eq!(parse_line(b"checkpoint a b "), Event::Checkpoint(b"a b ".to_vec()));
         assert_eq!(parse_line(b"checkpoint \xff"), Event::Checkpoint(vec![0xff]));
         assert_eq!(

@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn it_prints_what_is_in_the_range_and_after_the_cursor_in_order() {
+    fn prints_sorted_keys_in_the_range_after_the_cursor() {
         let all = "m\nb\nB\nä\n10\n9\n\nb\na b";
         assert_eq!(needed(all, ["", "", ""]), "10 9 B a b b m ä");
         assert_eq!(needed(all, ["b", "", ""]), "b m ä", "the start belongs to the shard");

@@ -2,7 +2,7 @@
 
 use super::{Lines, Scanner};
 use crate::edits::Edited;
-use crate::rules::{Assigned, Place};
+use crate::rules::{Assigned, FileContext};
 use crate::text::Part;
 use regex_automata::Span;
 
@@ -16,7 +16,7 @@ impl Scanner<'_> {
     ///
     /// Every search that runs is the same as in [`Self::scan`], so that both find the same matches. `ids` identify
     /// the content of the old and the new version.
-    pub(crate) fn has_match_near(&mut self, place: Place<'_>, edited: &Edited<'_>, ids: [&str; 2]) -> bool {
+    pub(crate) fn has_match_near(&mut self, place: FileContext<'_>, edited: &Edited<'_>, ids: [&str; 2]) -> bool {
         let part = Part::whole(edited.text);
         let ranges = edited.lines(VALUE_CONTEXT);
         let is_near = |span: &Span| {

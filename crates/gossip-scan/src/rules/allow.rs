@@ -26,7 +26,7 @@ enum Target {
 
 /// The file path and commit of a scanned text.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Place<'a> {
+pub struct FileContext<'a> {
     /// The path, relative to the scanned folder.
     pub path: &'a str,
     /// The scanned folder as gitleaks would prefix it. Paths in rules match with or without it.
@@ -34,7 +34,7 @@ pub struct Place<'a> {
     pub commit: Option<&'a str>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> FileContext<'a> {
     pub fn file(path: &'a str) -> Self {
         Self { path, ..Self::default() }
     }
@@ -55,7 +55,7 @@ impl<'a> Place<'a> {
 /// A possible finding, as input for allowlists.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate<'a> {
-    pub(crate) place: Place<'a>,
+    pub(crate) place: FileContext<'a>,
     pub(crate) secret: &'a str,
     pub(crate) matched: &'a str,
     pub(crate) line: Line<'a>,
@@ -118,7 +118,7 @@ impl Allowlist {
     }
 
     /// Whether nothing in this file can be a finding, whatever it contains.
-    pub(crate) fn allows_file(&self, place: Place<'_>) -> bool {
+    pub(crate) fn allows_file(&self, place: FileContext<'_>) -> bool {
         let path = self.allows_path(place);
         let commit = self.allows_commit(place);
         if self.all {
@@ -133,12 +133,12 @@ impl Allowlist {
         self.commits.iter().any(|commit| commit == id)
     }
 
-    fn allows_path(&self, place: Place<'_>) -> Option<bool> {
+    fn allows_path(&self, place: FileContext<'_>) -> Option<bool> {
         self.paths.as_ref().map(|paths| place.is_allowed_by(paths))
     }
 
     /// A file outside history has no commit, so it fails a commit criterion.
-    fn allows_commit(&self, place: Place<'_>) -> Option<bool> {
+    fn allows_commit(&self, place: FileContext<'_>) -> Option<bool> {
         (!self.commits.is_empty()).then(|| place.commit.is_some_and(|id| self.names_commit(id)))
     }
 

@@ -8,7 +8,7 @@ mod keys;
 mod pattern;
 mod syntax;
 
-pub use allow::Place;
+pub use allow::FileContext;
 pub(crate) use allow::{Allowlist, Candidate, Line, LongLines};
 pub(crate) use assigned::Assigned;
 pub(crate) use pattern::{Expression, Pattern};
@@ -149,7 +149,7 @@ impl Rules {
     }
 
     /// Whether an allowlist excludes a whole file or folder.
-    pub fn allow(&self, place: Place<'_>) -> bool {
+    pub fn allow(&self, place: FileContext<'_>) -> bool {
         self.allowlists.iter().any(|list| list.allows_file(place))
     }
 

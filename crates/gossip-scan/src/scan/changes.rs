@@ -5,7 +5,7 @@ use crate::decode;
 use crate::edits::Edited;
 use crate::engine::Scratch;
 use crate::item::{Commit, Item, Key, REDACTED, SecretId, hex};
-use crate::rules::Place;
+use crate::rules::FileContext;
 use crate::source::{Blob, Blobs, ChangeSet, Stream, Versions, reason};
 use crate::text;
 use std::collections::{BTreeSet, HashMap};
@@ -19,7 +19,7 @@ impl Scan<'_> {
         let id = revision.commit.as_ref().map(|commit| commit.id.clone());
         // Commits that no allowlist mentions are all treated alike, so they can share cached results.
         let listed_id = id.as_deref().filter(|id| scan.engine.rules().names_commit(id));
-        let place = Place { path: "", prefix: &rule_prefix, commit: listed_id };
+        let place = FileContext { path: "", prefix: &rule_prefix, commit: listed_id };
         let message = message.map(|(name, text)| {
             let stream = Stream { size: text.len() as u64, reader: Box::new(Cursor::new(text)) };
             let message = scan.version(scratch, place, &name, || Ok(stream));
@@ -57,8 +57,14 @@ impl Scan<'_> {
     }
 
     /// The item of a modified file, if the text near its edits shows that they add no secret.
-    fn clean_edit(&self, scratch: &mut Scratch, place: Place<'_>, blobs: &dyn Blobs, blob: &Blob) -> Option<Item> {
-        let place = Place { path: &text::readable(&blob.path.0), ..place };
+    fn clean_edit(
+        &self,
+        scratch: &mut Scratch,
+        place: FileContext<'_>,
+        blobs: &dyn Blobs,
+        blob: &Blob,
+    ) -> Option<Item> {
+        let place = FileContext { path: &text::readable(&blob.path.0), ..place };
         let Versions { old_id, old, new } =
             (!self.engine.rules().allow(place)).then(|| blobs.both_versions(blob))??;
         let edited = Edited::new(&old, &new)?;
@@ -74,7 +80,7 @@ impl Scan<'_> {
         })
     }
 
-    fn blob(&self, scratch: &mut Scratch, place: Place<'_>, blobs: &dyn Blobs, blob: &Blob) -> Item {
+    fn blob(&self, scratch: &mut Scratch, place: FileContext<'_>, blobs: &dyn Blobs, blob: &Blob) -> Item {
         let inputs = format!("{} {:?} {} {}", blob.id, place.commit, self.keep_context, hex(&blob.path.0));
         let mut item = Item::new(blob.path.clone());
         blobs
@@ -87,12 +93,12 @@ impl Scan<'_> {
     fn version(
         &self,
         scratch: &mut Scratch,
-        place: Place<'_>,
+        place: FileContext<'_>,
         path: &Key,
         open: impl FnOnce() -> io::Result<Stream>,
     ) -> Item {
         let mut item = Item::new(path.clone());
-        if self.engine.rules().allow(Place { path: &text::readable(&path.0), ..place }) {
+        if self.engine.rules().allow(FileContext { path: &text::readable(&path.0), ..place }) {
             return item;
         }
         match open() {
@@ -110,7 +116,7 @@ impl Scan<'_> {
     fn remove_inherited(
         &self,
         scratch: &mut Scratch,
-        place: Place<'_>,
+        place: FileContext<'_>,
         blobs: &dyn Blobs,
         blob: &Blob,
         file: &mut Item,

@@ -5,7 +5,7 @@ use crate::archive;
 use crate::decode;
 use crate::engine::{self, Hit, Scanner, Scratch};
 use crate::item::{Found, Item, REDACTED, Text, secret_check};
-use crate::rules::Place;
+use crate::rules::FileContext;
 use crate::source::{Stream, reason};
 use crate::text::{self, Part, Parts};
 use std::io::{self, Read};
@@ -16,12 +16,12 @@ const MAX_CONTEXT: usize = 60;
 
 impl Scan<'_> {
     /// Adds a file's findings to its item. The path in `place` is replaced by the item's key.
-    pub(super) fn file(&self, scratch: &mut Scratch, place: Place<'_>, mut stream: Stream, item: &mut Item) {
+    pub(super) fn file(&self, scratch: &mut Scratch, place: FileContext<'_>, mut stream: Stream, item: &mut Item) {
         let outer = text::readable(&item.key.0).into_owned();
         let mut scanner = self.engine.scanner_with(std::mem::take(scratch));
         let mut visit = |member: &str, content: &mut dyn Read| {
             let path = if member.is_empty() { outer.clone() } else { format!("{outer}!{member}") };
-            let place = Place { path: &path, ..place };
+            let place = FileContext { path: &path, ..place };
             if !member.is_empty() && self.engine.rules().allow(place) {
                 return Ok(());
             }
@@ -36,7 +36,7 @@ impl Scan<'_> {
     fn text(
         &self,
         scanner: &mut Scanner<'_>,
-        place: Place<'_>,
+        place: FileContext<'_>,
         member: Option<&str>,
         mut parts: Parts<&mut dyn Read>,
         item: &mut Item,

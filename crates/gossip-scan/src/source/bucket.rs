@@ -3,7 +3,7 @@
 use super::{Content, Entry, KeyRange, Listing, Options, Source, SourceError, Stream, cores, exclusions};
 use crate::bucket::{self, Address, Bucket, BucketError, MAX_PAGE};
 use crate::item::{Key, Version};
-use crate::rules::{Place, Rules};
+use crate::rules::{FileContext, Rules};
 use ignore::gitignore::Gitignore;
 use std::io;
 use std::ops::Bound;
@@ -74,11 +74,11 @@ impl Objects {
         let folder = key.rfind('/').map_or("", |slash| &key[..slash]);
         if last_folder.0 != folder {
             let ends = folder.match_indices('/').map(|(at, _)| at).chain([folder.len()]);
-            let is_allowed = ends.filter(|end| *end > 0).any(|end| rules.allow(Place::file(&folder[..end])));
+            let is_allowed = ends.filter(|end| *end > 0).any(|end| rules.allow(FileContext::file(&folder[..end])));
             *last_folder = (folder.to_owned(), is_allowed);
         }
         last_folder.1
-            || rules.allow(Place::file(key))
+            || rules.allow(FileContext::file(key))
             || self.results.as_ref().is_some_and(|results| key.starts_with(results.as_str()))
             || self.excluded.matched_path_or_any_parents(key.trim_start_matches('/'), false).is_ignore()
     }

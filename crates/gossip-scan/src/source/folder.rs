@@ -3,7 +3,7 @@
 use super::tree::{Filter, Walk};
 use super::{Content, Entry, KeyRange, Listing, Options, Source, Stream, display_prefix, listed_key, without_dot};
 use crate::item::{Key, Version};
-use crate::rules::{Place, Rules};
+use crate::rules::{FileContext, Rules};
 use crate::text;
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata};
@@ -117,7 +117,7 @@ impl Source for Files {
     }
 
     fn list<'a>(&'a self, rules: &'a Rules, range: KeyRange) -> Listing<'a> {
-        let wanted = move |key: &&Key| range.contains(key) && !rules.allow(Place::file(&text::readable(&key.0)));
+        let wanted = move |key: &&Key| range.contains(key) && !rules.allow(FileContext::file(&text::readable(&key.0)));
         Box::new(self.keys.iter().filter(wanted).map(|key| Ok(key.clone().into())))
     }
 

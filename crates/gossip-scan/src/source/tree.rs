@@ -4,7 +4,7 @@ use super::{Options, exclusions, reason};
 use crate::git::{self, Repository};
 use crate::item::{Item, Key};
 use crate::mutants::{self, Mutant};
-use crate::rules::{Place, Rules};
+use crate::rules::{FileContext, Rules};
 use crate::text;
 use ignore::gitignore::Gitignore;
 use std::collections::BTreeSet;
@@ -173,7 +173,7 @@ impl<'a> Walk<'a> {
     fn is_excluded(&self, key: &[u8], is_folder: bool) -> bool {
         let bare = key.strip_suffix(b"/").unwrap_or(key);
         let path = Path::new(OsStr::from_bytes(bare));
-        self.rules.allow(Place { path: &text::readable(bare), prefix: &self.filter.rule_prefix, commit: None })
+        self.rules.allow(FileContext { path: &text::readable(bare), prefix: &self.filter.rule_prefix, commit: None })
             || self.filter.excluded.matched(path, is_folder).is_ignore()
             || self.filter.results.as_deref() == Some(path)
             || (self.is_ignored(key, is_folder) && !self.filter.is_tracked(key, is_folder))

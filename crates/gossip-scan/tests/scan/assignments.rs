@@ -4,7 +4,7 @@ use crate::sandbox::Sandbox;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use gossip_scan::engine::Engine;
-use gossip_scan::rules::{Place, Rules};
+use gossip_scan::rules::{FileContext, Rules};
 use gossip_scan::text::Part;
 use proptest::prelude::*;
 use rand::seq::IndexedRandom;
@@ -82,7 +82,7 @@ fn random_text(random: &mut ChaCha8Rng, alphabet: &[u8], length: usize) -> Strin
 
 /// The rule and the secret of each finding.
 fn find(path: &str, text: &str) -> Vec<(&'static str, String)> {
-    let hits = ENGINE.scanner().scan(Place::file(path), &Part::whole(text));
+    let hits = ENGINE.scanner().scan(FileContext::file(path), &Part::whole(text));
     let id = |rule| ENGINE.rules().iter().nth(rule).expect("a rule").id.as_str();
     hits.into_iter().map(|hit| (id(hit.rule), hit.secret)).collect()
 }

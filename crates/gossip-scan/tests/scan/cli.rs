@@ -59,7 +59,7 @@ fn utf16(text: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_report_groups_places_by_secret_and_hides_it() {
+fn the_report_groups_locations_by_secret_and_redacts_it() {
     let line = format!("key = {TOKEN}\r\n");
     let folder = Folder::new(&[
         ("b.txt", line.as_bytes()),
@@ -93,7 +93,7 @@ fn the_report_is_the_same_with_any_number_of_threads() {
 }
 
 #[test]
-fn json_has_the_names_of_gitleaks_and_serves_as_a_baseline() {
+fn json_uses_gitleaks_field_names_and_works_as_a_baseline() {
     let folder = Folder::new(&[("a.txt", format!("x {TOKEN}").as_bytes())]);
     for more in [&[][..], &["--show-secrets"]] {
         let (_, report) = folder.report(&[&["src", "--format", "jsonl"], more].concat());
@@ -155,7 +155,7 @@ fn standard_input_is_scanned() {
 }
 
 #[test]
-fn what_cannot_be_read_is_named_and_is_not_clean() {
+fn unreadable_files_are_listed_and_make_the_scan_incomplete() {
     let folder = Folder::new(&[("a.txt", b"clean")]);
     // Linux refuses to read this file from its start, even to root.
     let output = folder.scan(&["--rules", "rules.toml", "src", "/proc/self/mem"]);
@@ -166,7 +166,7 @@ fn what_cannot_be_read_is_named_and_is_not_clean() {
 }
 
 #[test]
-fn text_is_found_in_whatever_encoding() {
+fn secrets_are_found_in_every_text_encoding() {
     let line = |text: &str| format!("{text}\r\n{text} = {TOKEN}\r\n");
     // No byte order mark, and not Latin text: only the token itself looks like UTF-16.
     let cyrillic = utf16(&line(&"пароль ".repeat(40)));
@@ -209,7 +209,7 @@ fn sarif_has_what_code_hosts_require() {
 }
 
 #[test]
-fn names_that_are_no_text_or_would_steer_a_terminal_are_shown_as_text() {
+fn invalid_utf8_and_control_characters_in_names_are_escaped() {
     let folder = Folder::new(&[]);
     let src = folder.0.path().join("src");
     fs::create_dir(&src).expect("a folder");
@@ -224,7 +224,7 @@ fn names_that_are_no_text_or_would_steer_a_terminal_are_shown_as_text() {
 }
 
 #[test]
-fn folders_can_be_left_out() {
+fn folders_can_be_excluded() {
     let folder =
         Folder::new(&[("out/a", TOKEN.as_bytes()), (".env", TOKEN.as_bytes()), ("sub/keep.log", TOKEN.as_bytes())]);
     folder.write("src/.gitignore", b"*.log\n.env\n");
@@ -239,7 +239,7 @@ fn folders_can_be_left_out() {
 }
 
 #[test]
-fn rules_are_tried_on_their_examples() {
+fn rules_are_tested_on_their_examples() {
     let folder = Folder::new(&[]);
     let rules = format!(
         "[[rules]]\nid = \"a\"\nregex = '''tok_[0-9a-f]+'''\nexamples = [\"{TOKEN}\"]\nnear_misses = [\"tok_x\"]\n"
@@ -254,7 +254,7 @@ fn rules_are_tried_on_their_examples() {
 }
 
 #[test]
-fn archives_are_opened_and_what_cannot_be_unpacked_is_named() {
+fn archives_are_scanned_and_unreadable_ones_are_listed() {
     let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast()));
     let mut header = tar::Header::new_ustar();
     header.set_size(TOKEN.len() as u64);
@@ -273,7 +273,7 @@ fn archives_are_opened_and_what_cannot_be_unpacked_is_named() {
 }
 
 #[test]
-fn secrets_behind_base64_are_found_at_their_place() {
+fn base64_secrets_are_reported_at_their_position() {
     // The encoded text is "a user and tok_0123456789abcdef".
     let folder = Folder::new(&[(
         "secret.yaml",

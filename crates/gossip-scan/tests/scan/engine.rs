@@ -1,7 +1,7 @@
 //! The engine finds exactly what a rules file specifies.
 
 use gossip_scan::engine::{Engine, Hit};
-use gossip_scan::rules::{Place, Rules};
+use gossip_scan::rules::{FileContext, Rules};
 use gossip_scan::text::{Part, Parts};
 use proptest::prelude::*;
 
@@ -13,7 +13,7 @@ fn engine(rules: &str) -> Engine {
 fn find(rules: &str, path: &str, text: &str) -> Vec<(String, String)> {
     let engine = engine(rules);
     let ids: Vec<_> = engine.rules().iter().map(|rule| rule.id.clone()).collect();
-    let hits = engine.scanner().scan(Place::file(path), &Part::whole(text));
+    let hits = engine.scanner().scan(FileContext::file(path), &Part::whole(text));
     hits.into_iter().map(|hit| (ids[hit.rule].clone(), hit.secret)).collect()
 }
 
@@ -24,14 +24,14 @@ fn secrets(rules: &str, path: &str, text: &str) -> Vec<String> {
 const KEY: &str = "[[rules]]\nid = 'key'\nregex = '''key=(\\w*):?(\\w+)'''\nkeywords = ['KEY']\n";
 
 #[test]
-fn the_secret_is_the_first_group_with_text_or_the_one_that_is_named() {
+fn the_secret_is_the_configured_or_first_non_empty_group() {
     assert_eq!(secrets(KEY, "", "key=abc:def key=:ghi"), ["abc", "ghi"]);
     assert_eq!(secrets(&format!("{KEY}secretGroup = 2"), "", "key=abc:def"), ["def"]);
     assert_eq!(secrets(&format!("{KEY}entropy = 2"), "", "key=aaaa:b key=abcd:e key=abcdefg:h"), ["abcdefg"]);
 }
 
 #[test]
-fn allow_lists_hold_as_gitleaks_reads_them() {
+fn allowlists_behave_as_in_gitleaks() {
     let text = "key=abcd:x # a line\nkey=efgh:x";
     let with = |list: &str| secrets(&format!("{KEY}[[rules.allowlists]]\n{list}"), "src/a.txt", text);
     assert_eq!(with("regexes = ['^ab']"), ["efgh"]);
@@ -50,13 +50,13 @@ fn allow_lists_hold_as_gitleaks_reads_them() {
 
 /// Results for a long line are cached separately for each allowlist and each line.
 #[test]
-fn allow_lists_hold_in_long_lines() {
+fn allowlists_apply_to_long_lines() {
     let filler = "x ".repeat(2_000);
     let line = |mark: &str| format!("{filler} key=abcd:x {filler} key=efgh:x {mark}\n");
     let text = [line("first"), line("second"), line("third gitleaks:allow"), line("second first")].concat();
     let with = |word: &str| format!("{KEY}[[rules.allowlists]]\nregexTarget = 'line'\nregexes = ['{word}']");
     let found = |rules: &str| {
-        let hits = engine(rules).scanner().scan(Place::default(), &Part::whole(&text));
+        let hits = engine(rules).scanner().scan(FileContext::default(), &Part::whole(&text));
         hits.into_iter().map(|hit| hit.start_line).collect::<Vec<_>>()
     };
     assert_eq!(found(KEY), [1, 1, 2, 2, 4, 4]);
@@ -66,7 +66,7 @@ fn allow_lists_hold_in_long_lines() {
 }
 
 #[test]
-fn a_generic_rule_steps_back_and_a_required_one_must_be_near() {
+fn generic_rules_yield_and_required_rules_must_match_nearby() {
     let rules = format!("{KEY}[[rules]]\nid = 'my-generic'\nregex = '''key=(\\w+)'''\n");
     assert_eq!(find(&rules, "", "key=abc:d"), [("key".to_owned(), "abc".to_owned())]);
     // A generic hit is dropped only if it lies within another rule's secret on the same line.
@@ -90,7 +90,7 @@ fn files_extend_one_another() {
     for rules in [rules, again] {
         assert_eq!(rules.iter().map(|rule| rule.id.as_str()).collect::<Vec<_>>(), ["key"]);
         let engine = Engine::new(rules, true).expect("an engine");
-        let hits = engine.scanner().scan(Place::default(), &Part::whole("x key=abcd:e key=abcdefghijk:l"));
+        let hits = engine.scanner().scan(FileContext::default(), &Part::whole("x key=abcd:e key=abcdefghijk:l"));
         assert_eq!(hits.len(), 1, "the entropy of the second file counts");
     }
 }
@@ -128,30 +128,30 @@ proptest! {
 
     /// Searching only around keywords gives the same results as searching the whole text.
     #[test]
-    fn windows_miss_nothing(text in "([a-c=\n ]|key|é|K){0,200}", regex in prop::sample::select(vec![
+    fn keyword_windows_find_the_same_as_a_full_search(text in "([a-c=\n ]|key|é|K){0,200}", regex in prop::sample::select(vec![
         r"\w{0,4}key[ =]{0,3}(\w{1,6})\b", r"(?i)\bkey.{1,5}$", r"(?:a|b)?key[^a]{2}", r"(?i)[^k]key", r"key\s*\w+", r"(?s)key.+c",
     ])) {
         let rule = |more: &str| engine(&format!("[[rules]]\nid = 'a'\nregex = '''{regex}'''\n{more}"));
         let (windows, everywhere) = (rule("keywords = ['key']"), rule(""));
         let part = Part::whole(&text);
-        prop_assert_eq!(windows.scanner().scan(Place::default(), &part), everywhere.scanner().scan(Place::default(), &part));
+        prop_assert_eq!(windows.scanner().scan(FileContext::default(), &part), everywhere.scanner().scan(FileContext::default(), &part));
     }
 }
 
 #[test]
-fn a_file_in_parts_has_the_findings_of_the_whole() {
+fn chunked_scanning_finds_the_same_as_a_whole_file_scan() {
     let rules = "[[rules]]\nid = 'a'\nregex = '''tok_(\\d{9})'''\nkeywords = ['tok_']\n";
     let engine = engine(rules);
     // Tokens on lines of varying length, so that some cross each boundary between parts.
     let text: String =
         (0..600_000).map(|number| format!("tok_{number:09}{}", if number % 7 == 0 { "\n" } else { "é" })).collect();
-    let whole = engine.scanner().scan(Place::default(), &Part::whole(&text));
+    let whole = engine.scanner().scan(FileContext::default(), &Part::whole(&text));
     let mut parts = Parts::new(text.as_bytes(), text.len() as u64).expect("memory");
     let mut found = Vec::new();
     let mut count = 0;
     let mut scanner = engine.scanner();
     while let Some(part) = parts.next_part().expect("memory") {
-        found.extend(scanner.scan(Place::default(), &part));
+        found.extend(scanner.scan(FileContext::default(), &part));
         count += 1;
     }
     assert!(count > 1 && whole.len() == 600_000);

@@ -26,7 +26,7 @@ fn export(folder: &Path, args: &[&str]) {
 /// Needs sqlite3. `make test` runs this test if it is installed.
 #[test]
 #[ignore = "needs the program sqlite3"]
-fn a_report_can_be_sent_again_and_a_later_one_adds_what_is_new() {
+fn loading_a_report_is_idempotent_and_a_later_one_adds_new_rows() {
     let temporary = tempfile::tempdir().expect("a folder");
     let folder = temporary.path();
     fs::write(folder.join("rules.toml"), RULES).expect("a file");

@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn gossip_alone_flows_and_the_stream_ends_with_rafts_side() {
+    async fn gossip_is_sent_without_raft_traffic_until_the_raft_queue_closes() {
         assert_eq!(order(0, 3).await, [-1, -2, -3]);
         let (to_raft, raft_frames) = mpsc::channel::<i32>(1);
         let (_to_gossip, gossip_frames) = mpsc::channel(1);

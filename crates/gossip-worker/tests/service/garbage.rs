@@ -30,7 +30,7 @@ fn idle() -> usize {
 }
 
 #[tokio::test]
-async fn garbage_on_the_ports() {
+async fn invalid_input_on_the_ports_does_not_disrupt_the_cluster() {
     let cluster = Cluster::start(3, &[]).await;
     cluster.prepare(1).await;
     let lease = Duration::from_secs(600);

@@ -84,7 +84,7 @@ impl Drop for Node {
 }
 
 #[test]
-fn a_wrong_line_is_254_and_says_what_is_wrong() {
+fn an_invalid_command_line_exits_with_254_and_names_the_error() {
     for (line, part) in [
         ("claim r", "--worker"),
         ("checkpoint r s --worker w --fence 1 --key 0xz", "hexadecimal"),
@@ -110,7 +110,7 @@ fn a_wrong_line_is_254_and_says_what_is_wrong() {
 }
 
 #[test]
-fn help_and_version_are_answers() {
+fn help_and_version_succeed() {
     let help = gossipctl("127.0.0.1:1", "--help");
     assert_eq!(help.code, 0);
     for part in ["Exit codes", "GOSSIP_ENDPOINTS", "split-residual", "transfer"] {
@@ -120,7 +120,7 @@ fn help_and_version_are_answers() {
 }
 
 #[test]
-fn nobody_there_is_3_and_silence_leaves_a_mutation_open() {
+fn an_unreachable_node_exits_with_3_and_a_timeout_is_indefinite() {
     let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     for line in ["run list", "status", "run create r"] {
         let ended = gossipctl(&closed, &format!("--timeout 300ms {line}"));
@@ -190,7 +190,7 @@ fn a_run_from_its_creation_to_its_deletion() {
 }
 
 #[test]
-fn the_same_op_id_gets_the_first_answer_again() {
+fn a_repeated_op_id_gets_the_original_response() {
     let node = Node::start();
     node.json("run create r");
     node.json("shard register r s:.. --start");
@@ -208,7 +208,7 @@ fn the_same_op_id_gets_the_first_answer_again() {
 }
 
 #[test]
-fn the_cluster_shows_itself_in_a_table() {
+fn cluster_status_is_printed_as_a_table() {
     let node = Node::start();
     // Only a leader can serve this call, so a leader exists from here on.
     node.json("run list");
@@ -227,7 +227,7 @@ fn the_cluster_shows_itself_in_a_table() {
 }
 
 #[test]
-fn a_check_says_whether_the_machines_are_fast_enough_and_leaves_nothing_behind() {
+fn check_reports_its_verdict_and_deletes_its_run() {
     let node = Node::start();
     let figures = node.json("check --for 200ms --election-timeout-ms 60000");
     assert_eq!((&figures["fast_enough"], &figures["elections"]), (&json!(true), &json!(0)), "{figures}");

@@ -41,7 +41,7 @@ fn invalid_flags_are_rejected() {
 }
 
 #[test]
-fn a_port_in_use() {
+fn a_port_in_use_is_a_startup_error() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let data = data.to_str().unwrap();
@@ -192,7 +192,7 @@ async fn a_missing_or_foreign_database_is_not_replaced() {
 }
 
 #[tokio::test]
-async fn a_node_that_joined_later_is_no_founder() {
+async fn a_node_that_joined_later_cannot_start_as_a_founder() {
     let cluster = Cluster::start(1, &[]).await;
     let seed = &cluster.nodes[0].address;
     let free = &free_addresses(1)[0];
@@ -272,7 +272,7 @@ fn help_succeeds_with_a_closed_stdout() {
 }
 
 #[tokio::test]
-async fn a_disk_that_cannot_be_trusted() {
+async fn a_corrupt_disk_is_a_startup_error() {
     let mut cluster = Cluster::start(1, &[]).await;
     cluster.journaled().await;
     cluster.prepare(50).await;

@@ -18,7 +18,7 @@ pub(crate) fn print(seconds: f64) {
     let time = Limit::Time(Duration::from_secs_f64(seconds));
     for (name, judged) in [("without history check", false), ("with history check", true)] {
         let swept =
-            sweep(Level::Sunny, 1, time, |seed| Plan { judged, ..Plan::new(seed, Level::Sunny, Length::Short) });
+            sweep(Level::NoFaults, 1, time, |seed| Plan { judged, ..Plan::new(seed, Level::NoFaults, Length::Short) });
         let rate = swept.seeds as f64 / swept.elapsed.as_secs_f64();
         println!(
             "  short seed, 3 nodes, {:.0} operations, {name:24} {rate:8.0} seeds/s, {}",
@@ -26,8 +26,8 @@ pub(crate) fn print(seconds: f64) {
             against(rate, AIM, "the target")
         );
     }
-    let storm = |seed| Plan { nodes: Some(5), ..Plan::new(seed, Level::Stormy, Length::Long(60)) };
-    let swept = sweep(Level::Stormy, 1, time, storm);
+    let storm = |seed| Plan { nodes: Some(5), ..Plan::new(seed, Level::CommonFaults, Length::Long(60)) };
+    let swept = sweep(Level::CommonFaults, 1, time, storm);
     println!(
         "  5 nodes, a minute of faults, and recovery {:34.0} x real time, {}\n",
         speed(&swept),

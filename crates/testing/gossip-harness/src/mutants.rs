@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_s1_to_s4_has_one_that_is_always_shown() {
+    fn each_of_s1_to_s4_has_a_bug_that_make_test_checks() {
         for id in ["S1", "S2", "S3", "S4"] {
             assert!(ALL.iter().any(|row| row.always && row.violates.contains(&id)), "{id}");
         }

@@ -11,7 +11,9 @@ use crate::cluster::Cluster;
 use crate::gate::PauseBarrier;
 use crate::proxy::{LinkState, Rule};
 use crate::recorder::Recorder;
-use crate::schedule::{Action, ClientFault, How, PartitionShape, Schedule, Skew, SlowNodes, Step, Who, node_name};
+use crate::schedule::{
+    Action, ClientFault, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes, Step, node_name,
+};
 use crate::verdict::Steps;
 use crate::workload::Duplicates;
 
@@ -24,13 +26,13 @@ const STEP_TIMEOUT_UNDER_FAULTS: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug)]
 struct OnLinks {
     value: Value,
-    hit: Hit,
+    hit: EffectCounter,
     before: u64,
 }
 
 /// Where the effects of a link fault are counted.
 #[derive(Clone, Debug)]
-enum Hit {
+enum EffectCounter {
     /// Counted on these links between nodes, as (from, to) pairs.
     Peers(BTreeSet<(usize, usize)>),
     /// Counted on the link between clients and this node.
@@ -57,11 +59,11 @@ pub struct Nemesis {
 }
 
 /// Why a step was skipped, or had no effect.
-struct Miss(&'static str, String);
+struct StepFailure(&'static str, String);
 
-impl From<anyhow::Error> for Miss {
+impl From<anyhow::Error> for StepFailure {
     fn from(error: anyhow::Error) -> Self {
-        Miss("failed", format!("{error:#}"))
+        StepFailure("failed", format!("{error:#}"))
     }
 }
 
@@ -117,7 +119,7 @@ impl Nemesis {
         self.has_begun = false;
         match self.act(&step.action, cluster).await {
             Ok(value) => self.recorder.nemesis(f, value, None),
-            Err(Miss(reason, detail)) => {
+            Err(StepFailure(reason, detail)) => {
                 // The checker expects a record of the step's start, which the error then cancels.
                 let planned = edn(&step.action.value());
                 if !self.has_begun {
@@ -149,8 +151,8 @@ impl Nemesis {
 
     /// Finishes an earlier replacement and waits until every node is a voter. Otherwise the next fault could destroy the
     /// majority.
-    async fn await_all_members(&self, cluster: &mut Cluster) -> Result<(), Miss> {
-        let skipped = |error: anyhow::Error| Miss("skipped", format!("{error:#}"));
+    async fn await_all_members(&self, cluster: &mut Cluster) -> Result<(), StepFailure> {
+        let skipped = |error: anyhow::Error| StepFailure("skipped", format!("{error:#}"));
         let timeout = self.timeout(cluster);
         let grown = cluster.grow(timeout).await.map_err(skipped)?;
         if !grown.is_empty() {
@@ -160,23 +162,23 @@ impl Nemesis {
     }
 
     /// The targets that have a process. An overlapping fault may have stopped the others.
-    async fn resolve_running(&self, who: &[Who], cluster: &mut Cluster) -> Result<Vec<usize>, Miss> {
+    async fn resolve_running(&self, who: &[FaultTarget], cluster: &mut Cluster) -> Result<Vec<usize>, StepFailure> {
         let mut nodes = self.resolve_all(who, cluster).await;
         nodes.retain(|&node| cluster.is_up(node));
         if nodes.is_empty() {
-            return Err(Miss("no-effect", "its targets were down".into()));
+            return Err(StepFailure("no-effect", "its targets were down".into()));
         }
         Ok(nodes)
     }
 
-    async fn resolve(&self, who: Who, cluster: &Cluster) -> usize {
+    async fn resolve(&self, who: FaultTarget, cluster: &Cluster) -> usize {
         match who {
-            Who::Node(node) => node,
-            Who::Leader(otherwise) => cluster.leader().await.unwrap_or(otherwise),
+            FaultTarget::Node(node) => node,
+            FaultTarget::Leader(otherwise) => cluster.leader().await.unwrap_or(otherwise),
         }
     }
 
-    async fn resolve_all(&self, who: &[Who], cluster: &Cluster) -> Vec<usize> {
+    async fn resolve_all(&self, who: &[FaultTarget], cluster: &Cluster) -> Vec<usize> {
         let mut nodes = Vec::new();
         for &who in who {
             nodes.push(self.resolve(who, cluster).await);
@@ -186,7 +188,7 @@ impl Nemesis {
         nodes
     }
 
-    async fn act(&mut self, action: &Action, cluster: &mut Cluster) -> Result<Value, Miss> {
+    async fn act(&mut self, action: &Action, cluster: &mut Cluster) -> Result<Value, StepFailure> {
         match action {
             Action::StartPartition(cut, how) => Ok(self.start_partition(cut, *how, cluster).await),
             Action::StopPartition => {
@@ -232,7 +234,10 @@ impl Nemesis {
                 let nodes = self.resolve_running(who, cluster).await?;
                 for &node in &nodes {
                     if !cluster.pause(node).await? {
-                        return Err(Miss("no-effect", format!("{} was never observed as paused", node_name(node))));
+                        return Err(StepFailure(
+                            "no-effect",
+                            format!("{} was never observed as paused", node_name(node)),
+                        ));
                     }
                 }
                 Ok(names(&nodes))
@@ -285,7 +290,7 @@ impl Nemesis {
                 let timeout = self.timeout(cluster);
                 cluster.shrink(node, timeout).await?;
                 if !refused {
-                    return Err(Miss("no-effect", format!("{what}, and {} kept running", node_name(node))));
+                    return Err(StepFailure("no-effect", format!("{what}, and {} kept running", node_name(node))));
                 }
                 Ok(Value::map([("node", node_name(node)), ("what", what)]))
             }
@@ -305,15 +310,15 @@ impl Nemesis {
     }
 
     /// The current effect count.
-    fn effects(&self, hit: &Hit, cluster: &Cluster) -> u64 {
+    fn effects(&self, hit: &EffectCounter, cluster: &Cluster) -> u64 {
         match hit {
-            Hit::Peers(links) => cluster.wiring.effects(|from, to| links.contains(&(from, to))),
-            Hit::Clients(node) => cluster.wiring.client_effects(*node),
-            Hit::Duplicates => self.duplicates.counts()[1],
+            EffectCounter::Peers(links) => cluster.wiring.effects(|from, to| links.contains(&(from, to))),
+            EffectCounter::Clients(node) => cluster.wiring.client_effects(*node),
+            EffectCounter::Duplicates => self.duplicates.counts()[1],
         }
     }
 
-    fn on_links(&self, value: Value, hit: Hit, cluster: &Cluster) -> OnLinks {
+    fn on_links(&self, value: Value, hit: EffectCounter, cluster: &Cluster) -> OnLinks {
         OnLinks { before: self.effects(&hit, cluster), value, hit }
     }
 
@@ -322,8 +327,8 @@ impl Nemesis {
         let Some(OnLinks { value, hit, before }) = fault else { return };
         if self.effects(&hit, cluster) == before {
             let detail = match hit {
-                Hit::Duplicates => "no duplicate request got a response",
-                Hit::Peers(_) | Hit::Clients(_) => "no traffic was dropped or delayed",
+                EffectCounter::Duplicates => "no duplicate request got a response",
+                EffectCounter::Peers(_) | EffectCounter::Clients(_) => "no traffic was dropped or delayed",
             };
             self.miss(f, value, "no-effect", detail);
         }
@@ -339,7 +344,7 @@ impl Nemesis {
         }
     }
 
-    async fn start_partition(&mut self, cut: &PartitionShape, how: How, cluster: &mut Cluster) -> Value {
+    async fn start_partition(&mut self, cut: &PartitionShape, how: LinkFault, cluster: &mut Cluster) -> Value {
         let all = cluster.nodes.len();
         let (shape, cuts): (String, Box<dyn Fn(usize, usize) -> bool>) = match cut {
             PartitionShape::Halves(side) => {
@@ -371,12 +376,12 @@ impl Nemesis {
         let words = links.iter().map(|&(from, to)| format!("[{:?} {:?}]", node_name(from), node_name(to)));
         let words = words.collect::<Vec<_>>().join(" ");
         let value = edn(&format!("{{:shape {shape} :how {} :cut [{words}]}}", how.edn()));
-        self.partition = Some(self.on_links(value.clone(), Hit::Peers(links), cluster));
+        self.partition = Some(self.on_links(value.clone(), EffectCounter::Peers(links), cluster));
         cluster.wiring.set_peers(how.into(), &cuts);
         value
     }
 
-    async fn start_client_fault(&mut self, who: Who, fault: ClientFault, cluster: &mut Cluster) -> Value {
+    async fn start_client_fault(&mut self, who: FaultTarget, fault: ClientFault, cluster: &mut Cluster) -> Value {
         let node = self.resolve(who, cluster).await;
         let (forward, backward) = match fault {
             ClientFault::LoseAnswers => (LinkState::Pass, LinkState::Drop),
@@ -385,7 +390,8 @@ impl Nemesis {
             ClientFault::Duplicate => (LinkState::Pass, LinkState::Pass),
         };
         let value = edn(&format!("{{:node {:?} :how {}}}", node_name(node), fault.edn()));
-        let hit = if fault == ClientFault::Duplicate { Hit::Duplicates } else { Hit::Clients(node) };
+        let hit =
+            if fault == ClientFault::Duplicate { EffectCounter::Duplicates } else { EffectCounter::Clients(node) };
         self.client_fault = Some(self.on_links(value.clone(), hit, cluster));
         if fault == ClientFault::Duplicate {
             self.duplicates.set(true);
@@ -396,7 +402,7 @@ impl Nemesis {
     }
 
     /// Skews the clocks of the targets that are running. Returns the skews that they confirmed.
-    async fn skew(&self, skews: &[(Who, Skew)], cluster: &mut Cluster) -> Result<Value, Miss> {
+    async fn skew(&self, skews: &[(FaultTarget, Skew)], cluster: &mut Cluster) -> Result<Value, StepFailure> {
         let mut skewed = Vec::new();
         for &(who, skew) in skews {
             let node = self.resolve(who, cluster).await;
@@ -418,7 +424,7 @@ impl Nemesis {
             }
         }
         if took == 0 {
-            return Err(Miss("no-effect", "no node applied the clock skew".into()));
+            return Err(StepFailure("no-effect", "no node applied the clock skew".into()));
         }
         Ok(value)
     }

@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn turns_keep_the_rate_and_a_stall_makes_no_burst() {
+    async fn the_rate_is_kept_and_a_stall_causes_no_burst() {
         let pace = RateLimiter::new(100.0);
         let begun = Instant::now();
         for _ in 0..50 {

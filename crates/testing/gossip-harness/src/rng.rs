@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_stream_is_the_published_one() {
+    fn the_stream_matches_the_splitmix64_reference_values() {
         // Reference values of splitmix64.c for state 1234567.
         let mut stream = Stream(SplitMix64::seed_from_u64(1_234_567));
         assert_eq!(format!("{stream:?}"), "Stream(1234567)");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use gossip_check::history::{HistoryError, Op, Recording};
 use gossip_check::invariants::Invariant;
-use gossip_check::judge::{Diagnostics, MustHappen, Options, Verdict, judge};
+use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Verdict, judge};
 use gossip_check::report::{Overlap, had_load_during_a_fault, overlap};
 use serde::{Deserialize, Serialize};
 
@@ -149,16 +149,16 @@ impl Criteria<'_> {
     }
 
     /// The events without which a run cannot pass.
-    fn must_happen(&self) -> Vec<MustHappen> {
+    fn must_happen(&self) -> Vec<RequiredEvent> {
         if self.conditions.rules == 0 {
             // The first Jepsen suite checked its own coverage, and the caller passes its findings on.
             return Vec::new();
         }
-        let mut wanted: Vec<MustHappen> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
+        let mut wanted: Vec<RequiredEvent> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
         if !wanted.is_empty() {
             // Without a grant after the last fault, the run does not show that fault's effect.
             let faults = BEGINNINGS.map(str::to_owned).into();
-            wanted.push(MustHappen::GrantAfterFaults { faults, before: "heal".into() });
+            wanted.push(RequiredEvent::GrantAfterFaults { faults, before: "heal".into() });
         }
         wanted.extend(of_workload(self.workload, self.nemesis));
         wanted
@@ -175,12 +175,12 @@ fn gossip_rounds(nodes: usize) -> (i64, i64) {
     (2 * log2 + 4, peers.saturating_mul(6))
 }
 
-fn any(faults: &[&str]) -> MustHappen {
-    MustHappen::Fault(faults.iter().map(|&f| f.to_owned()).collect::<BTreeSet<_>>())
+fn any(faults: &[&str]) -> RequiredEvent {
+    RequiredEvent::Fault(faults.iter().map(|&f| f.to_owned()).collect::<BTreeSet<_>>())
 }
 
 /// Each kind of fault must have taken effect.
-fn of_faults(nemesis: Nemesis) -> Vec<MustHappen> {
+fn of_faults(nemesis: Nemesis) -> Vec<RequiredEvent> {
     use Nemesis as N;
     match nemesis {
         N::None => Vec::new(),
@@ -199,12 +199,12 @@ fn of_faults(nemesis: Nemesis) -> Vec<MustHappen> {
 }
 
 /// The events that a workload exists to test.
-fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
+fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
     use Nemesis as N;
     let mut wanted = Vec::new();
     if workload == Kind::FullLifecycle {
-        wanted.push(MustHappen::Success("delete-run".into()));
-        wanted.push(MustHappen::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
+        wanted.push(RequiredEvent::Success("delete-run".into()));
+        wanted.push(RequiredEvent::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() });
     }
     if workload == Kind::ScanExactlyOnce {
         // The run needs an uncommitted page. Without one, a report that wrongly includes such pages would pass.
@@ -217,9 +217,9 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<MustHappen> {
         let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
         wanted.push(if stalls {
             // Workers that deliberately write late let leases expire even without a pause.
-            MustHappen::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() }
+            RequiredEvent::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() }
         } else {
-            MustHappen::LeaseExpiry
+            RequiredEvent::LeaseExpiry
         });
     }
     wanted

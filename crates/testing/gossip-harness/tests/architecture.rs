@@ -161,7 +161,7 @@ fn no_source_file_is_longer_than_500_lines() {
 }
 
 #[test]
-fn the_core_reads_no_clock_no_system_and_no_hash_order() {
+fn the_core_uses_no_clock_io_or_hash_order() {
     let mut files = Vec::new();
     sources(&root().join("crates/gossip-core/src"), &[".rs"], &mut files);
     assert!(files.len() > 10, "found only {} sources", files.len());

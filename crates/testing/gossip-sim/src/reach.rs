@@ -87,7 +87,7 @@ const NOT_SIMULATED: &[&str] =
     &["CLUSTER_MISMATCH", "NODE_REMOVED", "NODE_REPLACED", "LEVEL_UNKNOWN", "UNAUTHENTICATED", "FORBIDDEN"];
 
 /// Error reasons that only occur with faults.
-const STORM_REASONS: &[&str] = &[
+const FAULT_REASONS: &[&str] = &[
     "LEADERSHIP_LOST",
     "READ_UNCONFIRMED",
     "CHANGE_IN_PROGRESS",
@@ -99,7 +99,7 @@ const STORM_REASONS: &[&str] = &[
 ];
 
 /// Events that only occur with faults.
-const STORM_EVENTS: &[Event] = &[
+const FAULT_EVENTS: &[Event] = &[
     Event::LeaderChange,
     Event::SnapshotInstalled,
     Event::Restart,
@@ -114,13 +114,13 @@ pub const JUDGED: [&str; 10] = ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", 
 
 /// The coverage of one run, as bit sets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
+pub struct RunCoverage {
     faults: u64,
     reasons: u64,
     events: u64,
 }
 
-impl Reach {
+impl RunCoverage {
     /// Marks that this fault took effect.
     pub fn fault(&mut self, fault: Fault) {
         self.faults |= 1 << fault as u32;
@@ -161,7 +161,7 @@ pub enum Kind {
 
 impl Coverage {
     /// Counts one more run.
-    pub fn add(&mut self, reach: &Reach) {
+    pub fn add(&mut self, reach: &RunCoverage) {
         self.runs += 1;
         let mut count = |kind, name, bits: u64, place: usize| {
             *self.counts.entry((kind, name)).or_default() += bits >> place & 1;
@@ -200,8 +200,8 @@ impl Coverage {
     pub fn missing(&self, level: Level) -> Vec<&'static str> {
         let due = |kind, name: &str| match kind {
             Kind::Fault => level.faults().iter().any(|fault| fault.name() == name),
-            Kind::Reason => level != Level::Sunny || !STORM_REASONS.contains(&name),
-            Kind::Event => level != Level::Sunny || !STORM_EVENTS.iter().any(|event| event.name() == name),
+            Kind::Reason => level != Level::NoFaults || !FAULT_REASONS.contains(&name),
+            Kind::Event => level != Level::NoFaults || !FAULT_EVENTS.iter().any(|event| event.name() == name),
         };
         self.lines().filter(|&(kind, name, count)| count == 0 && due(kind, name)).map(|(_, name, _)| name).collect()
     }

@@ -11,7 +11,7 @@ use gossip_core::mutants::{Mutant, Planted};
 use crate::faults::options::{Builds, Length, Level, Options};
 use crate::faults::{FaultSet, schedule};
 use crate::invariants::{Rule, Violation};
-use crate::reach::{JUDGED, Reach};
+use crate::reach::{JUDGED, RunCoverage};
 use crate::world::{Stats, Step, World, WorldConfig};
 
 /// All inputs of a run.
@@ -178,7 +178,7 @@ pub struct Outcome {
     /// A hash of all events. Equal plans give equal digests.
     pub digest: u64,
     /// The run's coverage.
-    pub reach: Reach,
+    pub reach: RunCoverage,
     pub stats: Stats,
     /// If the history checker could not decide, the reason.
     pub undecided: Option<String>,

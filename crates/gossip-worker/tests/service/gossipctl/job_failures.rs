@@ -157,7 +157,7 @@ fn an_item_that_kills_its_worker_is_set_aside_but_not_its_neighbours() {
 }
 
 #[test]
-fn a_command_from_before_a_machine_broke_is_no_evidence_against_an_item() {
+fn a_success_that_started_before_a_failure_does_not_blame_the_item() {
     let fixture = Fixture::with_job("--ids 0..4");
     let script = "touch started; until [ -e go ]; do sleep 0.05; done";
     let good = fixture.worker("--worker good", script).spawn().unwrap();

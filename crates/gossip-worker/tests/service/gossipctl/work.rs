@@ -12,7 +12,7 @@ use super::fixture::{Fixture, STUBBORN, expect_exit, runs, signal, texts, until}
 use crate::kit::{Cluster, RUN};
 
 #[test]
-fn three_lines_of_shell_are_a_worker() {
+fn a_short_shell_script_works_as_a_worker() {
     let fixture = Fixture::with_shards("a:..m b:m..");
     fs::create_dir(fixture.folder.path().join("corpus")).unwrap();
     let names = ["Zoo", "ant", "a b", "m", "mouse", "zebra", "10", "9"];

@@ -13,7 +13,7 @@ use crate::history::{Call, Op, Process};
 
 /// An event that a run must contain.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MustHappen {
+pub enum RequiredEvent {
     /// A nemesis op with one of these names, without the colon: `pause`, `start-partition`.
     Fault(BTreeSet<String>),
     /// A lease expired and its shard was granted again.
@@ -28,34 +28,34 @@ pub enum MustHappen {
     Refusal { f: String, reason: String },
 }
 
-impl MustHappen {
+impl RequiredEvent {
     pub fn fault(f: impl Into<String>) -> Self {
         Self::Fault([f.into()].into())
     }
 }
 
 /// Returns the number of matching events, and a message for each requirement that has none.
-pub(crate) fn check(facts: &Facts<'_>, wanted: &[MustHappen]) -> (Tally, Vec<String>) {
+pub(crate) fn check(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> (Tally, Vec<String>) {
     let mut tally = Tally::default();
     let mut missing = Vec::new();
     for wanted in wanted {
         let (count, what) = match wanted {
-            MustHappen::Fault(fs) => {
+            RequiredEvent::Fault(fs) => {
                 let names: Vec<&str> = fs.iter().map(String::as_str).collect();
                 (faults(facts, fs), format!("no {} took effect", names.join(" or ")))
             }
-            MustHappen::LeaseExpiry => (expiries(facts).count() as u64, "no lease expired".to_owned()),
-            MustHappen::LeaseExpiryDuring { start, stop } => {
+            RequiredEvent::LeaseExpiry => (expiries(facts).count() as u64, "no lease expired".to_owned()),
+            RequiredEvent::LeaseExpiryDuring { start, stop } => {
                 let spans = spans(facts, start, stop);
                 let ended = expiries(facts).filter(|at| at.is_some_and(|at| spans.iter().any(|s| s.contains(&at))));
                 (ended.count() as u64, format!("no lease expired during a {start}"))
             }
-            MustHappen::Success(f) => (calls(facts, f, |call| call.ok()), format!("no {f} succeeded")),
-            MustHappen::Refusal { f, reason } => {
+            RequiredEvent::Success(f) => (calls(facts, f, |call| call.ok()), format!("no {f} succeeded")),
+            RequiredEvent::Refusal { f, reason } => {
                 let refused = |call: &Call<'_>| call.failed() && call.reason().as_deref() == Some(reason);
                 (calls(facts, f, refused), format!("no {f} was refused as {reason}"))
             }
-            MustHappen::GrantAfterFaults { faults, before } => {
+            RequiredEvent::GrantAfterFaults { faults, before } => {
                 (grants_after(facts, faults, before), "no lease was granted after the last fault began".to_owned())
             }
         };
@@ -167,7 +167,7 @@ mod tests {
     use crate::history;
 
     /// Whether the history in `text` satisfies `wanted`.
-    fn happened(wanted: MustHappen, text: &str) -> bool {
+    fn happened(wanted: RequiredEvent, text: &str) -> bool {
         let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
         check(&Facts::new(&ops, None).unwrap(), &[wanted]).1.is_empty()
     }
@@ -196,19 +196,19 @@ mod tests {
                  {{:process 0 :type {how} :f :delete-run :value {{:run \"r\"}} :time 2}}\n"
             )
         };
-        let success = || MustHappen::Success("delete-run".into());
-        let refusal = || MustHappen::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() };
+        let success = || RequiredEvent::Success("delete-run".into());
+        let refusal = || RequiredEvent::Refusal { f: "delete-run".into(), reason: "run-not-ended".into() };
         let refused = ended(":fail :error [:run-not-ended \"\"]");
         assert!(happened(success(), &ended(":ok")) && !happened(success(), &refused));
         assert!(happened(refusal(), &refused) && !happened(refusal(), &ended(":ok")));
         assert!(!happened(refusal(), &ended(":fail :error [:run-not-found \"\"]")), "for another reason");
         assert!(!happened(refusal(), &ended(":info :error [:run-not-ended \"\"]")), "the outcome is indeterminate");
-        assert!(!happened(MustHappen::Success("acquire".into()), &ended(":ok")), "another operation");
+        assert!(!happened(RequiredEvent::Success("acquire".into()), &ended(":ok")), "another operation");
     }
 
     #[test]
     fn expiry_counts_only_if_the_holders_deadline_is_within_the_pause() {
-        let wanted = || MustHappen::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() };
+        let wanted = || RequiredEvent::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() };
         let run = |pause: f64, resume: f64| {
             grant(0, 1, 0, 2000, 0.1, 1.9)
                 + &nemesis("pause", pause)
@@ -217,7 +217,7 @@ mod tests {
         };
         assert!(happened(wanted(), &run(1.0, 3.0)));
         assert!(!happened(wanted(), &run(2.0, 3.0)), "the lease ended before the pause");
-        assert!(happened(MustHappen::LeaseExpiry, &run(2.0, 3.0)));
+        assert!(happened(RequiredEvent::LeaseExpiry, &run(2.0, 3.0)));
     }
 
     #[test]
@@ -227,7 +227,7 @@ mod tests {
         };
         let after = grant(0, 1, 4000, 6000, 4.0, 5.8);
         for (start, stop) in [("start-partition", "stop-partition"), ("start-client-fault", "stop-client-fault")] {
-            let held = |ends: &str| happened(MustHappen::fault(start), &(nemesis(start, 1.0) + ends + &after));
+            let held = |ends: &str| happened(RequiredEvent::fault(start), &(nemesis(start, 1.0) + ends + &after));
             assert!(held(&nemesis(stop, 2.0)));
             assert!(held(&(nemesis(stop, 2.0) + &nemesis(stop, 2.0))), "recorded twice, as by Jepsen");
             assert!(!held(&nemesis("heal", 2.0)), "the stop op is missing");
@@ -243,12 +243,12 @@ mod tests {
                 "the retried stop confirms it"
             );
         }
-        assert!(happened(MustHappen::fault("kill"), &(nemesis("kill", 1.0) + &nemesis("heal", 2.0) + &after)));
+        assert!(happened(RequiredEvent::fault("kill"), &(nemesis("kill", 1.0) + &nemesis("heal", 2.0) + &after)));
     }
 
     #[test]
     fn a_grant_must_come_after_the_last_fault_and_before_the_end() {
-        let wanted = || MustHappen::GrantAfterFaults { faults: ["kill".to_owned()].into(), before: "heal".into() };
+        let wanted = || RequiredEvent::GrantAfterFaults { faults: ["kill".to_owned()].into(), before: "heal".into() };
         let early = grant(0, 1, 0, 2000, 0.1, 1.9) + &nemesis("kill", 1.0);
         assert!(!happened(wanted(), &(early.clone() + &nemesis("heal", 3.0) + &grant(1, 2, 4000, 6000, 4.0, 5.8))));
         assert!(happened(wanted(), &(early.clone() + &grant(1, 2, 2500, 4500, 2.5, 4.3) + &nemesis("heal", 3.0))));

@@ -3,7 +3,7 @@
 use super::Invariant::{self, *};
 use super::build::*;
 use crate::history::{Op, Value, read_str};
-use crate::judge::{MustHappen, Options, Validity, judge};
+use crate::judge::{Options, RequiredEvent, Validity, judge};
 
 fn verdict(id: Invariant, steps: &[TestStep]) -> Validity {
     let ops = history(steps);
@@ -185,7 +185,7 @@ fn ill_formed_history_is_an_error() {
     assert_eq!(lines(never).unwrap_err().to_string(), "line 1: :process 3 completes :x, which it never invoked");
 }
 
-fn faults(steps: &[TestStep], must_happen: Vec<MustHappen>) -> (Validity, u64, Validity) {
+fn faults(steps: &[TestStep], must_happen: Vec<RequiredEvent>) -> (Validity, u64, Validity) {
     let options = Options { must_happen, ..Options::default() };
     let verdict = judge(&history(steps), &options).unwrap();
     let check = verdict.check(Faults).unwrap();
@@ -198,7 +198,7 @@ fn a_schedule_that_did_nothing_is_unknown() {
     let a = acquire_at("a", 1, 0, 1000);
     let b = acquire_at("b", 2, 1000, 2000);
     let pause = || TestStep::Nemesis("pause", Value::from(vec!["n1"]));
-    let wanted = || vec![MustHappen::fault("pause")];
+    let wanted = || vec![RequiredEvent::fault("pause")];
     assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], wanted()), (True, 1, True));
     assert_eq!(faults(&steps![a.clone(), b.clone()], wanted()), (Unknown, 0, Unknown));
     assert_eq!(
@@ -206,11 +206,11 @@ fn a_schedule_that_did_nothing_is_unknown() {
         (Unknown, 0, Unknown),
         "no call came after it"
     );
-    let either = || vec![MustHappen::Fault(["kill".to_owned(), "pause".to_owned()].into())];
+    let either = || vec![RequiredEvent::Fault(["kill".to_owned(), "pause".to_owned()].into())];
     assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], either()).0, True);
-    let both = || vec![MustHappen::fault("kill"), MustHappen::fault("pause")];
+    let both = || vec![RequiredEvent::fault("kill"), RequiredEvent::fault("pause")];
     assert_eq!(faults(&steps![a.clone(), pause(), b.clone()], both()).0, Unknown);
-    let expiry = || vec![MustHappen::LeaseExpiry];
+    let expiry = || vec![RequiredEvent::LeaseExpiry];
     assert_eq!(faults(&steps![a.clone(), b.clone()], expiry()), (True, 1, True));
     assert_eq!(faults(&steps![a, write("release", "a", 1), b], expiry()), (Unknown, 0, Unknown));
 }
@@ -223,7 +223,7 @@ fn failed_fault_does_not_count() {
         TestStep::Nemesis("kill", Value::Nil),
         acquire("b", 2)
     ]);
-    let options = Options { must_happen: vec![MustHappen::fault("kill")], ..Options::default() };
+    let options = Options { must_happen: vec![RequiredEvent::fault("kill")], ..Options::default() };
     assert_eq!(judge(&ops, &options).unwrap().check(Faults).unwrap().validity, Validity::True);
     ops[3] = ops[3].clone().with_error("ssh", "no route");
     let verdict = judge(&ops, &options).unwrap();

@@ -20,7 +20,7 @@ mod starvation;
 mod tests;
 
 pub use crate::findings::{Broken, Findings, Linearizability, Validity, Violation};
-pub use crate::invariants::coverage::MustHappen;
+pub use crate::invariants::coverage::RequiredEvent;
 pub use checkers::Checker;
 pub use diagnostics::Diagnostics;
 pub use starvation::Starvation;
@@ -50,7 +50,7 @@ pub struct Options {
     /// Whether monotonic clock rates stayed within the drift margin. If not, invariant S1 ignores the holders' own deadlines.
     pub rates_are_sane: Option<bool>,
     /// Events that the run must contain. Otherwise it did not test its scenario, and the verdict is unknown.
-    pub must_happen: Vec<MustHappen>,
+    pub must_happen: Vec<RequiredEvent>,
     /// The time in which a published fact must arrive at every reachable node, in nanoseconds. `None` skips invariant G2.
     pub gossip_bound_ns: Option<i64>,
     /// A longer bound for facts that propagate while a node is down or a link is cut.

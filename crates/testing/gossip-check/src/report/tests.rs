@@ -2,7 +2,7 @@ use super::*;
 use crate::history::{Op, OpType, Value, read_str};
 use crate::invariants::Invariant;
 use crate::invariants::build::*;
-use crate::judge::{Checker, Diagnostics, Linearizability, MustHappen, Options, Validity, Verdict, judge};
+use crate::judge::{Checker, Diagnostics, Linearizability, Options, RequiredEvent, Validity, Verdict, judge};
 
 pub(super) fn run() -> RunInfo {
     RunInfo {
@@ -79,7 +79,7 @@ fn check_without_comparisons_does_not_pass() {
     assert!(lines(&bad()).contains(&"│ Gossip convergence (G1)      │ -      │      0 │".to_owned()));
     let options = Options {
         required: [Invariant::G1].into(),
-        must_happen: vec![MustHappen::fault("kill")],
+        must_happen: vec![RequiredEvent::fault("kill")],
         ..Options::default()
     };
     let ops = bad();

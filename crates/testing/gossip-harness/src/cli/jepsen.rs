@@ -84,9 +84,9 @@ fn reasons(wanted: impl Fn(&Reason) -> bool) -> String {
 /// The file that contains a run's options and the other checkers' findings.
 const NOTE: &str = "run.edn";
 
-struct Note(Value);
+struct RunMetadata(Value);
 
-impl Note {
+impl RunMetadata {
     fn get(&self, key: &str) -> Result<&Value> {
         self.0.some(key).with_context(|| format!("{NOTE}: :{key} is missing"))
     }
@@ -114,7 +114,7 @@ impl Note {
 
     fn conditions(&self, starved: Vec<Period>) -> Result<Conditions> {
         let steps = |steps: &Value| -> Result<Steps> {
-            let count = |key| Ok::<_, anyhow::Error>(Note(steps.clone()).number(key)?.try_into()?);
+            let count = |key| Ok::<_, anyhow::Error>(RunMetadata(steps.clone()).number(key)?.try_into()?);
             Ok(Steps { planned: count("planned")?, executed: count("executed")?, ineffective: count("ineffective")? })
         };
         let rules = self.0.some("rules").map(|_| self.number("rules")).transpose()?;
@@ -137,7 +137,7 @@ impl Note {
                 Some(other) if other.name() == Some("unknown") => Validity::Unknown,
                 _ => bail!("{NOTE}: {entry} has no verdict"),
             };
-            let entry = Note(entry.clone());
+            let entry = RunMetadata(entry.clone());
             Ok(Checker { name: entry.text("name")?, validity, detail: entry.text("detail")? })
         };
         self.items("checkers").iter().map(checker).collect()
@@ -152,7 +152,7 @@ impl Note {
 pub(super) fn judge(path: &Path) -> Result<u8> {
     let note_path = path.join(NOTE);
     let note = fs::read_to_string(&note_path).with_context(|| format!("reading {}", note_path.display()))?;
-    let note = Note(note.parse().map_err(|error| anyhow!("{}: {error}", note_path.display()))?);
+    let note = RunMetadata(note.parse().map_err(|error| anyhow!("{}: {error}", note_path.display()))?);
     let folder = Folder::open(path)?;
     let workload = note.text("workload")?;
     let nemesis = note.text("nemesis")?;

@@ -455,7 +455,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_node_is_named_before_those_that_wait_for_it() {
+    fn unresponsive_nodes_are_listed_first() {
         assert_eq!(describe_unready(&[("n1", true), ("n3", true)]), "n1, n3");
         assert_eq!(describe_unready(&[("n1", false), ("n2", false)]), "n1, n2: no response");
         assert_eq!(

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_seed_decides_and_every_value_is_drawn() {
+    fn tuning_depends_on_the_seed_and_covers_every_value() {
         assert_eq!(Tuning::draw(7), Tuning::draw(7));
         let drawn: Vec<String> = (0..100).map(|seed| Tuning::draw(seed).variable + ",").collect();
         for (name, values) in CHOICES {

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn closing_the_pipe_kills_those_that_are_left_and_only_those() {
+    fn closing_the_pipe_kills_only_registered_processes() {
         let mut gone = sleeper();
         let mut left = sleeper();
         let mut other = sleeper();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::proxy::{Link, LinkState, Rule};
-use crate::schedule::How;
+use crate::schedule::LinkFault;
 
 /// A proxy for each directed pair of nodes: `(from, to)` carries the connections that `from` opens.
 #[derive(Debug, Default)]
@@ -89,13 +89,13 @@ impl Wiring {
     }
 }
 
-impl From<How> for LinkState {
-    fn from(how: How) -> LinkState {
+impl From<LinkFault> for LinkState {
+    fn from(how: LinkFault) -> LinkState {
         match how {
-            How::Drop => LinkState::Drop,
-            How::Tear { after } => LinkState::Tear { after },
-            How::Delay { millis } => LinkState::Delay(Duration::from_millis(millis)),
-            How::Throttle { bytes_per_second } => LinkState::Throttle(bytes_per_second),
+            LinkFault::Drop => LinkState::Drop,
+            LinkFault::Tear { after } => LinkState::Tear { after },
+            LinkFault::Delay { millis } => LinkState::Delay(Duration::from_millis(millis)),
+            LinkFault::Throttle { bytes_per_second } => LinkState::Throttle(bytes_per_second),
         }
     }
 }

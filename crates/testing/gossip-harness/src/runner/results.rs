@@ -37,7 +37,7 @@ impl Times {
 
 /// The content of `run.json`: everything about a run that its history lacks.
 #[derive(Debug, Deserialize, Serialize)]
-struct Note {
+struct RunMetadata {
     workload: String,
     nemesis: String,
     nodes: usize,
@@ -76,7 +76,7 @@ fn yes() -> bool {
 
 fn note(run: &Run, conditions: &Conditions, diagnostics: &Diagnostics, times: Times, ended: bool) -> Result<String> {
     let spec = &run.spec;
-    let note = Note {
+    let note = RunMetadata {
         workload: spec.workload.name().into(),
         nemesis: spec.nemesis.name().into(),
         nodes: spec.nodes,
@@ -119,7 +119,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
         let what = "not the folder of a `gossip-verify test` run, or the run ended before its load; use `gossip-verify check` for a history file";
         format!("reading {}: {what}", path.display())
     })?;
-    let note: Note = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
+    let note: RunMetadata = serde_json::from_str(&text).with_context(|| format!("reading {}", path.display()))?;
     let spec = Spec {
         workload: names::workload(&note.workload).map_err(anyhow::Error::msg)?,
         nemesis: names::nemeses(&note.nemesis).map_err(anyhow::Error::msg)?,
@@ -150,7 +150,7 @@ pub(super) fn read_stored_run(folder: &Folder) -> Result<StoredRun> {
 /// Whether this history belongs to a run that was interrupted or is still in progress.
 pub(super) fn is_unfinished(history: &Path) -> bool {
     let note = std::fs::read_to_string(history.with_file_name("run.json"));
-    let note = note.ok().and_then(|text| serde_json::from_str::<Note>(&text).ok());
+    let note = note.ok().and_then(|text| serde_json::from_str::<RunMetadata>(&text).ok());
     history.ends_with(HISTORY) && note.is_some_and(|note| !note.ended)
 }
 

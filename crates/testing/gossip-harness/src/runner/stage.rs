@@ -194,7 +194,7 @@ impl<'a> Stage<'a> {
         // Scanner faults may use the client links only if the schedule has no client faults, which need sole control of
         // them.
         let are_free = !self.run.schedule.has(|action| matches!(action, Action::StartClientFault(..)));
-        let setting = scan::Setting {
+        let setting = scan::ScanSettings {
             binary: scan::binary(&spec.binary().map_err(anyhow::Error::msg)?),
             mutant: spec.mutant.clone().filter(|mutant| scan::is_of_scanner(mutant)),
             endpoints: shared.nodes.iter().map(|node| node.address.clone()).collect(),

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_corpus_matches_its_truth_and_depends_only_on_the_seed() {
+    fn a_corpus_matches_its_expected_findings_and_depends_only_on_the_seed() {
         let folder = tempfile::tempdir().unwrap();
         let generate = |seed, name: &str| Corpus::generate(seed, "scan-0", &folder.path().join(name)).unwrap();
         let mut corpus = generate(7, "a");

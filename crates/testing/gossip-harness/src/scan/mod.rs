@@ -46,7 +46,7 @@ pub fn binary(worker: &Path) -> PathBuf {
 
 /// The settings of a run that scans need.
 #[derive(Debug)]
-pub struct Setting {
+pub struct ScanSettings {
     /// The path of `gossip-scan`.
     pub binary: PathBuf,
     /// A bug to plant in the scanner.
@@ -73,7 +73,7 @@ pub struct Setting {
 /// The scans of a run.
 #[derive(Debug)]
 pub struct Scanning {
-    setting: Setting,
+    setting: ScanSettings,
     workers: Workers,
     /// Each scan's name and corpus.
     corpora: Vec<(String, Corpus)>,
@@ -89,12 +89,12 @@ impl Scanning {
     ///
     /// # Errors
     /// If a folder cannot be created or `sh` cannot start.
-    pub fn new(setting: Setting) -> Result<Self> {
+    pub fn new(setting: ScanSettings) -> Result<Self> {
         let files = tempfile::Builder::new().prefix("gossip-verify-").tempdir().context("creating a folder")?;
         std::fs::write(files.path().join("rules.toml"), RULES).context("writing the rules")?;
         let watchdog = Arc::new(Watchdog::start()?);
         watchdog.remove_with_us(files.path());
-        let Setting { binary, folder, links, recorder, seed, .. } = &setting;
+        let ScanSettings { binary, folder, links, recorder, seed, .. } = &setting;
         let mut workers = Workers::new(binary, folder, links.clone(), recorder.clone(), *seed, &watchdog);
         // The disk is outside the run's folder, whose name may contain characters that LD_PRELOAD does not accept.
         workers.disk = setting.loses_power.then(|| Disk::create(&files.path().join("results"))).transpose()?;
@@ -221,7 +221,7 @@ impl Scanning {
 
     /// Records a scan's report and its uncommitted pages. `last_error` may explain why the scan did not finish.
     async fn read(&self, scan: &str, is_running: bool, last_error: Option<&str>) {
-        let Setting { recorder, endpoints, tls, process, .. } = &self.setting;
+        let ScanSettings { recorder, endpoints, tls, process, .. } = &self.setting;
         let pages = self.results().join(scan).join("pages");
         if let Ok(client) = Client::lazy_tls(endpoints.clone(), Options::default(), tls.clone())
             && let Ok(stranded) = stranded(&client, scan, &pages).await
@@ -231,7 +231,7 @@ impl Scanning {
             }
         }
         let call = recorder.invoke(*process, "read-report", Value::map([("scan", scan)]).with("final?", true));
-        let Setting { binary, environment, .. } = &self.setting;
+        let ScanSettings { binary, environment, .. } = &self.setting;
         match report(binary, environment, &self.arguments("report", scan, &self.with_mutant(&[]))).await {
             Ok((scanned, found)) => call.ok(|sent| sent.with("scanned", scanned).with("found", found)),
             Err(error) => {

@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_truth_has_every_commit_except_those_added_later() {
+    fn the_expected_findings_exclude_commits_added_later() {
         let folder = tempfile::tempdir().unwrap();
         let mut corpus = generate(7, "scan-1", folder.path()).unwrap();
         assert_eq!(corpus.truth.len(), REPOSITORIES * (COMMITS + 1));

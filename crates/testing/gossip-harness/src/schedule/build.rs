@@ -2,7 +2,7 @@
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
-use super::{Action, ClientFault, Damage, How, Nemesis, PartitionShape, Skew, SlowNodes, Step, Who};
+use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, Nemesis, PartitionShape, Skew, SlowNodes, Step};
 use crate::rng::Stream;
 
 /// The parameters that a schedule depends on.
@@ -84,9 +84,9 @@ impl Plan {
     }
 
     /// Picks a node: the current leader in about a third of cases.
-    pub(super) fn who(&mut self) -> Who {
+    pub(super) fn who(&mut self) -> FaultTarget {
         let node = self.rng.below(self.shape.nodes as u64) as usize;
-        if self.rng.chance(35) { Who::Leader(node) } else { Who::Node(node) }
+        if self.rng.chance(35) { FaultTarget::Leader(node) } else { FaultTarget::Node(node) }
     }
 
     /// Adds one fault and its end, and returns its duration.
@@ -116,10 +116,10 @@ impl Plan {
         length
     }
 
-    fn how(&mut self) -> How {
+    fn how(&mut self) -> LinkFault {
         match self.rng.below(4) {
-            0 => How::Tear { after: self.rng.between(1, 4_000) },
-            _ => How::Drop,
+            0 => LinkFault::Tear { after: self.rng.between(1, 4_000) },
+            _ => LinkFault::Drop,
         }
     }
 
@@ -161,8 +161,8 @@ impl Plan {
         let victims = match self.rng.below(5) {
             // The other nodes must keep writing, or no log is compacted.
             _ if self.is_long => vec![self.who()],
-            0 => (0..self.shape.nodes).map(Who::Node).collect(),
-            1 if self.shape.nodes > 4 => vec![Who::Node(0), Who::Leader(self.shape.nodes - 1)],
+            0 => (0..self.shape.nodes).map(FaultTarget::Node).collect(),
+            1 if self.shape.nodes > 4 => vec![FaultTarget::Node(0), FaultTarget::Leader(self.shape.nodes - 1)],
             _ => vec![self.who()],
         };
         let length = self.length(300);
@@ -170,8 +170,8 @@ impl Plan {
     }
 
     /// A random majority of the nodes.
-    pub(super) fn majority(&mut self) -> Vec<Who> {
-        let mut nodes: Vec<Who> = (0..self.shape.nodes).map(Who::Node).collect();
+    pub(super) fn majority(&mut self) -> Vec<FaultTarget> {
+        let mut nodes: Vec<FaultTarget> = (0..self.shape.nodes).map(FaultTarget::Node).collect();
         self.rng.shuffle(&mut nodes);
         nodes.truncate(self.shape.nodes / 2 + 1);
         nodes
@@ -180,7 +180,7 @@ impl Plan {
     /// Slow syncs leave more writes unsynced at the moment of the power loss. A follower that acknowledges too early is detected
     /// only if the leader, which has the write, stays down.
     fn power_loss(&mut self, at: u64) -> u64 {
-        let all: Vec<Who> = (0..self.shape.nodes).map(Who::Node).collect();
+        let all: Vec<FaultTarget> = (0..self.shape.nodes).map(FaultTarget::Node).collect();
         let (slow, victims) = match self.round % 4 {
             _ if self.is_long => (SlowNodes::One(self.who()), vec![self.who()]),
             0 => (SlowNodes::Followers, all),
@@ -236,7 +236,7 @@ impl Plan {
             let ahead = self.rng.chance(50);
             let fast = self.rng.chance(50);
             let rate_ppm = if fast { 1_000_000 + off } else { 1_000_000 - off };
-            skews.push((Who::Node(node), Skew { wall_ms: if ahead { wall } else { -wall }, rate_ppm }));
+            skews.push((FaultTarget::Node(node), Skew { wall_ms: if ahead { wall } else { -wall }, rate_ppm }));
         }
         let length = self.past_a_lease();
         self.during(at, length, Action::Skew(skews), Action::ResetClock)
@@ -254,8 +254,8 @@ impl Plan {
         self.rng.shuffle(&mut nodes);
         let length = self.past_a_lease();
         for (&node, wait) in nodes[..2].iter().zip([0, length / 3]) {
-            self.step(at + wait, Action::Upgrade(vec![Who::Node(node)]));
-            self.step(at + length - wait, Action::Downgrade(vec![Who::Node(node)]));
+            self.step(at + wait, Action::Upgrade(vec![FaultTarget::Node(node)]));
+            self.step(at + length - wait, Action::Downgrade(vec![FaultTarget::Node(node)]));
         }
         length
     }
@@ -287,8 +287,8 @@ impl Plan {
         self.during(at, length, Action::StartClientFault(who, fault), Action::StopClientFault);
         if self.rng.chance(50) {
             let how = match self.rng.below(2) {
-                0 => How::Delay { millis: self.rng.between(20, 150) },
-                _ => How::Throttle { bytes_per_second: self.rng.between(4_000, 40_000) },
+                0 => LinkFault::Delay { millis: self.rng.between(20, 150) },
+                _ => LinkFault::Throttle { bytes_per_second: self.rng.between(4_000, 40_000) },
             };
             let who = self.who();
             self.during(at, length, Action::StartPartition(PartitionShape::Isolate(who), how), Action::StopPartition);

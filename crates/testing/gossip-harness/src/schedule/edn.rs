@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use super::{Action, ClientFault, Damage, How, PartitionShape, Schedule, Skew, SlowNodes, Who};
+use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes};
 
 /// `n1` for node 0.
 pub fn node_name(index: usize) -> String {
@@ -85,11 +85,11 @@ fn list(items: impl Iterator<Item = String>) -> String {
     format!("[{}]", joined(items))
 }
 
-impl Who {
+impl FaultTarget {
     fn edn(self) -> String {
         match self {
-            Who::Node(node) => format!("{:?}", node_name(node)),
-            Who::Leader(otherwise) => format!("[:leader {:?}]", node_name(otherwise)),
+            FaultTarget::Node(node) => format!("{:?}", node_name(node)),
+            FaultTarget::Leader(otherwise) => format!("[:leader {:?}]", node_name(otherwise)),
         }
     }
 }
@@ -118,14 +118,14 @@ impl PartitionShape {
     }
 }
 
-impl How {
+impl LinkFault {
     /// The EDN form used in the schedule.
     pub fn edn(self) -> String {
         match self {
-            How::Drop => ":drop".into(),
-            How::Tear { after } => format!("[:tear {after}]"),
-            How::Delay { millis } => format!("[:delay {millis}]"),
-            How::Throttle { bytes_per_second } => format!("[:throttle {bytes_per_second}]"),
+            LinkFault::Drop => ":drop".into(),
+            LinkFault::Tear { after } => format!("[:tear {after}]"),
+            LinkFault::Delay { millis } => format!("[:delay {millis}]"),
+            LinkFault::Throttle { bytes_per_second } => format!("[:throttle {bytes_per_second}]"),
         }
     }
 }

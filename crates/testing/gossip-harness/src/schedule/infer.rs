@@ -2,16 +2,15 @@
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
-use super::{Action, How, Nemesis, PartitionShape, Schedule};
+use super::{Action, LinkFault, Nemesis, PartitionShape, Schedule};
 
 impl Action {
     /// The nemesis that begins this kind of fault.
     fn nemesis(&self) -> Option<Nemesis> {
         use Nemesis as N;
         Some(match self {
-            Action::StartClientFault(..) | Action::StartPartition(_, How::Delay { .. } | How::Throttle { .. }) => {
-                N::FlakyLinks
-            }
+            Action::StartClientFault(..)
+            | Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }) => N::FlakyLinks,
             Action::StartPartition(PartitionShape::Halves(_), _) => N::PartitionRandomHalves,
             Action::StartPartition(PartitionShape::Isolate(_), _) => N::PartitionRandomNode,
             Action::StartPartition(..) => N::PartitionAsymmetric,
@@ -49,7 +48,7 @@ mod tests {
     use crate::schedule::{Planner, Shape};
 
     #[test]
-    fn a_planned_schedule_is_of_its_own_nemesis_and_of_no_other() {
+    fn a_planned_schedule_matches_only_its_own_nemesis() {
         let shape = Shape { nodes: 3, workers: 10, time_limit_ms: 30_000, lease_ms: 2_000 };
         for (nemesis, seed) in Nemesis::ALL.into_iter().zip(0..) {
             let schedule = Planner::default().build(nemesis, seed, shape);

@@ -1,6 +1,6 @@
 //! The fault schedule: a list of (offset, action, nodes) that depends only on the seed.
 //!
-//! The leader is not known in advance, so a step may target [`Who::Leader`]. The history records the actual target, and the
+//! The leader is not known in advance, so a step may target [`FaultTarget::Leader`]. The history records the actual target, and the
 //! schedule specifies a fallback for when there is no leader.
 
 mod build;
@@ -169,7 +169,7 @@ impl Nemesis {
 
 /// The target of a fault. Nodes count from 0, and node 0 is called `n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum FaultTarget {
     /// The node with this index.
     Node(usize),
     /// The current leader, or this node if there is none.
@@ -182,21 +182,21 @@ pub enum PartitionShape {
     /// Separates these nodes from all others.
     Halves(Vec<usize>),
     /// Separates one node from all others.
-    Isolate(Who),
+    Isolate(FaultTarget),
     /// The node can send but not receive.
-    Deaf(Who),
+    Deaf(FaultTarget),
     /// The node can receive but not send.
-    Mute(Who),
+    Mute(FaultTarget),
     /// The node can reach both sides, which cannot reach each other.
-    Bridge(Who),
+    Bridge(FaultTarget),
 }
 
 /// How a cut link treats traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum How {
+pub enum LinkFault {
     /// Bytes are dropped. A connection that lost some is reset when the link is restored.
     Drop,
-    /// Like [`How::Drop`], but each connection is first cut in the middle of a message.
+    /// Like [`LinkFault::Drop`], but each connection is first cut in the middle of a message.
     Tear {
         /// The number of bytes forwarded before the cut.
         after: u64,
@@ -252,7 +252,7 @@ pub enum SlowNodes {
     /// Every node but the current leader.
     Followers,
     /// A single node.
-    One(Who),
+    One(FaultTarget),
 }
 
 /// The skew of a node's clocks.
@@ -268,15 +268,15 @@ pub struct Skew {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Cuts peer links.
-    StartPartition(PartitionShape, How),
+    StartPartition(PartitionShape, LinkFault),
     /// Repairs all peer links.
     StopPartition,
     /// Kills these nodes with SIGKILL.
-    Kill(Vec<Who>),
+    Kill(Vec<FaultTarget>),
     /// Starts every node that is down, with its existing data.
     Start,
     /// Kills these nodes, and discards everything that they have not synced.
-    PowerLoss(Vec<Who>),
+    PowerLoss(Vec<FaultTarget>),
     /// Like [`Action::Start`], but the node that was leader at the last power loss stays down.
     StartFollowers,
     /// Each sync of these nodes takes this many milliseconds longer.
@@ -284,7 +284,7 @@ pub enum Action {
     /// Syncs are fast again.
     ResetSync,
     /// Pauses these nodes with SIGSTOP.
-    Pause(Vec<Who>),
+    Pause(Vec<FaultTarget>),
     /// Resumes every paused node with SIGCONT.
     Resume,
     /// These harness workers stop between deciding on a write and sending it.
@@ -292,21 +292,21 @@ pub enum Action {
     /// Resumes the paused workers.
     ResumeWorkers,
     /// Skews these nodes' clocks.
-    Skew(Vec<(Who, Skew)>),
+    Skew(Vec<(FaultTarget, Skew)>),
     /// Resets all clocks.
     ResetClock,
     /// Removes a node from the group and wipes it.
-    Shrink(Who),
+    Shrink(FaultTarget),
     /// Restarts these nodes one by one with the newer build, keeping their data.
-    Upgrade(Vec<Who>),
+    Upgrade(Vec<FaultTarget>),
     /// Restarts these nodes one by one with the older build.
-    Downgrade(Vec<Who>),
+    Downgrade(Vec<FaultTarget>),
     /// Damages a node's disk while it is down. The node is then removed until [`Action::Grow`].
-    DamageDisk(Who, Damage),
+    DamageDisk(FaultTarget, Damage),
     /// Adds the removed nodes again, without data.
     Grow,
     /// Injects a fault between clients and a node.
-    StartClientFault(Who, ClientFault),
+    StartClientFault(FaultTarget, ClientFault),
     /// Repairs all client links.
     StopClientFault,
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gossip_check::history::{self, Value};
 
-use super::{Action, ClientFault, Damage, How, PartitionShape, Schedule, Skew, SlowNodes, Step, Who};
+use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes, Step};
 
 /// The size limit for a schedule file, far above that of a week-long run.
 const MAX_BYTES: u64 = 256 << 20;
@@ -122,14 +122,14 @@ impl Parser<'_> {
         })
     }
 
-    fn who(&self, value: &Value) -> Result<Who> {
+    fn who(&self, value: &Value) -> Result<FaultTarget> {
         match value.items() {
-            Some([tag, otherwise]) if tag.name() == Some("leader") => Ok(Who::Leader(self.node(otherwise)?)),
-            _ => Ok(Who::Node(self.node(value)?)),
+            Some([tag, otherwise]) if tag.name() == Some("leader") => Ok(FaultTarget::Leader(self.node(otherwise)?)),
+            _ => Ok(FaultTarget::Node(self.node(value)?)),
         }
     }
 
-    fn all(&self, value: &Value) -> Result<Vec<Who>> {
+    fn all(&self, value: &Value) -> Result<Vec<FaultTarget>> {
         list(value)?.iter().map(|who| self.who(who)).collect()
     }
 
@@ -154,7 +154,7 @@ impl Parser<'_> {
         })
     }
 
-    fn skews(&self, value: &Value) -> Result<Vec<(Who, Skew)>> {
+    fn skews(&self, value: &Value) -> Result<Vec<(FaultTarget, Skew)>> {
         const YEAR_MS: i64 = 365 * 24 * 3_600_000;
         let skew = |(who, skew): (&Value, &Value)| {
             let wall_ms = number(field(skew, "wall-ms")?, -YEAR_MS..=YEAR_MS)?;
@@ -165,12 +165,12 @@ impl Parser<'_> {
     }
 }
 
-fn how(value: &Value) -> Result<How> {
+fn how(value: &Value) -> Result<LinkFault> {
     Ok(match tagged(value)? {
-        ("drop", _) => How::Drop,
-        ("tear", after) => How::Tear { after: unsigned(after, 0, u32::MAX)? },
-        ("delay", millis) => How::Delay { millis: unsigned(millis, 0, u32::MAX)? },
-        ("throttle", rate) => How::Throttle { bytes_per_second: unsigned(rate, 1, u32::MAX)? },
+        ("drop", _) => LinkFault::Drop,
+        ("tear", after) => LinkFault::Tear { after: unsigned(after, 0, u32::MAX)? },
+        ("delay", millis) => LinkFault::Delay { millis: unsigned(millis, 0, u32::MAX)? },
+        ("throttle", rate) => LinkFault::Throttle { bytes_per_second: unsigned(rate, 1, u32::MAX)? },
         _ => bail!("unknown link fault {value}"),
     })
 }

@@ -103,7 +103,7 @@ mod tests {
     use gossip_check::DRIFT_MARGIN_PPM;
 
     use super::*;
-    use crate::schedule::{Action, Who};
+    use crate::schedule::{Action, FaultTarget};
 
     fn build(nemesis: Nemesis, seed: u64, shape: Shape) -> Schedule {
         Planner::default().build(nemesis, seed, shape)
@@ -123,7 +123,7 @@ mod tests {
     const SHAPE: Shape = Shape { nodes: 3, workers: 10, time_limit_ms: 60_000, lease_ms: 2_000 };
 
     #[test]
-    fn the_same_seed_gives_the_same_schedule_and_another_seed_another() {
+    fn a_schedule_is_determined_by_its_seed() {
         for nemesis in Nemesis::ALL {
             let of = |seed| build(nemesis, seed, SHAPE).digest("");
             assert_eq!(of(7), of(7), "{}", nemesis.name());
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn several_come_by_turns_whatever_their_order_and_each_has_one_in_a_cycle() {
+    fn listed_nemeses_alternate_and_each_occurs_in_one_cycle() {
         let kill = Nemesis::KillRandomNode;
         let cut = Nemesis::PartitionRandomHalves;
         let both = Nemesis::turns(&[kill, Nemesis::None, cut, kill]);
@@ -177,7 +177,7 @@ mod tests {
                 let end = match &step.action {
                     Action::Pause(who) => {
                         nodes += 1;
-                        leader += u32::from(matches!(who[..], [Who::Leader(_)]));
+                        leader += u32::from(matches!(who[..], [FaultTarget::Leader(_)]));
                         steps[i..].iter().find(|s| s.action == Action::Resume)
                     }
                     Action::PauseWorkers(_) => {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_one_step_a_line() {
+    fn the_edn_has_one_step_per_line() {
         let schedule = build(Nemesis::PauseRandomNode, 1774, SHAPE);
         let text = schedule.to_edn();
         assert_eq!(text.lines().count(), schedule.steps.len());

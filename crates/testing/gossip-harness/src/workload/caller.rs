@@ -7,7 +7,7 @@ use gossip_check::history::Value;
 use gossip_check::service::Request;
 use gossip_client::{Client, Error, LogPlace, OpId, Options, Tls, with_place};
 
-use super::duplicates::{Duplicates, Late};
+use super::duplicates::{DuplicateDelay, Duplicates};
 use super::values::{Answered, log, with_answer};
 use crate::clock::Clock;
 use crate::recorder::{Call, Recorder};
@@ -159,7 +159,7 @@ impl Caller {
     pub(super) async fn send<T, F>(
         &mut self,
         asked: &Request,
-        late: Late,
+        late: DuplicateDelay,
         request: impl Fn(Client) -> F + Send + Sync + 'static,
     ) -> Outcome<T>
     where
@@ -205,7 +205,7 @@ impl Caller {
         &mut self,
         f: &'static str,
         value: Value,
-        late: Late,
+        late: DuplicateDelay,
         request: Arc<impl Fn(Client) -> F + Send + Sync + 'static>,
     ) where
         T: Answered + Send + 'static,
@@ -235,14 +235,14 @@ impl Caller {
     }
 
     /// The duplicate is sent immediately, a little later, or after the lease has expired.
-    fn duplicate_delay(&mut self, late: Late) -> Duration {
+    fn duplicate_delay(&mut self, late: DuplicateDelay) -> Duration {
         let lease = u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX);
         // A shard remembers its last 64 responses. This delay allows for 32 more operations.
         let soon = ((32_000.0 / self.rate) as u64).min(lease / 8);
         let most = match (late, self.dice.below(4)) {
             (_, 0) => 1,
-            (Late::PastTheLease, 1) => lease / 2,
-            (Late::PastTheLease, 2) => lease * 3 / 2,
+            (DuplicateDelay::PastTheLease, 1) => lease / 2,
+            (DuplicateDelay::PastTheLease, 2) => lease * 3 / 2,
             _ => soon,
         };
         Duration::from_millis(self.dice.below(most.max(1)))

@@ -7,7 +7,7 @@ use gossip_client::clock::Moment;
 use gossip_client::{Child, Client, Cursor, Grant, LeaseRef, OpId, ShardSpec, with_place};
 
 use super::caller::{Caller, Outcome};
-use super::duplicates::Late;
+use super::duplicates::DuplicateDelay;
 use super::reads::NodeAddress;
 use super::rotation::run_of;
 use super::values::{cursor, millis, range};
@@ -48,7 +48,7 @@ impl Caller {
         let asked = asked(run_of(&shard), op, mutation);
         let request = request!(shard, worker; client =>
             client.acquire(op, run_of(&shard), &shard, &worker, lease, wait));
-        self.send(&asked, Late::Soon, request).await
+        self.send(&asked, DuplicateDelay::Soon, request).await
     }
 
     /// Takes the lease of a free shard.
@@ -61,7 +61,7 @@ impl Caller {
         let run = run.to_owned();
         let asked = asked(&run, op, Mutation::Claim { worker: worker[..].into(), lease_ms: millis(lease) });
         let request = request!(run, worker; client => client.claim(op, &run, &worker, lease, wait));
-        self.send(&asked, Late::Soon, request).await
+        self.send(&asked, DuplicateDelay::Soon, request).await
     }
 
     /// Renews the lease. Returns the time until which the holder may rely on it.
@@ -73,7 +73,7 @@ impl Caller {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::Renew { lease_ms: millis(length) });
         let request = request!(lease; client => client.renew(op, run_of(&lease.shard), &lease, length));
-        self.send(&asked, Late::PastTheLease, request).await.map(|renewal| renewal.believed_until)
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await.map(|renewal| renewal.believed_until)
     }
 
     /// Moves the cursor, with a token that distinguishes this checkpoint from others at the same key.
@@ -86,7 +86,7 @@ impl Caller {
         let to = Cursor { key: at.to_vec(), token: id[id.len() - TOKEN..].to_vec() };
         let asked = under(op, &lease, Write::Checkpoint(cursor(&to)));
         let request = request!(lease, to; client => client.checkpoint(op, run_of(&lease.shard), &lease, to));
-        self.send(&asked, Late::PastTheLease, request).await.map(drop)
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await.map(drop)
     }
 
     /// Releases the lease.
@@ -98,7 +98,7 @@ impl Caller {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::Release);
         let request = request!(lease; client => client.release(op, run_of(&lease.shard), &lease));
-        self.send(&asked, Late::PastTheLease, request).await
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await
     }
 
     /// Finishes the shard.
@@ -109,7 +109,7 @@ impl Caller {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::Complete(None));
         let request = request!(lease; client => client.complete(op, run_of(&lease.shard), &lease, None));
-        self.send(&asked, Late::PastTheLease, request).await
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await
     }
 
     /// Parks the shard.
@@ -121,7 +121,7 @@ impl Caller {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::Park { reason: "looks odd".into() });
         let request = request!(lease; client => client.park(op, run_of(&lease.shard), &lease, "looks odd"));
-        self.send(&asked, Late::PastTheLease, request).await
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await
     }
 
     /// Makes a parked shard active.
@@ -133,7 +133,7 @@ impl Caller {
         let shard = shard.to_owned();
         let asked = asked(run_of(&shard), op, Mutation::Unpark { shard: shard[..].into() });
         let request = request!(shard; client => client.unpark(op, run_of(&shard), &shard));
-        self.send(&asked, Late::Soon, request).await
+        self.send(&asked, DuplicateDelay::Soon, request).await
     }
 
     /// Replaces the shard by its parts.
@@ -144,7 +144,7 @@ impl Caller {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::SplitReplace { cuts: cuts.iter().map(|cut| cut[..].into()).collect() });
         let request = request!(lease, cuts; client => client.split_replace(op, run_of(&lease.shard), &lease, cuts));
-        self.send(&asked, Late::PastTheLease, request).await
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await
     }
 
     /// Splits off the end of the shard's range.
@@ -155,7 +155,7 @@ impl Caller {
         let lease = lease.clone();
         let asked = under(op, &lease, Write::SplitResidual { at: at[..].into() });
         let request = request!(lease, at; client => client.split_residual(op, run_of(&lease.shard), &lease, at));
-        self.send(&asked, Late::PastTheLease, request).await
+        self.send(&asked, DuplicateDelay::PastTheLease, request).await
     }
 
     /// Creates and starts a run with these shards.
@@ -167,7 +167,7 @@ impl Caller {
         let name = run.to_owned();
         let asked = asked(run, create, Mutation::CreateRun { metadata: [].into() });
         let request = request!(name; client => client.create_run(create, &name, Vec::new()));
-        self.send(&asked, Late::Soon, request).await?;
+        self.send(&asked, DuplicateDelay::Soon, request).await?;
         self.start(run, shards).await
     }
 
@@ -205,7 +205,7 @@ impl Caller {
         };
         let asked = asked(&run, start, Mutation::Register { shards: shards.iter().map(root).collect(), start: true });
         let request = request!(run, shards; client => client.register_shards(start, &run, shards, true));
-        self.send(&asked, Late::Soon, request).await.map(drop)
+        self.send(&asked, DuplicateDelay::Soon, request).await.map(drop)
     }
 
     /// Ends a run in one of the three ways: `complete-run`, `fail-run`, `cancel-run`.
@@ -232,7 +232,7 @@ impl Caller {
                 }
             }
         };
-        self.send(&asked, Late::Soon, request).await.map(drop)
+        self.send(&asked, DuplicateDelay::Soon, request).await.map(drop)
     }
 
     /// Deletes a run.
@@ -244,7 +244,7 @@ impl Caller {
         let run = run.to_owned();
         let asked = asked(&run, op, Mutation::DeleteRun);
         let request = request!(run; client => client.delete_run(op, &run));
-        self.send(&asked, Late::Soon, request).await
+        self.send(&asked, DuplicateDelay::Soon, request).await
     }
 
     /// Begins an unfenced critical section.

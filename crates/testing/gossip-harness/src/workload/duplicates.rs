@@ -78,7 +78,7 @@ impl Duplicates {
 
 /// How late a duplicate may come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Late {
+pub(super) enum DuplicateDelay {
     /// Within the time for which the service remembers the op id. Later, a request without a fence would count as a new
     /// request.
     Soon,

@@ -21,7 +21,7 @@ fn place(key: &[u8]) -> u64 {
 
 /// The unprocessed part of a range: the positions after the cursor and before the end.
 #[derive(Clone, Debug)]
-pub(super) struct Rest {
+pub(super) struct RemainingKeys {
     root: u16,
     /// The first position in the range.
     start: u64,
@@ -31,13 +31,13 @@ pub(super) struct Rest {
     pub(super) end: u64,
 }
 
-impl Rest {
+impl RemainingKeys {
     pub(super) fn of(range: &Range, cursor: Option<&[u8]>) -> Self {
         let root = root_of(&range.start);
         let same_root = range.end.len() == 6 && root_of(&range.end) == root;
         let end = if same_root { place(&range.end) } else { SPAN };
         let start = place(&range.start);
-        Rest { root, start, done: start.max(cursor.map_or(0, place)), end }
+        RemainingKeys { root, start, done: start.max(cursor.map_or(0, place)), end }
     }
 
     /// The number of remaining positions.
@@ -80,13 +80,13 @@ mod tests {
     #[test]
     fn remaining_keys_are_after_the_cursor_and_inside_the_range() {
         let range = root_range(3, 5);
-        let fresh = Rest::of(&range, None);
+        let fresh = RemainingKeys::of(&range, None);
         assert_eq!(fresh.left(), SPAN - 1);
         let cursor = fresh.key(7);
         assert!(cursor > range.start && cursor < range.end);
-        let rest = Rest::of(&range, Some(&cursor));
+        let rest = RemainingKeys::of(&range, Some(&cursor));
         assert!(rest.key(1) > cursor);
-        let left = Rest::of(&Range::new(range.start.clone(), fresh.key(10)), Some(&cursor));
+        let left = RemainingKeys::of(&Range::new(range.start.clone(), fresh.key(10)), Some(&cursor));
         assert_eq!(left.left(), 2);
         assert!(left.key(2) < fresh.key(10));
         assert_eq!(left.outside(), Some(fresh.key(10)));

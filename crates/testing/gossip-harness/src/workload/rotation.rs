@@ -50,7 +50,7 @@ pub(super) struct Rotate {
 
 /// A sequence of runs that replace each other.
 #[derive(Debug)]
-struct Line {
+struct RunSequence {
     name: &'static str,
     roots: usize,
     /// The number of sessions after which a run is replaced, or 0 for never.
@@ -64,9 +64,9 @@ struct Line {
     moving: bool,
 }
 
-impl Line {
+impl RunSequence {
     fn new(name: &'static str, roots: usize, sessions: u64) -> Self {
-        Line { name, roots, sessions, current: 0, newest: 0, begun: 0, moving: false }
+        RunSequence { name, roots, sessions, current: 0, newest: 0, begun: 0, moving: false }
     }
 
     fn run(&self, number: u64) -> String {
@@ -97,8 +97,8 @@ impl Line {
 
 #[derive(Debug)]
 struct State {
-    main: Line,
-    side: Option<Line>,
+    main: RunSequence,
+    side: Option<RunSequence>,
     /// Every shard that has appeared in a response.
     shards: BTreeSet<String>,
     parked: BTreeSet<String>,
@@ -118,8 +118,8 @@ pub struct Rotation(Arc<Mutex<State>>);
 impl Rotation {
     /// The state before any run exists.
     pub fn new(mix: &Mix) -> Self {
-        let side = (mix.side_roots > 0).then(|| Line::new(SIDE, mix.side_roots, mix.side_sessions));
-        let main = Line::new(MAIN, mix.roots, mix.sessions);
+        let side = (mix.side_roots > 0).then(|| RunSequence::new(SIDE, mix.side_roots, mix.side_sessions));
+        let main = RunSequence::new(MAIN, mix.roots, mix.sessions);
         let shards = BTreeSet::new();
         let parked = BTreeSet::new();
         let throwaway = BTreeSet::new();
@@ -213,7 +213,7 @@ mod tests {
     use crate::workload::Kind;
 
     #[test]
-    fn the_run_of_roots_and_of_children_is_in_the_name() {
+    fn the_run_is_derived_from_root_and_child_shard_names() {
         assert_eq!(run_of(&root_name("main-3", 17)), "main-3");
         assert_eq!(run_of("side-12-4~9"), "side-12");
     }

@@ -164,7 +164,7 @@ mod tests {
     use crate::workload::Kind;
 
     #[test]
-    fn intents_depend_on_the_seed_alone() {
+    fn planned_sessions_depend_only_on_the_seed() {
         for &kind in Kind::ALL {
             let mix = kind.mix();
             assert_eq!(mix.intents(7, 4), mix.intents(7, 4));

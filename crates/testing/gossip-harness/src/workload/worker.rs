@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::caller::{Caller, Outcome};
-use super::keys::Rest;
+use super::keys::RemainingKeys;
 use super::reads::NodeAddress;
 use super::rotation::{Rotate, Rotation, root_name, roots};
 use super::session::{Extra, Finish, Mix, Session};
@@ -51,18 +51,18 @@ pub async fn register(caller: &mut Caller, rotation: &Rotation) -> Outcome<()> {
 }
 
 /// A lease under which the worker works.
-struct Holding {
+struct HeldLease {
     lease: LeaseRef,
     believed_until: Moment,
-    rest: Rest,
+    rest: RemainingKeys,
     /// The op id of the newest checkpoint, or of the grant if there is no checkpoint yet.
     op: OpId,
 }
 
-impl Holding {
+impl HeldLease {
     fn of(op: OpId, grant: &Grant) -> Self {
-        let rest = Rest::of(&grant.range, grant.cursor.as_ref().map(|cursor| &cursor.key[..]));
-        Holding { lease: grant.lease.clone(), believed_until: grant.believed_until, rest, op }
+        let rest = RemainingKeys::of(&grant.range, grant.cursor.as_ref().map(|cursor| &cursor.key[..]));
+        HeldLease { lease: grant.lease.clone(), believed_until: grant.believed_until, rest, op }
     }
 
     /// How much longer the holder may rely on its lease.
@@ -144,7 +144,7 @@ impl Worker {
             }
         };
         self.rotation.saw(&grant.lease.shard);
-        let mut holding = Holding::of(op, &grant);
+        let mut holding = HeldLease::of(op, &grant);
         let worked = self.work(&mut session, &mut holding, pace).await;
         let finished = match worked {
             Ok(()) => self.finish(&mut session, &mut holding, pace).await,
@@ -198,7 +198,7 @@ impl Worker {
         }
     }
 
-    async fn work(&mut self, session: &mut Session, holding: &mut Holding, pace: &RateLimiter) -> Outcome<()> {
+    async fn work(&mut self, session: &mut Session, holding: &mut HeldLease, pace: &RateLimiter) -> Outcome<()> {
         for step in 0..session.checkpoints {
             if session.section {
                 self.section(holding).await;
@@ -227,7 +227,7 @@ impl Worker {
     }
 
     /// Occasionally sends a cursor that moves back or is out of range.
-    async fn wrong_cursor(&mut self, dice: &mut Stream, holding: &Holding) {
+    async fn wrong_cursor(&mut self, dice: &mut Stream, holding: &HeldLease) {
         let at = match dice.below(16) {
             0 => holding.rest.behind(),
             1 => holding.rest.outside(),
@@ -243,7 +243,7 @@ impl Worker {
     /// Works in steps, and checks the local lease deadline after each step and before leaving. The worker can be paused inside.
     /// The section's true times are recorded, and it must not overlap another. A section that runs past the deadline is recorded
     /// as failed, because work after the last check is at the holder's risk.
-    async fn section(&mut self, holding: &Holding) {
+    async fn section(&mut self, holding: &HeldLease) {
         const STEPS: u32 = 4;
         let left = holding.left();
         if left < self.lease / 10 {
@@ -277,7 +277,7 @@ impl Worker {
         }
     }
 
-    async fn finish(&mut self, session: &mut Session, holding: &mut Holding, pace: &RateLimiter) -> Outcome<()> {
+    async fn finish(&mut self, session: &mut Session, holding: &mut HeldLease, pace: &RateLimiter) -> Outcome<()> {
         let rest = holding.rest.left();
         let dice = &mut session.dice;
         if session.finish == Finish::Zombie {

@@ -11,29 +11,29 @@ use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Level 1: no faults.
-    Sunny,
+    NoFaults,
     /// Level 2: combinations of the faults that a well-maintained cluster encounters.
-    Stormy,
+    CommonFaults,
     /// Level 3: all faults, at a higher frequency. In some seeds, clocks drift beyond the margin.
-    Radioactive,
+    AllFaults,
     /// The seed chooses a random subset of the faults.
     Swarm,
 }
 
 impl Level {
     /// All levels.
-    pub const ALL: [Level; 4] = [Level::Sunny, Level::Stormy, Level::Radioactive, Level::Swarm];
+    pub const ALL: [Level; 4] = [Level::NoFaults, Level::CommonFaults, Level::AllFaults, Level::Swarm];
 
     /// The faults that may occur at this level.
     pub fn faults(self) -> FaultSet {
         match self {
-            Level::Sunny => FaultSet::NONE,
-            Level::Stormy => {
+            Level::NoFaults => FaultSet::NONE,
+            Level::CommonFaults => {
                 [Fault::FlippedBit, Fault::DiskFull, Fault::FailedSync, Fault::WildRate, Fault::SetBackDisk]
                     .into_iter()
                     .fold(FaultSet::all(), FaultSet::without)
             }
-            Level::Radioactive | Level::Swarm => FaultSet::all(),
+            Level::AllFaults | Level::Swarm => FaultSet::all(),
         }
     }
 }
@@ -41,9 +41,9 @@ impl Level {
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Level::Sunny => "1",
-            Level::Stormy => "2",
-            Level::Radioactive => "3",
+            Level::NoFaults => "1",
+            Level::CommonFaults => "2",
+            Level::AllFaults => "3",
             Level::Swarm => "swarm",
         })
     }
@@ -54,9 +54,9 @@ impl FromStr for Level {
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
-            "1" | "sunny" => Ok(Level::Sunny),
-            "2" | "stormy" => Ok(Level::Stormy),
-            "3" | "radioactive" => Ok(Level::Radioactive),
+            "1" | "sunny" => Ok(Level::NoFaults),
+            "2" | "stormy" => Ok(Level::CommonFaults),
+            "3" | "radioactive" => Ok(Level::AllFaults),
             "swarm" => Ok(Level::Swarm),
             other => Err(format!("level {other:?} must be 1, 2, 3 or swarm")),
         }
@@ -202,7 +202,7 @@ impl Options {
         let mut rng = Rng::stream(seed, Subject::Options);
         let drawn = if rng.chance(400_000) { 5 } else { 3 };
         let faults = draw_faults(&mut rng, seed, level);
-        let intensity = if level == Level::Radioactive { 4 } else { 1 };
+        let intensity = if level == Level::AllFaults { 4 } else { 1 };
         let (workers, steps, fault_phase) = match length {
             Length::Short => (8, 12, SECOND),
             Length::Normal => (rng.within(4, 12) as usize, rng.within(15, 40) as u32, rng.within(5, 15) * SECOND),
@@ -294,7 +294,7 @@ fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
 
 /// An upgrade kills nodes, so fault level 1 has no upgrades.
 fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
-    let quiet = level == Level::Sunny || length == Length::Short;
+    let quiet = level == Level::NoFaults || length == Length::Short;
     let upgraded = !quiet && Rng::stream(seed, Subject::Upgrade).chance(300_000);
     if upgraded { Builds::Upgraded } else { Builds::New }
 }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use super::database::DatabaseFile;
 use crate::faults::{Fault, FaultSet};
-use crate::reach::Reach;
+use crate::reach::RunCoverage;
 use crate::rng::Rng;
 
 /// The unit in which a write is torn. It is smaller than on real disks, because simulated records are small.
@@ -38,7 +38,7 @@ impl Inode {
         }
     }
 
-    pub(super) fn lose_power(&mut self, rng: &mut Rng, faults: FaultSet, reach: &mut Reach) {
+    pub(super) fn lose_power(&mut self, rng: &mut Rng, faults: FaultSet, reach: &mut RunCoverage) {
         let unsynced = match self {
             Inode::Directory(directory) => directory.unsynced.len(),
             Inode::File(file) => file.unsynced.len(),

@@ -18,7 +18,7 @@ use gossip_storage::StoreError;
 use gossip_storage::backend::{Backend, Database, File, Items, OpenMode};
 
 use crate::faults::FaultSet;
-use crate::reach::Reach;
+use crate::reach::RunCoverage;
 use crate::rng::{Rng, mix};
 use database::DatabaseFile;
 use inode::{Directory, Inode, RegularFile};
@@ -111,7 +111,7 @@ impl SimFs {
     }
 
     /// Empties the cache. `faults` says what may happen to unsynced data; without any of them all of it survives.
-    pub fn lose_power(&self, rng: &mut Rng, faults: FaultSet, reach: &mut Reach) {
+    pub fn lose_power(&self, rng: &mut Rng, faults: FaultSet, reach: &mut RunCoverage) {
         self.clear_failures();
         let mut state = self.state();
         state.inodes.iter_mut().for_each(|inode| inode.lose_power(rng, faults, reach));

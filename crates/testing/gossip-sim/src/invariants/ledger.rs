@@ -1,7 +1,7 @@
 //! Checks that all nodes apply the same entries. The first node to apply an index records it in the ledger. Every other node must
 //! apply the same command with the same timestamp and get the same result, even after restarts.
 //!
-//! [`Watched`] wraps the real state machine, and reports each node's entries to the ledger.
+//! [`CheckedStateMachine`] wraps the real state machine, and reports each node's entries to the ledger.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -219,17 +219,17 @@ impl Record {
 
 /// Wraps the real state machine, and reports to the ledger.
 #[derive(Debug)]
-pub struct Watched {
+pub struct CheckedStateMachine {
     state: State,
     /// The log index of the last applied command.
     applied: u64,
     ledger: Rc<RefCell<Ledger>>,
 }
 
-impl Watched {
+impl CheckedStateMachine {
     /// A new node's state.
     pub fn new(state: State, ledger: Rc<RefCell<Ledger>>) -> Self {
-        Watched { state, applied: 0, ledger }
+        CheckedStateMachine { state, applied: 0, ledger }
     }
 
     /// The wrapped state machine.
@@ -243,7 +243,7 @@ impl Watched {
     }
 }
 
-impl StateMachine for Watched {
+impl StateMachine for CheckedStateMachine {
     type Command = Command;
     type Answer = Outcome;
     type Query = TenantQuery;

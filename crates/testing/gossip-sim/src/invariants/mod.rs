@@ -29,7 +29,7 @@ pub mod model;
 use std::fmt;
 
 pub use elections::Elections;
-pub use ledger::{Effect, Ledger, Watched};
+pub use ledger::{CheckedStateMachine, Effect, Ledger};
 pub use logs::Logs;
 
 /// The rules, by the names of the table above.

@@ -11,7 +11,7 @@ use crate::faults::Fault;
 use crate::faults::options::Options;
 use crate::faults::schedule::Action;
 use crate::faults::triggered::Trigger;
-use crate::invariants::Watched;
+use crate::invariants::CheckedStateMachine;
 use crate::rng::{Rng, Subject};
 
 /// For this long before a paused node resumes, workers prefer it for their reads.
@@ -69,7 +69,7 @@ enum Source {
 }
 
 impl Source {
-    fn of(input: &Input<Watched>) -> Self {
+    fn of(input: &Input<CheckedStateMachine>) -> Self {
         match input {
             Input::Message(message) => Source::Peer(message.from),
             Input::Submit { .. } | Input::Query { .. } | Input::Change { .. } | Input::Cancel(_) => Source::Clients,
@@ -155,7 +155,11 @@ impl World {
 
     /// Splits the backlog of a paused process into the batches in which it is handled. A real process reads its connections in any order.
     /// One more batch may hold late duplicates of the messages from before the pause.
-    pub(super) fn backlog_batches(&mut self, node: usize, backlog: Vec<Input<Watched>>) -> Vec<Vec<Input<Watched>>> {
+    pub(super) fn backlog_batches(
+        &mut self,
+        node: usize,
+        backlog: Vec<Input<CheckedStateMachine>>,
+    ) -> Vec<Vec<Input<CheckedStateMachine>>> {
         if !self.options.faults.has(Fault::ResumeBacklog) || self.delays.rng.chance(250_000) {
             return vec![backlog];
         }

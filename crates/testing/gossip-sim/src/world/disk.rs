@@ -20,7 +20,7 @@ use crate::faults::options::{DiskOptions, Options};
 use crate::faults::{Fault, FaultSet};
 use crate::fs::{Failure, SimFs};
 use crate::invariants::{Checked, Rule, Violation, ensure};
-use crate::reach::Reach;
+use crate::reach::RunCoverage;
 use crate::rng::{Rng, Subject};
 
 /// The storage of a running process.
@@ -175,7 +175,7 @@ impl Disk {
     }
 
     /// Starts the next batch, unless one is in progress. Returns how long it will take.
-    pub fn begin_sync(&mut self, reach: &mut Reach) -> Option<Nanos> {
+    pub fn begin_sync(&mut self, reach: &mut RunCoverage) -> Option<Nanos> {
         let store = self.store.as_mut().filter(|store| store.syncing.is_empty() && !store.waiting.is_empty())?;
         store.syncing = std::mem::take(&mut store.waiting);
         if self.slowness > 1 {
@@ -188,7 +188,7 @@ impl Disk {
     ///
     /// # Errors
     /// The write failed, and the process must exit.
-    pub fn end_sync(&mut self, level: Level, reach: &mut Reach) -> Result<Ticket, StoreError> {
+    pub fn end_sync(&mut self, level: Level, reach: &mut RunCoverage) -> Result<Ticket, StoreError> {
         if std::mem::take(&mut self.fail_next) {
             reach.fault(Fault::FailedSync);
             self.fs.fail_next_sync();
@@ -221,7 +221,7 @@ impl Disk {
     }
 
     /// The machine loses power, possibly in the middle of a batch.
-    pub fn crash(&mut self, reach: &mut Reach) {
+    pub fn crash(&mut self, reach: &mut RunCoverage) {
         if let Some(mut store) = self.store.take() {
             // The storage thread may already have started a batch that the core does not know about.
             let batch = if store.syncing.is_empty() { store.waiting } else { store.syncing };

@@ -42,7 +42,7 @@ use crate::faults::schedule::Planned;
 use crate::history::Recorder;
 use crate::invariants::model::LeaseId;
 use crate::invariants::{Checked, Elections, Ledger, Logs, Rule, Violation};
-use crate::reach::{Event as Rare, Reach};
+use crate::reach::{Event as Rare, RunCoverage};
 use crate::rng::{Rng, Subject};
 use crate::trace::Trace;
 use delays::Delays;
@@ -231,7 +231,7 @@ pub struct World {
     violation: Option<Violation>,
     done: bool,
     /// The run's coverage.
-    pub reach: Reach,
+    pub reach: RunCoverage,
     /// The event trace.
     pub trace: Trace,
     /// The history of client operations and faults.
@@ -251,7 +251,7 @@ impl World {
         for machine in &mut machines {
             machine.disk.format(&record);
         }
-        let mut reach = Reach::default();
+        let mut reach = RunCoverage::default();
         let workers: Vec<Worker> = (0..=options.workers).map(|place| Worker::new(&options, place)).collect();
         let of_nodes = machines.iter().map(|machine| rate_fault(machine.clock.rate(), Fault::NodeRate));
         let of_workers = workers.iter().map(|worker| rate_fault(worker.clock.rate(), Fault::WorkerRate));

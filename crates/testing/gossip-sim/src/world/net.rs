@@ -3,7 +3,7 @@
 use super::queue::Nanos;
 use crate::faults::Fault;
 use crate::faults::options::{NetOptions, Options};
-use crate::reach::Reach;
+use crate::reach::RunCoverage;
 use crate::rng::{Rng, Subject};
 
 /// The delays after which a message and its duplicate arrive.
@@ -62,7 +62,7 @@ impl Net {
     }
 
     /// Decides whether and when a message between two nodes arrives.
-    pub fn send(&mut self, now: Nanos, from: usize, to: usize, reach: &mut Reach) -> Delivery {
+    pub fn send(&mut self, now: Nanos, from: usize, to: usize, reach: &mut RunCoverage) -> Delivery {
         let options = self.options;
         let link = self.link(from, to);
         if !link.cuts.is_empty() {
@@ -93,7 +93,7 @@ impl Net {
 
     /// The latency of a client's request or of its response, or `None` if it is lost. These messages are never duplicated,
     /// because they are sent over connections.
-    pub fn call(&mut self, client: usize, reach: &mut Reach) -> Option<Nanos> {
+    pub fn call(&mut self, client: usize, reach: &mut RunCoverage) -> Option<Nanos> {
         let options = self.options;
         if self.worker_cuts[client] > 0 {
             reach.fault(Fault::CutWorker);

@@ -23,16 +23,16 @@ use super::queue::Nanos;
 use super::set_back::Copies;
 use crate::faults::Fault;
 use crate::faults::options::Options;
-use crate::invariants::{Ledger, Watched};
+use crate::invariants::{CheckedStateMachine, Ledger};
 use crate::rng::{Rng, Subject};
 
 /// The tenants' quotas. The run quota is small, so that workers hit it.
 pub(super) const ALLOWED: service::Quotas = service::Quotas { runs: 12, shards: 1_000_000 };
 
 /// An empty state machine that reports to the ledger.
-pub(super) fn empty_state(planted: Planted, ledger: &Rc<RefCell<Ledger>>) -> Watched {
+pub(super) fn empty_state(planted: Planted, ledger: &Rc<RefCell<Ledger>>) -> CheckedStateMachine {
     let quotas = Quotas { runs_per_tenant: ALLOWED.runs as u64, shards_per_tenant: ALLOWED.shards };
-    Watched::new(State::new(quotas, planted), Rc::clone(ledger))
+    CheckedStateMachine::new(State::new(quotas, planted), Rc::clone(ledger))
 }
 
 /// The client that waits for a response, and the id of its attempt.
@@ -45,7 +45,7 @@ pub(super) struct Caller {
 /// A running process.
 #[derive(Debug)]
 pub(super) struct Process {
-    pub(super) group: Group<Watched>,
+    pub(super) group: Group<CheckedStateMachine>,
     pub(super) outbox: Outbox<Box<Message>>,
     /// The index of a received snapshot that is not applied yet.
     pub(super) installing: Option<u64>,
@@ -53,7 +53,7 @@ pub(super) struct Process {
     pub(super) last_contact: BTreeMap<NodeId, Time>,
     pub(super) calls: BTreeMap<Token, Caller>,
     /// The inputs that arrived during a pause. `None` if the process is running.
-    pub(super) stopped: Option<Vec<Input<Watched>>>,
+    pub(super) stopped: Option<Vec<Input<CheckedStateMachine>>>,
     /// The last messages that the process has handled. The network may deliver them again.
     pub(super) received: VecDeque<Message>,
     /// The number of outputs left before the process is killed.
@@ -68,7 +68,7 @@ pub(super) struct Process {
 }
 
 impl Process {
-    pub(super) fn record_contact(&mut self, input: &Input<Watched>, now: Time) {
+    pub(super) fn record_contact(&mut self, input: &Input<CheckedStateMachine>, now: Time) {
         if let Input::Message(message) = input {
             self.last_contact.insert(message.from, now);
         }

@@ -9,7 +9,7 @@ use super::queue::{MILLI, Nanos, SECOND};
 use super::request::Request;
 use super::{Event, World, address};
 use crate::faults::Fault;
-use crate::invariants::{Rule, Violation, Watched};
+use crate::invariants::{CheckedStateMachine, Rule, Violation};
 
 /// How often the operator checks the replacement's progress.
 const POLL_INTERVAL: Nanos = 60 * MILLI;
@@ -97,7 +97,9 @@ impl World {
         let Some(Replacement { place, stage: Stage::CatchesUp, .. }) = self.replacement else { return };
         let group = |place: usize| self.machines[place].process.as_ref().map(|process| &process.group);
         let id = self.machines[place].id;
-        let votes = |group: &Group<Watched>| group.members().nodes.iter().any(|member| member.id == id && member.voter);
+        let votes = |group: &Group<CheckedStateMachine>| {
+            group.members().nodes.iter().any(|member| member.id == id && member.voter)
+        };
         if group(leader).is_some_and(votes) && group(place).is_some_and(|group| group.status().last_index == 0) {
             self.fail(Violation::new(Rule::Voters, format!("n{} is a voter but has no data", place + 1)));
         }

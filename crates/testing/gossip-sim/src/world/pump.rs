@@ -10,7 +10,7 @@ use super::queue::{MILLI, Nanos};
 use super::request::{Reply, Request};
 use super::{Event, World};
 use crate::faults::Fault;
-use crate::invariants::Watched;
+use crate::invariants::CheckedStateMachine;
 use crate::invariants::model::check_validation;
 use crate::reach::Event as Rare;
 use gossip_core::consensus::Consistency;
@@ -21,7 +21,7 @@ const BACKLOG: usize = 4096;
 
 impl World {
     /// Passes one input to a machine's process, if it has one.
-    pub(super) fn input(&mut self, place: usize, input: Input<Watched>) {
+    pub(super) fn input(&mut self, place: usize, input: Input<CheckedStateMachine>) {
         let now = self.queue.now();
         let machine = &mut self.machines[place];
         let Some(process) = &mut machine.process else { return };

@@ -12,7 +12,7 @@ use gossip_core::mutants::Planted;
 
 use super::node::{ALLOWED, empty_state};
 use super::{World, address};
-use crate::invariants::{Checked, Ledger, Rule, Violation, Watched, ensure};
+use crate::invariants::{Checked, CheckedStateMachine, Ledger, Rule, Violation, ensure};
 use crate::reach::Event as Rare;
 
 /// How far a restore advances the log index. It exceeds the length of any simulated log.
@@ -44,7 +44,8 @@ impl World {
         let record =
             Group::successor_record(&members, &backup, empty(), backup.index + INDEX_GAP).map_err(restore_failed)?;
         let disk = Recovered { snapshot: Some(record), ..Recovered::default() };
-        let group: Group<Watched> = Group::read_through(disk, empty()).map_err(|e| restore_failed(e.to_string()))?;
+        let group: Group<CheckedStateMachine> =
+            Group::read_through(disk, empty()).map_err(|e| restore_failed(e.to_string()))?;
         let mut successor = Successor { state: group.machine().state().clone(), index: group.status().applied };
         let running = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         let last_index = running.map(|process| process.group.status().last_index).max().unwrap_or(0);

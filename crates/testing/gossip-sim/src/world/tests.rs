@@ -8,7 +8,7 @@ use crate::run::Plan;
 /// No process ever starts and no worker has a step to take, so the event queue empties during the fault phase.
 #[test]
 fn an_empty_event_queue_is_a_liveness_violation() {
-    let options = Options { steps: 0, ..Plan::new(1, Level::Sunny, Length::Short).options() };
+    let options = Options { steps: 0, ..Plan::new(1, Level::NoFaults, Length::Short).options() };
     let never = Planned { at: SECOND, lasts: SECOND, fault: Fault::Crash, action: Action::Nothing };
     let mut world = World::new(WorldConfig {
         options,

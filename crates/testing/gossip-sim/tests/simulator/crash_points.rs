@@ -8,7 +8,7 @@ use gossip_core::level::Level;
 use gossip_core::mutants::Planted;
 use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::fs::{Failure, SimFs};
-use gossip_sim::reach::Reach;
+use gossip_sim::reach::RunCoverage;
 use gossip_sim::rng::{Rng, Subject};
 use gossip_storage::backend::OpenMode;
 use gossip_storage::{Backend, DataDir, Disk, Identity, Opened, Sizes, StoreError, clear, look, salvage};
@@ -100,7 +100,11 @@ fn run(fs: &SimFs, steps: &[Step]) -> usize {
 }
 
 fn lose_power(fs: &SimFs, seed: u64) {
-    fs.lose_power(&mut Rng::stream(seed, Subject::Disk(0)), FaultSet::of(&Fault::POWER_LOSS), &mut Reach::default());
+    fs.lose_power(
+        &mut Rng::stream(seed, Subject::Disk(0)),
+        FaultSet::of(&Fault::POWER_LOSS),
+        &mut RunCoverage::default(),
+    );
 }
 
 fn recovered(fs: &SimFs, context: &str) -> Recovered {
@@ -136,7 +140,7 @@ fn at_every_operation(steps: &[Step], failure: Failure, check: impl Fn(&SimFs, u
 }
 
 #[test]
-fn the_life_creates_and_removes_segments() {
+fn the_scenario_creates_and_removes_segments() {
     let steps = scenario();
     let mut seen = std::collections::BTreeSet::new();
     let mut left = Vec::new();

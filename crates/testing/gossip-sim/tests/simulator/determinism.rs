@@ -28,14 +28,14 @@ fn the_same_seed_twice_gives_the_same_trace_and_history() {
 #[test]
 fn different_seeds_give_different_runs() {
     let digests: std::collections::BTreeSet<u64> =
-        (1..=8).map(|seed| run(&plan(seed, Level::Stormy, Length::Short)).digest).collect();
+        (1..=8).map(|seed| run(&plan(seed, Level::CommonFaults, Length::Short)).digest).collect();
     assert_eq!(digests.len(), 8);
 }
 
 #[test]
 fn a_readable_trace_changes_nothing() {
-    let traced = run(&plan(5, Level::Stormy, Length::Short));
-    let untraced = run(&Plan::new(5, Level::Stormy, Length::Short));
+    let traced = run(&plan(5, Level::CommonFaults, Length::Short));
+    let untraced = run(&Plan::new(5, Level::CommonFaults, Length::Short));
     assert_eq!((traced.digest, traced.stats), (untraced.digest, untraced.stats));
     assert!(untraced.trace.is_empty());
 }
@@ -112,8 +112,8 @@ fn the_swarm_flag_overrides_a_level_from_the_environment() {
 
 #[test]
 fn unchecked_invariants_and_empty_runs_are_detected() {
-    let plan = |seed| Plan::new(seed, Level::Sunny, Length::Short);
-    let mut result = gossip_sim::sweep::sweep(Level::Sunny, 1, gossip_sim::sweep::Limit::Seeds(2), plan);
+    let plan = |seed| Plan::new(seed, Level::NoFaults, Length::Short);
+    let mut result = gossip_sim::sweep::sweep(Level::NoFaults, 1, gossip_sim::sweep::Limit::Seeds(2), plan);
     assert!(result.failures.is_empty());
     result.judged.fill(1);
     assert_eq!(result.unjudged(), Vec::<&str>::new());

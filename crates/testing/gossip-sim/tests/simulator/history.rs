@@ -17,7 +17,7 @@ fn a_history_that_is_read_back_gets_the_same_verdict() {
     let mut skewed = 0;
     let mut beyond_margin = 0;
     for seed in SEEDS {
-        let outcome = run(&Plan::new(seed, Level::Radioactive, mixed(seed)));
+        let outcome = run(&Plan::new(seed, Level::AllFaults, mixed(seed)));
         assert_eq!(outcome.violation, None, "seed {seed}");
         let mut bytes = Vec::new();
         write(&mut bytes, &outcome.history).expect("writing to memory succeeds");
@@ -40,7 +40,7 @@ fn a_history_that_is_read_back_gets_the_same_verdict() {
 fn faults_are_recorded_under_the_names_that_all_tiers_use() {
     let mut recorded: Vec<String> = Vec::new();
     for seed in (4..200).step_by(4) {
-        let outcome = run(&Plan::new(seed, Level::Radioactive, mixed(seed)));
+        let outcome = run(&Plan::new(seed, Level::AllFaults, mixed(seed)));
         recorded.extend(outcome.history.iter().filter(|op| op.process == Process::Nemesis).map(|op| op.f.to_string()));
     }
     let names =
@@ -60,7 +60,7 @@ fn answered(op: &Op) -> Option<(&str, &str)> {
 fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
     let mut recorded: BTreeMap<String, u32> = BTreeMap::new();
     for seed in (4..400).step_by(4) {
-        let outcome = run(&Plan::new(seed, Level::Stormy, mixed(seed)));
+        let outcome = run(&Plan::new(seed, Level::CommonFaults, mixed(seed)));
         let heal = outcome.history.iter().position(|op| op.f == "heal").expect("the fault phase ended");
         let mut creation_ids = BTreeSet::new();
         let mut registered = BTreeMap::new();

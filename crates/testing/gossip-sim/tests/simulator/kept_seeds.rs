@@ -8,7 +8,7 @@
 //! in 500,000 hit it. If that seed stops working, delete its row: the core has its own test.
 
 use gossip_core::mutants::{Mutant as M, Planted};
-use gossip_sim::faults::options::Level::{self, Radioactive, Stormy};
+use gossip_sim::faults::options::Level::{self, AllFaults, CommonFaults};
 use gossip_sim::faults::options::{Builds, Length};
 use gossip_sim::faults::{Fault, FaultSet};
 use gossip_sim::run::{Outcome, Plan, run};
@@ -17,10 +17,10 @@ use gossip_sim::run::{Outcome, Plan, run};
 type Row = (M, Level, &'static [u64], &'static str);
 
 const KEPT: [Row; 4] = [
-    (M::EntriesJoinedUnfollowed, Stormy, &[2700], "stopped: "),
-    (M::EntriesJoinedUnfollowed, Radioactive, &[138, 1165], "stopped: "),
-    (M::CampaignsWhileInstalling, Stormy, &[257, 1791], "panic: unexpected error getting unapplied entries"),
-    (M::LivesShareIncarnations, Stormy, &[90172168], "G1: nodes n2 and n3 end with different views"),
+    (M::EntriesJoinedUnfollowed, CommonFaults, &[2700], "stopped: "),
+    (M::EntriesJoinedUnfollowed, AllFaults, &[138, 1165], "stopped: "),
+    (M::CampaignsWhileInstalling, CommonFaults, &[257, 1791], "panic: unexpected error getting unapplied entries"),
+    (M::LivesShareIncarnations, CommonFaults, &[90172168], "G1: nodes n2 and n3 end with different views"),
 ];
 
 fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
@@ -46,12 +46,12 @@ fn regression_seeds_pass() {
 /// In this seed the leader's clock runs 60 % fast, so the holders' lease intervals may overlap.
 #[test]
 fn clock_skew_of_a_stopped_node_is_recorded_in_the_history() {
-    assert_eq!(run(&Plan::new(261_243_945, Radioactive, Length::Short)).violation, None);
+    assert_eq!(run(&Plan::new(261_243_945, AllFaults, Length::Short)).violation, None);
 }
 
 #[test]
 fn a_retry_in_the_first_millisecond_is_recorded_as_a_retry() {
-    assert_eq!(run(&Plan::new(300_074_920, Stormy, Length::Short)).violation, None);
+    assert_eq!(run(&Plan::new(300_074_920, CommonFaults, Length::Short)).violation, None);
 }
 
 #[test]
@@ -61,8 +61,8 @@ fn a_node_is_not_downgraded_after_a_replacement_has_let_the_level_rise() {
 
 #[test]
 fn a_paused_run_is_finished_although_the_leaders_clock_is_slow() {
-    assert_eq!(run(&Plan::new(5_186_951_600, Radioactive, Length::Normal)).violation, None);
-    assert_eq!(run(&Plan::new(7_100_002_977, Radioactive, Length::Short)).violation, None);
+    assert_eq!(run(&Plan::new(5_186_951_600, AllFaults, Length::Normal)).violation, None);
+    assert_eq!(run(&Plan::new(7_100_002_977, AllFaults, Length::Short)).violation, None);
 }
 
 #[cfg(feature = "mutants")]
@@ -73,7 +73,7 @@ mod mutants {
     #[test]
     fn a_reused_read_context_causes_a_stale_read() {
         for seed in [91_000_095, 91_000_176, 91_000_280] {
-            let plan = Plan::new(seed, Stormy, Length::Normal);
+            let plan = Plan::new(seed, CommonFaults, Length::Normal);
             assert_eq!(run(&plan).violation, None, "{plan}");
             let violation = run(&Plan { planted: M::ReadContextReused.into(), ..plan }).violation;
             assert_eq!(violation.map(|violation| violation.rule.name()), Some("S8"), "seed {seed}");
@@ -81,7 +81,7 @@ mod mutants {
     }
 
     #[test]
-    fn with_the_bug_put_back_every_seed_fails() {
+    fn every_seed_fails_with_its_bug_reintroduced() {
         std::panic::set_hook(Box::new(|_| {}));
         let mut missed = Vec::new();
         for (bug, level, seeds, words) in KEPT {

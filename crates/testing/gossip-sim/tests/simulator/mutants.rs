@@ -11,67 +11,63 @@ use gossip_sim::sweep::mixed;
 /// A planted bug, its fault level, and the rules that may be the first to catch it.
 type Row = (Mutant, Level, &'static [&'static str]);
 
-use Level::{Radioactive, Stormy, Sunny};
+use Level::{AllFaults, CommonFaults, NoFaults};
 use Mutant as M;
 
 /// The bugs to catch with all checks enabled.
 const ALL: &[Row] = &[
-    (M::FenceNotRaisedOnTakeover, Sunny, &["S2"]),
-    (M::FenceUnchecked, Sunny, &["S2"]),
-    (M::AcquireIgnoresLiveLease, Sunny, &["S1"]),
-    (M::ExpiryUnchecked, Sunny, &["S1"]),
-    (M::ExpiryOffByOne, Sunny, &["S1", "state"]),
-    (M::UnparkKeepsFence, Sunny, &["S2"]),
-    (M::CancelDoesNotFence, Sunny, &["S3"]),
-    (M::DoneIsAcquirable, Sunny, &["S3"]),
-    (M::CompleteRunIgnoresActive, Sunny, &["S3"]),
-    (M::SplitDropsBoundary, Sunny, &["S4"]),
-    (M::ResidualOverlaps, Sunny, &["S4"]),
-    (M::RunOfClaimIgnored, Sunny, &["S1", "S3", "S4", "state"]),
-    (M::OpLogForgotten, Sunny, &["S5"]),
-    (M::OpLogAfterLease, Sunny, &["S5"]),
-    (M::OpIdConflictUnchecked, Sunny, &["S5"]),
-    (M::CursorMovesBack, Sunny, &["S7"]),
-    (M::CursorLeavesRange, Sunny, &["S7"]),
-    (M::SplitMovesCursor, Sunny, &["S7"]),
-    (M::EndCountsAsInside, Sunny, &["S4", "S7"]),
-    (M::ReleaseForgetsCursor, Sunny, &["S7"]),
-    (M::LimitOffByOne, Sunny, &["S1"]),
-    (M::LimitCountsExpired, Sunny, &["state"]),
-    (M::ActiveShardSkippable, Sunny, &["S3"]),
-    (M::CommandBeforeLevel, Stormy, &["state"]),
-    (M::LeaseLengthUnchecked, Sunny, &["state"]),
-    (M::LiveRunDeletable, Sunny, &["S3"]),
-    (M::FailedRunUndeletable, Sunny, &["state"]),
-    (M::FailedRunReadsCancelled, Sunny, &["S3"]),
-    (M::EndedRunForgotten, Sunny, &["S8"]),
-    (M::HolderCountsFromAnswer, Stormy, &["S1"]),
+    (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
+    (M::FenceUnchecked, NoFaults, &["S2"]),
+    (M::AcquireIgnoresLiveLease, NoFaults, &["S1"]),
+    (M::ExpiryUnchecked, NoFaults, &["S1"]),
+    (M::ExpiryOffByOne, NoFaults, &["S1", "state"]),
+    (M::UnparkKeepsFence, NoFaults, &["S2"]),
+    (M::CancelDoesNotFence, NoFaults, &["S3"]),
+    (M::DoneIsAcquirable, NoFaults, &["S3"]),
+    (M::CompleteRunIgnoresActive, NoFaults, &["S3"]),
+    (M::SplitDropsBoundary, NoFaults, &["S4"]),
+    (M::ResidualOverlaps, NoFaults, &["S4"]),
+    (M::RunOfClaimIgnored, NoFaults, &["S1", "S3", "S4", "state"]),
+    (M::OpLogForgotten, NoFaults, &["S5"]),
+    (M::OpLogAfterLease, NoFaults, &["S5"]),
+    (M::OpIdConflictUnchecked, NoFaults, &["S5"]),
+    (M::CursorMovesBack, NoFaults, &["S7"]),
+    (M::CursorLeavesRange, NoFaults, &["S7"]),
+    (M::SplitMovesCursor, NoFaults, &["S7"]),
+    (M::EndCountsAsInside, NoFaults, &["S4", "S7"]),
+    (M::ReleaseForgetsCursor, NoFaults, &["S7"]),
+    (M::LimitOffByOne, NoFaults, &["S1"]),
+    (M::LimitCountsExpired, NoFaults, &["state"]),
+    (M::ActiveShardSkippable, NoFaults, &["S3"]),
+    (M::CommandBeforeLevel, CommonFaults, &["state"]),
+    (M::LeaseLengthUnchecked, NoFaults, &["state"]),
+    (M::LiveRunDeletable, NoFaults, &["S3"]),
+    (M::FailedRunUndeletable, NoFaults, &["state"]),
+    (M::FailedRunReadsCancelled, NoFaults, &["S3"]),
+    (M::EndedRunForgotten, NoFaults, &["S8"]),
+    (M::HolderCountsFromAnswer, CommonFaults, &["S1"]),
     // A stale listing can also hide a shard from the operator who finishes the run.
-    (M::StaleRead, Stormy, &["L", "S3", "S6", "S7", "S8"]),
-    (M::SnapshotWithoutOpLog, Stormy, &["applied-prefix"]),
-    (M::LeaseClockRestarts, Stormy, &["S1", "lease-clock"]),
-    (M::WallClockLease, Stormy, &["S1", "S6"]),
-    (M::AckBeforeCommit, Sunny, &["applied-prefix"]),
-    (M::WaiterGrantedUnasked, Sunny, &["applied-prefix"]),
-    (M::AckBeforeSync, Stormy, &["applied-prefix", "stopped"]),
-    (M::RestartDropsTail, Stormy, &["applied-prefix", "stopped"]),
-    (M::RecoverySeesAHole, Stormy, &["stopped"]),
+    (M::StaleRead, CommonFaults, &["L", "S3", "S6", "S7", "S8"]),
+    (M::SnapshotWithoutOpLog, CommonFaults, &["applied-prefix"]),
+    (M::LeaseClockRestarts, CommonFaults, &["S1", "lease-clock"]),
+    (M::WallClockLease, CommonFaults, &["S1", "S6"]),
+    (M::AckBeforeCommit, NoFaults, &["applied-prefix"]),
+    (M::WaiterGrantedUnasked, NoFaults, &["applied-prefix"]),
+    (M::AckBeforeSync, CommonFaults, &["applied-prefix", "stopped"]),
+    (M::RestartDropsTail, CommonFaults, &["applied-prefix", "stopped"]),
+    (M::RecoverySeesAHole, CommonFaults, &["stopped"]),
     // Two leaders in one term may also return different responses for one op id.
-    (M::VoteNotPersisted, Radioactive, &["S5", "leader-per-term"]),
-    (M::LeaseBasedRead, Stormy, &["L", "S3", "S7", "S8"]),
-    (M::ChecksumUnchecked, Radioactive, &["disk", "stopped"]),
-    (M::EmptyLearnerVotes, Radioactive, &["voters"]),
-    (M::RestoreKeepsFences, Sunny, &["S2"]),
+    (M::VoteNotPersisted, AllFaults, &["S5", "leader-per-term"]),
+    (M::LeaseBasedRead, CommonFaults, &["L", "S3", "S7", "S8"]),
+    (M::ChecksumUnchecked, AllFaults, &["disk", "stopped"]),
+    (M::EmptyLearnerVotes, AllFaults, &["voters"]),
+    (M::RestoreKeepsFences, NoFaults, &["S2"]),
     // Lost entries can also keep a run from finishing.
-    (
-        M::SetBackUnnoticed,
-        Radioactive,
-        &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"],
-    ),
-    (M::GossipOwnFactsOnly, Stormy, &["G1"]),
+    (M::SetBackUnnoticed, AllFaults, &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"]),
+    (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
     // A node that accepted an older fact may forward it. Its peers reject that message, which fails a simulator
     // assertion.
-    (M::OlderFactOverwrites, Stormy, &["G1", "panic"]),
+    (M::OlderFactOverwrites, CommonFaults, &["G1", "panic"]),
 ];
 
 /// With the history checker alone. It reports the first response that differs from the model, which may be a side
@@ -83,45 +79,45 @@ const ALL: &[Row] = &[
 /// * `restore-keeps-fences`: the simulated workers never use the restored cluster.
 /// * `lease-length-unchecked` and `command-before-level`: histories record neither malformed requests nor the level.
 const BLIND: &[Row] = &[
-    (M::FenceNotRaisedOnTakeover, Sunny, &["S2"]),
-    (M::FenceUnchecked, Sunny, &["L", "S1", "S2"]),
-    (M::AcquireIgnoresLiveLease, Sunny, &["S1"]),
-    (M::ExpiryUnchecked, Sunny, &["S1", "S2"]),
-    (M::ExpiryOffByOne, Sunny, &["L", "S1", "S2"]),
-    (M::UnparkKeepsFence, Sunny, &["S2"]),
-    (M::CancelDoesNotFence, Sunny, &["S3"]),
-    (M::DoneIsAcquirable, Sunny, &["S3"]),
-    (M::CompleteRunIgnoresActive, Sunny, &["L", "S3"]),
-    (M::SplitDropsBoundary, Sunny, &["S4"]),
-    (M::ResidualOverlaps, Sunny, &["S4"]),
-    (M::RunOfClaimIgnored, Sunny, &["L", "S1", "S2", "S3", "S4"]),
-    (M::OpLogForgotten, Sunny, &["L", "S5"]),
-    (M::OpLogAfterLease, Sunny, &["S5"]),
-    (M::OpIdConflictUnchecked, Sunny, &["S4", "S5"]),
-    (M::CursorMovesBack, Sunny, &["S7"]),
-    (M::CursorLeavesRange, Sunny, &["S7"]),
-    (M::EndCountsAsInside, Sunny, &["S4", "S7"]),
-    (M::ReleaseForgetsCursor, Sunny, &["S2", "S7"]),
-    (M::LimitOffByOne, Sunny, &["S1"]),
-    (M::LimitCountsExpired, Sunny, &["L"]),
-    (M::ActiveShardSkippable, Sunny, &["S3"]),
-    (M::LiveRunDeletable, Sunny, &["S2", "S3"]),
-    (M::FailedRunUndeletable, Sunny, &["L"]),
-    (M::FailedRunReadsCancelled, Sunny, &["S3"]),
-    (M::EndedRunForgotten, Sunny, &["S8"]),
-    (M::SplitMovesCursor, Sunny, &["S7"]),
-    (M::HolderCountsFromAnswer, Stormy, &["S1"]),
-    (M::StaleRead, Stormy, &["L", "S2", "S3", "S6", "S7", "S8"]),
-    (M::SnapshotWithoutOpLog, Stormy, &["S1", "S2", "S3", "S5"]),
-    (M::LeaseClockRestarts, Stormy, &["S1"]),
-    (M::WallClockLease, Stormy, &["S1"]),
+    (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
+    (M::FenceUnchecked, NoFaults, &["L", "S1", "S2"]),
+    (M::AcquireIgnoresLiveLease, NoFaults, &["S1"]),
+    (M::ExpiryUnchecked, NoFaults, &["S1", "S2"]),
+    (M::ExpiryOffByOne, NoFaults, &["L", "S1", "S2"]),
+    (M::UnparkKeepsFence, NoFaults, &["S2"]),
+    (M::CancelDoesNotFence, NoFaults, &["S3"]),
+    (M::DoneIsAcquirable, NoFaults, &["S3"]),
+    (M::CompleteRunIgnoresActive, NoFaults, &["L", "S3"]),
+    (M::SplitDropsBoundary, NoFaults, &["S4"]),
+    (M::ResidualOverlaps, NoFaults, &["S4"]),
+    (M::RunOfClaimIgnored, NoFaults, &["L", "S1", "S2", "S3", "S4"]),
+    (M::OpLogForgotten, NoFaults, &["L", "S5"]),
+    (M::OpLogAfterLease, NoFaults, &["S5"]),
+    (M::OpIdConflictUnchecked, NoFaults, &["S4", "S5"]),
+    (M::CursorMovesBack, NoFaults, &["S7"]),
+    (M::CursorLeavesRange, NoFaults, &["S7"]),
+    (M::EndCountsAsInside, NoFaults, &["S4", "S7"]),
+    (M::ReleaseForgetsCursor, NoFaults, &["S2", "S7"]),
+    (M::LimitOffByOne, NoFaults, &["S1"]),
+    (M::LimitCountsExpired, NoFaults, &["L"]),
+    (M::ActiveShardSkippable, NoFaults, &["S3"]),
+    (M::LiveRunDeletable, NoFaults, &["S2", "S3"]),
+    (M::FailedRunUndeletable, NoFaults, &["L"]),
+    (M::FailedRunReadsCancelled, NoFaults, &["S3"]),
+    (M::EndedRunForgotten, NoFaults, &["S8"]),
+    (M::SplitMovesCursor, NoFaults, &["S7"]),
+    (M::HolderCountsFromAnswer, CommonFaults, &["S1"]),
+    (M::StaleRead, CommonFaults, &["L", "S2", "S3", "S6", "S7", "S8"]),
+    (M::SnapshotWithoutOpLog, CommonFaults, &["S1", "S2", "S3", "S5"]),
+    (M::LeaseClockRestarts, CommonFaults, &["S1"]),
+    (M::WallClockLease, CommonFaults, &["S1"]),
     // A registered run that was lost appears in no final read.
-    (M::AckBeforeCommit, Sunny, &["S2", "S3", "S6", "S8"]),
-    (M::WaiterGrantedUnasked, Sunny, &["L", "S1", "S3", "S7"]),
-    (M::RestartDropsTail, Stormy, &["S1", "S2", "S3", "S7"]),
-    (M::LeaseBasedRead, Stormy, &["L", "S2", "S3", "S7", "S8"]),
-    (M::GossipOwnFactsOnly, Stormy, &["G1"]),
-    (M::OlderFactOverwrites, Stormy, &["G1"]),
+    (M::AckBeforeCommit, NoFaults, &["S2", "S3", "S6", "S8"]),
+    (M::WaiterGrantedUnasked, NoFaults, &["L", "S1", "S3", "S7"]),
+    (M::RestartDropsTail, CommonFaults, &["S1", "S2", "S3", "S7"]),
+    (M::LeaseBasedRead, CommonFaults, &["L", "S2", "S3", "S7", "S8"]),
+    (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
+    (M::OlderFactOverwrites, CommonFaults, &["G1"]),
 ];
 
 /// The number of independent seed series. The table shows their median.
@@ -192,7 +188,7 @@ fn model_is_independent_of_the_core() {
         (M::LeaseLengthUnchecked, &[Rule::State]),
         (M::FailedRunUndeletable, &[Rule::State]),
     ] {
-        let violation = caught_unjudged(mutant, Sunny, 300);
+        let violation = caught_unjudged(mutant, NoFaults, 300);
         assert!(
             violation.as_ref().is_some_and(|found| rules.contains(&found.rule)),
             "{}: {violation:?}",
@@ -203,7 +199,7 @@ fn model_is_independent_of_the_core() {
 
 #[test]
 fn refusing_a_healthy_disk_is_a_violation() {
-    let violation = caught_unjudged(M::RecoverySeesAHole, Stormy, 300).expect("it is caught");
+    let violation = caught_unjudged(M::RecoverySeesAHole, CommonFaults, 300).expect("it is caught");
     assert_eq!(violation.rule, Rule::Stopped);
     assert!(violation.what.contains("fails to start although its disk is healthy"), "{violation}");
 }
@@ -211,7 +207,7 @@ fn refusing_a_healthy_disk_is_a_violation() {
 #[test]
 fn shrunk_plan_is_minimal_and_still_fails() {
     let failing = (1..200).filter_map(|seed| {
-        let mut plan = Plan::new(seed, Sunny, Length::Short);
+        let mut plan = Plan::new(seed, NoFaults, Length::Short);
         plan.planted = Planted::from(M::FenceUnchecked);
         run(&plan).violation.map(|violation| (plan, violation.rule))
     });

@@ -10,7 +10,7 @@ use gossip_sim::sweep::mixed;
 #[test]
 fn correct_runs_pass_the_log_replay() {
     let mut failures = Vec::new();
-    for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
+    for level in [Level::NoFaults, Level::CommonFaults, Level::AllFaults] {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let outcome = run(&plan);
@@ -28,7 +28,7 @@ fn correct_runs_pass_the_log_replay() {
 #[test]
 fn correct_runs_without_log_indexes_pass_the_linearizability_search() {
     let mut failures = Vec::new();
-    for level in [Level::Sunny, Level::Stormy, Level::Radioactive] {
+    for level in [Level::NoFaults, Level::CommonFaults, Level::AllFaults] {
         for seed in 1..=60 {
             let plan = Plan { judged: false, ..Plan::new(seed, level, mixed(seed)) };
             let mut history = run(&plan).history;

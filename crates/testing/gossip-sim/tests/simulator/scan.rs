@@ -1,7 +1,7 @@
 //! Scanners under faults: each file appears in the report exactly once, and each planted scanner bug is caught.
 
 use gossip_core::mutants::Planted;
-use gossip_sim::faults::options::Level::{self, Radioactive, Stormy, Sunny};
+use gossip_sim::faults::options::Level::{self, AllFaults, CommonFaults, NoFaults};
 use gossip_sim::run::{Outcome, Plan, run};
 use gossip_sim::sweep::mixed;
 
@@ -13,7 +13,7 @@ fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
 
 #[test]
 fn each_file_is_scanned_once_whatever_fails() {
-    for level in [Sunny, Stormy, Radioactive] {
+    for level in [NoFaults, CommonFaults, AllFaults] {
         let mut stranded = 0;
         for seed in 1..=40 {
             let outcome = play(seed, level, Planted::NONE);
@@ -32,11 +32,11 @@ mod mutants {
     fn each_planted_bug_of_a_scan_is_caught() {
         use gossip_core::mutants::Mutant as M;
         for (bug, level) in [
-            (M::ScanCheckpointBeforeStore, Stormy),
-            (M::ScanReportReadsOrphans, Sunny),
-            (M::ScanResumesOneKeyLate, Sunny),
-            (M::ScanWalksByNames, Sunny),
-            (M::ScanKeepsRefusedPage, Sunny),
+            (M::ScanCheckpointBeforeStore, CommonFaults),
+            (M::ScanReportReadsOrphans, NoFaults),
+            (M::ScanResumesOneKeyLate, NoFaults),
+            (M::ScanWalksByNames, NoFaults),
+            (M::ScanKeepsRefusedPage, NoFaults),
         ] {
             let found = (1..=200).find_map(|seed| play(seed, level, Planted::from(bug)).violation);
             assert_eq!(found.map(|violation| violation.rule.name()), Some("S9"), "{}", bug.name());

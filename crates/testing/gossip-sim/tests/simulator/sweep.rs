@@ -2,7 +2,7 @@
 
 use gossip_sim::faults::Fault;
 use gossip_sim::faults::options::Level;
-use gossip_sim::reach::Reach;
+use gossip_sim::reach::RunCoverage;
 use gossip_sim::run::Plan;
 use gossip_sim::sweep::{LevelResult, Limit, Requirements, Verdict, mixed, sweep, verdict};
 
@@ -19,22 +19,22 @@ fn passing_sweep(level: Level, seeds: u64) -> LevelResult {
 
 #[test]
 fn level_1_passes_with_full_coverage() {
-    let result = passing_sweep(Level::Sunny, 120);
-    assert_eq!(result.coverage.missing(Level::Sunny), Vec::<&str>::new());
+    let result = passing_sweep(Level::NoFaults, 120);
+    assert_eq!(result.coverage.missing(Level::NoFaults), Vec::<&str>::new());
 }
 
 #[test]
 fn level_2_passes() {
-    let result = passing_sweep(Level::Stormy, 160);
+    let result = passing_sweep(Level::CommonFaults, 160);
     // A short sweep may miss a few rare events. `gossip-sim sweep` must reach all of them.
-    let missing = result.coverage.missing(Level::Stormy);
+    let missing = result.coverage.missing(Level::CommonFaults);
     assert!(missing.len() <= 6, "never reached: {missing:?}");
 }
 
 #[test]
 fn level_3_passes() {
-    let result = passing_sweep(Level::Radioactive, 160);
-    let missing = result.coverage.missing(Level::Radioactive);
+    let result = passing_sweep(Level::AllFaults, 160);
+    let missing = result.coverage.missing(Level::AllFaults);
     assert!(missing.len() <= 6, "never reached: {missing:?}");
 }
 
@@ -46,17 +46,17 @@ fn swarm_level_passes() {
 #[test]
 fn a_sweep_fails_for_excluded_faults_and_for_missing_coverage() {
     let excluded = |level: Level| Fault::ALL.iter().copied().filter(move |&fault| !level.faults().has(fault));
-    assert_eq!(excluded(Level::Sunny).count(), Fault::ALL.len());
-    assert!(excluded(Level::Stormy).count() > 0 && excluded(Level::Radioactive).count() == 0);
+    assert_eq!(excluded(Level::NoFaults).count(), Fault::ALL.len());
+    assert!(excluded(Level::CommonFaults).count() > 0 && excluded(Level::AllFaults).count() == 0);
     let none = Requirements { coverage: false, judged: false };
-    for level in [Level::Sunny, Level::Stormy] {
+    for level in [Level::NoFaults, Level::CommonFaults] {
         let plain = || sweep(level, 1, Limit::Seeds(1), |seed| Plan::new(seed, level, mixed(seed)));
         assert_eq!(verdict(&[plain()], none).0, Verdict::Pass);
         let (found, messages) = verdict(&[plain()], Requirements { coverage: true, ..none });
         assert!(found == Verdict::Violation && messages[0].contains("never reached"), "{messages:?}");
         for fault in excluded(level) {
             let mut result = plain();
-            let mut reach = Reach::default();
+            let mut reach = RunCoverage::default();
             reach.fault(fault);
             result.coverage.add(&reach);
             let (found, messages) = verdict(&[plain(), result], none);

@@ -8,7 +8,7 @@ use gossip_sim::run::{Plan, run};
 fn an_upgrade_under_load_ends_at_the_new_level_and_nothing_is_lost() {
     let mut coverage = Coverage::default();
     for seed in 1..=30 {
-        for level in [Level::Stormy, Level::Radioactive] {
+        for level in [Level::CommonFaults, Level::AllFaults] {
             let mut plan = Plan::new(seed, level, Length::Normal);
             plan.builds = Some(Builds::Upgraded);
             let outcome = run(&plan);
@@ -41,18 +41,18 @@ mod mutants {
 
     #[test]
     fn raising_the_level_before_all_nodes_support_it_is_caught() {
-        assert_eq!(caught(Mutant::LevelRaisedUnasked, Level::Stormy, Builds::Upgraded), Some(Rule::Stopped));
+        assert_eq!(caught(Mutant::LevelRaisedUnasked, Level::CommonFaults, Builds::Upgraded), Some(Rule::Stopped));
     }
 
     #[test]
     fn using_a_format_before_its_level_is_caught() {
-        let rule = caught(Mutant::FormatBeforeLevel, Level::Stormy, Builds::Upgraded);
+        let rule = caught(Mutant::FormatBeforeLevel, Level::CommonFaults, Builds::Upgraded);
         assert!(matches!(rule, Some(Rule::Stopped | Rule::AppliedPrefix)), "{rule:?}");
     }
 
     #[test]
     fn a_claim_in_the_wrong_order_is_caught() {
         // The claim gets a shard other than the one that has waited longest.
-        assert_eq!(caught(Mutant::ClaimsIgnoreTurns, Level::Sunny, Builds::New), Some(Rule::S4));
+        assert_eq!(caught(Mutant::ClaimsIgnoreTurns, Level::NoFaults, Builds::New), Some(Rule::S4));
     }
 }

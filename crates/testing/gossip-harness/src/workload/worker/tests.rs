@@ -99,14 +99,14 @@ async fn the_end_of_the_load_does_not_wait_for_the_rate_limiter() {
     assert!(ended.is_ok(), "a turn comes every 100 s");
 }
 
-fn holding(believed: Duration) -> Holding {
+fn holding(believed: Duration) -> HeldLease {
     let lease = LeaseRef { shard: "main-0-1".into(), worker: "w3".into(), fence: 5 };
-    let rest = Rest::of(&Range::new(vec![0, 1], vec![0, 2]), None);
-    Holding { lease, believed_until: Moment::now().after(believed), rest, op: OpId::random() }
+    let rest = RemainingKeys::of(&Range::new(vec![0, 1], vec![0, 2]), None);
+    HeldLease { lease, believed_until: Moment::now().after(believed), rest, op: OpId::random() }
 }
 
 #[tokio::test]
-async fn a_section_has_its_true_times_and_fails_if_it_outlasts_the_belief() {
+async fn a_section_records_true_times_and_fails_if_it_outlasts_the_lease() {
     let recorder = Recorder::start();
     let gate = PauseBarrier::default();
     let over = watch::channel(false).0;

@@ -7,7 +7,7 @@ use super::Disk;
 use crate::faults::{Fault, FaultSet};
 use crate::fs::SimFs;
 use crate::invariants::{Checked, Rule, Violation, ensure};
-use crate::reach::Reach;
+use crate::reach::RunCoverage;
 
 impl Disk {
     /// Checks a power loss if the last batch removed entries. Doing so after every batch would be too slow.
@@ -50,7 +50,7 @@ impl Disk {
     fn check_power_loss(&mut self) -> Result<(SimFs, Recovered), Violation> {
         let fs = self.fs.copy();
         fs.set_full(false);
-        fs.lose_power(&mut self.check_rng, FaultSet::of(&Fault::POWER_LOSS), &mut Reach::default());
+        fs.lose_power(&mut self.check_rng, FaultSet::of(&Fault::POWER_LOSS), &mut RunCoverage::default());
         let refused =
             |why| Violation::new(Rule::Stopped, format!("fails to start although its disk is healthy: {why}"));
         let recovered = self.open(&fs).map_err(refused)?.recovered;

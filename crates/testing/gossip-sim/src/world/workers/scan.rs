@@ -15,7 +15,7 @@ use gossip_core::coordination::{Answer, Command, Op, Query, RunId, TenantQuery, 
 use gossip_core::mutants::{Mutant, Planted};
 use gossip_scan::cluster::commit::{Committer, Stop};
 use gossip_scan::cluster::{ClusterError, committed_pages};
-use gossip_scan::store::{self, PageStore, Place};
+use gossip_scan::store::{self, PageStore, StoreLocation};
 
 use self::shard::{FILES, ShardScan, Step};
 use super::learn::key;
@@ -24,7 +24,7 @@ use crate::faults::Fault;
 use crate::faults::options::Options;
 use crate::fs::{self, SimFs};
 use crate::invariants::{Rule, Violation};
-use crate::reach::Reach;
+use crate::reach::RunCoverage;
 use crate::rng::{Rng, Subject};
 use crate::world::World;
 use crate::world::queue::MILLI;
@@ -54,7 +54,10 @@ pub(in crate::world) struct Folder {
 
 impl Folder {
     fn open(&self) -> std::io::Result<PageStore> {
-        PageStore::new(Place::Folder(store::Folder::new(Arc::new(self.fs.clone()), "/results/scan/pages".into())))
+        PageStore::new(StoreLocation::Folder(store::Folder::new(
+            Arc::new(self.fs.clone()),
+            "/results/scan/pages".into(),
+        )))
     }
 }
 
@@ -129,7 +132,7 @@ impl World {
 
     fn cut_file_server_power(&mut self, place: usize) {
         // This power loss must not count as a fault of a node's disk.
-        self.folder.fs.lose_power(&mut self.workers[place].rng, self.options.faults, &mut Reach::default());
+        self.folder.fs.lose_power(&mut self.workers[place].rng, self.options.faults, &mut RunCoverage::default());
     }
 
     fn step_scanner(&mut self, place: usize, scanner: &mut Scanner) -> Option<Command> {
