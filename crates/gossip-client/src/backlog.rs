@@ -58,8 +58,8 @@ impl Backlog {
         self.over_limit.load(Ordering::Relaxed)
     }
 
-    /// Splits off half of the backlog whenever the run has no free shard. `key` returns the first key of an item. Race this
-    /// against your work in `tokio::select!`. It resolves only if the lease is lost during a split.
+    /// Splits off half of the backlog whenever the run has no free shard. `key` returns the first key of an item. Race
+    /// this against your work in `tokio::select!`. The future resolves only if the lease is lost during a split.
     pub async fn share(&self, guard: &LeaseGuard, key: impl Fn(u64) -> Vec<u8>) -> Error {
         loop {
             let demand = guard.demand().await;

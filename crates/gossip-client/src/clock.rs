@@ -1,4 +1,4 @@
-//! The monotonic clock with which a worker times its leases.
+//! The monotonic clock that a worker uses to track lease expiry.
 
 use std::fmt;
 use std::sync::Arc;
@@ -74,8 +74,8 @@ impl Clock for SystemClock {
 /// A shared clock.
 pub(crate) type SharedClock = Arc<dyn Clock>;
 
-/// Returns the time until which a holder may rely on a lease. The lease counts from when the request was `sent`, and is shortened
-/// by the fraction `drift_margin`.
+/// Returns the time until which a holder may rely on a lease. The lease is measured from when the request was `sent`,
+/// and is shortened by the fraction `drift_margin`.
 pub fn believed_until(sent: Moment, lease: Duration, drift_margin: f64) -> Moment {
     sent.after(lease.mul_f64(1.0 - drift_margin.clamp(0.0, 1.0)))
 }

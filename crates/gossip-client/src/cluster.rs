@@ -1,4 +1,4 @@
-//! Calls of the cluster service.
+//! RPCs of the cluster service.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +50,7 @@ impl Client {
         self.unary(Kind::Read, v1::StatusRequest {}).await
     }
 
-    /// Returns the cluster's members, as the responding node knows them.
+    /// Returns the cluster's members, as seen by the responding node.
     ///
     /// # Errors
     /// No node responds.
@@ -58,8 +58,8 @@ impl Client {
         Ok(self.view().await?.members)
     }
 
-    /// Returns the responding node's view of the cluster: members and former members, with their health and facts. To choose the
-    /// node, use `client.pinned("host:port").view()`.
+    /// Returns the responding node's view of the cluster: members and former members, with their health and gossiped
+    /// metadata. To choose the node, use `client.pinned("host:port").view()`.
     ///
     /// # Errors
     /// No node responds.
@@ -85,8 +85,8 @@ impl Client {
         convert::read(Page { items: answer.tenants, next }, answer.read)
     }
 
-    /// Prepares a client for a membership change. It first finds a responsive node, so that a hung node cannot use up the
-    /// deadline. A single attempt then gets all remaining time, because a change passes through the log twice.
+    /// Prepares a client for a membership change. It first finds a responsive node, so that a hung node cannot use up
+    /// the deadline. A single attempt then gets all remaining time, because a change takes two log entries.
     async fn awake(&self) -> Result<Client, Error> {
         let begun = Instant::now();
         self.status().await?;
@@ -163,7 +163,7 @@ impl Client {
     /// # Errors
     /// `BAD_CHANGE` if the node was not added.
     pub async fn join(&self, node: &str, address: &str) -> Result<JoinResponse, Error> {
-        // This call is only a query. A node reports its supported cluster level when it really joins.
+        // This call is only a query. A node reports its supported cluster level only when it actually joins.
         let request = v1::JoinRequest { node: node.into(), address: address.into(), level: u32::MAX };
         self.unary(Kind::Read, request).await
     }

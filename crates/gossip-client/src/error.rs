@@ -71,7 +71,7 @@ impl Error {
         Error::own(reason, false, format!("{address}: {:?}: {}", detail.code, cause(status)))
     }
 
-    /// The leader's `host:port`, if the node knew it.
+    /// The leader's `host:port`, if the node reported it.
     pub fn leader_address(&self) -> Option<&str> {
         self.metadata.get("leader-address").map(String::as_str).filter(|address| !address.is_empty())
     }

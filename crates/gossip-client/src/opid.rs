@@ -7,8 +7,8 @@ use crate::clock::Moment;
 
 /// A 128-bit idempotency key for one mutation. Retries with the same id take effect once and get the same response.
 ///
-/// The id also records the earliest time it could have been sent. A retry may return the original grant, so the client counts the
-/// lease from that time.
+/// The id also records the earliest time it could have been sent. A retry may return the original grant, so the client
+/// measures the lease from that time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OpId {
     id: u128,
@@ -21,8 +21,8 @@ impl OpId {
         OpId::fresh(rand::random(), Moment::now())
     }
 
-    /// Creates an id from 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so increasing ids touch far
-    /// less of their memory.
+    /// Creates an id from 32 bits of wall-clock time and 96 random bits. Nodes store ids in order, so increasing ids
+    /// give much better memory locality.
     pub(crate) fn rising(now: Moment) -> Self {
         // The time in units of 16 ms. It wraps every two years, which is harmless.
         let time = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() / 16;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SharedClock, SystemClock};
 
-/// The default drift margin. A holder stops relying on its lease this fraction early, because clocks run at different rates.
+/// The default drift margin. A holder treats its lease as shorter by this fraction, because clocks run at different rates.
 pub const DRIFT_MARGIN: f64 = 0.1;
 
 /// A client's settings. The defaults suit a worker.
@@ -22,9 +22,9 @@ pub struct Options {
     pub connect: Duration,
     /// The maximum number of retries. With 0, each call is sent once. Default: as many as the deadline allows.
     pub retries: u32,
-    /// The fraction of a lease that the holder gives up to allow for clock drift, from 0 to 1. Default: [`DRIFT_MARGIN`].
+    /// The fraction by which the holder shortens its lease to allow for clock drift, from 0 to 1. Default: [`DRIFT_MARGIN`].
     pub drift_margin: f64,
-    /// The clock that times leases. Default: the system clock.
+    /// The clock used to track lease expiry. Default: the system clock.
     pub clock: SharedClock,
 }
 

@@ -19,14 +19,14 @@ pub struct LogPlace {
     /// to [`Client::at_least`](crate::Client::at_least) to see the call's effect on any node.
     pub index: u64,
     /// The entry in which the mutation took effect. It is below `index` for a replayed response. It is 0 for reads and
-    /// rejections, and if the service has forgotten it.
+    /// rejections, and if the service no longer stores that index.
     pub effect_index: u64,
     /// The lease clock at entry `index`, in milliseconds.
     pub lease_clock_ms: u64,
 }
 
-/// Runs `call` and also returns the log position of its last response. The position is `None` if the request never reached the
-/// state machine, or if the node is too old to report it.
+/// Runs `call` and also returns the log position of its last response. The position is `None` if the request never
+/// reached the state machine, or if the node's build is too old to report it.
 ///
 /// ```no_run
 /// # async fn example(client: gossip_client::Client, lease: gossip_client::LeaseRef) -> Result<(), gossip_client::Error> {

@@ -22,7 +22,7 @@ pub(crate) struct Connection {
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
-    /// Keep using the node that sent the last response, or that the last leader hint named.
+    /// Keep using the node that sent the last response, or the node from the last leader hint.
     Stay,
     /// The leader, whose address was reported by the node at `from`.
     To { leader: String, from: String },
@@ -78,10 +78,11 @@ struct Unresponsive {
 /// How long a runtime shutdown may wait for the leases of dropped guards to be released, in total for all guards of a client.
 pub const LAST_WAIT: Duration = Duration::from_secs(1);
 
-/// Leader hints add connections to addresses outside the configured endpoints. Beyond this many connections, those are dropped.
+/// Leader hints add connections to addresses outside the configured endpoints. When the pool exceeds this size, those
+/// extra connections are dropped.
 const MOST_CHANNELS: usize = 64;
 
-/// How many cancelled calls are remembered, so that their late responses are recognized.
+/// How many cancelled calls are tracked, so that their late responses are recognized.
 const GIVEN_UP: usize = 1_024;
 
 /// The delay before an unresponsive address is first probed. It doubles up to [`LONGEST_PAUSE`].
@@ -218,7 +219,7 @@ impl Pool {
         Ok(connection)
     }
 
-    /// The next call to this address makes a new connection.
+    /// Drops the connection to this address, so that the next call reconnects.
     pub(crate) fn forget(&self, address: &str) {
         self.lock().channels.remove(address);
     }

@@ -1,4 +1,4 @@
-//! The reasons as an enum.
+//! Error reasons as an enum.
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $reason:ident = $name:literal,)*) => {
@@ -14,12 +14,12 @@ macro_rules! reasons {
                 $(#[$doc])*
                 $reason,
             )*
-            /// A reason that this build of the client does not know.
+            /// A reason that this build of the client does not recognize.
             Unknown,
         }
 
         impl Reason {
-            /// The reason with this name.
+            /// Looks up a reason by name.
             pub fn of(name: &str) -> Reason {
                 match name {
                     $(name if name == $name => Reason::$reason,)*
@@ -120,7 +120,7 @@ reasons! {
     Deadline = "DEADLINE",
     /// The connection broke, or the response did not come from gossip-rs.
     Transport = "TRANSPORT",
-    /// The guard knew that the lease was lost, and sent nothing.
+    /// The guard had already lost the lease, so no request was sent.
     LeaseLost = "LEASE_LOST",
 }
 

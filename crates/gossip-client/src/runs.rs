@@ -1,4 +1,4 @@
-//! Calls of the run service.
+//! RPCs of the run service.
 
 use gossip_proto::v1;
 use gossip_proto::v1::run_service_client::RunServiceClient;

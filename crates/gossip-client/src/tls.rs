@@ -8,7 +8,8 @@ use gossip_tls::{Credentials, Dialer, Files, Problem};
 use crate::error::Error;
 use crate::token::Token;
 
-/// A client's TLS credentials, from files such as those of `gossipctl certs`. The client reloads the files when they change.
+/// A client's TLS credentials, loaded from files such as the ones that `gossipctl certs` creates. The client reloads
+/// the files when they change.
 ///
 /// ```no_run
 /// # async fn example(nodes: Vec<String>) -> Result<(), gossip_client::Error> {
@@ -25,10 +26,11 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Trusts nodes signed by the CA in the file `ca`. `own` holds the paths of the client's certificate and key, in that order.
+    /// Trusts node certificates signed by the CA in the file `ca`. `own` holds the paths of the client's certificate
+    /// and key, in that order.
     ///
     /// # Errors
-    /// `INVALID_ARGUMENT` if a file cannot be used. The message says which file.
+    /// `INVALID_ARGUMENT` if a file cannot be used. The message includes the file's path.
     pub fn open(ca: impl Into<PathBuf>, own: Option<(impl Into<PathBuf>, impl Into<PathBuf>)>) -> Result<Tls, Error> {
         let own = own.map(|(cert, key)| (cert.into(), key.into()));
         let credentials = Credentials::client(Files { ca: ca.into(), own }).map_err(|problem| unusable(&problem))?;
@@ -43,8 +45,8 @@ impl Tls {
         Ok(Tls { token: Some(Token::open(file.into())?), ..self })
     }
 
-    /// Opens the files named by `GOSSIP_TLS_CA`, `GOSSIP_TLS_CERT`, `GOSSIP_TLS_KEY` and `GOSSIP_TOKEN_FILE`. Returns `None` if
-    /// none of them is set.
+    /// Opens the files specified by `GOSSIP_TLS_CA`, `GOSSIP_TLS_CERT`, `GOSSIP_TLS_KEY` and `GOSSIP_TOKEN_FILE`.
+    /// Returns `None` if none of them is set.
     ///
     /// # Errors
     /// As for [`Tls::open`] and [`Tls::with_token`]. It also fails for an incomplete set, such as a certificate without a key.
@@ -57,7 +59,7 @@ impl Tls {
     /// Like [`Tls::from_env`], but takes the four paths as arguments.
     ///
     /// # Errors
-    /// As [`Tls::from_env`].
+    /// As for [`Tls::from_env`].
     pub fn given(
         ca: Option<PathBuf>,
         cert: Option<PathBuf>,

@@ -36,7 +36,7 @@ impl Token {
         let mut state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
         let (value, looked) = &mut *state;
         if looked.is_none_or(|at| at.elapsed() >= LOOK) {
-            // The file may be half written. In that case, keep the old token.
+            // The file may be partially written. In that case, keep the old token.
             if let Ok(new) = read(&self.0.file) {
                 *value = new;
             }
@@ -45,7 +45,7 @@ impl Token {
         value.clone()
     }
 
-    /// Makes the next call reload the file.
+    /// Forces the next call to reload the file.
     pub(crate) fn refused(&self) {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).1 = None;
     }

@@ -75,8 +75,9 @@ pub struct Grant {
     pub granted_ms: u64,
     /// The lease ends when the lease clock reaches this.
     pub deadline_ms: u64,
-    /// The time on the holder's clock until which it may rely on the lease. It counts from before the first attempt, minus the
-    /// drift margin. After queueing, it may already have passed although the lease is live. In that case, renew immediately.
+    /// The time on the holder's clock until which it may rely on the lease. It is measured from the start of the first
+    /// attempt, minus the drift margin. After queueing, it may already have passed although the lease is live. In that
+    /// case, renew immediately.
     pub believed_until: Moment,
     /// The shard's keys.
     pub range: Range,
@@ -97,7 +98,7 @@ pub struct Renewal {
     pub believed_until: Moment,
 }
 
-/// A shard made by a split.
+/// A shard created by a split.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Child {
     /// The new shard's name.
@@ -126,7 +127,7 @@ pub enum RunStatus {
 pub enum ShardStatus {
     /// Unfinished; leased or free.
     Active,
-    /// Set aside until an operator unparks it.
+    /// Excluded from leasing until an operator unparks it.
     Parked,
     /// The whole range has been processed.
     Done,
@@ -184,7 +185,7 @@ impl fmt::Display for ShardStatus {
 pub struct RunInfo {
     /// The run's name.
     pub run: String,
-    /// The status of a run.
+    /// The run's status.
     pub status: RunStatus,
     /// The metadata that the run was created with.
     pub metadata: Vec<u8>,
@@ -212,7 +213,7 @@ pub struct RunLoad {
     pub skipped: u64,
 }
 
-/// Shards of a run by status.
+/// A run's shard counts, by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// The number of active shards, leased or not.
@@ -236,7 +237,7 @@ pub struct ShardInfo {
     pub parent: Option<String>,
     /// The shard's current keys.
     pub range: Range,
-    /// The status of a shard.
+    /// The shard's status.
     pub status: ShardStatus,
     /// The current fence.
     pub fence: u64,
@@ -292,10 +293,11 @@ pub struct LeaseRecord {
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Consistency {
-    /// Reflects every mutation that was answered before the read was sent.
+    /// Reflects every mutation that was acknowledged before the read was sent.
     #[default]
     Linearizable,
-    /// Returns the node's local state, which may be out of date. [`Client::at_least`](crate::Client::at_least) limits its age.
+    /// Returns the node's local state, which may be out of date. [`Client::at_least`](crate::Client::at_least) bounds
+    /// the staleness.
     Stale,
 }
 

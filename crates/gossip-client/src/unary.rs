@@ -1,7 +1,7 @@
 //! Calls a unary RPC.
 //!
-//! An `async fn` is compiled into every crate that awaits it, with everything that it awaits in turn. So all RPCs share one
-//! boxed future, which keeps the retry loop and tonic out of the builds of this crate's users.
+//! An `async fn` is compiled into every crate that awaits it, with everything that it awaits in turn. All RPCs therefore share
+//! one boxed future, which keeps the retry loop and tonic from being compiled again in dependent crates.
 
 use std::future::Future;
 use std::pin::Pin;

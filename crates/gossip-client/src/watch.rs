@@ -1,4 +1,4 @@
-//! Watching a run across broken streams and fail-overs.
+//! Watches a run, and resumes after broken streams and failovers.
 
 use std::time::Duration;
 
@@ -30,8 +30,8 @@ pub struct RunWatch {
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl Client {
-    /// Yields the run's current state, then its state after each change, until it has ended. Several changes may arrive as one.
-    /// If the stream breaks, the watch continues at another node without duplicates.
+    /// Yields the run's current state, then its state after each change, until it has ended. Several changes may be
+    /// coalesced into one. If the stream breaks, the watch continues at another node without duplicates.
     pub fn watch_run(&self, run: &str) -> RunWatch {
         RunWatch { client: self.clone(), run: run.into(), stream: None, seen: None, over: false }
     }

@@ -52,9 +52,9 @@ impl Client {
     /// * If the lease is about to be lost, the future of `each` is dropped before another worker can get the shard. This stops
     ///   code only at an `.await`. Run blocking code in `tokio::task::spawn_blocking`, and have it call [`LeaseGuard::check`].
     ///
-    /// `worker` names the caller, for example `host-a/1`. To process shards in parallel, call this several times. The run must
-    /// have been started. The worker that finds all shards done completes the run. [`LeaseGuard::next`] describes how a worker
-    /// waits.
+    /// `worker` identifies the caller, for example `host-a/1`. To process shards in parallel, call this several times.
+    /// The run must have been started. The worker that finds all shards done completes the run. [`LeaseGuard::next`]
+    /// describes how a worker waits.
     ///
     /// # Errors
     /// As for [`LeaseGuard::next`].
@@ -139,8 +139,9 @@ impl Shard {
         self.guard.checkpoint(client.op_id(), Cursor::at(key.as_ref())).await.map(|_| ())
     }
 
-    /// Calls `each` with those of `keys` that this shard still needs, in order, and checkpoints after each one. Meanwhile, idle
-    /// workers take over keys that are not started yet. If the run's limit is lowered, it releases the shard between two keys.
+    /// Calls `each` with each key in `keys` that this shard has yet to process, in order, and checkpoints after each
+    /// one. Meanwhile, idle workers take over keys that are not started yet. If the run's limit is lowered, it releases
+    /// the shard between two keys.
     ///
     /// `keys` is the whole run's list, and must be the same on every worker.
     ///
@@ -206,7 +207,7 @@ impl Shard {
             _ if guard.check().is_err() => return Ok(End::Left),
             Ok(()) => (Finish::Complete, End::Completed),
             Err(failure) if is_transient(&*failure) => {
-                // If this fails too, the lease expires.
+                // If the release also fails, the lease is left to expire.
                 let _ = self.release().await;
                 return Ok(End::Left);
             }
@@ -238,7 +239,7 @@ fn panic_message(panic: &(dyn Any + Send)) -> Failure {
     format!("panicked: {}", text.unwrap_or("no message")).into()
 }
 
-/// Whether the cause is a transient client error, which is not the shard's fault.
+/// Whether the cause is a transient client error, rather than a problem with the shard.
 fn is_transient(failure: &(dyn std::error::Error + 'static)) -> bool {
     let causes = successors(Some(failure), |error| error.source());
     causes.filter_map(|error| error.downcast_ref::<Error>()).any(|error| error.again() != Again::No)
@@ -247,7 +248,7 @@ fn is_transient(failure: &(dyn std::error::Error + 'static)) -> bool {
 fn with_causes(failure: &(dyn std::error::Error + 'static)) -> String {
     let mut text = failure.to_string();
     for cause in successors(failure.source(), |error| error.source()).map(ToString::to_string) {
-        // Some errors repeat their causes.
+        // Some error messages already include their cause.
         if !text.contains(&cause) {
             text = format!("{text}: {cause}");
         }

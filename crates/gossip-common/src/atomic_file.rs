@@ -20,8 +20,8 @@ pub struct AtomicFile {
 }
 
 impl AtomicFile {
-    /// Starts a file that will replace `path`. Only its owner can read it. Also removes temporary files that killed
-    /// processes left in the same directory.
+    /// Creates a temporary file that will replace `path`. Only its owner can read it. Also removes temporary files that
+    /// killed processes left in the same directory.
     ///
     /// # Errors
     /// The directory is missing or not writable, or `path` is not a regular file.
@@ -56,7 +56,7 @@ impl AtomicFile {
     /// Syncs the file and moves it into place.
     ///
     /// # Errors
-    /// An I/O error. The path then has either the previous file or the complete new one.
+    /// An I/O error. The path then contains either the previous file or the complete new one.
     pub fn keep(self) -> io::Result<()> {
         self.file.as_file().sync_all()?;
         self.file.persist(&self.path)?;

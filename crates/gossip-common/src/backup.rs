@@ -33,7 +33,7 @@ pub struct Head {
     pub index: u64,
     /// The Raft term of the last included entry.
     pub term: u64,
-    /// The cluster's level.
+    /// The cluster level (format version).
     pub level: u32,
     /// The lease clock at the last included entry, in milliseconds.
     pub lease_clock_ms: u64,

@@ -1,22 +1,22 @@
-//! Keeps commands that write files from overwriting a node's data.
+//! Prevents commands that write files from overwriting a node's data.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-/// The names that a node uses in its data folder.
+/// The file names that a node uses in its data folder.
 const NODE_FILES: [&str; 7] = ["LOCK", "identity", "starts", "witness", "failed", "db", "journal"];
 
-/// The depth of the deepest file in a data folder, `db/blobs/N`. It also ends cycles of symbolic links.
+/// The depth of the deepest file in a data folder, `db/blobs/N`. This limit also stops the traversal of symbolic link cycles.
 const DEPTH: usize = 3;
 
-/// Checks that `path`, which need not exist, is not among the files of any node.
+/// Checks that `path`, which need not exist, is not one of a node's data files.
 ///
 /// # Errors
-/// A message that names the data folder.
+/// A message that includes the data folder's path.
 pub fn check_not_node_file(path: &Path) -> Result<(), String> {
     for spelling in [std::path::absolute(path).unwrap_or_default(), resolve(path)] {
-        // With `..`, an ancestor need not contain the path.
+        // If the path has a `..` component, a lexical ancestor may not actually contain it.
         let is_direct = |above: &&Path| !above.ends_with("..");
         for above in spelling.ancestors().take_while(is_direct) {
             if let Some(folder) = above.parent()
@@ -46,7 +46,7 @@ pub fn contains_file(folder: &Path, file: &Metadata) -> bool {
     search(folder, file, DEPTH)
 }
 
-/// Whether both paths exist and lead to the same file.
+/// Whether both paths exist and resolve to the same file.
 pub fn is_same_file(first: &Path, second: &Path) -> bool {
     matches!((fs::metadata(first), fs::metadata(second)), (Ok(first), Ok(second)) if is_same(&first, &second))
 }

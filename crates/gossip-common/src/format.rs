@@ -1,6 +1,6 @@
 //! Formats numbers and rates for `gossipctl` and the status page.
 
-/// `1234567` is `1,234,567`.
+/// Formats `1234567` as `1,234,567`.
 pub fn number(value: u64) -> String {
     match value {
         0..1_000 => value.to_string(),
@@ -8,12 +8,13 @@ pub fn number(value: u64) -> String {
     }
 }
 
-/// `1 shard`, `1,500 shards`.
+/// Formats a count with its noun: `1 shard`, `1,500 shards`.
 pub fn count(value: u64, noun: &str) -> String {
     format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
 }
 
-/// Uses the shortest unit of time in which at least one item completes. `suffixes` name a second, a minute and an hour.
+/// Uses the shortest unit of time in which at least one item completes. `suffixes` are the labels for a second, a
+/// minute and an hour.
 pub fn rate(per_second: f64, suffixes: [&str; 3]) -> String {
     let [second, minute, hour] = suffixes;
     let (value, suffix) = match per_second {

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// The format of the records in this module, and of a stored list.
+/// The format version of the records in this module, and of a stored item list.
 pub const FORMAT: u32 = 1;
 
 /// A job's metadata starts with this text in every format.
@@ -134,7 +134,7 @@ impl ShardState {
     }
 }
 
-/// Why an item was set aside.
+/// Why an item was parked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemFailure {
     /// The item as text, or `FROM..TO` for several.

@@ -1,7 +1,7 @@
 //! Non-blocking logging to stderr, through a bounded queue and a writer thread.
 //!
-//! stderr may be a file on a full disk, or a closed or blocked pipe. A line that cannot be queued or written is dropped
-//! and counted.
+//! stderr may be a file on a full disk, or a closed or blocked pipe. A message that cannot be queued or written is
+//! dropped and counted.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,10 +15,10 @@ use crate::write::write_all;
 /// The queue's size in bytes.
 const QUEUE_BYTES: u64 = 8 << 20;
 
-/// How long an exiting process waits for its last lines.
+/// How long an exiting process waits for queued log messages to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often the number of lost lines is logged.
+/// How often the number of dropped messages is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 static STDERR: LazyLock<Log> = LazyLock::new(|| Log::to(io::stderr()));
@@ -38,7 +38,7 @@ impl Write for Line {
     }
 }
 
-/// Queues a line of plain text.
+/// Queues a plain-text log message.
 pub fn say(text: &str) {
     STDERR.push(format!("{text}\n").as_bytes());
 }
@@ -48,7 +48,7 @@ pub fn finish() {
     STDERR.flush(FLUSH_TIMEOUT);
 }
 
-/// How many lines were lost so far.
+/// The number of log messages dropped so far.
 pub fn lost() -> u64 {
     STDERR.lost.load(Ordering::Relaxed)
 }
@@ -63,7 +63,7 @@ struct Log {
 #[derive(Debug)]
 enum Item {
     Text(Vec<u8>, #[expect(dead_code, reason = "released when dropped")] Reserved),
-    /// A flush marker, acknowledged once all earlier lines are written or dropped.
+    /// A flush marker, acknowledged once all earlier messages are written or dropped.
     Flush(Sender<()>),
 }
 
@@ -72,7 +72,7 @@ impl Log {
         let (queue, items) = channel();
         let lost = Arc::new(AtomicU64::new(0));
         let counted = Arc::clone(&lost);
-        // If the thread cannot start, the receiver is dropped and every line counts as lost.
+        // If the thread cannot start, the receiver is dropped and every message counts as dropped.
         let _ = std::thread::Builder::new().name("log".into()).spawn(move || run(stderr, &items, &counted));
         Log { queue, budget: MemoryBudget::new(QUEUE_BYTES), lost }
     }

@@ -8,7 +8,7 @@ pub fn check_node(name: &str) -> Result<(), String> {
     check(name, 64)
 }
 
-/// Checks a tenant name. A test in `gossip-worker` keeps this in line with the state machine's own check.
+/// Checks a tenant name. A test in `gossip-worker` keeps this consistent with the state machine's own check.
 ///
 /// # Errors
 /// A description of the valid form.

@@ -94,10 +94,10 @@ name!(
 );
 
 impl ShardId {
-    /// The longest name that a caller may give a root, in bytes.
+    /// The maximum length of a caller-supplied root shard name, in bytes.
     pub const MAX_ROOT: usize = 128;
 
-    /// Checks a caller's name for a root.
+    /// Validates a caller-supplied root shard name.
     pub fn parse_root(field: &str, text: &str) -> Result<Self, Invalid> {
         check_root(field, text)?;
         Ok(ShardId(text.into()))
@@ -113,7 +113,7 @@ impl ShardId {
         self.as_str().split('~').next().unwrap_or_default()
     }
 
-    /// The name of the `n`th child made by splits in a run, descending from this shard's root.
+    /// The name of the `n`th child created by splits in a run, descending from this shard's root.
     pub fn child(&self, n: u64) -> ShardId {
         ShardId(format!("{}~{n}", self.root()).into())
     }
@@ -148,7 +148,7 @@ impl From<OpId> for [u8; 16] {
 }
 
 impl OpId {
-    /// Reads 32 hexadecimal digits.
+    /// Parses 32 hexadecimal digits.
     pub fn parse(field: &str, text: &str) -> Result<Self, Invalid> {
         if text.len() != 32 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
             return Err(Invalid::new(field, "must be 32 hexadecimal digits (a random 128-bit number)"));

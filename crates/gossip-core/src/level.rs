@@ -1,4 +1,4 @@
-//! Cluster levels: the formats and rules that all members support.
+//! Cluster levels (format versions): the formats and rules that all members support.
 //!
 //! During an upgrade, nodes of two builds apply the same log. A change to an entry's effect or to a stored format must
 //! therefore wait until every node supports it. The cluster's level is a replicated number. The leader raises it when
@@ -16,15 +16,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A cluster's level, or the highest one that a node supports.
+/// A cluster level (format version): the cluster's current one, or the highest that a node supports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Level(pub u32);
 
 impl Level {
-    /// The highest level that this build supports.
+    /// The highest cluster level that this build supports.
     pub const NEWEST: Level = Level(2);
 
-    /// The first cluster level at which snapshots record their level.
+    /// The first cluster level at which snapshots record their cluster level.
     pub(crate) const FIRST_NAMED: Level = Level(1);
 
     /// The first cluster level with lease limits and skipped shards.
@@ -40,12 +40,12 @@ impl Level {
         self >= Level(1)
     }
 
-    /// Whether snapshots record their level.
+    /// Whether snapshots record their cluster level.
     pub(crate) fn is_named(self) -> bool {
         self >= Level::FIRST_NAMED
     }
 
-    /// Whether membership changes that carry an op id are remembered.
+    /// Whether membership changes that carry an op id are recorded for deduplication.
     pub(crate) fn remembers_changes(self) -> bool {
         self >= Level(1)
     }

@@ -40,9 +40,9 @@ mutants! {
     DoneIsAcquirable = "done-is-acquirable",
     /// A run is completed while a shard is Active (violates invariant S3).
     CompleteRunIgnoresActive = "complete-run-ignores-active",
-    /// A split loses the key at the cut (violates invariant S4).
+    /// A split loses the key at the split point (violates invariant S4).
     SplitDropsBoundary = "split-drops-boundary",
-    /// A residual split gives the sibling the parent's whole range (violates invariant S4).
+    /// A residual split assigns the parent's whole range to the sibling (violates invariant S4).
     ResidualOverlaps = "residual-overlaps",
     /// A replayed op id is applied again (violates invariant S5).
     OpLogForgotten = "op-log-forgotten",
@@ -50,7 +50,7 @@ mutants! {
     OpLogAfterLease = "op-log-after-lease",
     /// Different requests with the same op id are treated as one (violates invariant S5).
     OpIdConflictUnchecked = "op-id-conflict-unchecked",
-    /// A cursor may move back (violates invariant S7).
+    /// A cursor may move backwards (violates invariant S7).
     CursorMovesBack = "cursor-moves-back",
     /// A cursor may leave the range (violates invariant S7).
     CursorLeavesRange = "cursor-leaves-range",
@@ -78,7 +78,7 @@ mutants! {
     LimitCountsExpired = "limit-counts-expired",
     /// An Active shard can be skipped (violates invariant S3).
     ActiveShardSkippable = "active-shard-skippable",
-    /// A leader proposes a command that the cluster's level does not allow (older nodes cannot decode it).
+    /// A leader proposes a command that the current cluster level does not allow (older nodes cannot decode it).
     CommandBeforeLevel = "command-before-level",
     /// The snapshot omits the op log (violates invariant S5).
     SnapshotWithoutOpLog = "snapshot-without-op-log",
@@ -99,14 +99,14 @@ mutants! {
     VoteNotPersisted = "vote-not-persisted",
     /// A proposal is acknowledged when it is appended, before it is committed (violates invariant S8).
     AckBeforeCommit = "ack-before-commit",
-    /// A restart forgets the last log entry although it was synced (violates invariant S8).
+    /// A restart loses the last log entry although it was synced (violates invariant S8).
     RestartDropsTail = "restart-drops-tail",
     /// A queued request is granted the lease without a log entry (violates invariant S1).
     WaiterGrantedUnasked = "waiter-granted-unasked",
     /// Recovery reports a gap in a log that starts right after its snapshot (a node must recover from a crash).
     RecoverySeesAHole = "recovery-sees-a-hole",
-    /// Raft batches entries onto an empty message whose index they do not follow (a follower must acknowledge only
-    /// entries that it has).
+    /// Raft batches entries onto an empty message although they are not contiguous with its index (a follower must
+    /// acknowledge only entries that it has).
     EntriesJoinedUnfollowed = "entries-joined-unfollowed",
     /// A node campaigns before the snapshot that replaced its log is durable (a node must not crash).
     CampaignsWhileInstalling = "campaigns-while-installing",
@@ -117,13 +117,13 @@ mutants! {
     /// A claim takes the first free shard in key order, however often it was granted (a failing shard starves the
     /// others).
     ClaimsIgnoreTurns = "claims-ignore-turns",
-    /// A leader raises the cluster's level without waiting for the other nodes (older nodes stop).
+    /// A leader raises the cluster level without waiting for the other nodes (older nodes stop).
     LevelRaisedUnasked = "level-raised-unasked",
-    /// A snapshot uses the newest format, whatever the cluster's level (older nodes stop).
+    /// A snapshot uses the newest format, regardless of the cluster level (older nodes stop).
     FormatBeforeLevel = "format-before-level",
     /// A restored cluster reuses the fences of the original cluster (violates invariant S2).
     RestoreKeepsFences = "restore-keeps-fences",
-    /// A holder times its lease from the response instead of from the request (violates invariant S1 on the client).
+    /// A holder measures its lease from the response instead of from the request (violates invariant S1 on the client).
     HolderCountsFromAnswer = "holder-counts-from-answer",
     /// A simulated scanner commits a page before it is synced (violates invariant S9).
     ScanCheckpointBeforeStore = "scan-checkpoint-before-store",
@@ -145,9 +145,9 @@ mutants! {
     UnacknowledgedNotResent = "unacknowledged-not-resent",
     /// A failed hub is never replaced (broadcast does not fail over).
     HubNeverReplaced = "hub-never-replaced",
-    /// Anti-entropy never sends facts of other nodes (violates invariant G1).
+    /// Anti-entropy never sends other nodes' metadata (violates invariant G1).
     GossipOwnFactsOnly = "gossip-own-facts-only",
-    /// An older fact overwrites a newer one (violates invariant G1).
+    /// An older metadata entry overwrites a newer one (violates invariant G1).
     OlderFactOverwrites = "older-fact-overwrites",
     /// Only the driver's initial incarnation number distinguishes a node's restarts (violates invariant G1).
     LivesShareIncarnations = "lives-share-incarnations",

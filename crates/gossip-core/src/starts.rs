@@ -1,9 +1,9 @@
 //! Detects a disk that was rolled back to an older copy, by tracking process starts.
 //!
-//! Such a node has lost what it acknowledged since the copy was made, and could help a majority to undo those writes.
-//! So each start increments a counter and stores a random nonce (a mark) before the node sends anything, and every node
-//! records the newest start that it has seen of each peer. A node that presents an older start, or a different mark for
-//! the recorded start, was rolled back.
+//! Such a node has lost what it acknowledged since the copy was made, and could form a majority that loses those
+//! writes. So each start increments a counter and stores a random nonce before the node sends anything, and every node
+//! records the newest start that it has seen of each peer. A node that presents an older start, or a different nonce
+//! for the recorded start, was rolled back.
 //!
 //! A copy that was taken after the newest start that any peer has seen cannot be detected.
 
@@ -44,7 +44,7 @@ pub struct Starts {
     own: Start,
     /// For each peer, the count and nonce of its newest known start.
     met: BTreeMap<u64, (u64, u64)>,
-    /// Why this disk must not be used again.
+    /// Set if this disk was rolled back, with the reason why it must not be used again.
     pub set_back: Option<String>,
 }
 
@@ -82,7 +82,7 @@ impl Starts {
         true
     }
 
-    /// Forgets the nodes that are not `known`.
+    /// Removes the records of nodes for which `known` is false.
     pub fn keep(&mut self, known: impl Fn(u64) -> bool) {
         self.met.retain(|node, _| known(*node));
     }

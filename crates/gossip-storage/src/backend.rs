@@ -41,7 +41,7 @@ pub trait Backend: Debug + Send + Sync {
     /// Renames a file within its directory, and atomically replaces any file of the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Free bytes on the file system of this path, which need not exist.
@@ -75,7 +75,7 @@ pub trait Backend: Debug + Send + Sync {
 pub struct Scan {
     /// Keys and values. They may include removed ones.
     pub records: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// One line for each corruption that was found.
+    /// One message for each corruption that was found.
     pub damage: Vec<String>,
 }
 

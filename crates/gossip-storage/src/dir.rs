@@ -13,7 +13,7 @@ use crate::os::Os;
 /// would read it, acknowledge it, and lose it with the next power loss.
 const FAILED: &str = "failed";
 
-/// Sizes in bytes. Readers accept any of them. Tests use small ones to reach rare paths.
+/// Sizes in bytes. Data written with any sizes can be read. Tests use small sizes to exercise rare code paths.
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
     /// A journal segment is closed once it reaches this size.

@@ -37,7 +37,7 @@ pub struct Disk {
     pub(crate) journal: Option<Journal>,
     snapshots: Snapshots,
     records: RecordIndex,
-    /// The number of the last write.
+    /// The sequence number of the last write.
     writes: u64,
     witness: Witness,
     // Declared last, so that it is released after everything else is closed.
@@ -88,7 +88,7 @@ impl Disk {
         Ok(Opened { disk, identity_file: identity, recovered })
     }
 
-    /// Lets another thread write a snapshot's data in advance, so that [`Disk::write`] need not.
+    /// Lets another thread write a snapshot's data in advance, so that [`Disk::write`] does not have to.
     pub fn snapshots(&self) -> Snapshots {
         self.snapshots.clone()
     }
@@ -163,12 +163,12 @@ fn last_write(db: &Db, journal: Option<&Journal>) -> Result<u64, StoreError> {
     }
 }
 
-/// Reads the journal, if the database says that there is one.
+/// Reads the journal, if the database records that one exists.
 fn read_journal(db: &Db, folder_id: u64) -> Result<Option<Journal>, StoreError> {
     (db.meta(FORMAT)? == Some(JOURNALED)).then(|| Journal::read(&db.dir, folder_id)).transpose()
 }
 
-/// Empties the data folder of a founding member that never took part in a cluster.
+/// Empties the data folder of a founding member that never participated in a cluster.
 ///
 /// # Errors
 /// The folder is in use, or a file cannot be removed.
@@ -185,7 +185,7 @@ pub fn clear(dir: impl Into<DataDir>) -> Result<(), StoreError> {
 }
 
 /// The database must be the one that was created for this folder's identity. sled treats a file that it cannot read as
-/// an empty database, so once ours was created, an empty one means lost data.
+/// an empty database, so an empty database means data loss if this folder's database was already created.
 fn check_owner(db: &Db, identity_file: &IdentityFile) -> Result<(), StoreError> {
     let identity = identity_file.identity();
     let dir = &db.dir;

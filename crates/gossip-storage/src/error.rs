@@ -7,7 +7,7 @@ use gossip_core::record::Damaged;
 /// Writes stop when fewer bytes than this are free, so that a full disk never tears the database's log.
 pub(crate) const RESERVE: u64 = 64 << 20;
 
-/// Why the store cannot be used. Each of these ends the process.
+/// Why the store cannot be used. Each of these errors is fatal.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// Another process has locked the folder.

@@ -1,5 +1,5 @@
 //! The identity file: which node of which cluster a data folder belongs to. It is read before anything is written, so a
-//! start that is refused changes nothing.
+//! failed startup check leaves the folder unchanged.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -20,11 +20,11 @@ use crate::starts::Starts;
 
 pub(crate) const FILE: &str = "identity";
 
-/// A folder with only these entries counts as empty. An interrupted first start leaves the first two behind, and `mkfs` creates
-/// the third.
+/// A folder with only these entries counts as empty. An interrupted first startup leaves the first two behind, and
+/// `mkfs` creates the third.
 const IGNORED: [&str; 3] = ["LOCK", "identity.new", "lost+found"];
 
-/// The limit on remembered peers, far above any real cluster.
+/// The limit on recorded peers, far above any real cluster.
 const MAX_PEERS: usize = 256;
 
 /// The node and cluster that a data folder belongs to.
@@ -34,11 +34,11 @@ pub struct Identity {
     pub format: u32,
     /// The cluster's id, a hash of its initial state.
     pub cluster: String,
-    /// The name given by `--id`.
+    /// The name set with `--id`.
     pub node: String,
     /// The Raft id.
     pub id: u64,
-    /// The folder id, a random number. Peers remember it, and so detect a node that returns without its data.
+    /// The folder id, a random number. Peers record it to detect a node that returns without its data.
     #[serde(rename = "life")]
     pub folder_id: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
@@ -76,7 +76,7 @@ impl Identity {
         }
     }
 
-    /// The highest level that the cluster is known to have reached.
+    /// The highest cluster level (format version) that the cluster is known to have reached.
     pub fn level(&self) -> Level {
         Level(self.format.saturating_sub(VERSION))
     }
@@ -149,17 +149,17 @@ pub struct IdentityFile {
 pub enum PeerRejection {
     /// The peer has lost its data, or is a different node.
     OtherFolder,
-    /// Too many peers are remembered.
+    /// Too many peers are recorded.
     TooMany,
     /// The peer's data folder was rolled back to an older copy.
     RolledBack,
 }
 
 impl IdentityFile {
-    /// Stores `identity` unless it is stored already, and records a new start.
+    /// Stores `identity` unless it is stored already, and records a new process start.
     ///
     /// # Errors
-    /// Another process has taken the folder, or it cannot be written.
+    /// Another process has initialized the folder, or it cannot be written.
     pub(crate) fn open(dir: &DataDir, identity: Identity) -> Result<Self, StoreError> {
         match look(dir.clone())? {
             Some(found) if found.folder_id == identity.folder_id && found.node == identity.node => {
@@ -210,12 +210,12 @@ impl IdentityFile {
         Ok(())
     }
 
-    /// The highest level that the cluster is known to have reached.
+    /// The highest cluster level (format version) that the cluster is known to have reached.
     pub fn level(&self) -> Level {
         self.lock().level()
     }
 
-    /// Records that the cluster has reached this level.
+    /// Records that this cluster level was reached.
     ///
     /// # Errors
     /// The folder cannot be written.
@@ -273,7 +273,7 @@ impl IdentityFile {
         }
     }
 
-    /// Records the folder id of `node`, and forgets the peers for which `gone` is true.
+    /// Records the folder id of `node`, and removes the peers for which `gone` is true.
     ///
     /// # Errors
     /// A different folder id is recorded, or the folder cannot be written.

@@ -2,8 +2,8 @@
 //! log.
 //!
 //! Each atomic write is one [`frame`] and one `fdatasync`. The frame overwrites preallocated zeros, so that the file
-//! system has no metadata to sync. A segment is a file, named by the number of its first write. The oldest one is
-//! deleted when it holds no live value.
+//! system has no metadata to sync. A segment is a file, named after the sequence number of its first write. The oldest
+//! one is deleted when it holds no live value.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -24,13 +24,13 @@ pub(crate) struct Journal {
     dir: DataDir,
     folder: PathBuf,
     folder_id: u64,
-    /// The number of the last write.
+    /// The sequence number of the last write.
     newest: u64,
     /// The segment and the byte range of each live value.
     locations: BTreeMap<Vec<u8>, (u64, Range<usize>)>,
     /// The number of live values in each segment.
     segments: BTreeMap<u64, usize>,
-    /// The number of a valid write that follows an invalid frame.
+    /// The sequence number of a valid write that follows an invalid frame.
     after_damage: Option<u64>,
     /// The last segment, once it is open for writing.
     pub(crate) file: Option<Box<dyn File>>,
@@ -72,7 +72,7 @@ impl Journal {
         }
     }
 
-    /// Creates an empty journal. It replaces whatever a crash left of an earlier attempt.
+    /// Creates an empty journal. It replaces any partial journal that a crash left behind.
     pub(crate) fn create(dir: &DataDir, folder_id: u64) -> Result<Self, StoreError> {
         let journal = Journal::new(dir, folder_id);
         dir.remove(FOLDER)?;

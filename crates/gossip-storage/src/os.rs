@@ -1,7 +1,7 @@
 //! The [`Backend`] of a real node: the operating system's files, and sled 0.34. sled needs these precautions:
 //!
 //! * Its own lock differs between its versions, so the data folder has a separate lock file.
-//! * A crash while it opens can leave `snap.*.generating`, which a later open takes for a snapshot. We delete those
+//! * A crash while it opens can leave `snap.*.generating`, which a later open mistakes for a snapshot. We delete those
 //!   files first (spacejam/sled#1527, #1533).
 //! * `flush()` ends in `sync_file_range`, which does not survive a power loss. We call `sync_data` on its file
 //!   ourselves (#1452).
@@ -152,7 +152,7 @@ impl Backend for Os {
     }
 
     fn random(&self) -> u64 {
-        // The standard library takes these keys from the operating system, and changes them for each call.
+        // The standard library seeds these hash keys from the operating system, and changes them for each call.
         RandomState::new().hash_one(())
     }
 }

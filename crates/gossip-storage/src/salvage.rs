@@ -16,7 +16,7 @@ use crate::identity::{self, Identity};
 use crate::os::Opening;
 use crate::{frame, journal, witness};
 
-/// The key of the record that names the current snapshot. Its value starts with the snapshot's index and term.
+/// The key of the record that identifies the current snapshot. Its value starts with the snapshot's index and term.
 const SNAPSHOT_HEADER: &[u8] = b"raft/snapshot";
 
 /// The newest consistent state of a folder.
@@ -26,7 +26,7 @@ pub struct Salvaged {
     pub identity: Option<Identity>,
     /// A snapshot, and the entries that follow it without a gap.
     pub recovered: Recovered,
-    /// One line for each corruption that was found.
+    /// One message for each corruption that was found.
     pub damage: Vec<String>,
     /// The entries that could not be recovered.
     pub loss: Loss,
@@ -171,7 +171,7 @@ impl Reader<'_> {
         let path = folder.join("db");
         let db = match self.dir.backend.open_database_copy(&folder) {
             Ok(engine) => Db { engine, dir: self.dir.clone() },
-            // A full temporary folder is not damage.
+            // A full temporary folder is an I/O error, not corruption.
             Err(error @ StoreError::Io { .. }) if self.dir.backend.exists(&path) => return Err(error),
             Err(error) => {
                 self.gap(format!("{}: {error}", path.display()));

@@ -1,5 +1,4 @@
-//! The data of snapshots. It is written to the database in parts, and only takes effect when a later write of the log
-//! refers to it.
+//! Snapshot data. It is written to the database in parts, and only takes effect when a later log write refers to it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,7 +11,7 @@ use crate::database::{Db, Records};
 use crate::error::StoreError;
 use crate::parts::PartWriter;
 
-/// Writes and reads the data of snapshots. Clones share their state.
+/// Writes and reads snapshot data. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Snapshots {
     db: Arc<Db>,

@@ -20,7 +20,7 @@ pub(crate) struct Starts {
 }
 
 impl Starts {
-    /// Records a new start of this node.
+    /// Records a new process start of this node.
     ///
     /// # Errors
     /// The folder was rolled back, is damaged, or cannot be written.
@@ -47,8 +47,8 @@ impl Starts {
         self.lock().knows(node, start)
     }
 
-    /// Records a start of `node`, and forgets nodes that are not in `known`. Returns `false` if that node's folder was
-    /// rolled back.
+    /// Records a process start of `node`, and removes nodes that are not in `known`. Returns `false` if that node's
+    /// folder was rolled back.
     pub(crate) fn meet(&self, node: u64, start: &Start, known: &BTreeMap<u64, u64>) -> Result<bool, StoreError> {
         let mut record = self.lock();
         if !record.meet(node, start, Planted::NONE) {

@@ -1,9 +1,8 @@
-//! A small file with the number of the last durable write.
+//! A small file with the sequence number of the last durable write.
 //!
-//! sled and the journal cannot tell a corrupt last record from a torn one, and drop it. A flipped bit could thus
-//! silently remove an acknowledged entry or vote. Therefore every write has a number, which is copied into this file
-//! once the write is durable. The file is not synced: after a power loss it may hold an older number, but never a newer
-//! one.
+//! sled and the journal cannot tell a corrupt last record from a torn one, and drop it. A flipped bit could thus silently
+//! remove an acknowledged entry or vote. Therefore every write has a sequence number, which is copied into this file once the
+//! write is durable. The file is not synced: after a power loss it may hold an older number, but never a newer one.
 
 use std::io::ErrorKind;
 use std::path::PathBuf;

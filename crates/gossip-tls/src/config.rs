@@ -34,7 +34,7 @@ pub struct Files {
 pub struct Problem {
     /// `ca`, `cert` or `key`.
     pub field: &'static str,
-    /// A message that starts with the file's path.
+    /// An error message that starts with the file's path.
     pub text: String,
 }
 
@@ -87,7 +87,7 @@ fn provider() -> Arc<CryptoProvider> {
 }
 
 impl TlsConfig {
-    /// `node_uri` is set for a node, whose certificate must be valid in every way that its peers will check.
+    /// `node_uri` is set for a node, whose certificate must pass every check that its peers perform.
     pub(crate) fn new(files: &Files, contents: &Contents, node_uri: Option<&str>) -> Result<TlsConfig, Problem> {
         let bad_ca = |error: &dyn fmt::Display| Problem::new("ca", &files.ca, error);
         let mut ignored = Vec::new();

@@ -84,8 +84,8 @@ impl Credentials {
         Arc::clone(&self.lock().config)
     }
 
-    /// Rereads the files. The CA file and the pair of certificate and key are adopted independently. So no problem with our own
-    /// certificate can delay the removal of a CA, and a broken CA file cannot delay a renewal.
+    /// Rereads the files. The CA file and the pair of certificate and key are applied independently. A problem with our
+    /// own certificate therefore cannot delay the removal of a CA, and a broken CA file cannot delay a renewal.
     pub fn reload(&self) -> Reload {
         let Inner { files, node_uri, .. } = &*self.0;
         self.lock().last_reload = Instant::now();
@@ -120,7 +120,7 @@ impl Credentials {
     pub(crate) fn for_connecting(&self) -> Arc<TlsConfig> {
         let is_due = self.lock().last_reload.elapsed() >= CLIENT_RELOAD_INTERVAL;
         if is_due && self.0.node_uri.is_none() {
-            // The files may be half written, so a failure is not an error.
+            // The files may be partially written, so a failure is not an error.
             self.reload();
         }
         self.config()

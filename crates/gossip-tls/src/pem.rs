@@ -1,8 +1,8 @@
-//! Reads PEM files, tolerating the flaws of hand-assembled ones.
+//! Reads PEM files, tolerating common mistakes in manually edited files.
 //!
-//! The parser of rustls silently skips a block whose `BEGIN` marker is not alone at the start of a line. That drops a CA that was
-//! appended with a byte order mark, or to a file without a final newline. So this module finds the blocks, and rustls decodes
-//! each one.
+//! The rustls parser silently skips a block whose `BEGIN` marker is not alone at the start of a line. That drops a CA
+//! that was appended with a byte order mark, or to a file without a final newline. So this module finds the blocks, and
+//! rustls decodes each one.
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -11,7 +11,7 @@ const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
 const DASHES: &str = "-----";
 
-/// The certificates of a file.
+/// The certificates in a file.
 #[derive(Debug)]
 pub struct Bundle {
     /// The certificates. Never empty.

@@ -1,7 +1,7 @@
 //! Decodes credential files in the encodings that editors and shells produce.
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The result has `\n` line endings and no byte
-/// order marks, not even those of files that were appended.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which PowerShell writes. The result has `\n` line endings and no
+/// byte order marks, even if several files were concatenated.
 ///
 /// # Errors
 /// The file has another encoding.

@@ -72,7 +72,7 @@ impl LeaseValidity {
         }
     }
 
-    /// Marks the lease as lost and wakes all waiters. The first reason wins.
+    /// Marks the lease as lost and wakes all waiters. Only the first reason is kept.
     pub(crate) fn lose(&self, why: Lost) {
         let _turn = self.turn.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         self.lost.send_if_modified(|lost| {

@@ -14,7 +14,7 @@ use crate::error::Error;
 pub enum Finish {
     /// The whole shard has been processed.
     Complete,
-    /// Set the shard aside, with this reason, until an operator unparks it.
+    /// Park the shard with this reason, until an operator unparks it.
     Park(String),
 }
 

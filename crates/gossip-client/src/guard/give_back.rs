@@ -39,15 +39,15 @@ impl ReleaseOnDrop {
     }
 
     async fn release(mut self) {
-        // If this fails, the lease expires.
+        // If the release fails, the lease is left to expire.
         let _ = self.client.release(self.op, &self.run, &self.lease).await;
         self.answered = true;
     }
 }
 
 impl Drop for ReleaseOnDrop {
-    /// The runtime is shutting down, and the process may exit as soon as this returns. So this blocks until the lease is
-    /// released. All leases of a client together wait at most [`crate::LAST_WAIT`].
+    /// The runtime is shutting down, and the process may exit as soon as this returns. This call therefore blocks until
+    /// the lease is released. The total wait for all of a client's leases is at most [`crate::LAST_WAIT`].
     fn drop(&mut self) {
         let left = self.client.pool().last_wait();
         if self.answered || left.is_zero() {

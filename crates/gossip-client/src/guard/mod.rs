@@ -27,14 +27,14 @@ use belief::LeaseValidity;
 use give_back::ReleaseOnDrop;
 use keeper::{Timing, keep};
 
-/// The guard knew that the lease was lost, and sent nothing.
+/// The guard had already lost the lease, so no request was sent.
 pub const LEASE_LOST: &str = "LEASE_LOST";
 
-/// How a guard keeps its lease.
+/// Lease and renewal settings for a guard.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseOptions {
-    /// The lease's length. A shorter lease frees the shard sooner after a crash, but survives only shorter outages. Default: 30
-    /// s.
+    /// The lease duration. A shorter lease frees the shard sooner after a crash, but survives only shorter outages.
+    /// Default: 30 s.
     pub lease: Duration,
     /// How long to wait for a shard that is not free. Default: zero.
     pub wait: Duration,
@@ -51,7 +51,7 @@ impl Default for LeaseOptions {
 }
 
 impl LeaseOptions {
-    /// The default options with this lease length.
+    /// The default options with this lease duration.
     pub fn lease(lease: Duration) -> Self {
         LeaseOptions { lease, ..LeaseOptions::default() }
     }
@@ -166,7 +166,7 @@ impl LeaseGuard {
         &self.client
     }
 
-    /// Checks against the clock that you can still rely on the lease.
+    /// Reads the clock and checks that the lease is still valid.
     ///
     /// # Errors
     /// The reason why the lease is lost.
@@ -190,8 +190,8 @@ impl LeaseGuard {
         self.belief.lost().await
     }
 
-    /// Calls [`Client::checkpoint`] under this lease. If the client's token or certificate is rejected, this and the other writes
-    /// retry while the lease lasts, because the credentials may be about to be renewed.
+    /// Calls [`Client::checkpoint`] under this lease. If the client's token or certificate is rejected, this method and
+    /// the other write methods retry while the lease lasts, because the credentials may be about to be renewed.
     ///
     /// # Errors
     /// [`LEASE_LOST`] without sending anything once the lease is lost.
@@ -267,7 +267,7 @@ impl LeaseGuard {
         }
     }
 
-    /// Repeats a write that fails with `UNAUTHENTICATED`, for as long as the lease lasts.
+    /// Retries a write that fails with `UNAUTHENTICATED`, for as long as the lease lasts.
     async fn write<T, F: Future<Output = Result<T, Error>>>(&self, call: impl Fn() -> F) -> Result<T, Error> {
         const PAUSE: Duration = Duration::from_millis(250);
         let mut definite = true;

@@ -24,8 +24,8 @@ impl LeaseGuard {
     /// Waits for a free shard of the run and claims it. Returns `None` once the run has ended. If all shards are finished, it
     /// completes the run. Must be called inside a tokio runtime.
     ///
-    /// It keeps waiting while all remaining shards are leased or parked. During a cluster outage, it retries for ten minutes. It
-    /// ignores [`LeaseOptions::wait`]. If credentials that worked before are rejected, it retries for the length of a lease.
+    /// It keeps waiting while all remaining shards are leased or parked. During a cluster outage, it retries for ten minutes.
+    /// It ignores [`LeaseOptions::wait`]. If credentials that worked before are rejected, it retries for one lease duration.
     ///
     /// # Errors
     /// `RUN_NOT_FOUND`, `RUN_NOT_STARTED`, `INVALID_ARGUMENT`, or the last error of a longer outage.

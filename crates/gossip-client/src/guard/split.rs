@@ -1,7 +1,7 @@
-//! Gives part of a shard to idle workers.
+//! Splits off part of a shard for idle workers.
 //!
-//! Only its holder can split a shard. So holders keep one shard of the run free: when none is, each splits off part of its
-//! remaining work. An idle worker claims that part at once, and the next split follows.
+//! Only the lease holder can split a shard. Holders therefore keep one shard of the run free: when no shard is free, each
+//! holder splits off part of its remaining work. An idle worker claims that part at once, and the next split follows.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl LeaseGuard {
         })
     }
 
-    /// The fallback for a node that is too old to count leases. Stops at the first page with a free shard.
+    /// The fallback for a node whose build does not report the lease count. Stops at the first page with a free shard.
     async fn count_leases(&self) -> Result<u64, Error> {
         let mut leased = 0;
         let mut after = None;
@@ -90,7 +90,7 @@ impl LeaseGuard {
             if !error.is_passing() {
                 return if definite { Ok(false) } else { Err(error) };
             }
-            // The loop ends at the latest when the lease expires.
+            // The loop ends when the lease expires, if not earlier.
             sleep(RETRY_DELAY).await;
         }
     }

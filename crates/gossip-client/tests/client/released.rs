@@ -1,5 +1,5 @@
 //! A program written against version 0.1.0 (commit db78c04). It uses that version's whole API: every function, every
-//! struct field and every enum variant. As long as it compiles, nothing was removed, renamed or given new requirements.
+//! struct field and every enum variant. As long as it compiles, nothing was removed, renamed or changed incompatibly.
 //!
 //! Do not change it. Later additions have their own tests, and are added here at the next release.
 

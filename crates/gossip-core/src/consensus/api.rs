@@ -25,7 +25,7 @@ pub type NodeId = u64;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// Numbers the writes of one process in order, from 1.
+/// A write's sequence number within one process, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -124,7 +124,8 @@ pub enum Change {
 pub enum Output<M: StateMachine> {
     /// Write this atomically, then send [`Input::Persisted`].
     Persist(Box<Persist>),
-    /// Encode this snapshot in the background, then send [`Input::Encoded`]. Only with [`Config::driver_encodes`], and one at a time.
+    /// Encode this snapshot in the background, then send [`Input::Encoded`]. Only emitted with
+    /// [`Config::driver_encodes`], and one at a time.
     Encode(Frozen),
     /// Send this to `message.to`. Loss, delay, duplication and reordering are tolerated.
     Send {
@@ -167,7 +168,7 @@ pub enum Output<M: StateMachine> {
     },
     /// An invalid message was dropped. The driver should log it.
     BadMessage {
-        /// The claimed sender.
+        /// The sender, according to the message.
         from: NodeId,
         /// The violated rule.
         problem: BadMessage,
@@ -241,7 +242,7 @@ pub struct SnapshotData<B = Vec<u8>> {
     pub stamp: u64,
     /// [`StateMachine::snapshot`].
     pub machine: B,
-    /// The results of membership changes. Encoded last, and only from cluster level 1 on.
+    /// The results of membership changes. Encoded last, and only from cluster level 1 onwards.
     #[serde(skip)]
     pub(super) history: ChangeHistory,
 }
@@ -309,7 +310,7 @@ pub enum Refusal {
     /// Another membership change is in progress.
     #[error("another membership change is in progress")]
     ChangeInProgress,
-    /// The change is invalid: the name is unknown or taken, or the node is the last voter or not a voter.
+    /// The change is invalid: the name is unknown or already in use, or the node is the last voter or not a voter.
     #[error("{field}: {problem}")]
     BadChange {
         /// The invalid field of the request.
@@ -323,15 +324,15 @@ pub enum Refusal {
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
-    /// The command needs a higher cluster level.
+    /// The command requires a higher cluster level (format version).
     #[error(
         "this request needs cluster level {required}, and the cluster is at level {current}: \
          upgrade and start every node, without --hold-level"
     )]
     LevelTooLow {
-        /// The level that the command needs.
+        /// The cluster level (format version) that the command requires.
         required: Level,
-        /// The cluster's level.
+        /// The current cluster level.
         current: Level,
     },
 }
@@ -402,9 +403,9 @@ pub struct Config {
     pub read_timeout: Duration,
     /// The seed of the election jitter: different on each node.
     pub seed: u64,
-    /// The highest cluster level that this node can read.
+    /// The highest cluster level (format version) that this node can read.
     pub knows: Level,
-    /// The highest cluster level that this node agrees to. An operator can set it lower than `knows`.
+    /// The highest cluster level that this node allows the cluster to upgrade to. An operator can set it lower than `knows`.
     pub raise_to: Level,
 }
 

@@ -1,8 +1,9 @@
 //! Merges consecutive append messages, so that a batch of proposals needs one message for each follower.
 //!
-//! raft-rs has `batch_append` for this, but version 0.7 also adds entries to an *empty* message whose index they do not follow.
-//! After a rejected append, a leader then sends "previous index 82; entries 82, 83, 84". The follower acknowledges one entry more
-//! than it has, which the leader may count towards a quorum. The planted bug `entries-joined-unfollowed` reproduces this.
+//! raft-rs has `batch_append` for this, but version 0.7 also adds entries to an *empty* message even if they are not
+//! contiguous with its index. After a rejected append, a leader then sends "previous index 82; entries 82, 83, 84". The
+//! follower acknowledges one entry more than it has, which the leader may count towards a quorum. The planted bug
+//! `entries-joined-unfollowed` reproduces this.
 
 use std::collections::BTreeMap;
 

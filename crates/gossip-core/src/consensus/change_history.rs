@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::api::{Change, NodeId, Refusal};
 use crate::ids::OpId;
 
-/// The number of changes that are remembered.
+/// The number of changes that are kept in the history.
 pub(super) const KEPT: usize = 64;
 
 /// A requested membership change.

@@ -9,8 +9,8 @@ use crate::level::Level;
 
 /// The format of a command, a membership change, or a snapshot at cluster level 0.
 const PLAIN: u8 = 1;
-/// The format of snapshots from cluster level 1 on, and of the entry that raises the level. The level comes first, so
-/// that an older build can name it in its error.
+/// The format of snapshots from cluster level 1 on, and of the entry that raises the level. The level is encoded first,
+/// so that an older build can report it in its error.
 const LEVELLED: u8 = 2;
 
 /// A command in the log, after the format byte.

@@ -3,7 +3,7 @@
 
 use raft::eraftpb::Entry;
 
-/// Small in this crate's tests, so that they cross many pages.
+/// Entries per page. Small in this crate's tests, so that the tests cross many page boundaries.
 const PAGE: usize = if cfg!(test) { 4 } else { 512 };
 
 /// An entry's size, including a fixed overhead for its index, term and type.

@@ -201,7 +201,7 @@ impl<M: StateMachine> Group<M> {
         self.next_tick.min(wake).min(timeout).min(self.reads.deadline())
     }
 
-    /// The replicated state as this node has applied it.
+    /// The replicated state, as of the last entry that this node applied.
     pub fn machine(&self) -> &M {
         &self.machine
     }
@@ -221,7 +221,7 @@ impl<M: StateMachine> Group<M> {
         self.dropped_messages
     }
 
-    /// The leader this node knows.
+    /// The current leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
         Some(self.raft.raft.leader_id).filter(|id| *id != raft::INVALID_ID)
     }

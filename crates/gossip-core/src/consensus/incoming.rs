@@ -123,7 +123,7 @@ fn check_ranges(message: &Message, kind: MessageType) -> Result<(), BadMessage> 
         ("commit_term", message.commit_term),
         ("reject_hint", message.reject_hint),
     ];
-    // Features of raft that this build does not use, and that raft does not bound.
+    // Raft features that this build does not use, and whose fields raft does not validate.
     let unused = [
         ("request_snapshot", message.request_snapshot),
         ("priority", message.priority.unsigned_abs()),

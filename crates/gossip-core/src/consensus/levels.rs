@@ -1,4 +1,5 @@
-//! Tracks the cluster levels that members support, and raises the cluster's level. See [`crate::level`].
+//! Tracks the cluster level (format version) that each member supports, and raises the level when all support a higher
+//! one. See [`crate::level`].
 
 use std::collections::BTreeMap;
 
@@ -9,24 +10,24 @@ use super::machine::StateMachine;
 use super::rules;
 use crate::level::Level;
 
-/// The levels of the cluster and its members.
+/// The current cluster level, and the cluster levels that the members support.
 #[derive(Debug, Default)]
 pub(super) struct Levels {
-    /// The cluster's level, as of the last applied entry.
+    /// The cluster level, as of the last applied entry.
     pub(super) current: Level,
-    /// The highest level that each other node has announced.
+    /// The highest cluster level that each other node has announced.
     announced: BTreeMap<NodeId, Level>,
     /// The index of the entry that this leader proposed to raise the cluster level, or 0 if there is none.
     raising: u64,
 }
 
 impl<M: StateMachine> Group<M> {
-    /// The cluster's level as this node has applied it.
+    /// The cluster level (format version), as of the last entry that this node applied.
     pub fn level(&self) -> Level {
         self.levels.current
     }
 
-    /// The highest level that each member has announced to this node.
+    /// The highest cluster level that each member has announced to this node.
     pub fn levels(&self) -> BTreeMap<NodeId, Level> {
         let members = self.members.nodes.iter().map(|member| member.id);
         members.filter_map(|id| Some((id, self.announced_level(id)?))).collect()
@@ -49,7 +50,7 @@ impl<M: StateMachine> Group<M> {
         self.levels.raising = 0;
     }
 
-    /// On the leader, raises the level once all members, including learners, are reachable and support a higher one.
+    /// On the leader, raises the cluster level once all members, including learners, are reachable and support a higher one.
     pub(super) fn raise_level(&mut self) {
         let done = self.levels.current >= self.config.raise_to;
         if done || self.clock.is_none() || self.levels.raising > self.applied {

@@ -21,7 +21,7 @@ pub(super) struct Log {
     before: (u64, u64),
     entries: Entries,
     snapshot: Option<SnapshotRecord>,
-    /// A follower needs a newer snapshot than the current one.
+    /// Set when a follower needs a newer snapshot than the current one.
     wanted: Cell<bool>,
 }
 
@@ -78,7 +78,7 @@ impl Log {
         at
     }
 
-    /// Bytes of the newest snapshot.
+    /// The size of the newest snapshot, in bytes.
     pub(super) fn snapshot_size(&self) -> u64 {
         self.snapshot.as_ref().map_or(0, |s| s.stored.map_or(s.data.len() as u64, |stored| stored.bytes))
     }
@@ -111,7 +111,7 @@ impl Log {
         entries.iter().for_each(|entry| self.entries.push(entry.clone()));
     }
 
-    /// Replaces everything by a leader's snapshot.
+    /// Replaces the whole log with a snapshot from the leader.
     pub(super) fn install(&mut self, record: SnapshotRecord) {
         self.before = (record.index, record.term);
         self.entries = Entries::default();

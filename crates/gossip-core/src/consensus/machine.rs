@@ -54,7 +54,7 @@ pub trait StateMachine: Debug {
         Vec::new()
     }
 
-    /// Switches to this cluster level's rules and snapshot format. The level is 0 before the first call.
+    /// Switches to the rules and snapshot format of this cluster level (format version). The level is 0 before the first call.
     fn set_level(&mut self, _: Level) {}
 
     /// Prepares this state for a cluster that is restored from a backup. Revokes everything that the original cluster
@@ -71,10 +71,10 @@ pub trait StateMachine: Debug {
         Box::new(move |sink| sink(&bytes))
     }
 
-    /// Replaces the state by a snapshot's.
+    /// Replaces the state with the contents of a snapshot.
     ///
     /// # Errors
-    /// A snapshot that cannot be read: the node must stop.
+    /// The snapshot cannot be read. The node must stop.
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError>;
 
     /// Frees the state before [`StateMachine::restore`] replaces it, so that a node never holds two large states.
@@ -84,7 +84,7 @@ pub trait StateMachine: Debug {
     fn discard(&self, _: Garbage) {}
 }
 
-/// A value that is no longer needed and takes long to free.
+/// A value that is no longer needed and is slow to free.
 pub type Garbage = Box<dyn Send>;
 
 /// Encodes a previously copied state.

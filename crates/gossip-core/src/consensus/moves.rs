@@ -7,7 +7,7 @@ use super::group::Group;
 use super::machine::StateMachine;
 
 impl<M: StateMachine> Group<M> {
-    /// Adds the member to the log again, with its new address. For raft this is a no-op, and every build can read it.
+    /// Proposes adding the member again, with its new address. For raft this is a no-op, and every build can read it.
     pub(super) fn move_node(&mut self, token: Token, node: NodeId, address: String) -> Result<(), Refusal> {
         let Some(member) = self.members.nodes.iter().find(|member| member.id == node).cloned() else {
             return Err(Refusal::BadChange { field: "node", problem: format!("node {node} is not a member") });

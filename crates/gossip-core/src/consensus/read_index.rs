@@ -14,7 +14,7 @@ use super::rules;
 use crate::mutants::Planted;
 use crate::time::Time;
 
-/// Bytes of a serial number.
+/// The size of a serial number, in bytes.
 const SERIAL: usize = size_of::<u64>();
 
 /// Creates and recognizes the contexts of one process.
@@ -29,7 +29,7 @@ pub(super) struct Contexts {
 }
 
 impl Contexts {
-    /// Either `seed` or `started` must differ between the processes of a node.
+    /// Either `seed` or `started` must differ between restarts of a node.
     pub(super) fn new(id: NodeId, seed: u64, started: Time, planted: Planted) -> Self {
         let prefix = [id, seed, started.as_nanos()].map(u64::to_be_bytes).concat();
         Contexts { prefix, serial: 0, unique: rules::read_contexts_are_unique(planted) }

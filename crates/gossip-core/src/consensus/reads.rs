@@ -1,4 +1,4 @@
-//! Linearizable reads: gathered into batches, each confirmed by one round of ReadIndex.
+//! Linearizable reads. They are batched, and each batch is confirmed by one ReadIndex round.
 
 use std::collections::{BTreeMap, VecDeque};
 

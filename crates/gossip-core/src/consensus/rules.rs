@@ -5,17 +5,17 @@ use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
 use crate::time::Time;
 
-/// The cluster level that a leader proposes: the highest that all members agree to. `own` is the leader's own limit.
+/// The cluster level that a leader proposes: the highest that all members support. `own` is the leader's own limit.
 pub(super) fn next_level(agreed: Level, own: Level, planted: Planted) -> Level {
     if planted.is(Mutant::LevelRaisedUnasked) { own } else { agreed }
 }
 
-/// Snapshots use the format of the cluster's level.
+/// Snapshots use the format of the current cluster level.
 pub(super) fn form(level: Level, planted: Planted) -> Level {
     if planted.is(Mutant::FormatBeforeLevel) { Level::NEWEST } else { level }
 }
 
-/// A node acknowledges an entry, to its peers and to itself, only when it is durable.
+/// A node acknowledges an entry, both to its peers and locally, only when it is durable.
 pub(super) fn awaits_sync(planted: Planted) -> bool {
     !planted.is(Mutant::AckBeforeSync)
 }

@@ -1,4 +1,4 @@
-//! A node's own snapshots: when one is due, and how it replaces the log.
+//! Local snapshots: when to take one, and how it compacts the log.
 
 use super::api::{NodeId, Output, Persist, SnapshotRecord, Ticket};
 use super::group::Group;
@@ -40,7 +40,7 @@ impl<M: StateMachine> Group<M> {
     pub(super) fn keep_snapshot(&mut self, record: SnapshotRecord) {
         self.encoding = false;
         let log = self.raft.mut_store();
-        // A newer snapshot came from the leader while this one was encoded.
+        // A newer snapshot arrived from the leader while this one was being encoded.
         if record.index <= log.snapshot_index() {
             return;
         }

@@ -8,7 +8,7 @@ use crate::time::Time;
 /// How long the followers' disks may be ahead of the leader's, in election timeouts.
 const MIN_WAIT: u32 = 5;
 
-/// The leader's disk counts as hung once a write takes this many times as long as the followers'. If all disks are
+/// The leader's disk counts as hung once a write takes this many times as long as on the followers. If all disks are
 /// slow, a transfer would not help.
 const SLOWDOWN: u32 = 4;
 
@@ -30,7 +30,8 @@ struct Write {
 }
 
 impl<M: StateMachine> Group<M> {
-    /// Transfers leadership if the disk has hung for long. A disk that is only slow makes progress between two checks.
+    /// Transfers leadership if the disk has been stalled for too long. A disk that is only slow makes progress between
+    /// two checks.
     pub(super) fn check_disk(&mut self) {
         let now = self.now;
         let log = &self.raft.raft.raft_log;

@@ -74,7 +74,7 @@ pub struct Grant {
     pub metadata: Vec<u8>,
 }
 
-/// A shard made by a split.
+/// A shard created by a split.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChildShard {
     /// The new shard's name.
@@ -103,7 +103,7 @@ pub enum RunStatus {
 pub enum ShardStatus {
     /// Unfinished; leased or free.
     Active,
-    /// Set aside until an operator unparks or skips it.
+    /// Excluded from leasing until an operator unparks or skips it.
     Parked,
     /// The whole range has been processed.
     Done,
@@ -183,7 +183,7 @@ pub struct TenantSummary {
     pub counts: ShardCounts,
 }
 
-/// Shards by status.
+/// Shard counts, by status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardCounts {
     /// The number of active shards, leased or not.
@@ -196,7 +196,7 @@ pub struct ShardCounts {
     pub split: u64,
     /// The number of cancelled shards.
     pub cancelled: u64,
-    /// The Done shards that were skipped. The op log's format predates this field, and stores it separately.
+    /// The number of Done shards that were skipped. The op log's format predates this field, and stores it separately.
     #[serde(skip)]
     pub skipped: u64,
 }
@@ -218,7 +218,7 @@ pub struct ShardView {
     pub lease: Option<LeaseView>,
     /// How far the shard has been processed.
     pub cursor: Option<Cursor>,
-    /// The metadata given at registration. Child shards inherit it.
+    /// The metadata supplied at registration. Child shards inherit it.
     pub metadata: Vec<u8>,
     /// Why the shard is parked. A skipped or cancelled shard keeps the reason.
     pub reason: String,

@@ -1,4 +1,4 @@
-//! Selects the shard for a claim without scanning the run.
+//! Selects the shard for a claim request without scanning the run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use super::shard::{Shard, Slot};
 /// An index of a run's Active shards, derived from their records and not part of a snapshot.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Claims {
-    /// Shards without a lease, and those whose lease a claim found expired. Never-granted shards come first, in key
-    /// order, then the least recently granted.
+    /// Shards without a lease, and shards whose lease was found to be expired during a claim. Never-granted shards come
+    /// first, in key order, then the least recently granted.
     free: BTreeSet<(u64, Arc<Range>, Slot)>,
     /// The other shards with a recorded lease, by deadline.
     leased: BTreeSet<(Stamp, Slot)>,
@@ -56,7 +56,7 @@ impl Claims {
         self.free.first().map(|&(.., slot)| slot)
     }
 
-    /// The earliest deadline of a lease that no claim has found expired yet.
+    /// The earliest deadline among the leases that have not been moved to the free set.
     pub(super) fn next_deadline(&self) -> Option<Stamp> {
         self.leased.first().map(|&(deadline, _)| deadline)
     }
@@ -71,8 +71,8 @@ impl Claims {
         self.leased.range((now.after(1), 0)..).next().map(|&(deadline, _)| deadline)
     }
 
-    /// The number of leases that are live at `now`. It counts expired and live leases from both ends, and stops when either kind
-    /// runs out. That is quick both in normal operation and after a crash has let many leases expire.
+    /// The number of leases that are live at `now`. It counts expired and live leases from both ends, and stops when
+    /// either side is exhausted. That is quick both in normal operation and after a crash has let many leases expire.
     pub(super) fn live(&self, now: Stamp) -> u64 {
         let total = self.leased.len() as u64;
         for (counted, (early, late)) in (0..).zip(self.leased.iter().zip(self.leased.iter().rev())) {

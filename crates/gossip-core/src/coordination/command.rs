@@ -54,7 +54,7 @@ pub enum Op {
     },
     /// Deletes an ended run and all its data.
     DeleteRun,
-    /// Takes one shard's lease if none is live.
+    /// Acquires a shard's lease, unless it has a live lease.
     Acquire {
         /// The shard.
         shard: ShardId,
@@ -63,7 +63,7 @@ pub enum Op {
         /// The lease duration, on the lease clock.
         lease_ms: u64,
     },
-    /// Takes the lease on the next free shard. The order depends on the [level](crate::level).
+    /// Acquires the lease on the next free shard. The order depends on the [cluster level](crate::level).
     Claim {
         /// The worker that will hold the lease.
         worker: WorkerId,
@@ -74,7 +74,7 @@ pub enum Op {
     Renew {
         /// The lease.
         lease: LeaseRef,
-        /// The new length, counted from now.
+        /// The new lease duration, measured from now.
         lease_ms: u64,
     },
     /// Moves the cursor forward.
@@ -108,7 +108,7 @@ pub enum Op {
         /// The shard.
         shard: ShardId,
     },
-    /// Active -> Split: the range is cut at `cuts`, each part becomes a new shard.
+    /// Active -> Split: the range is split at `cuts`, and each part becomes a new shard.
     SplitReplace {
         /// The lease.
         lease: LeaseRef,
@@ -116,11 +116,11 @@ pub enum Op {
         /// first child inherits the cursor.
         cuts: Vec<Key>,
     },
-    /// Cuts the range at `at`: the shard keeps `[start, at)` and its lease, a new sibling owns `[at, end)`.
+    /// Splits the range at `at`: the shard keeps `[start, at)` and its lease, and a new sibling owns `[at, end)`.
     SplitResidual {
         /// The lease.
         lease: LeaseRef,
-        /// Strictly inside the range and beyond the cursor.
+        /// The split point. It must be strictly inside the range and beyond the cursor.
         at: Key,
     },
     /// Limits the run's live leases. It never revokes one. Requires cluster level 2.

@@ -113,18 +113,18 @@ pub enum Rejection {
     /// The fence matches, but another worker holds the lease.
     #[error("another worker holds the lease")]
     NotOwner,
-    /// The cursor would move back.
+    /// The cursor would move backwards.
     #[error("the cursor would move back")]
     CursorRegression,
-    /// The cursor would leave the range.
+    /// The cursor would be outside the shard's range.
     #[error("the cursor is outside of the shard's range")]
     CursorOutOfRange,
-    /// A cut is not strictly inside the range, not ascending, or not beyond the cursor.
+    /// A split point is not strictly inside the range, not ascending, or not beyond the cursor.
     #[error("{field}: {problem}")]
     SplitPointInvalid {
-        /// The invalid cut.
+        /// The invalid split point.
         field: String,
-        /// Why the cut is invalid.
+        /// Why the split point is invalid.
         problem: String,
     },
     /// An acquire or claim found a free shard, but the run has reached its lease limit.
@@ -180,7 +180,7 @@ impl Rejection {
             Rejection::CursorRegression => "CURSOR_REGRESSION",
             Rejection::CursorOutOfRange => "CURSOR_OUT_OF_RANGE",
             Rejection::SplitPointInvalid { .. } => "SPLIT_POINT_INVALID",
-            // Reuse two older reasons, because clients that predate lease limits already wait and retry after them.
+            // Reuse two existing error reasons, because clients that predate lease limits already wait and retry after them.
             Rejection::RunAtLimit { is_claim: false, .. } => "LEASE_HELD",
             Rejection::RunAtLimit { is_claim: true, .. } => "NO_SHARD_FREE",
         }

@@ -1,4 +1,4 @@
-//! The state's invariants. The simulator checks them, and so does every restore of a snapshot.
+//! The state's invariants. They are checked by the simulator, and whenever a snapshot is restored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

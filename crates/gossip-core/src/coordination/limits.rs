@@ -27,9 +27,9 @@ pub const OP_LOG_PER_SHARD: usize = 64;
 /// The maximum size of the ranges and cursors in a shard's evictable responses. With large cursors, the op log keeps
 /// fewer than [`OP_LOG_PER_SHARD`] responses, but always at least three.
 pub const OP_LOG_BYTES_PER_SHARD: usize = 256 * 1024;
-/// The number of run deletions remembered for each tenant, so that a retry cannot delete a new run with the same name.
+/// The number of run deletions recorded for each tenant, so that a retry cannot delete a new run with the same name.
 pub const DELETIONS_PER_TENANT: usize = 1_024;
-/// The number of tenants without runs that are remembered.
+/// The number of tenants without runs that are retained.
 pub const IDLE_TENANTS: usize = 1_024;
 
 /// The limits that an operator can configure. They are replicated, so that all nodes make the same decisions.

@@ -1,6 +1,6 @@
 //! A list whose clones share their pages. A change copies only the page that it touches.
 //!
-//! A snapshot clones the state and encodes the clone on another thread. The list encodes as a `Vec` does.
+//! A snapshot clones the state and encodes the clone on another thread. The list has the same encoding as a `Vec`.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -94,7 +94,7 @@ impl Run {
     }
 }
 
-/// The rows of one page, and whether more come after them.
+/// Returns one page of rows, and whether more rows follow.
 fn page<T: Serialize>(rows: impl Iterator<Item = T>, limit: usize) -> (Vec<T>, bool) {
     let mut page = Vec::new();
     let mut bytes = 0;

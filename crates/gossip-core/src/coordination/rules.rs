@@ -1,5 +1,5 @@
-//! The rules that depend on the cluster's level or that a planted bug can break. Keeping them here keeps the main logic
-//! free of both.
+//! The rules that depend on the cluster level (format version) or that a planted bug can break. Keeping them here keeps
+//! both concerns out of the main logic.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ pub(super) fn has_expired(cx: &Context, lease: &Lease) -> bool {
     !is_live(lease.deadline, cx.now, cx.planted) && !cx.planted.is(Mutant::ExpiryUnchecked)
 }
 
-/// A takeover raises the fence like any other grant.
+/// Taking over an expired lease raises the fence, like any other grant.
 pub(super) fn grant_raises_fence(shard: &Shard, planted: Planted) -> bool {
     shard.lease.is_none() || !planted.is(Mutant::FenceNotRaisedOnTakeover)
 }
@@ -83,13 +83,13 @@ pub(super) fn owns(cx: &Context, shard: &Shard, cursor: &Cursor) -> bool {
     shard.range.contains(&cursor.key, cx.planted) || cx.planted.is(Mutant::CursorLeavesRange)
 }
 
-/// A cursor never moves back.
+/// A cursor never moves backwards.
 pub(super) fn moves_back(cx: &Context, shard: &Shard, cursor: &Cursor) -> bool {
     let back = shard.cursor.as_ref().is_some_and(|old| cursor.key < old.key);
     back && !cx.planted.is(Mutant::CursorMovesBack)
 }
 
-/// A run is complete when no shard of it is Active or Parked.
+/// A run is complete when none of its shards is Active or Parked.
 pub(super) fn is_finished(unfinished: u64, planted: Planted) -> bool {
     unfinished == 0 || planted.is(Mutant::CompleteRunIgnoresActive)
 }
@@ -99,13 +99,13 @@ pub(super) fn end_fences(planted: Planted) -> bool {
     !planted.is(Mutant::CancelDoesNotFence)
 }
 
-/// Only a run that has ended may be deleted, however it ended.
+/// Only an ended run may be deleted, whether it is Done, Failed or Cancelled.
 pub(super) fn may_be_deleted(status: RunStatus, planted: Planted) -> bool {
     let kept = planted.is(Mutant::FailedRunUndeletable) && status == RunStatus::Failed;
     (status.is_terminal() || planted.is(Mutant::LiveRunDeletable)) && !kept
 }
 
-/// A read returns a run's true status, even after it has ended.
+/// A read returns a run's actual status, even after it has ended.
 pub(super) fn as_read(mut summary: RunSummary, planted: Planted) -> Result<RunSummary, Rejection> {
     if planted.is(Mutant::EndedRunForgotten) && summary.status.is_terminal() {
         return Err(Rejection::RunNotFound);
@@ -121,7 +121,7 @@ pub(super) fn op_log_forgets(planted: Planted) -> bool {
     planted.is(Mutant::OpLogForgotten)
 }
 
-/// Two calls with the same op id are one request only if their payloads match.
+/// Two calls with the same op id are the same request only if their payloads match.
 pub(super) fn is_same_request(known: CommandHash, payload: CommandHash, planted: Planted) -> bool {
     known == payload || planted.is(Mutant::OpIdConflictUnchecked)
 }

@@ -37,7 +37,7 @@ impl Run {
         Err(Rejection::RunUnfinished { active, parked })
     }
 
-    /// Ends the run and fences the workers of every shard that is unfinished.
+    /// Ends the run and fences the holders of all unfinished shards.
     pub(super) fn end(&mut self, cx: &Context, status: RunStatus, reason: &str) {
         self.status = status;
         self.reason = reason.into();

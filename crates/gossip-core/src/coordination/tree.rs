@@ -1,9 +1,7 @@
 //! An ordered map whose clones share their nodes: a B+ tree that copies the path to each change.
 //!
-//! The op logs are most of a large state. So a node allocates room only for the items that it has, and a few more.
-//! `imbl::OrdMap` is about as fast, but needs 35 to 40 % more memory for a million entries.
-//!
-//! `imbl::OrdMap` 7.0 is about as fast, but needs 35 to 40 % more memory for a million entries, and op logs are most of the state.
+//! Op logs make up most of a large state, so a tree node allocates only slightly more space than its items need.
+//! `imbl::OrdMap` 7.0 is about as fast, but needs 35 to 40 % more memory for a million entries.
 
 use std::sync::Arc;
 
@@ -19,7 +17,7 @@ const SPARSE: usize = FULL * 3 / 4;
 /// A leaf grows by this many items.
 const SPARE: usize = 4;
 
-/// Encodes as a `BTreeMap` does.
+/// Has the same encoding as a `BTreeMap`.
 #[derive(Clone, Debug)]
 pub(super) struct Tree<K, V> {
     root: Arc<Node<K, V>>,
@@ -32,7 +30,7 @@ enum Node<K, V> {
     Branch(Vec<Child<K, V>>),
 }
 
-/// A node with the lowest key that it may hold. The first child of a branch also takes all lower keys.
+/// A node with the lowest key that it may hold. The first child of a branch also holds all lower keys.
 type Child<K, V> = (K, Arc<Node<K, V>>);
 
 fn search<K: Ord, V>(items: &[(K, V)], key: &K) -> Result<usize, usize> {

@@ -12,7 +12,7 @@ pub struct Config {
     pub id: NodeId,
     /// This node's address: 1 to [`membership::MAX_ADDRESS`] bytes.
     pub address: String,
-    /// Orders this process after the node's earlier processes, so it should increase with each start: use a durable start
+    /// Distinguishes this process from the node's earlier ones, and should increase with each restart: use a durable start
     /// counter, or the wall clock in milliseconds. If it does not increase, the node corrects it as soon as a peer reports the
     /// earlier process. Peers see a larger number, because random low bits from `seed` are appended to distinguish processes.
     pub incarnation: u64,
@@ -25,7 +25,7 @@ pub struct Config {
     /// In a cluster with more nodes than this, the interval is multiplied by `log2(n / this) + 1`, as in memberlist.
     /// Digests grow with n, and would otherwise saturate the network.
     pub sync_stretch_above: usize,
-    /// The size limit for the facts in one message, in bytes. At least one delta is always sent.
+    /// The size limit for the metadata in one message, in bytes. At least one delta is always sent.
     pub delta_bytes: usize,
 }
 
@@ -105,13 +105,13 @@ pub enum Event {
     MemberDead(NodeId),
     /// A node, possibly this one, announced its departure.
     MemberLeft(NodeId),
-    /// A node and its facts were removed from the view.
+    /// A node and its metadata were removed from the view.
     MemberForgotten(NodeId),
-    /// A fact of any node was set, or was dropped because its owner restarted. [`super::Node::view`] has the value.
+    /// A node's metadata entry was set, or was dropped because that node restarted. [`super::Node::view`] has the value.
     FactChanged {
-        /// The node that published the fact.
+        /// The node that published the metadata entry.
         owner: NodeId,
-        /// The fact's key.
+        /// The metadata entry's key.
         key: String,
     },
     /// This node's departure has been disseminated, and the process may exit.

@@ -1,4 +1,4 @@
-//! The keys of the facts that each server publishes about itself.
+//! The metadata keys that each server publishes about itself.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ pub const ROLE: &str = "role";
 pub const NAME: &str = "name";
 /// The leader and term known to the node, as a [`LeaderHint`]. Empty if it knows no leader.
 pub const LEADER: &str = "leader";
-/// The last log index that it applied, a decimal number.
+/// The node's last applied log index, in decimal.
 pub const APPLIED: &str = "applied";
 /// The binary's version, and its commit if known.
 pub const BUILD: &str = "build";
@@ -21,7 +21,7 @@ pub const ACTIVE_SHARDS: &str = "active-shards";
 /// The number of those shards with a live lease as of the last applied entry, in decimal.
 pub const LIVE_LEASES: &str = "live-leases";
 
-/// The leader that a node knows. One value, so that term and leader never come from two updates.
+/// A node's view of the current leader. Term and leader share one value, so that they are always updated together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaderHint {
     /// The Raft term. The hint with the highest term is the most recent.
@@ -39,7 +39,7 @@ impl fmt::Display for LeaderHint {
 impl FromStr for LeaderHint {
     type Err = Invalid;
 
-    /// Reads `leader@term`.
+    /// Parses `leader@term`.
     fn from_str(text: &str) -> Result<Self, Invalid> {
         let parts = text.split_once('@').and_then(|(leader, term)| Some((leader.parse().ok()?, term.parse().ok()?)));
         let (leader, term) = parts.ok_or(Invalid::new("leader", "must be two numbers, leader@term"))?;

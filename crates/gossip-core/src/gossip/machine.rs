@@ -22,7 +22,7 @@ pub struct Node {
     pub(super) config: Config,
     pub(super) membership: Membership,
     pub(super) facts: Facts,
-    /// The nodes of the last [`Input::Join`] that have not been forgotten since.
+    /// The seed nodes from the last [`Input::Join`], except any that have since been removed from the member list.
     pub(super) seeds: BTreeMap<NodeId, String>,
     pub(super) random: ChaCha8Rng,
     pub(super) next_sync: Time,
@@ -61,7 +61,7 @@ impl Node {
         })
     }
 
-    /// Handles one input. If it exceeds a limit, it is ignored and the error says which.
+    /// Handles one input. If it exceeds a limit, it is ignored and the error identifies the limit.
     pub fn handle(&mut self, now: Time, input: Input) -> Result<(), Invalid> {
         let now = now.max(self.now);
         self.detect_stall(now);
@@ -114,7 +114,7 @@ impl Node {
         &self.membership
     }
 
-    /// Read access to the fact store.
+    /// Read access to the metadata store.
     pub fn facts(&self) -> &Facts {
         &self.facts
     }

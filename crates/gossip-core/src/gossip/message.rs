@@ -8,15 +8,16 @@ use crate::gossip::membership::{Claim, MAX_ADDRESS, MAX_MEMBERS, MemberState, No
 /// The longest message, in bytes.
 pub const MAX_MESSAGE: usize = 4 * 1024 * 1024;
 
-/// The highest accepted incarnation or fact counter. A node starts at its wall clock in milliseconds times 2^12, and each step
-/// adds less than 2^13, so higher values can only come from corruption. A claim at 2^64 - 1 could never be refuted. The limit is
-/// far enough above 2^63 - 1, another likely result of a bug, that a claim at that value can still be refuted.
+/// The highest accepted incarnation or metadata counter. A node starts at its wall clock in milliseconds times 2^12,
+/// and each step adds less than 2^13, so higher values can only come from corruption. A membership update at 2^64 - 1
+/// could never be refuted. The limit is far enough above 2^63 - 1, another likely result of a bug, that an update at
+/// that value can still be refuted.
 pub const MAX_INCARNATION: u64 = u64::MAX / 4 * 3;
 
 /// A gossip message, encoded with postcard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Message {
-    /// Piggybacked claims. They are handled before the body.
+    /// Piggybacked membership updates. They are handled before the body.
     pub claims: Vec<Claim>,
     pub body: Body,
 }
@@ -28,14 +29,14 @@ pub enum Body {
     Probe(ProbeMessage),
     /// Starts an anti-entropy exchange, with the sender's version of every known node.
     Digest(Vec<Entry>),
-    /// The response to a [`Body::Digest`]. Missing claims are piggybacked.
+    /// The response to a [`Body::Digest`]. Missing membership updates are piggybacked.
     Answer {
-        /// The facts that the initiator is missing.
+        /// The metadata entries that the initiator is missing.
         deltas: Vec<Delta>,
         /// The responder's versions of the nodes for which it is behind.
         wants: Vec<Entry>,
     },
-    /// Ends the exchange with the facts that the responder requested.
+    /// Ends the exchange with the metadata entries that the responder requested.
     Push(Vec<Delta>),
 }
 
@@ -45,7 +46,7 @@ pub struct Entry {
     pub node: NodeId,
     /// `None` if the node is unknown.
     pub state: Option<MemberState>,
-    /// The version of the node's facts.
+    /// The version of the node's metadata.
     pub facts: Version,
 }
 

@@ -1,4 +1,4 @@
-//! Gossip for one node: failure detection and the exchange of key-value facts, in one sans-IO state machine.
+//! Gossip for one node: failure detection and the exchange of key-value metadata, in one sans-IO state machine.
 //!
 //! It runs alongside the Raft [`crate::consensus::Group`], and only provides hints: it never decides a lease.
 

@@ -2,12 +2,12 @@
 
 use crate::mutants::{Mutant, Planted};
 
-/// An older fact never replaces a newer one.
+/// An older metadata entry never replaces a newer one.
 pub(super) fn newer_fact_wins(planted: Planted) -> bool {
     !planted.is(Mutant::OlderFactOverwrites)
 }
 
-/// A node forwards the facts that other nodes published.
+/// A node forwards the metadata that other nodes published.
 pub(super) fn relays_facts(planted: Planted) -> bool {
     !planted.is(Mutant::GossipOwnFactsOnly)
 }
@@ -27,7 +27,7 @@ pub(super) fn ignores_dead_members(planted: Planted) -> bool {
     !planted.is(Mutant::DeadAreHeard)
 }
 
-/// A node raises its incarnation when it refutes a claim.
+/// A node raises its incarnation when it refutes a membership update.
 pub(super) fn refutation_raises_incarnation(planted: Planted) -> bool {
     !planted.is(Mutant::RefutationKeepsIncarnation)
 }
@@ -47,7 +47,7 @@ pub(super) fn detects_stalls(planted: Planted) -> bool {
     !planted.is(Mutant::NoStallDetection)
 }
 
-/// A forwarded suspicion still names the node that first raised it.
+/// A forwarded suspicion still identifies the node that first raised it.
 pub(super) fn names_accuser(planted: Planted) -> bool {
     !planted.is(Mutant::HearsayConfirms)
 }

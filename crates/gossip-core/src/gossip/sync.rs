@@ -107,8 +107,8 @@ impl Node {
         }
     }
 
-    /// If a peer has newer facts about this node than this node does, they come from an earlier process. Raise the incarnation
-    /// above that process's.
+    /// If a peer has newer metadata for this node than this node does, it dates from before a restart. Raise the
+    /// incarnation above the earlier process's incarnation.
     fn detect_earlier_process(&mut self, theirs: &Entry) {
         if theirs.node == self.config.id && theirs.facts > self.facts.version(theirs.node) {
             let incarnation = self.membership.rise_above(theirs.facts.incarnation);
@@ -151,7 +151,7 @@ impl Node {
 
     pub(super) fn apply(&mut self, deltas: &[Delta]) {
         for delta in deltas {
-            // Facts of an unknown or forgotten node would never be removed.
+            // Ignore metadata from an unknown or removed node, because it would never be cleaned up.
             if self.membership.state(delta.owner).is_none() {
                 continue;
             }

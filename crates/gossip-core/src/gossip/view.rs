@@ -17,7 +17,7 @@ pub struct View {
 pub struct MemberView {
     pub address: String,
     pub state: MemberState,
-    /// The member's facts, by key.
+    /// The member's metadata, by key.
     pub facts: BTreeMap<String, String>,
 }
 

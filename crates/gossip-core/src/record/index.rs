@@ -1,4 +1,4 @@
-//! Translates writes into changes of records, and records into the state at startup.
+//! Translates writes into record changes, and rebuilds the state from the records at startup.
 
 use std::borrow::Cow;
 use std::ops::Range;

@@ -74,7 +74,7 @@ impl Salvage {
     fn append(&mut self, key: &[u8], value: &[u8]) -> Result<(), Damaged> {
         match chunk_position(key) {
             Some((_, 0)) if self.reader.is_incomplete() => self.gap(),
-            // The rest of a chunk whose beginning is lost.
+            // Skip the remaining pieces of a chunk whose first piece is lost.
             Some((_, 1..)) if !self.reader.is_incomplete() && self.end_unknown => return Ok(()),
             _ => {}
         }
@@ -100,8 +100,8 @@ impl Salvage {
         self.snapshots.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// Chooses the intact snapshot from which the log reaches furthest. `parts` are the parts of all snapshots, in key
-    /// order. Also returns a description of each corruption found.
+    /// Chooses the intact snapshot from which the most recent log entry can be recovered. `parts` are the parts of all
+    /// snapshots, in key order. Also returns a description of each corruption found.
     pub fn finish(
         mut self,
         parts: impl Iterator<Item = (Vec<u8>, Vec<u8>)>,

@@ -74,7 +74,7 @@ fn an_image_of_a_newer_build_is_rejected_with_a_message() {
         image.data = [&[form, level], &image.data[2..]].concat().into();
         Group::successor_record(&founders(&["x"]), &image, List::default(), 1).unwrap_err()
     };
-    // A snapshot in the format that includes a cluster level, with an unsupported level.
+    // A snapshot in the format that includes a cluster level, with an unsupported cluster level.
     assert!(refused(2, 9).contains(&format!("it has level 9, and this build supports levels up to {}", Level::NEWEST)));
     assert!(refused(7, 9).contains("format 7"));
 }

@@ -1,4 +1,4 @@
-//! The cluster's level rises once every member supports it, and determines the stored formats.
+//! The cluster level (format version) is raised once every member supports a higher one, and determines the stored formats.
 
 use std::time::Duration;
 

@@ -78,8 +78,8 @@ fn a_voter_that_the_majority_needs_is_not_removed() {
     assert_eq!(remove(&mut net, healthy), Reply::Changed(healthy), "one voter of one is a majority");
 }
 
-/// A leader that is to be removed transfers leadership, and the request is retried immediately. The new leader has only heard
-/// from the old leader so far, so it must return a transient error.
+/// A leader whose removal is requested transfers leadership, and the request is retried immediately. The new leader has
+/// only received messages from the old leader so far, so it must return a transient error.
 #[test]
 fn a_new_leader_defers_a_removal_until_it_knows_which_nodes_respond() {
     let mut net = Net::new(3, 10, Config::default());

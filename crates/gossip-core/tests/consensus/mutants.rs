@@ -8,7 +8,7 @@ use crate::members::inherit_its_own_removal;
 use crate::reads::{Repeat, read_at_a_replaced_leader};
 use crate::{answer_and_refuse_at_once, cut_off_while_its_snapshot_is_written, join_with_a_disk_that_takes_seconds};
 
-/// The test's panic message with this bug.
+/// Runs the test with this planted bug, and returns its panic message.
 fn failure(mutant: Mutant, test: impl Fn(Planted)) -> Option<String> {
     let panic = catch_unwind(AssertUnwindSafe(|| test(Planted::from(mutant)))).err()?;
     panic.downcast_ref::<String>().cloned().or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string))

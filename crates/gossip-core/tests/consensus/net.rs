@@ -332,7 +332,7 @@ impl Net {
                 Output::Persist(persist) => {
                     let life = host.life;
                     let delay = 1 + self.draw(4) + self.slow_disks.get(&id).copied().unwrap_or_default();
-                    // The disk keeps the order of writes: each is durable no earlier than the one before.
+                    // The disk preserves write order: a write never becomes durable before the previous one.
                     self.schedule_write(id, life, delay, *persist);
                 }
                 Output::Send { message, after } => match after {

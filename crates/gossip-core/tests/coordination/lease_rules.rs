@@ -261,7 +261,7 @@ fn a_claim_and_an_acquire_see_the_same_leases() {
     let mut world = World::with_roots(vec![spec("a", "", "m"), spec("b", "m", "")]);
     assert_eq!(granted(world.ok("r", claim("w1"))).shard, shard_id("a"));
     world.now += LEASE;
-    // The failed claims of others must not hide an expired lease from an acquire, nor the other way round.
+    // Claims and acquires must agree on which leases have expired, even after another worker's request has failed.
     assert_eq!(granted(world.ok("r", claim("w2"))).shard, shard_id("a"));
     world.grant("b", "w3");
     assert_eq!(world.refused("r", acquire("a", "w3")), Rejection::LeaseHeld { remaining_ms: LEASE });

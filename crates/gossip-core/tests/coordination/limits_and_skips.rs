@@ -46,7 +46,7 @@ fn grants_stop_at_the_limit_and_resume_exactly_when_a_lease_expires() {
     }
     world.now += 1;
     world.grant("c", "w");
-    // Taking over an expired lease counts as a new one.
+    // Taking over an expired lease counts as a new lease.
     assert_eq!(world.refused("r", acquire("a", "w")).reason(), "LEASE_HELD");
     world.ok("r", Op::SetRunLimit { limit: None });
     world.grant("a", "w");

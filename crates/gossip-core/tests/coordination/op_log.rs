@@ -1,4 +1,4 @@
-//! An op id has one effect and one response.
+//! A request with an op id takes effect once, and always gets the same response.
 
 use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::limits::{DELETIONS_PER_TENANT, IDLE_TENANTS, OP_LOG_BYTES_PER_SHARD, OP_LOG_PER_SHARD};
@@ -6,7 +6,7 @@ use gossip_core::coordination::*;
 
 use crate::kit::*;
 
-/// Applies twice and expects the same response and no second effect.
+/// Applies the operation twice, and expects the same response and no further state change.
 fn replayed(world: &mut World, op_id: u128, op: Op) -> Answer {
     let first = world.apply("r", op_id, op.clone()).unwrap();
     let before = world.state.snapshot();

@@ -171,7 +171,7 @@ fn roots_are_registered_atomically() {
     for (specs, rejection) in cases {
         assert_eq!(world.refused("r", register(specs, true)), rejection);
     }
-    // Neighbours touch and do not overlap; gaps between roots are allowed.
+    // Adjacent ranges do not overlap, and gaps between roots are allowed.
     world.ok("r", register(vec![spec("z", "p", ""), spec("a", "", "k")], true));
     assert_eq!(world.run("r").roots, 3);
 }

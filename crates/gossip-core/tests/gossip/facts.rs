@@ -1,4 +1,4 @@
-//! Dissemination of facts, and its cost, under restarts, partitions and message loss.
+//! Dissemination of metadata, and its cost, under restarts, partitions and message loss.
 
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ fn republishing_the_same_value_emits_no_event() {
     assert!(net.events.is_empty(), "{:?}", net.events);
 }
 
-/// The new process's facts win even if it starts with the same or a lower incarnation, as after the wall clock is set back.
+/// The new process's metadata wins even if it starts with the same or a lower incarnation, as after the wall clock is set back.
 #[test]
 fn restart_overrides_old_facts_even_with_a_lower_incarnation() {
     for incarnation in [1_000, 999, 3] {
@@ -132,8 +132,8 @@ fn restarts_above_the_same_incarnation_stay_distinct() {
     }
 }
 
-/// A node restarts twice with a lower incarnation than its first, as when the wall clock stays behind. Each time it
-/// reaches only peers that know just the first process: three of them, and then, partitioned from those, a fourth.
+/// A node restarts twice with a lower incarnation than it first had, as when the wall clock was set back. After each restart it
+/// can reach only peers that have seen just the first process: three peers, and then a fourth that is partitioned from them.
 pub(crate) fn restarts_stay_distinct(plan: Plan) -> Result<(), String> {
     let apart = |net: &mut Net, side: &[u64], others: &[u64]| {
         net.cut = side.iter().flat_map(|a| others.iter().flat_map(|b| [(*a, *b), (*b, *a)])).collect();
@@ -194,7 +194,7 @@ fn facts_spread_with_30_percent_loss() {
     }
 }
 
-/// The facts do not fit into one message, but those of every owner still arrive.
+/// The metadata does not fit into one message, but every node's entries still arrive.
 #[test]
 fn message_size_limit_starves_no_owner() {
     let plan = Plan { tune: |config| config.delta_bytes = 100, ..Plan::default() };

@@ -1,4 +1,4 @@
-//! Membership and facts between real nodes in virtual time.
+//! Tests of membership and metadata exchange between real nodes in virtual time.
 
 mod facts;
 mod faults;

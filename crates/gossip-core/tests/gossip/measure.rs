@@ -13,9 +13,9 @@ use super::net::{Net, Plan};
 const SECOND: Duration = Duration::from_secs(1);
 const ROUND: Duration = Duration::from_millis(500);
 
-/// Returns at least `samples` sorted measurements of the number of rounds until all nodes have a new fact. This is the
-/// synchronous model of the literature: in each round every node starts one exchange with a random peer. The interval is
-/// therefore not scaled with n, and probes are off. Several facts are tracked at once.
+/// Returns at least `samples` sorted measurements of the number of rounds until all nodes have a new metadata entry.
+/// This is the synchronous model of the literature: in each round every node starts one exchange with a random peer.
+/// The interval is therefore not scaled with n, and probes are off. Several entries are tracked at once.
 pub(crate) fn rounds(nodes: u64, samples: usize, seed: u64) -> Vec<u32> {
     let plan = Plan {
         seed,
@@ -54,7 +54,7 @@ pub(crate) fn times(nodes: u64, samples: usize, seed: u64) -> Vec<Duration> {
     taken
 }
 
-/// Publishes a fact on up to 50 nodes, and returns the number of steps until each has reached all nodes.
+/// Publishes a metadata entry on up to 50 nodes, and returns the number of steps until each has reached all nodes.
 fn spread(net: &mut Net, nodes: u64, step: Duration) -> Vec<u32> {
     let all: Vec<NodeId> = (1..=nodes).collect();
     let mut spreading: Vec<NodeId> = all.iter().copied().take(50).collect();
@@ -84,7 +84,7 @@ pub(crate) struct Cost {
 /// One node's outgoing traffic when idle or, if `busy`, when every node publishes a value each second.
 pub(crate) fn cost(nodes: u64, busy: bool, seconds: u32) -> Cost {
     let mut net = Net::joined(nodes, Plan::default());
-    // The join claims, n per node, are still retransmitted for a while after the nodes have converged.
+    // The membership updates for joins, n per node, are still retransmitted for a while after the nodes have converged.
     while net.has_pending_claims() {
         net.run(SECOND);
     }

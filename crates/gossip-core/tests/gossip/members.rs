@@ -135,7 +135,7 @@ fn dead_nodes_are_forgotten_permanently() {
     }
 }
 
-/// A dead seed is forgotten like any other node, and gets no more messages.
+/// A dead seed is removed from the member list like any other node, and gets no more messages.
 #[test]
 fn forgotten_seed_is_no_longer_contacted() {
     let plan = Plan { tune: |config| config.membership.memory = 60 * SECOND, ..Plan::default() };

@@ -86,7 +86,7 @@ proptest! {
         }
     }
 
-    /// For any sequence of messages, member states and fact versions only increase, and this node stays alive.
+    /// For any sequence of messages, member states and metadata versions only increase, and this node stays alive.
     #[test]
     fn no_sequence_of_messages_breaks_a_node(messages in prop::collection::vec((0..6u64, message(), 0..3000u64), 1..60)) {
         let mut node = node();

@@ -243,7 +243,7 @@ impl Net {
         self.events.clear();
     }
 
-    /// Whether any running node still has claims to disseminate.
+    /// Whether any running node still has membership updates to disseminate.
     pub(crate) fn has_pending_claims(&self) -> bool {
         self.hosts.values().any(|host| host.up && host.node.membership().has_pending_claims())
     }

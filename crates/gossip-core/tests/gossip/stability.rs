@@ -77,9 +77,10 @@ fn slow_node_extends_its_timeouts() {
     }
 }
 
-/// During and after a one-way partition of one node, no healthy node declares another dead, and the views converge. A node that
-/// cannot receive is trusted until it is declared dead, which causes at most two suspicions per healthy node on average. A node
-/// that cannot send considers all peers dead when it reconnects, so each healthy node may suspect each other one once.
+/// During and after a one-way partition of one node, no healthy node declares another dead, and the views converge. A
+/// node that cannot receive is trusted until it is declared dead, which causes at most two suspicions per healthy node
+/// on average. A node that cannot send considers all peers dead when it reconnects, so each healthy node may suspect
+/// every other healthy node once.
 pub(crate) fn check_one_way_partition(nodes: u64, plan: Plan, cut: Cut) -> Verdict {
     let lossless = plan.loss == 0.0;
     let OneWay { during, healing, net } = one_way(nodes, plan, cut);
@@ -125,7 +126,7 @@ pub(crate) fn suspicions_with_inbound_cut(plan: Plan) -> usize {
     net.events.iter().filter(|(_, by, event)| of_healthy(*by, event)).count()
 }
 
-/// A node that cannot receive suspects every peer. Once it is declared dead, its claims are ignored.
+/// A node that cannot receive suspects every peer. Once it is declared dead, its membership updates are ignored.
 #[test]
 fn suspicions_from_a_dead_node_are_ignored() {
     for seed in 0..20 {
@@ -133,7 +134,7 @@ fn suspicions_from_a_dead_node_are_ignored() {
     }
 }
 
-/// Partitions nodes 1 and 2 from 3 to 5 for two minutes. Returns the deaths declared within either side.
+/// Partitions nodes 1 and 2 from 3 to 5 for two minutes. Returns the nodes declared dead by a peer on the same side.
 pub(crate) fn deaths_within_sides(plan: Plan) -> Vec<(Time, u64, u64)> {
     let mut net = Net::joined(5, plan);
     for (a, b) in [1, 2].into_iter().flat_map(|a| [3, 4, 5].map(|b| (a, b))) {
@@ -147,7 +148,8 @@ pub(crate) fn deaths_within_sides(plan: Plan) -> Vec<(Time, u64, u64)> {
     net.deaths().into_iter().filter(|(_, by, node)| (*by <= 2) == (*node <= 2)).collect()
 }
 
-/// Each side has declared the other dead. After the partition ends, those claims must not get more nodes declared dead.
+/// Each side has declared the other dead. After the partition ends, those membership updates must not cause more nodes
+/// to be declared dead.
 #[test]
 fn healing_a_partition_causes_no_false_deaths() {
     for seed in 0..20 {

@@ -82,7 +82,7 @@ impl Node {
         self.out.pop_front()
     }
 
-    /// Takes the pending log lines for stderr.
+    /// Takes the pending log messages for stderr.
     pub fn take_log(&mut self) -> Vec<String> {
         std::mem::take(&mut self.log)
     }

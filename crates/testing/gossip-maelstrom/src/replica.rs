@@ -63,7 +63,7 @@ struct Packet {
     /// Raft messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     raft: Vec<String>,
-    /// Commands for the leader, with the sender's request numbers.
+    /// Commands for the leader, with the sender's request ids.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     forward: Vec<(u64, String)>,
     /// The outcomes of commands that the receiver forwarded.
@@ -99,9 +99,9 @@ struct Held<M: StateMachine> {
 #[derive(Debug)]
 pub(super) enum Effect {
     Reply(Caller, Result<Body, ErrorReply>),
-    /// A packet for the node with this number.
+    /// A packet for the node with this id.
     Packet(NodeId, Value),
-    /// A line for the log.
+    /// A log message.
     Log(String),
     /// A fatal error. The process must exit with this message.
     Fatal(String),
@@ -122,7 +122,7 @@ pub(super) struct Replica<M: Service> {
 }
 
 impl<M: Service> Replica<M> {
-    /// The node `me` of the nodes 1 to `nodes`.
+    /// Creates the replica for node `me`, in a cluster with node ids 1 to `nodes`.
     pub(super) fn new(me: NodeId, nodes: NodeId, seed: u64, now: Time) -> Self {
         let member = |id| Member { id, name: format!("node {id}"), address: String::new(), voter: true };
         let members = Members { nodes: (1..=nodes).map(member).collect(), next_id: nodes + 1 };

@@ -51,7 +51,7 @@ pub fn run(mut node: Node) -> Result<(), Stopped> {
     }
 }
 
-/// Logs a line to stderr, and ignores write errors.
+/// Logs a message to stderr, and ignores write errors.
 fn log_line(line: std::fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "{line}");
 }

@@ -1,4 +1,4 @@
-//! `txn-list-append`: transactions of reads and appends over lists, each one entry of the log.
+//! `txn-list-append`: transactions of reads and appends over lists, each stored as one log entry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

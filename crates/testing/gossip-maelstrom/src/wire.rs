@@ -59,7 +59,7 @@ impl ErrorReply {
     }
 }
 
-/// The client and message id that a reply goes to.
+/// The client and message id that a reply is addressed to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     pub(super) name: String,

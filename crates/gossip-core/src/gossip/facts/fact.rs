@@ -1,4 +1,4 @@
-//! Facts, their versions and their size limits.
+//! Metadata entries (key-value pairs that a node publishes about itself), their versions and their size limits.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,16 +11,16 @@ pub const MAX_VALUE: usize = 1024;
 /// The maximum number of keys per node.
 pub const MAX_KEYS: usize = 64;
 
-/// The version of one owner's facts. Comparing versions shows which node is behind.
+/// The version of one node's metadata. Comparing versions shows which node is behind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
-    /// The owner's incarnation when its process started. It invalidates the facts of earlier processes.
+    /// The owner's incarnation when its process started. It invalidates metadata from before the restart.
     pub incarnation: u64,
     /// The number of updates that the owner's current process has published.
     pub counter: u64,
 }
 
-/// One value that an owner published.
+/// A metadata entry: a key and value that a node (its owner) published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fact {
     /// At most [`MAX_KEY`] bytes, not empty.
@@ -31,14 +31,14 @@ pub struct Fact {
     pub counter: u64,
 }
 
-/// One owner's facts that are newer than `after`, or a prefix of them.
+/// One node's metadata entries that are newer than `after`, or a prefix of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Delta {
-    /// The node that published the facts.
+    /// The node that published the entries.
     pub owner: NodeId,
-    /// The incarnation of the process that published them.
+    /// The incarnation of the process that published the entries.
     pub incarnation: u64,
-    /// The counter that the receiver must already have reached. Zero if it has no facts of this incarnation.
+    /// The counter that the receiver must already have reached. Zero if it has no entries from this incarnation.
     pub after: u64,
     /// Sorted by counter. Empty only if this incarnation has published nothing yet, in which case `after` is zero.
     pub facts: Vec<Fact>,

@@ -1,4 +1,4 @@
-//! Handles reports (claims) about the status of nodes, and refutes false ones about this node.
+//! Handles membership updates, and refutes false ones about this node.
 
 use super::machine::{Effect, Membership};
 use super::member::{Claim, MAX_MEMBERS, Member, MemberState, NodeId, Status};
@@ -7,7 +7,7 @@ use crate::gossip::rules;
 use crate::time::Time;
 
 impl Membership {
-    /// Handles a status report (claim) that was received from `from`.
+    /// Handles a membership update received from `from`.
     pub fn handle_claim(&mut self, now: Time, from: NodeId, claim: &Claim) {
         if claim.node == self.id {
             return self.handle_claim_about_self(from, claim);
@@ -30,7 +30,7 @@ impl Membership {
         }
     }
 
-    /// Applies a status claim directly, without waiting for the affected node to refute it.
+    /// Applies a membership update directly, without waiting for the affected node to refute it.
     fn take(&mut self, now: Time, claim: &Claim) {
         self.set(now, claim.node, claim.state);
         if let Some(member) = self.members.get_mut(&claim.node).filter(|_| !claim.address.is_empty()) {
@@ -41,7 +41,7 @@ impl Membership {
 
     fn handle_unknown_node(&mut self, now: Time, claim: &Claim) {
         // Ignore the death of an unknown node. Otherwise dead nodes would stay in memory forever: a node that has
-        // forgotten one would relearn it from a peer that has not.
+        // removed one would relearn it from a peer that still lists it.
         if !claim.state.status.is_live() || claim.address.is_empty() || self.members.len() >= MAX_MEMBERS {
             return;
         }
@@ -142,7 +142,7 @@ impl Membership {
             && self.members.get(&node).is_some_and(|member| !member.state.status.is_live())
     }
 
-    /// Refutes a claim about this node, or raises its incarnation above that of an earlier process.
+    /// Refutes a membership update about this node, or raises its incarnation above the one it had before a restart.
     fn handle_claim_about_self(&mut self, from: NodeId, claim: &Claim) {
         let current = MemberState {
             incarnation: self.incarnation,

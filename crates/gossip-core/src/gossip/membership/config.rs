@@ -23,11 +23,11 @@ pub struct Config {
     pub gossip_interval: Duration,
     /// The number of recipients in each gossip interval.
     pub gossip_fanout: usize,
-    /// Lambda: each claim is sent `lambda * ceil(log10(n + 1))` times by each node.
+    /// Lambda: each membership update is sent `lambda * ceil(log10(n + 1))` times by each node.
     pub retransmit: u32,
-    /// The maximum number of claims piggybacked on one message.
+    /// The maximum number of membership updates piggybacked on one message.
     pub piggyback: usize,
-    /// How long a dead or departed node is remembered, so that old claims do not bring it back.
+    /// How long a dead or departed node stays in the member list, so that stale membership updates do not re-add it.
     pub memory: Duration,
 }
 

@@ -1,16 +1,16 @@
-//! The dissemination queue. Each claim is piggybacked on a bounded number of messages.
+//! The dissemination queue. Each membership update is piggybacked on a bounded number of messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::member::{Claim, NodeId};
 
-/// How many times each node sends a claim: `lambda * ceil(log10(n + 1))`. SWIM (section 4.1) requires a multiple of log
-/// n; the base and rounding follow memberlist.
+/// How many times each node sends a membership update: `lambda * ceil(log10(n + 1))`. SWIM (section 4.1) requires a
+/// multiple of log n; the base and rounding follow memberlist.
 pub fn retransmit_limit(lambda: u32, nodes: usize) -> u32 {
     lambda * ((nodes as f64 + 1.0).log10().ceil() as u32)
 }
 
-/// The claims to disseminate, at most one per node. The least transmitted go first.
+/// The membership updates to disseminate, at most one per node. Updates with the fewest transmissions are sent first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DisseminationQueue {
     claims: BTreeMap<NodeId, (u32, Claim)>,
@@ -18,7 +18,7 @@ pub(super) struct DisseminationQueue {
 }
 
 impl DisseminationQueue {
-    /// Whether any queued claim can be sent to a node. Claims about that node itself do not count.
+    /// Whether any queued membership update can be sent to a node. Updates about that node itself do not count.
     pub(super) fn is_for(&self, node: NodeId) -> bool {
         self.claims.len() > usize::from(self.holds(node))
     }
@@ -27,7 +27,7 @@ impl DisseminationQueue {
         self.claims.contains_key(&node)
     }
 
-    /// Queues a claim, replacing any earlier one about the same node.
+    /// Queues a membership update, replacing any earlier one about the same node.
     pub(super) fn push(&mut self, claim: Claim) {
         self.remove(claim.node);
         self.order.insert((0, claim.node));
@@ -40,8 +40,8 @@ impl DisseminationQueue {
         }
     }
 
-    /// Returns up to `count` claims for one message, excluding any about `except`. Drops claims after `limit`
-    /// transmissions.
+    /// Returns up to `count` membership updates for one message, excluding any about `except`. Drops an update after
+    /// `limit` transmissions.
     pub(super) fn take(&mut self, count: usize, limit: u32, except: Option<NodeId>) -> Vec<Claim> {
         let chosen: Vec<_> = self.order.iter().filter(|(_, node)| Some(*node) != except).take(count).copied().collect();
         let mut taken = Vec::with_capacity(chosen.len());

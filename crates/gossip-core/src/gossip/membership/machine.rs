@@ -19,10 +19,10 @@ use crate::gossip::rules;
 use crate::mutants::Planted;
 use crate::time::Time;
 
-/// A message between failure detectors. Claims are piggybacked, see [`Effect::Send`].
+/// A message between failure detectors. Membership updates are piggybacked, see [`Effect::Send`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeMessage {
-    /// Asks for an [`ProbeMessage::Ack`] with the same number.
+    /// Requests a [`ProbeMessage::Ack`] with the same sequence number.
     Ping {
         /// The sender's probe sequence number.
         seq: u32,
@@ -32,7 +32,7 @@ pub enum ProbeMessage {
         /// The sequence number of the request.
         seq: u32,
     },
-    /// Asks to ping `target`.
+    /// Asks the recipient to ping `target`.
     PingReq {
         /// The sender's probe sequence number.
         seq: u32,
@@ -44,7 +44,7 @@ pub enum ProbeMessage {
         /// The sequence number of the request.
         seq: u32,
     },
-    /// Carries only piggybacked claims.
+    /// Carries only piggybacked membership updates.
     Gossip,
 }
 
@@ -56,7 +56,7 @@ pub enum Effect {
         /// The recipient.
         to: NodeId,
         message: ProbeMessage,
-        /// The piggybacked claims.
+        /// The piggybacked membership updates.
         claims: Vec<Claim>,
     },
     /// The status or incarnation of a node, possibly this one, changed.
@@ -73,7 +73,7 @@ pub enum Effect {
 
 /// The number of low bits of an incarnation that are random and fixed for each process. Without them, two processes
 /// that both started below an earlier one could raise their incarnations to the same value, and peers could not
-/// distinguish their facts. With 12 bits, an incarnation based on the wall clock is still exact as a JSON number.
+/// distinguish their metadata. With 12 bits, an incarnation based on the wall clock is still exact as a JSON number.
 const MARK_BITS: u32 = 12;
 /// The cap on the initial incarnation. It leaves half of the range for refutations.
 const MAX_INITIAL_INCARNATION: u64 = (u64::MAX / 2) >> MARK_BITS;
@@ -94,7 +94,7 @@ pub struct Membership {
     pub(super) members: BTreeMap<NodeId, Member>,
     pub(super) ring: Ring,
     pub(super) suspicions: BTreeMap<NodeId, Suspicion>,
-    /// When each dead or departed node is forgotten.
+    /// When each dead or departed node is removed from the member list.
     pub(super) tombstones: BTreeSet<(Time, NodeId)>,
     pub(super) health: Health,
     pub(super) probe: Option<Probe>,
@@ -118,11 +118,11 @@ impl Membership {
         now: Time,
     ) -> Self {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
-        // Use a separate RNG stream, so that generating the random low bits does not change the seed's other random choices.
+        // Use a separate RNG stream, so that generating the random low bits does not affect other random choices.
         let mut marks = random.clone();
         marks.set_stream(1);
         let mark = if rules::marks_incarnations(planted) { marks.random_range(0..1 << MARK_BITS) } else { 0 };
-        // Nodes that start together must not probe together.
+        // Randomize the first probe time, so that nodes that start together do not probe in lockstep.
         let next_probe = now + config.probe_interval.mul_f64(random.random_range(0.0..1.0));
         let mut membership = Membership {
             id,
@@ -236,7 +236,7 @@ impl Membership {
         &self.members
     }
 
-    /// The lowest incarnation of this process whose high bits exceed those of `incarnation`.
+    /// The lowest incarnation of this process whose high bits exceed `incarnation`'s high bits.
     pub(super) fn above(&self, incarnation: u64) -> u64 {
         let next = (incarnation >> MARK_BITS).saturating_add(1).min(u64::MAX >> MARK_BITS);
         (next << MARK_BITS) | self.mark
@@ -256,7 +256,7 @@ impl Membership {
         self.members.get(&node).map(|member| member.state)
     }
 
-    /// The claim that this node would send about a known node.
+    /// The membership update that this node would send about a known node.
     pub fn claim(&self, node: NodeId) -> Option<Claim> {
         let state = self.state(node)?;
         let address = if node == self.id { self.address.clone() } else { self.members.get(&node)?.address.clone() };
@@ -285,7 +285,7 @@ impl Membership {
         self.health.score()
     }
 
-    /// The claims to piggyback on the next message to `to`: first any claim about `to` itself, then recent updates.
+    /// The membership updates to piggyback on the next message to `to`: first any update about `to` itself, then recent ones.
     pub fn piggyback_claims(&mut self, to: NodeId) -> Vec<Claim> {
         let mut claims = Vec::new();
         // The "buddy system" of Lifeguard (section IV.C): a suspected node learns of the suspicion from the very next message.
@@ -302,7 +302,7 @@ impl Membership {
         self.effects.push_back(Effect::Send { to, message, claims });
     }
 
-    /// Whether any claim still has to be sent to a live peer.
+    /// Whether any membership update still has to be sent to a live peer.
     pub fn has_pending_claims(&self) -> bool {
         self.ring.any(|node| self.broadcasts.is_for(node))
     }

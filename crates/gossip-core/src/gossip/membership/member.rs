@@ -1,4 +1,4 @@
-//! Member states, and the claims that nodes exchange about them.
+//! Member states, and the membership updates that nodes exchange about them.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::time::Time;
 
 /// The longest address, in bytes.
 pub const MAX_ADDRESS: usize = 255;
-/// The maximum number of peers per node. Claims about further nodes are ignored.
+/// The maximum number of peers per node. Membership updates about further nodes are ignored.
 pub const MAX_MEMBERS: usize = 4096;
 
 /// A node's status. At the same incarnation, a later variant overrides an earlier one.
@@ -24,7 +24,7 @@ pub enum Status {
 }
 
 impl Status {
-    /// Whether the node still takes part: alive or merely suspected.
+    /// Whether the node is still a live member: alive or suspected.
     pub const fn is_live(self) -> bool {
         matches!(self, Status::Alive | Status::Suspect)
     }
@@ -34,22 +34,22 @@ impl Status {
 /// received, so all nodes converge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberState {
-    /// Only the node itself raises this, to refute a claim.
+    /// Only the node itself raises this, to refute a membership update.
     pub incarnation: u64,
     /// The status at that incarnation.
     pub status: Status,
 }
 
-/// A report by one node about a node's status. This is the unit of dissemination.
+/// A membership update: one node's report about a node's status. This is the unit of dissemination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
-    /// The subject of the claim.
+    /// The node that the update is about.
     pub node: NodeId,
-    /// The claimed state.
+    /// The reported state.
     pub state: MemberState,
-    /// The node that made the claim. Only distinct accusers confirm a suspicion.
+    /// The node that originated the update. Only distinct reporters confirm a suspicion.
     pub by: NodeId,
-    /// The subject's address, or empty if the claim does not include it.
+    /// The address of `node`, or empty if the update does not include it.
     pub address: String,
 }
 

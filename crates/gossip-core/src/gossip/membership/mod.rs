@@ -1,18 +1,18 @@
 //! Cluster membership and failure detection: SWIM with Lifeguard, sans-IO.
 //!
 //! Sources: A. Das, I. Gupta, A. Motivala, "SWIM", DSN 2002; A. Dadgar, J. Phillips, J. Currey, "Lifeguard: Local
-//! Health Awareness for More Accurate Failure Detection", DSN-W 2018 (arXiv 1707.00788). Its settings are Lifeguard's:
+//! Health Awareness for More Accurate Failure Detection", DSN-W 2018 (arXiv 1707.00788). The settings follow Lifeguard:
 //! see [`Config`].
 //!
 //! # Differences from the papers
 //!
 //! * Three-node clusters expect one confirmation. With none, they would suspect too quickly.
-//! * A node treats a reported death as a suspicion with the minimum timeout. Otherwise deaths would outrun refutations
-//!   when a partition heals.
-//! * Nodes ignore what a dead node says about others. Otherwise a node that cannot receive would accuse every peer.
+//! * A node treats a reported death as a suspicion with the minimum timeout. Otherwise death reports would spread
+//!   faster than refutations when a partition heals.
+//! * Nodes ignore what a dead node reports about others. Otherwise a node that cannot receive would suspect every peer.
 //! * After a pause, a node reads pending messages before it suspects a peer.
 //! * Nodes occasionally contact dead peers, so partitions heal automatically.
-//! * Nodes ignore the death of an unknown node. Otherwise forgotten nodes would reappear.
+//! * Nodes ignore the death of an unknown node. Otherwise removed nodes would reappear.
 //!
 //! # Restarts
 //!
@@ -24,8 +24,8 @@
 //! `crates/gossip-core/tests/gossip` checks these properties, with and without message loss:
 //!
 //! * A node that pauses for 4 s of every 6 s stays alive.
-//! * Pauses, slow messages and one-way links at one node never get another declared dead.
-//! * A healing partition causes no new deaths.
+//! * Pauses, slow messages and one-way links at one node never cause another node to be declared dead.
+//! * A healing partition causes no further nodes to be declared dead.
 //! * A node with slow messages rarely suspects others.
 //! * In a five-node cluster, all nodes detect a crash within 16 s.
 //!

@@ -31,15 +31,16 @@ pub enum Solicit {
     /// No response.
     #[default]
     None,
-    /// Any response, to show that the receiver is alive.
+    /// Requests any response, to check that the receiver is alive.
     Reply,
-    /// The payloads that the sender is missing. The sender's version vector overrides the receiver's record of what was sent.
+    /// Requests the payloads that the sender is missing. The sender's version vector overrides the receiver's record of
+    /// what was sent.
     Pull,
-    /// Whether the receiver is in contact with the hub.
+    /// Asks whether the receiver can reach the hub.
     Hub,
 }
 
-/// Consecutive payloads of one origin.
+/// Consecutive payloads from one origin.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Run<P> {
     /// The publisher.
@@ -57,7 +58,7 @@ pub struct Message<P> {
     /// The sender's incarnation, see [`Origin::incarnation`].
     #[serde(rename = "life")]
     pub incarnation: u64,
-    /// The hub as the sender knows it.
+    /// The sender's view of the current hub.
     pub view: View,
     /// Whether the sender is the hub or recently received a message from it.
     pub hears_hub: bool,

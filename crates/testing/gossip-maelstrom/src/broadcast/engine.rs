@@ -304,7 +304,7 @@ impl<P: Clone + Debug> Broadcast<P> {
         self.failover_after() + slack
     }
 
-    /// Only the hub probes unresponsive nodes. A leaf asks its peers instead.
+    /// Only the hub probes unresponsive nodes. A leaf queries its peers instead.
     fn probe_at(&self, p: NodeIndex) -> Option<Time> {
         let (at, _) = self.peer(p).probe?;
         self.is_hub().then_some(at)

@@ -20,7 +20,7 @@ pub(super) struct Peer {
     pub(super) pull_at: Option<Time>,
     /// The number of consecutive pulls after which this node was still behind.
     pub(super) pulls: u32,
-    /// For an unresponsive peer: the time of the next probe, and the backoff after it.
+    /// For an unresponsive peer: the time of the next probe, and the backoff that follows it.
     pub(super) probe: Option<(Time, Duration)>,
     /// The peer failed to acknowledge, and must not be chosen as a parent before this time.
     pub(super) avoid_until: Option<Time>,

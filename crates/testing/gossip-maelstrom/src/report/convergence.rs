@@ -71,8 +71,9 @@ impl Convergence {
         self.reads.iter().filter_map(|read| Some(between(read.healed?, read.began)))
     }
 
-    /// The longest time for which a read shows a value to be overdue. A value is due once it is acknowledged, but not before the
-    /// nodes have had `reconnect` to find each other after a partition ends. `None` if nothing was read after a partition.
+    /// The longest time for which a value that was due was still missing from a read. A value is due once it is
+    /// acknowledged, but not before the nodes have had `reconnect` to reconnect after a partition ends. `None` if
+    /// nothing was read after a partition.
     pub(super) fn slowest(&self, reconnect: Duration) -> Option<Duration> {
         self.reads_after_heals().next()?;
         let overdue = |read: &Read| {

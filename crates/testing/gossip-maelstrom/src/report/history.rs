@@ -86,8 +86,8 @@ impl History {
         }
     }
 
-    /// The nodes that did not respond to their last request. Client processes are assigned to the nodes round-robin, and the
-    /// successor of a crashed process uses the same node.
+    /// The nodes that did not respond to their last request. Client processes are assigned to the nodes round-robin,
+    /// and the process that replaces a crashed one uses the same node.
     pub(super) fn silent(&self, nodes: usize) -> Vec<String> {
         let mut last = BTreeMap::new();
         for (process, answered) in &self.last {

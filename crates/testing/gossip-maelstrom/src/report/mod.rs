@@ -186,7 +186,7 @@ impl Report {
         })
     }
 
-    /// The bounds that the run was given.
+    /// The bounds that were configured for the run.
     fn bounds(&self) -> Vec<Bound> {
         let stable = self.values.as_ref().and_then(|v| v.latency);
         let Bounds { messages, messages_below, median_ms, max_ms } = self.settings.bounds;
@@ -209,7 +209,7 @@ impl Report {
         applies.then_some(Bound { name, limit: self.max_windows() as f64, strict: false, figure })
     }
 
-    /// A run that did not test what it is meant to test gets the verdict unknown.
+    /// Sets the verdict to unknown if the run did not exercise what it was meant to test.
     fn check_coverage(&mut self) {
         let spreads = ["broadcast", "g-set"].iter().any(|kind| self.title.starts_with(kind));
         let silent = format!("{} did not respond at the end", self.silent.join(", "));
@@ -247,7 +247,7 @@ impl Report {
         }
     }
 
-    /// The faults, from Maelstrom and from outside.
+    /// The injected faults, both Maelstrom's and external ones.
     fn nemesis(&self) -> String {
         let by_maelstrom = self.partitioned.then_some("partition");
         let faults: Vec<&str> = by_maelstrom.into_iter().chain(self.settings.nemesis.as_deref()).collect();
@@ -396,7 +396,7 @@ fn text(path: &Path) -> Result<String, ReportError> {
     fs::read_to_string(path).map_err(|source| ReportError::Unreadable { path: path.to_owned(), source })
 }
 
-/// Counts the nodes by their logs. Maelstrom keeps one for each node.
+/// Counts the nodes by their log files. Maelstrom writes one for each node.
 fn nodes(folder: &Path) -> usize {
     fs::read_dir(folder.join("node-logs")).map_or(0, Iterator::count)
 }

@@ -204,7 +204,7 @@ fn after_a_heal_every_payload_arrives_within_log_n_windows() {
     }
 }
 
-/// The number of missing payloads ten seconds after a load with message loss and reordering.
+/// The number of missing payloads ten seconds after a workload with message loss and reordering.
 fn lost_under_loss(seed: u64, planted: Planted) -> usize {
     let mut net = Net::with_bug(10, seed, History::All, batch(300), planted);
     (net.latency, net.loss) = ((5, 200), 20);

@@ -80,8 +80,7 @@ impl Figures {
     }
 }
 
-/// Runs the load of Gossip Glomers challenges 3d and 3e with three seeds, and checks message counts and stable
-/// latencies.
+/// Runs the workload of Gossip Glomers challenges 3d and 3e with three seeds, and checks message counts and stable latencies.
 fn keeps_within(batch_ms: u64, most: f64, median_below: u64, max_below: u64) {
     for seed in 1..=3 {
         let mut net = Net::new(25, seed, batch_ms, 100);
@@ -112,7 +111,7 @@ fn hub(net: &Net) -> usize {
 }
 
 /// Isolates the hub for about six of twenty seconds. Returns the longest stable latency among the other nodes in that
-/// period, and the messages per operation of the whole run. The load itself asserts that nothing is lost.
+/// period, and the messages per operation of the whole run. The workload itself asserts that nothing is lost.
 fn without_hub(batch_ms: u64, seed: u64) -> (u64, f64) {
     const CUT: std::ops::Range<u64> = 800..1400;
     let mut net = Net::new(25, seed, batch_ms, 100);

@@ -50,7 +50,7 @@ impl Call {
     }
 }
 
-/// The network faults during a load.
+/// The network faults during a workload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Network {
     Reliable,
@@ -85,9 +85,9 @@ struct Client {
     at: Time,
 }
 
-/// Runs `clients` clients, assigned to nodes round-robin, for `length`. `next` builds each request from the client's number and
-/// its previous call. `pause` is the maximum think time in milliseconds. Finally ends all network faults and lets the nodes
-/// settle.
+/// Runs `clients` clients, assigned to nodes round-robin, for `length`. `next` builds each request from the client's
+/// number and its previous call. `pause` is the maximum think time in milliseconds. Finally heals all network faults
+/// and lets the nodes settle.
 pub(crate) fn run(
     net: &mut Net,
     (clients, pause, length): (usize, u64, Duration),

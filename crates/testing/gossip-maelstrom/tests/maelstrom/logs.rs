@@ -1,4 +1,4 @@
-//! `kafka`: correctness under generated loads and faults, and message counts.
+//! `kafka`: correctness under generated workloads and faults, and message counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -59,7 +59,7 @@ impl Client {
     /// Handles a response, and returns the offsets to commit.
     fn learn(&mut self, call: &Call) -> Option<BTreeMap<String, u64>> {
         let Some(answer) = call.answer() else {
-            // After an indefinite error, a new process without state takes over.
+            // After an indefinite error, the client is replaced by a new process without state.
             if call.effect() == Effect::Unknown || call.kind() == "list_committed_offsets" {
                 *self = Client::default();
             }

@@ -1,4 +1,4 @@
-//! `lin-kv` under generated loads and faults, checked with the linearizability checker of `gossip-check`.
+//! `lin-kv` under generated workloads and faults, checked with the linearizability checker of `gossip-check`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -79,7 +79,7 @@ fn registers_are_linearizable_under_any_faults() {
             *effects.entry(effect).or_default() += 1;
         }
     }
-    // A load that encountered no faults, or nothing but faults, would prove nothing.
+    // A workload that encountered no faults, or nothing but faults, would prove nothing.
     let few = ["done", "no leader", "cas failed", "unknown"].into_iter().find(|e| effects.get(e) < Some(&200));
     assert_eq!(few, None, "{effects:?}");
 }

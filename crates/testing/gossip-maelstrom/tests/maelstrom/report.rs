@@ -169,7 +169,7 @@ fn unmeasured_bound_or_undecided_checker_is_unknown() {
     assert!(report.to_string().contains("Anomalies found: :workload :cause :timeout"), "{report}");
 }
 
-/// The two lines of an operation that takes no time.
+/// The two history lines (invocation and completion) of an instantaneous operation.
 fn operation(ms: u64, process: &str, f: &str, request: &str, result: &str) -> String {
     let kinds = if process == ":nemesis" { [":info", ":info"] } else { [":invoke", ":ok"] };
     let line =
@@ -231,7 +231,7 @@ fn bound_applies_to_every_period_without_a_partition() {
         (vec![broadcast(0, "7"), reading(1701, "[]")], Verdict::Fail),
         (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_700, "[]")], Verdict::Pass),
         (vec![cut(0), heal(1000), broadcast(9000, "7"), reading(10_701, "[]")], Verdict::Fail),
-        // Ending a partition a second time gives no extra time, but a second partition does.
+        // Healing an already healed partition does not extend the deadline, but a second partition does.
         (vec![cut(0), broadcast(1, "7"), heal(1000), heal(9000), reading(9001, "[]")], Verdict::Fail),
         (vec![cut(0), broadcast(1, "7"), heal(1000), cut(2000), heal(9000), reading(9001, "[]")], Verdict::Pass),
     ] {

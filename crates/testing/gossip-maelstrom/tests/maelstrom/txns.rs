@@ -1,7 +1,8 @@
-//! Checks that `txn-list-append` is strictly serializable under generated loads and faults.
+//! Checks that `txn-list-append` is strictly serializable under generated workloads and faults.
 //!
-//! The final lists give the order of all appends. For each key that a transaction touched, that order determines the appends just
-//! before and just after the transaction. With the real-time order these edges form a graph, which must be acyclic.
+//! The final lists determine the order of all appends. For each key that a transaction touched, that order determines
+//! the appends just before and just after the transaction. With the real-time order these edges form a graph, which
+//! must be acyclic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
