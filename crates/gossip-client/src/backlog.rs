@@ -104,7 +104,7 @@ mod tests {
     fn a_split_falls_between_batches_and_leaves_work_on_both_sides() {
         let backlog = Backlog::new(0..95, 10);
         assert_eq!(backlog.split_point(&(10..95)), Some(50));
-        assert_eq!(backlog.split_point(&(90..95)), Some(90), "the running batch stays");
+        assert_eq!(backlog.split_point(&(90..95)), Some(90), "the holder keeps the batch in progress");
         assert_eq!(backlog.split_point(&(95..95)), None);
         assert_eq!(backlog.split_point(&(0..10)), None);
         assert_eq!(Backlog::new(0..u64::MAX, 1).split_point(&(1..u64::MAX)), Some(1 << 63));

@@ -304,11 +304,11 @@ mod tests {
         let ask = |direction| pool.choose(direction).address;
         assert_eq!(ask(Direction::Stay), "a:1");
         assert_eq!(ask(away("a:1")), "b:2");
-        assert_eq!(ask(away("a:1")), "b:2", "another call turned away already");
+        assert_eq!(ask(away("a:1")), "b:2", "another call already switched addresses");
         assert_eq!(ask(to("c:3", "b:2")), "c:3");
         assert_eq!(ask(away("c:3")), "a:1");
-        assert_eq!(ask(to("d:4", "a:1")), "d:4", "a leader that is no endpoint of ours");
-        assert_eq!(ask(away("d:4")), "b:2", "not back to the node that named it");
+        assert_eq!(ask(to("d:4", "a:1")), "d:4", "the leader need not be a configured endpoint");
+        assert_eq!(ask(away("d:4")), "b:2", "must not return to the node that sent the hint");
         assert_eq!(ask(Direction::Stay), "b:2");
     }
 
@@ -327,7 +327,7 @@ mod tests {
 
         tokio::time::advance(FIRST_PAUSE).await;
         assert_eq!(pool.choose(to("internal:1", "a:1")).look_at, ["internal:1"]);
-        assert!(pool.choose(to("internal:1", "b:2")).look_at.is_empty(), "one look at a time");
+        assert!(pool.choose(to("internal:1", "b:2")).look_at.is_empty(), "only one probe at a time");
         pool.answers("internal:1");
         let choice = pool.choose(to("internal:1", "c:3"));
         assert_eq!((&choice.address[..], choice.forward), ("internal:1", false));
@@ -337,12 +337,12 @@ mod tests {
     fn unresponsive_endpoints_are_tried_last() {
         let pool = pool(&["a:1", "b:2", "c:3"]).unwrap();
         pool.is_silent("a:1");
-        assert_eq!(pool.choose(Direction::Stay).address, "b:2", "a new call does not begin at a dead node");
+        assert_eq!(pool.choose(Direction::Stay).address, "b:2", "a new call skips unresponsive nodes");
         assert_eq!(pool.choose(away("b:2")).address, "c:3");
         assert_eq!(pool.choose(away("c:3")).address, "b:2");
         pool.is_silent("b:2");
         pool.is_silent("c:3");
-        assert_eq!(pool.choose(away("b:2")).address, "a:1", "none answers: all are tried in turn");
+        assert_eq!(pool.choose(away("b:2")).address, "a:1", "if none responds, all are tried in turn");
     }
 
     #[test]

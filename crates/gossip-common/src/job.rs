@@ -51,7 +51,7 @@ impl Job {
         }
         match serde_json::from_slice::<Job>(metadata) {
             Ok(job) if job.gossip_job == FORMAT => Ok(Some(job)),
-            _ => Err("the job was created in a format that this version cannot read; upgrade it".into()),
+            _ => Err("the job was created in a format that this version cannot read; use a newer version".into()),
         }
     }
 

@@ -66,7 +66,7 @@ macro_rules! name {
 
 fn check_name(field: &str, text: &str, max: usize, extra: &str) -> Result<(), Invalid> {
     if text.is_empty() || text.len() > max {
-        return Err(Invalid::new(field, format!("must be 1 to {max} bytes long, is {}", text.len())));
+        return Err(Invalid::new(field, format!("must be 1 to {max} bytes long, got {}", text.len())));
     }
     if text.bytes().all(|b| b.is_ascii_alphanumeric() || extra.as_bytes().contains(&b)) {
         return Ok(());
@@ -121,7 +121,7 @@ impl ShardId {
 
 fn check_root(field: &str, text: &str) -> Result<(), Invalid> {
     if text.len() > ShardId::MAX_ROOT {
-        return Err(Invalid::new(field, format!("must be 1 to {} bytes long, is {}", ShardId::MAX_ROOT, text.len())));
+        return Err(Invalid::new(field, format!("must be 1 to {} bytes long, got {}", ShardId::MAX_ROOT, text.len())));
     }
     if text.contains('~') {
         return Err(Invalid::new(field, "must not contain '~', which is reserved for the children of a split"));

@@ -101,7 +101,7 @@ pub fn salvage_with(
     damage.extend(of_snapshots.iter().map(|line| format!("{}: {line}", database_file.display())));
     let Some((recovered, loss)) = found else {
         return Err(StoreError::Damaged(if damage.is_empty() {
-            format!("{dir} holds no state yet")
+            format!("{dir} contains no state yet")
         } else {
             format!("no snapshot in {} is intact: {}", database_file.display(), damage.join("; "))
         }));

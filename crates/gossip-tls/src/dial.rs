@@ -98,8 +98,7 @@ impl Connector {
             // A plaintext node closes a connection that does not start with the HTTP/2 preface.
             Err(error) if is_closed_by_peer(&error) => {
                 if !self.secure.plain {
-                    let text =
-                        "the node closed the connection during the TLS handshake: does it run without certificates?";
+                    let text = "the node closed the connection during the TLS handshake: is it running without TLS?";
                     return Err(io::Error::new(error.kind(), text).into());
                 }
                 Ok(MaybeTlsStream::Plain(self.tcp.call(to).await?.into_inner()))

@@ -42,7 +42,7 @@ async fn a_lost_response_is_retried_with_the_same_op_id() {
     assert_eq!(
         grant.believed_until,
         op.since().after(LEASE.mul_f64(1.0 - DRIFT_MARGIN)),
-        "it counts from before the first try"
+        "the lease is measured from before the first attempt"
     );
 }
 
@@ -81,11 +81,7 @@ async fn a_leadership_transfer_is_not_retried_after_a_lost_response() {
     let node = Node::start(vec![Reply::Good, Reply::Lose, Reply::Good, refuse("OVERLOADED"), Reply::Good]).await;
     let client = client(&[&node.address]);
     assert!(!client.transfer_leader(Some("n2")).await.unwrap_err().definite);
-    assert_eq!(
-        client.transfer_leader(Some("n2")).await,
-        Ok("n2".into()),
-        "what was refused for certain is tried again"
-    );
+    assert_eq!(client.transfer_leader(Some("n2")).await, Ok("n2".into()), "a definite rejection is retried");
 }
 
 #[tokio::test]
@@ -149,7 +145,7 @@ async fn a_recovered_address_is_used_again() {
     acquire(&client, client.op_id()).await.unwrap();
     node.then(hint(&silent.address));
     acquire(&client, client.op_id()).await.unwrap();
-    assert!(silent.methods().contains(&"status"), "it is probed in the background before it gets a call");
+    assert!(silent.methods().contains(&"status"), "the node is probed in the background before it gets a call");
 }
 
 #[tokio::test]
@@ -169,7 +165,7 @@ async fn an_unresponsive_node_causes_an_indefinite_timeout() {
     let client = Client::lazy(vec![node.address.clone()], short).unwrap();
     let error = acquire(&client, client.op_id()).await.unwrap_err();
     assert_eq!((&error.reason[..], error.definite), (DEADLINE, false));
-    let timeout = node.seen()[0].timeout.clone().expect("the node must learn how long anybody waits");
+    let timeout = node.seen()[0].timeout.clone().expect("the request must carry its timeout");
     let (number, unit) = timeout.split_at(timeout.len() - 1);
     let nanos = number.parse::<u64>().unwrap()
         * match unit {

@@ -63,10 +63,10 @@ async fn a_guard_warns_before_expiry_if_the_node_does_not_respond() {
     assert_eq!(guard.check(), Ok(()));
     clock.to(guard.believed_until().before(NOTICE));
     assert_eq!(guard.lost().await, Lost::Unconfirmed);
-    assert!(clock.now() < guard.grant().believed_until, "the belief was still good when it was told");
+    assert!(clock.now() < guard.grant().believed_until, "the warning must come before the lease expires");
     let error = guard.checkpoint(gossip_client::OpId::random(), Cursor::at("k")).await.unwrap_err();
     assert_eq!((&error.reason[..], error.definite), (LEASE_LOST, true));
-    assert!(!node.methods().contains(&"checkpoint"), "what would be fenced is not sent");
+    assert!(!node.methods().contains(&"checkpoint"), "no write is sent after the lease is lost");
 }
 
 #[tokio::test]
@@ -143,7 +143,7 @@ fn returning_from_main_releases_the_lease() {
         let main = || {
             runtime.block_on(async move {
                 let _guard = guard;
-                std::hint::black_box(None::<()>).expect("a panic with a guard at hand");
+                std::hint::black_box(None::<()>).expect("deliberate panic while holding a guard");
             });
         };
         std::panic::catch_unwind(std::panic::AssertUnwindSafe(main)).unwrap_err();

@@ -79,7 +79,7 @@ fn split_level(bytes: &[u8], knows: Level) -> Result<(Level, &[u8]), String> {
 pub(super) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), String> {
     match split_format(bytes)? {
         (PLAIN, rest) => postcard::take_from_bytes(rest).map_err(|e| e.to_string()),
-        _ => Err("it has an unexpected level".into()),
+        _ => Err("it has an unexpected cluster level".into()),
     }
 }
 

@@ -35,7 +35,7 @@ pub enum BadMessage {
         expected: u64,
     },
     /// Terms must not decrease along a log, or exceed the sender's term.
-    #[error("entry {index} of term {term} cannot follow term {after} in a message of term {of}")]
+    #[error("entry {index} with term {term} cannot follow term {after} in a message with term {of}")]
     EntryTerm {
         /// The entry's index.
         index: u64,

@@ -41,7 +41,7 @@ impl Log {
         if log.hard_state.commit > log.last() {
             let commit = log.hard_state.commit;
             let last = log.last();
-            return Err(StartError(format!("entry {commit} was committed, the log ends at {last}")));
+            return Err(StartError(format!("entry {commit} was committed, but the log ends at {last}")));
         }
         // The commit index is written lazily, so it may be behind the snapshot.
         log.hard_state.commit = log.hard_state.commit.max(before.0);
@@ -100,7 +100,7 @@ impl Log {
         let Some(first) = entries.first() else { return };
         assert!(
             first.index > self.before.0 && first.index <= self.last() + 1,
-            "entry {} appended to a log from {} to {}",
+            "entry {} appended to a log that spans {} to {}",
             first.index,
             self.first(),
             self.last()

@@ -78,7 +78,7 @@ fn check_length(lease_ms: u64, planted: Planted) -> Checked {
     if (MIN_LEASE_MS..=MAX_LEASE_MS).contains(&lease_ms) || planted.is(Mutant::LeaseLengthUnchecked) {
         return Ok(());
     }
-    invalid("lease_ms", format!("must be {MIN_LEASE_MS} to {MAX_LEASE_MS}, is {lease_ms}"))
+    invalid("lease_ms", format!("must be {MIN_LEASE_MS} to {MAX_LEASE_MS}, got {lease_ms}"))
 }
 
 fn check_cursor(cursor: &Cursor) -> Checked {

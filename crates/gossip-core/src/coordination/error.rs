@@ -13,7 +13,7 @@ pub enum Rejection {
     #[error("{0}")]
     InvalidArgument(Invalid),
     /// A size or number exceeds its limit.
-    #[error("{field}: at most {max} allowed, is {actual}")]
+    #[error("{field}: at most {max} allowed, got {actual}")]
     LimitExceeded {
         /// The field or the quota.
         field: String,

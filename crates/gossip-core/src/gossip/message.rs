@@ -121,6 +121,6 @@ fn check_range(numbers: impl IntoIterator<Item = u64>) -> Result<(), Invalid> {
     if numbers.into_iter().all(|number| number <= MAX_INCARNATION) {
         Ok(())
     } else {
-        Err(Invalid::new("incarnation", "incarnations and fact counters must be at most 3/4 of 2^64"))
+        Err(Invalid::new("incarnation", "incarnations and metadata counters must be at most 3/4 of 2^64"))
     }
 }

@@ -61,7 +61,8 @@ fn an_export_includes_uncommitted_entries() {
     let read = Group::read_through(disk, List::default()).unwrap();
     assert_eq!(read.machine().items.iter().map(|(item, _)| *item).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(read.image().unwrap().index, read.status().applied);
-    let nothing = Group::read_through(Recovered::default(), List::default()).expect_err("there is a state");
+    let nothing =
+        Group::read_through(Recovered::default(), List::default()).expect_err("an empty store must be rejected");
     assert!(nothing.to_string().contains("no snapshot yet"), "{nothing}");
 }
 

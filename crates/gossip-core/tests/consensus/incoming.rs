@@ -167,7 +167,7 @@ fn a_committed_entry_is_not_overwritten_by_a_leader() {
         ..Message::default()
     };
     net.input(follower, Input::Message(Box::new(message(entry(index, status.term)))));
-    assert!(net.fatal.is_empty(), "it is the same entry");
+    assert!(net.fatal.is_empty(), "an identical entry is not a conflict");
     net.input(follower, Input::Message(Box::new(message(entry(index, term)))));
     assert!(
         matches!(net.fatal.as_slice(), [(id, line)] if *id == follower && line.contains("was committed")),
@@ -199,7 +199,7 @@ fn no_message_makes_raft_panic() {
             net.run(SECOND * 3);
         }
     }
-    assert!(refusals > 5_000 && fatal > 10, "{refusals} refusals, {fatal} groups that could not go on");
+    assert!(refusals > 5_000 && fatal > 10, "{refusals} rejections, {fatal} groups with a fatal error");
 }
 
 fn drawn(net: &mut Net, to: u64) -> Message {

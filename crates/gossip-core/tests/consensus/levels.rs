@@ -48,7 +48,7 @@ fn the_level_rises_once_all_members_support_it_and_never_falls() {
     tell(&mut net, 2, NEW);
     tell(&mut net, 3, OLD);
     work(&mut net, 20);
-    assert_eq!((levels(&net), form(&net, 1)), (vec![OLD; 3], 1), "one of them does not know it");
+    assert_eq!((levels(&net), form(&net, 1)), (vec![OLD; 3], 1), "one node does not support the new cluster level");
 
     tell(&mut net, 3, NEW);
     net.run(Duration::from_secs(1));
@@ -73,14 +73,14 @@ fn an_unreachable_member_or_a_silent_learner_holds_the_level() {
     net.run(Duration::from_secs(1));
     (1..=3).for_each(|id| tell(&mut net, id, NEW));
     net.run(Duration::from_secs(1));
-    assert_eq!(levels(&net), [OLD; 3], "nobody knows which build the one that is away comes back with");
+    assert_eq!(levels(&net), [OLD; 3], "an unreachable node may return with an older build");
 
     let leader = net.leader().expect("a leader");
     net.change(leader, Change::AddNode { name: "n4".into(), address: "n4:1".into() });
     net.run(Duration::from_millis(200));
     net.cut.clear();
     net.run(Duration::from_secs(1));
-    assert_eq!(levels(&net), [OLD; 3], "the newcomer has not said what it knows");
+    assert_eq!(levels(&net), [OLD; 3], "the new node has not announced its cluster level");
 
     net.add_host(4, Recovered::default());
     (1..=4).for_each(|id| tell(&mut net, id, NEW));
@@ -104,7 +104,7 @@ fn a_node_does_not_start_on_data_of_an_unsupported_level() {
     let mut net = net(1);
     net.run(Duration::from_secs(1));
     work(&mut net, 20);
-    assert_eq!(levels(&net), [NEW], "who is alone asks nobody");
+    assert_eq!(levels(&net), [NEW], "a single node raises the cluster level immediately");
     let disk = net.hosts[&1].disk.clone();
     let config = Config { knows: OLD, raise_to: OLD, ..Config::default() };
     let problem = Group::new(1, config, disk, List::default(), Planted::NONE, net.now).expect_err("it starts");

@@ -122,7 +122,10 @@ fn waiters_are_answered_in_order_once_they_are_released() {
     let impatient = net.submit(leader, -9, Duration::from_millis(200));
     net.run(SECOND);
     assert!(waiting.iter().all(|token| !net.replies.contains_key(token)));
-    assert!(matches!(net.replies[&impatient], Reply::Applied(Err(_))), "the last refusal is the answer");
+    assert!(
+        matches!(net.replies[&impatient], Reply::Applied(Err(_))),
+        "a waiter that times out gets its last rejection"
+    );
     net.submit(leader, 0, NO_WAIT);
     net.run(SECOND);
     assert_eq!(items(&net, leader), [0, -1, -2, -3]);
@@ -160,12 +163,12 @@ fn uncommitted_entries_are_limited_in_bytes() {
     let tokens: Vec<u64> = (1..=40).map(|n| net.submit(leader, n, NO_WAIT)).collect();
     let overloaded = |token: &&u64| matches!(net.replies.get(token), Some(Reply::Refused(Refusal::Overloaded { .. })));
     let refused = tokens.iter().filter(overloaded).count();
-    assert!((1..40).contains(&refused), "{refused} were refused");
+    assert!((1..40).contains(&refused), "{refused} requests were rejected");
     net.run(SECOND);
-    assert_eq!(items(&net, leader).len(), 40 - refused, "what was refused was not written, the rest was");
+    assert_eq!(items(&net, leader).len(), 40 - refused, "exactly the accepted requests were written");
     let token = net.submit(leader, 99, NO_WAIT);
     net.run(SECOND);
-    assert!(matches!(net.replies[&token], Reply::Applied(Ok(_))), "there is room again");
+    assert!(matches!(net.replies[&token], Reply::Applied(Ok(_))), "requests are accepted again");
 }
 
 #[test]
@@ -245,7 +248,7 @@ fn a_follower_that_is_far_behind_is_not_ready() {
     net.run(SECOND);
     assert!(!net.group(down).status().ready, "{:?}", net.group(down).status());
     net.slow_disks.clear();
-    net.run_until("its catching up", |net| net.group(down).status().ready);
+    net.run_until("follower catch-up", |net| net.group(down).status().ready);
     assert!(net.group(down).status().applied > 2_000);
 }
 
@@ -284,17 +287,17 @@ fn cut_off_while_its_snapshot_is_written(planted: Planted) {
     }
     net.slow_disks.insert(down, 5_000);
     net.start(down);
-    net.run_until("the snapshot's arrival", |net| net.group(down).status().applied > 50);
+    net.run_until("snapshot delivery", |net| net.group(down).status().applied > 50);
     net.isolate(down);
     net.run(SECOND);
     assert_eq!(net.group(down).status().role, Role::Follower);
     order_to_campaign(&mut net, leader, down);
     assert_eq!(net.group(down).status().role, Role::Follower);
     net.run(SECOND * 6);
-    assert_eq!(net.group(down).status().role, Role::PreCandidate, "once it is durable it asks for votes");
+    assert_eq!(net.group(down).status().role, Role::PreCandidate, "the node campaigns once its snapshot is durable");
     net.slow_disks.clear();
     net.cut.clear();
-    net.run_until("its catching up", |net| items(net, down) == (1..=100).collect::<Vec<_>>());
+    net.run_until("follower catch-up", |net| items(net, down) == (1..=100).collect::<Vec<_>>());
     assert_eq!(net.fatal, []);
 }
 
@@ -386,7 +389,7 @@ fn chaos(seed: u64, nodes: u64) -> u64 {
     net.run(SECOND * 2);
     assert!(
         matches!(net.replies[&last], Reply::Applied(Ok(_))),
-        "seed {seed}: the healed group serves: {:?}",
+        "seed {seed}: the group must serve requests after healing: {:?}",
         net.replies[&last]
     );
     assert_eq!(net.fatal, [], "seed {seed}");
@@ -395,17 +398,20 @@ fn chaos(seed: u64, nodes: u64) -> u64 {
         .extend(asked.iter().filter(|(t, _)| matches!(net.replies.get(t), Some(Reply::Applied(_)))).map(|(_, n)| *n));
     for id in 1..=nodes {
         let all = items(&net, id);
-        assert_eq!(all, items(&net, leader), "seed {seed}: node {id} applied something else");
+        assert_eq!(all, items(&net, leader), "seed {seed}: node {id} applied different entries");
         assert!(
             acknowledged.iter().all(|n| all.contains(n)),
-            "seed {seed}: an acknowledged write is gone from node {id}"
+            "seed {seed}: an acknowledged write is missing on node {id}"
         );
         let definite =
             asked.iter().filter(|(t, _)| matches!(net.replies.get(t), Some(Reply::Refused(r)) if r.is_definite()));
-        assert!(definite.map(|(_, n)| n).all(|n| !all.contains(n)), "seed {seed}: a definite refusal took place");
+        assert!(
+            definite.map(|(_, n)| n).all(|n| !all.contains(n)),
+            "seed {seed}: a definitely rejected write was applied"
+        );
     }
     let stamps: Vec<u64> = net.group(leader).machine().items.iter().map(|(_, s)| *s).collect();
-    assert!(stamps.is_sorted(), "seed {seed}: the lease clock fell");
+    assert!(stamps.is_sorted(), "seed {seed}: the lease clock went backwards");
     net.trace
 }
 
@@ -448,7 +454,7 @@ fn a_leader_steps_down_for_a_hung_disk_but_not_for_a_slow_one() {
         assert_eq!(net.replies[&stuck], Reply::Refused(Refusal::LeadershipLost));
         let token = net.submit(next, 12, NO_WAIT);
         net.run(SECOND);
-        assert_eq!(net.replies[&token], Reply::Applied(Ok(12)), "what the old leader had sent was kept");
+        assert_eq!(net.replies[&token], Reply::Applied(Ok(12)), "the entry that the old leader replicated is kept");
         net.run(30 * SECOND);
         assert_eq!(net.leader(), Some(next));
     }

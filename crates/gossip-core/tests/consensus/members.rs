@@ -75,7 +75,7 @@ fn a_voter_that_the_majority_needs_is_not_removed() {
         assert!(problem.contains("only 1 of 2 voters would respond"), "{problem}");
     }
     assert_eq!(remove(&mut net, dead), Reply::Changed(dead));
-    assert_eq!(remove(&mut net, healthy), Reply::Changed(healthy), "one voter of one is a majority");
+    assert_eq!(remove(&mut net, healthy), Reply::Changed(healthy), "a single voter is a majority");
 }
 
 /// A leader whose removal is requested transfers leadership, and the request is retried immediately. The new leader has
@@ -91,7 +91,7 @@ fn a_new_leader_defers_a_removal_until_it_knows_which_nodes_respond() {
     let Reply::Refused(Refusal::NotLeader { leader: Some(successor) }) = net.replies[&token] else {
         panic!("{:?}", net.replies[&token])
     };
-    net.run_until("the successor's election", |net| net.group(successor).status().role == Role::Leader);
+    net.run_until("election of the new leader", |net| net.group(successor).status().role == Role::Leader);
     let mut tries = 0;
     loop {
         let token = net.change(successor, Change::RemoveNode { name: name.clone() });
@@ -121,15 +121,15 @@ pub(crate) fn inherit_its_own_removal(planted: Planted) {
     net.cut.insert((successor, old));
     net.change(old, Change::RemoveNode { name: format!("n{successor}") });
     let asked = net.group(old).status().last_index;
-    net.run_until("the successor's copy", |net| net.group(successor).status().last_index == asked);
+    net.run_until("replication to the next leader", |net| net.group(successor).status().last_index == asked);
     net.run(Duration::from_millis(10));
     net.crash(old);
     net.slow_disks.insert(successor, 300);
     net.cut.clear();
     net.start(old);
     order_to_campaign(&mut net, old, successor);
-    net.run_until("the successor's election", |net| net.group(successor).status().role == Role::Leader);
-    net.run_until("its own removal", |net| net.group(successor).is_removed());
+    net.run_until("election of the new leader", |net| net.group(successor).status().role == Role::Leader);
+    net.run_until("removal of the leader", |net| net.group(successor).is_removed());
     assert_eq!(net.group(successor).status().role, Role::Follower);
     net.run(SECOND * 2);
     let next = net.await_leader();
@@ -160,7 +160,7 @@ fn a_single_voter_persists_its_term_before_it_sends_to_a_learner() {
         net.run(SECOND);
         let durable = net.hosts[&1].disk.hard_state.term;
         let heard = net.group(2).status().term;
-        assert!(heard <= durable, "the learner heard of term {heard}, {durable} is on disk");
+        assert!(heard <= durable, "the learner saw term {heard}, but only term {durable} is durable");
         net.slow_disks.clear();
     }
     net.crash(1);

@@ -53,7 +53,7 @@ impl StateMachine for List {
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), RestoreError> {
         if !snapshot.len().is_multiple_of(16) {
-            return Err(RestoreError("half an item".into()));
+            return Err(RestoreError("truncated item".into()));
         }
         let number = |bytes: &[u8]| i64::from_le_bytes(bytes.try_into().expect("eight bytes"));
         self.items = snapshot.chunks(16).map(|c| (number(&c[..8]), number(&c[8..]) as u64)).collect();
@@ -164,7 +164,7 @@ impl Net {
         let host = self.hosts.get_mut(&id).expect("a host");
         (host.life, host.durable) = (host.life + 1, 0);
         let group = Group::new(id, config, host.disk.clone(), List::default(), self.planted, self.now);
-        host.group = Some(group.expect("a disk that holds a log"));
+        host.group = Some(group.expect("the stored log is valid"));
         self.drain(id);
     }
 
@@ -261,7 +261,7 @@ impl Net {
             }
             self.run(Duration::from_millis(10));
         }
-        panic!("{what} did not come to pass");
+        panic!("timed out waiting for {what}");
     }
 
     pub(crate) fn await_leader(&mut self) -> u64 {

@@ -52,7 +52,7 @@ fn a_retry_gets_the_original_response_from_any_leader() {
         net.run(SECOND);
         assert_eq!(net.replies[&again], Reply::Changed(4));
     }
-    assert!(net.group(heir).members().nodes.iter().all(|member| member.name != "n4"), "it was added again");
+    assert!(net.group(heir).members().nodes.iter().all(|member| member.name != "n4"), "the node was added again");
     let other = net.change_under(heir, 1, add("n5"));
     net.run(SECOND);
     assert_eq!(net.replies[&other], Reply::Refused(Refusal::OpIdConflict));

@@ -244,7 +244,7 @@ fn the_last_cursor_move_and_the_longest_stall_are_reported() {
     world.now += 50;
     world.ok("r", checkpoint("a", "w", 1, "d"));
     assert_eq!((world.shard("a").moved, world.shard("b").moved), (Some(Stamp(world.now)), None));
-    assert_eq!(world.state.longest_stall(), Some(250), "b, since its grant");
+    assert_eq!(world.state.longest_stall(), Some(250), "shard b has had no checkpoint since its grant");
     world.ok("r", release("b", "w", 1));
     assert_eq!(world.state.longest_stall(), Some(0));
 }

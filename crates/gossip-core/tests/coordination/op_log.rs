@@ -143,10 +143,10 @@ fn only_the_newest_responses_of_each_shard_are_kept() {
         world.apply("r", 100 + op_id, renewal.clone()).unwrap();
     }
     let oldest = world.apply("r", 2, acquire("s", "w"));
-    assert!(matches!(oldest, Ok(Answer::Granted(_))), "{OP_LOG_PER_SHARD} answers are kept: {oldest:?}");
+    assert!(matches!(oldest, Ok(Answer::Granted(_))), "{OP_LOG_PER_SHARD} responses are kept: {oldest:?}");
     world.apply("r", 99, renewal).unwrap();
     let oldest = world.apply("r", 2, acquire("s", "w"));
-    assert_eq!(oldest, Err(Rejection::LeaseHeld { remaining_ms: LEASE }), "one more and the oldest is forgotten");
+    assert_eq!(oldest, Err(Rejection::LeaseHeld { remaining_ms: LEASE }), "one more response evicts the oldest");
     // The op log's limit applies to each shard separately.
     world.apply("r", 1, acquire("t", "w")).unwrap();
     // The run has two entries, t has one, and s has 64.
@@ -235,9 +235,9 @@ fn only_the_newest_idle_tenants_are_remembered() {
     for i in 0..100 {
         visit(&mut world, &format!("u{i:06}"));
     }
-    assert_eq!(again(&mut world, "first", deleted), Err(Rejection::RunNotFound), "it was forgotten");
+    assert_eq!(again(&mut world, "first", deleted), Err(Rejection::RunNotFound), "the tenant was evicted");
     assert!(world.state.snapshot().len().abs_diff(full) < 4_000, "{} and {full}", world.state.snapshot().len());
-    assert!(visit(&mut world, "first") > highest, "a zombie of the forgotten tenant must not match");
+    assert!(visit(&mut world, "first") > highest, "an evicted tenant's fences must not be reused");
     world.state.check_invariants().unwrap();
 
     // A tenant that becomes active again moves to the end of the idle queue.

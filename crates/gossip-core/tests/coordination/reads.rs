@@ -80,7 +80,7 @@ fn a_page_ends_at_its_size_limit_without_losing_rows() {
         }
     }
     assert_eq!(seen, (0..200).map(name).collect::<Vec<_>>());
-    assert_eq!(pages, 4, "200 rows of 16 KiB and a little, each page with as many as fit");
+    assert_eq!(pages, 4, "200 rows of just over 16 KiB fill four pages");
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn restart_overrides_old_facts_even_with_a_lower_incarnation() {
             assert_eq!(
                 net.node(id).facts().of(4).count(),
                 0,
-                "incarnation {incarnation}, node {id}: the old facts must be gone"
+                "incarnation {incarnation}, node {id}: the old metadata must be removed"
             );
         }
         net.publish(4, "applied", "new");

@@ -69,7 +69,7 @@ fn spread(net: &mut Net, nodes: u64, step: Duration) -> Vec<u32> {
         if spreading.is_empty() {
             break;
         }
-        assert!(step * steps < 120 * SECOND, "a fact did not spread within 120 s");
+        assert!(step * steps < 120 * SECOND, "a metadata entry did not spread within 120 s");
     }
     taken
 }

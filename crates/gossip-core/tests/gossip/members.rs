@@ -144,7 +144,7 @@ fn forgotten_seed_is_no_longer_contacted() {
     net.run(60 * SECOND);
     net.reset_counters();
     net.run(30 * SECOND);
-    assert!(net.sent_to[&1] > 0, "a dead node is contacted occasionally until it is forgotten");
+    assert!(net.sent_to[&1] > 0, "a dead node is contacted occasionally until it is removed");
     net.run(60 * SECOND);
     assert_eq!(net.status(2, 1), None);
     net.reset_counters();

@@ -125,7 +125,7 @@ fn accepted_claim_can_be_refuted_with_a_valid_message() {
         let state = MemberState { incarnation, status: Status::Suspect };
         let claims = vec![Claim { node: 1, state, by: 2, address: String::new() }];
         let message = Message { claims, body: Body::Probe(ProbeMessage::Ping { seq: 1 }) };
-        node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect("the claim is accepted");
+        node.handle(Time::ZERO, Input::Packet { from: 2, message }).expect("the membership update is accepted");
         assert!(node.membership().state(1) > Some(state));
         let mut sent = 0;
         while let Some(output) = node.poll() {

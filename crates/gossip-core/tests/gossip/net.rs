@@ -115,7 +115,7 @@ impl Net {
         let deadline = net.now + Duration::from_secs(120);
         while !net.agreed(&peers) {
             net.run(Duration::from_millis(200));
-            assert!(net.now < deadline, "{nodes} nodes did not find each other");
+            assert!(net.now < deadline, "{nodes} nodes did not converge");
         }
         net.run(Duration::from_secs(10));
         net.reset_counters();

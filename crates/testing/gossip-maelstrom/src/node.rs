@@ -201,7 +201,7 @@ impl Node {
                             delta.as_i64().ok_or_else(|| ErrorReply::malformed("delta", "must be an integer"))?;
                         self.update::<Counter>(delta)?;
                     }
-                    _ => return Err(ErrorReply::malformed("element, delta", "exactly one must be given")),
+                    _ => return Err(ErrorReply::malformed("element, delta", "exactly one must be specified")),
                 }
                 Ok(body(json!({ "type": "add_ok" })))
             }

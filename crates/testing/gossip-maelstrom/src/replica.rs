@@ -137,7 +137,7 @@ impl<M: Service> Replica<M> {
             ..Config::default()
         };
         let group = Group::new(me, config, disk, M::default(), Planted::NONE, now);
-        let group = group.unwrap_or_else(|e| unreachable!("a group starts from its bootstrap record: {e}"));
+        let group = group.unwrap_or_else(|e| unreachable!("cannot start the group from its bootstrap record: {e}"));
         let mut replica = Replica {
             me,
             now,

@@ -97,7 +97,10 @@ fn both_sides_of_a_partition_make_progress_and_merge_after_healing() {
         };
         for node in 0..25u32 {
             let same: Vec<u32> = (0..25).filter(|n| side.contains(n) == side.contains(&node)).collect();
-            assert!(!lacking(&net, node as usize, &same), "seed {seed}: node {node} is behind its side");
+            assert!(
+                !lacking(&net, node as usize, &same),
+                "seed {seed}: node {node} lags behind its side of the partition"
+            );
         }
         net.cut.clear();
         net.run(8 * SECOND);

@@ -153,7 +153,7 @@ impl Net {
     }
 
     fn send(&mut self, from: NodeIndex, to: NodeIndex, message: Message<u64>) {
-        assert_ne!(from, to, "a message to itself");
+        assert_ne!(from, to, "a node sent a message to itself");
         self.messages += 1;
         if self.loss > 0 && self.draw(100) < self.loss {
             return;

@@ -245,15 +245,15 @@ fn checker_detects_log_anomalies() {
     assert_eq!(check(&good, &last(&[7, 8])), Ok(()));
     let bad = [
         (vec![send(0, 7, 0)], last(&[8]), "a lost message"),
-        (vec![send(0, 7, 0), send(2, 8, 0)], last(&[7]), "one offset twice"),
+        (vec![send(0, 7, 0), send(2, 8, 0)], last(&[7]), "a duplicate offset"),
         (vec![send(0, 7, 1), send(2, 8, 0)], last(&[8, 7]), "offsets violate real-time order"),
         (vec![refused(0, 7)], last(&[7]), "rejected but applied"),
-        (vec![poll(0, 0, &[(1, 8)])], last(&[7, 8]), "a poll that skips"),
+        (vec![poll(0, 0, &[(1, 8)])], last(&[7, 8]), "a poll skips a message"),
         (vec![poll(0, 0, &[(0, 8)])], last(&[7, 8]), "a poll returns the wrong message"),
-        (vec![commit(0, 1), list(2, json!({}))], last(&[]), "a commit that is not found"),
-        (vec![commit(0, 1), list(2, json!({ "a": 2 }))], last(&[]), "an offset that nobody committed"),
+        (vec![commit(0, 1), list(2, json!({}))], last(&[]), "a lost commit"),
+        (vec![commit(0, 1), list(2, json!({ "a": 2 }))], last(&[]), "an offset that was never committed"),
         (vec![], BTreeMap::from([(("a".to_owned(), 1), 7)]), "a log with a gap"),
-        (vec![], last(&[7, 7]), "a message twice"),
+        (vec![], last(&[7, 7]), "a duplicate message"),
     ];
     for (calls, last, what) in bad {
         assert!(check(&calls, &last).is_err(), "{what}");

@@ -79,7 +79,7 @@ fn span(txn: &Txn, last: &Lists) -> Result<BTreeMap<u64, (usize, usize)>, String
         match op {
             Op::Append(..) if *end == begins => *end += 1,
             Op::Read(_, seen) if *end == seen.len() && list.starts_with(seen) => {}
-            _ => return Err(format!("{op:?} does not fit {list:?}: {txn:?}")),
+            _ => return Err(format!("{op:?} is inconsistent with {list:?}: {txn:?}")),
         }
     }
     Ok(spans)
