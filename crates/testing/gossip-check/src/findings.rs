@@ -66,7 +66,7 @@ pub struct Linearizability {
     pub validity: Validity,
     /// The checker's name: `replay`, `wgl` or `knossos`.
     pub checker: String,
-    /// The number of operations checked. Zero makes the result unknown.
+    /// The number of operations checked. If it is zero, the result is unknown.
     pub count: u64,
     /// Shards whose history has no linearization.
     pub anomalies: Vec<Violation>,
@@ -102,7 +102,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// A history with no checked response is unknown.
+    /// The validity is unknown if no response was checked.
     pub fn validity(&self) -> Validity {
         match (self.broken.is_empty(), self.unsure.is_empty() && self.count > 0) {
             (false, _) => Validity::False,

@@ -1,8 +1,8 @@
 //! Histories, models, checkers and reports. This crate shares no code with the system under test.
 //!
-//! [`history`] reads and writes recordings in Jepsen's format. [`judge`] replays the log through a model of the
-//! [`service`]. If a recording has no log indexes, [`search`] looks for an order on the same model. [`invariants`] has
-//! the checks that the model cannot make. [`report`] formats the verdict.
+//! [`history`] reads and writes histories in Jepsen's format. [`judge`] replays the log through a model of the
+//! [`service`]. If a history has no log indexes, [`search`] looks for a linearization using the same model. [`invariants`] has
+//! the checks that the model does not cover. [`report`] formats the verdict.
 //!
 //! ```
 //! use gossip_check::history::read_str;

@@ -14,7 +14,7 @@ impl Clock {
         Clock { origin: reading() }
     }
 
-    /// Converts a reading of the same system clock to nanoseconds since the start.
+    /// Converts a reading of the same system clock to nanoseconds since this clock started.
     pub fn place(self, reading: u64) -> i64 {
         i64::try_from(i128::from(reading) - i128::from(self.origin)).unwrap_or(i64::MAX)
     }

@@ -1,4 +1,4 @@
-//! Counts the rare events that a run reached. A sign-off requires each of them in at least one run.
+//! Counts the rare events that occurred in a run. A release sign-off requires each of them in at least one run.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -112,7 +112,7 @@ fn of_log_line(line: &str) -> Option<Event> {
     }
 }
 
-/// The lines for a report. There are none for a run that did not count events.
+/// The report lines. Empty if the run did not count events.
 pub fn summary(counts: &Counts) -> Vec<String> {
     let reached = counts.iter().filter(|(_, count)| **count > 0).map(|(name, count)| format!("{name} {count}"));
     let missed = counts.iter().filter(|(_, count)| **count == 0).map(|(name, _)| name.clone());

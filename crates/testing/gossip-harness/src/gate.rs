@@ -9,7 +9,7 @@ use tokio::sync::watch;
 #[derive(Clone, Debug)]
 pub struct PauseBarrier {
     stopped: watch::Sender<BTreeSet<usize>>,
-    /// The workers that waited here since the gate was last opened.
+    /// The workers that waited here since the barrier was last opened.
     stood: Arc<Mutex<BTreeSet<usize>>>,
 }
 
@@ -25,7 +25,7 @@ impl PauseBarrier {
         self.stopped.send_modify(|stopped| stopped.extend(workers));
     }
 
-    /// Lets all workers continue, and returns those that waited. A worker that never reached the gate was not paused.
+    /// Lets all workers continue, and returns those that waited. A worker that never reached the barrier was not paused.
     pub fn open(&self) -> BTreeSet<usize> {
         self.stopped.send_modify(BTreeSet::clear);
         std::mem::take(&mut *self.stood.lock().unwrap_or_else(PoisonError::into_inner))

@@ -20,7 +20,7 @@ const EVERY: Duration = Duration::from_millis(100);
 pub struct HistoryFile {
     recorder: Recorder,
     path: PathBuf,
-    /// Closed when the recording ends.
+    /// Closed when the run ends.
     end: Sender<()>,
     thread: io::Result<JoinHandle<io::Result<()>>>,
 }
@@ -86,7 +86,7 @@ mod tests {
         let (path, recorder) = (folder.path().join("history.edn"), Recorder::start());
         let file = HistoryFile::start(recorder.clone(), path.clone());
         recorder.nemesis("kill", Value::from(vec!["n1"]), None);
-        // The file must be written without a final call, which a killed harness cannot make.
+        // The file must be written without a call to `finish`, because a killed harness never calls it.
         while load(&path).map_or(0, |kept| kept.ops.len()) < 1 {
             thread::sleep(Duration::from_millis(5));
         }

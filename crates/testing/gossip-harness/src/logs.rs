@@ -99,7 +99,7 @@ pub fn timed_lines(path: &Path, origin: SystemTime) -> Result<Vec<(i64, String)>
     Ok(lines)
 }
 
-/// Nanoseconds since 1970 of `"timestamp":"2026-11-24T02:29:46.270460Z"`.
+/// Nanoseconds since the Unix epoch, parsed from `"timestamp":"2026-11-24T02:29:46.270460Z"`.
 fn timestamp(line: &str) -> Option<i64> {
     let text = line.split_once("\"timestamp\":\"")?.1.split_once('Z')?.0;
     let (date, time) = text.split_once('T')?;
@@ -110,7 +110,7 @@ fn timestamp(line: &str) -> Option<i64> {
     let mut time = time.splitn(3, ':');
     let (hours, minutes): (i64, i64) = (time.next()?.parse().ok()?, time.next()?.parse().ok()?);
     let seconds: f64 = time.next()?.parse().ok()?;
-    // Days from civil, by Howard Hinnant's algorithm.
+    // Howard Hinnant's `days_from_civil` algorithm.
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);
     let of_era = year.rem_euclid(400);

@@ -4,7 +4,7 @@
 //! `entries-joined-unfollowed`, `campaigns-while-installing`, `empty-learner-votes`, `removed-leader-stays`), two crashes in one
 //! election (`vote-not-persisted`), corruption that sled does not detect (`checksum-unchecked`), a bug in the offline restore
 //! (`restore-keeps-fences`), an old copy of a disk (`set-back-unnoticed`), or the separate clocks of several machines
-//! (`lease-clock-restarts`, `lives-share-incarnations`). Bugs of the failure detector need a fault of more than 30 s
+//! (`lease-clock-restarts`, `lives-share-incarnations`). Failure detector bugs need a fault of more than 30 s
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
 //! statistics (`no-local-health`).
 
@@ -33,7 +33,7 @@ const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'s
     Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0 }
 }
 
-/// A bug of the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
+/// A bug in the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
 const fn of_scanner(name: &'static str) -> Planted {
     row(name, Kind::ScanExactlyOnce, Nemesis::None, &["S9", "S6"])
 }
@@ -76,8 +76,8 @@ pub const ALL: &[Planted] = &[
     row("snapshot-without-op-log", Kind::CheckpointFence, Nemesis::Membership, &["S5", "S2", "L", "node"]),
     row("stale-read", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["L", "S7", "S8", "S2"]),
     row("lease-based-read", Kind::FullPartition, Nemesis::PartitionRandomNode, &["L", "S7", "S8", "S2"]),
-    // Gossip must be relayed through a third node, which needs a bridge partition. The first partition of a run is
-    // never one.
+    // Gossip must be relayed through a third node, which needs a bridge partition. A run's first partition is
+    // never a bridge.
     Planted {
         min_time_limit: 45,
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])

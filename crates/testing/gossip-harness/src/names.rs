@@ -3,18 +3,18 @@
 use crate::schedule::Nemesis;
 use crate::workload::Kind;
 
-/// The workload of this name.
+/// The workload with this name.
 ///
 /// # Errors
-/// The valid names, with the nearest match.
+/// The name is unknown. The message lists the valid names and the closest match.
 pub fn workload(name: &str) -> Result<Kind, String> {
     Kind::named(name).ok_or_else(|| unknown("--workload", name, Kind::ALL.iter().map(|k| k.name())))
 }
 
-/// The nemesis of this name.
+/// The nemesis with this name.
 ///
 /// # Errors
-/// The valid names, with the nearest match.
+/// The name is unknown. The message lists the valid names and the closest match.
 pub fn nemesis(name: &str) -> Result<Nemesis, String> {
     Nemesis::named(name).ok_or_else(|| unknown("--nemesis", name, Nemesis::names().iter().map(|name| &**name)))
 }
@@ -22,7 +22,7 @@ pub fn nemesis(name: &str) -> Result<Nemesis, String> {
 /// Parses a comma-separated list of nemeses, which then alternate.
 ///
 /// # Errors
-/// As [`nemesis`].
+/// Same as [`nemesis`].
 pub fn nemeses(names: &str) -> Result<Nemesis, String> {
     Ok(Nemesis::turns(&names.split(',').map(nemesis).collect::<Result<Vec<_>, _>>()?))
 }

@@ -22,7 +22,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The step timeout while another fault is active. Waiting delays the step that would end that fault.
 const STEP_TIMEOUT_UNDER_FAULTS: Duration = Duration::from_secs(2);
 
-/// An active link fault, and the effect count of its links when it began.
+/// An active link fault, and the value of its links' effect counter when it began.
 #[derive(Clone, Debug)]
 struct OnLinks {
     value: Value,
@@ -54,7 +54,7 @@ pub struct Nemesis {
     /// The node that was leader at the last power loss.
     last_leader: Option<usize>,
     steps: Steps,
-    /// Whether the current step has recorded its beginning.
+    /// Whether the current step has recorded its start.
     has_begun: bool,
 }
 
@@ -92,8 +92,8 @@ impl Nemesis {
         }
     }
 
-    /// Executes the steps, each at its offset from `begun`, and gives up at `deadline`. A fault that began late still lasts as long as
-    /// planned.
+    /// Executes the steps, each at its offset from `begun`, and stops at `deadline`. A fault that began late still
+    /// lasts as long as planned.
     pub async fn run(&mut self, schedule: &Schedule, cluster: &mut Cluster, begun: Instant, deadline: Instant) {
         self.steps.planned = schedule.steps.len();
         let mut delays: Vec<Duration> = Vec::new();
@@ -120,7 +120,7 @@ impl Nemesis {
         match self.act(&step.action, cluster).await {
             Ok(value) => self.recorder.nemesis(f, value, None),
             Err(StepFailure(reason, detail)) => {
-                // The checker expects a record of the step's start, which the error then cancels.
+                // The checker expects a record of the step's start, followed by the error that cancels it.
                 let planned = edn(&step.action.value());
                 if !self.has_begun {
                     self.recorder.nemesis(f, planned.clone(), None);
@@ -135,7 +135,7 @@ impl Nemesis {
         self.recorder.nemesis(f, value, Some((reason, detail)));
     }
 
-    /// Records the beginning of a slow step, because it affects the node before it completes.
+    /// Records the start of a slow step, because it affects the node before it completes.
     fn begin(&mut self, action: &Action, nodes: &[usize]) {
         self.has_begun = true;
         self.recorder.nemesis(action.f(), names(nodes), None);
@@ -161,7 +161,7 @@ impl Nemesis {
         cluster.await_voters(timeout).await.map_err(skipped)
     }
 
-    /// The targets that have a process. An overlapping fault may have stopped the others.
+    /// The targets whose process exists, paused or not. An overlapping fault may have stopped the others.
     async fn resolve_running(&self, who: &[FaultTarget], cluster: &mut Cluster) -> Result<Vec<usize>, StepFailure> {
         let mut nodes = self.resolve_all(who, cluster).await;
         nodes.retain(|&node| cluster.is_up(node));
@@ -269,7 +269,8 @@ impl Nemesis {
             Action::Upgrade(who) | Action::Downgrade(who) => {
                 let newer = matches!(action, Action::Upgrade(_));
                 if newer {
-                    // Without the last old node, the cluster level would rise and prevent the rollback.
+                    // If the last node on the old build were missing, the cluster level (format version) would rise
+                    // and prevent the rollback.
                     self.await_all_members(cluster).await?;
                 }
                 let nodes = self.resolve_all(who, cluster).await;
@@ -309,7 +310,7 @@ impl Nemesis {
         }
     }
 
-    /// The current effect count.
+    /// The current value of the fault's effect counter.
     fn effects(&self, hit: &EffectCounter, cluster: &Cluster) -> u64 {
         match hit {
             EffectCounter::Peers(links) => cluster.wiring.effects(|from, to| links.contains(&(from, to))),
@@ -334,7 +335,7 @@ impl Nemesis {
         }
     }
 
-    /// Resumes the workers. Those that never reached the gate do not count as paused.
+    /// Resumes the workers. Workers that never reached the pause barrier do not count as paused.
     fn resume_workers(&mut self) {
         let stood = self.gate.open();
         if let Some(value) = self.stalled.take()
@@ -429,7 +430,7 @@ impl Nemesis {
         Ok(value)
     }
 
-    /// Ends every fault, and starts the nodes that are not running.
+    /// Heals all faults, and starts the nodes that are not running.
     ///
     /// # Errors
     /// The steps that failed. This is a harness problem, and some faults may still be active.

@@ -7,7 +7,7 @@ use gossip_check::report::stderr;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::time::Instant;
 
-/// The interval between plain lines.
+/// The interval between progress messages when stderr is not a terminal.
 const PLAIN: Duration = Duration::from_secs(10);
 
 /// Writes to stderr, so that stdout holds only the report.
@@ -34,7 +34,7 @@ impl Progress {
         Progress { bar: None, quiet: true }
     }
 
-    /// One line.
+    /// Prints one progress message.
     pub fn print(&self, line: &str) {
         match &self.bar {
             Some(bar) => bar.println(line),

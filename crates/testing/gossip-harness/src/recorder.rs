@@ -7,7 +7,7 @@ use gossip_client::Error;
 
 use crate::clock::Clock;
 
-/// Takes operations from all workers and the nemesis. Clones share one history.
+/// Collects operations from all workers and the nemesis. Clones share one history.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     clock: Clock,

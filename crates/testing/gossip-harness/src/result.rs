@@ -1,4 +1,4 @@
-//! `result.json`: the outcome of one run, for programs. The local tier and the Jepsen tier both write it.
+//! `result.json`: the outcome of one run, in machine-readable form. The local tier and the Jepsen tier both write it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ pub const FILE: &str = "result.json";
 #[derive(Clone, Copy, Debug, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum Status {
-    /// Every required check ran and found nothing.
+    /// Every required check ran and found no violation.
     Pass,
     /// The run was inconclusive.
     Unknown,
@@ -56,7 +56,7 @@ pub struct RunResult {
     pub events: BTreeMap<String, u64>,
     /// Why the verdict is not PASS, one line for each reason.
     pub reasons: Vec<String>,
-    /// The harness failed before a verdict, and there is no evidence against the service. Only such a run may be retried.
+    /// The harness failed before a verdict, and there is no evidence of a bug in the service. Only such a run may be retried.
     pub retryable: bool,
     /// The run's folder. Set only in the copy that `--result-file` writes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

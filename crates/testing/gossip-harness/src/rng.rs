@@ -45,12 +45,12 @@ impl Stream {
         low + self.below(high - low + 1)
     }
 
-    /// True with a probability of `percent` in 100.
+    /// Returns `true` with a probability of `percent` %.
     pub fn chance(&mut self, percent: u64) -> bool {
         self.below(100) < percent
     }
 
-    /// One of `items`.
+    /// A random element of `items`.
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[self.below(items.len() as u64) as usize]
     }

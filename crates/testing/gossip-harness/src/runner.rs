@@ -1,4 +1,4 @@
-//! One test run: start the cluster, apply load and faults, end the faults, check liveness, read the final state, and write the
+//! One test run: start the cluster, apply load and faults, heal the faults, check liveness, read the final state, and write the
 //! reports.
 
 mod finish;
@@ -138,7 +138,7 @@ impl Run {
         let mut stage = Stage::new(self, cluster, recorder, folder.path());
         let measured = stage.play(stop.clone(), progress).await;
         if *stop.borrow() {
-            // An incomplete run cannot pass.
+            // An incomplete run must not be reported as valid.
             stage.diagnostics.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
@@ -210,7 +210,7 @@ impl Run {
         Ok(Caller::new(start)?)
     }
 
-    /// Few retries, so that the outcome of a call often stays unknown.
+    /// Client options with few retries, so that the outcome of a call often stays unknown.
     fn worker_options(&self, retries: u32) -> Options {
         let attempt = ATTEMPT.min(Duration::from_millis(self.spec.workload.lease_ms()) / 2);
         Options { deadline: attempt * 2, attempt, retries, ..Options::default() }
@@ -323,7 +323,7 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) {
     }
 }
 
-/// If the machine ran out of a resource, reports the other failures as harness problems instead of failures of the
+/// If the machine ran out of a resource, reports the other failures as harness problems instead of failures in the
 /// service.
 fn excuse(diagnostics: &mut Diagnostics, lack: String) {
     diagnostics.harness.push(format!("the machine ran out of resources: {lack}"));

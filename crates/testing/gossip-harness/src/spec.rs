@@ -74,7 +74,7 @@ impl Spec {
     /// Checks that the node's binary runs and supports the planted bug. It creates no files.
     ///
     /// # Errors
-    /// A one-line message that names the invalid option.
+    /// A one-line message that identifies the invalid option.
     pub fn probe(&self) -> Result<(), String> {
         let binary = self.binary()?;
         let builds = [("--worker", Some(&binary)), ("--old-bin", self.old_bin.as_ref())];
@@ -128,7 +128,7 @@ impl Spec {
         ))
     }
 
-    /// Which of the schedule's `planned` faults are carried out.
+    /// Which of the schedule's `planned` faults are injected.
     pub fn kept_faults(&self, planned: usize) -> Vec<usize> {
         self.faults.clone().unwrap_or_else(|| (0..planned).collect())
     }
@@ -136,7 +136,7 @@ impl Spec {
     /// Checks the options against each other.
     ///
     /// # Errors
-    /// A one-line message that names the invalid option.
+    /// A one-line message that identifies the invalid option.
     pub fn check(&self) -> Result<(), String> {
         let workload = self.workload.name();
         let nemesis = self.nemesis.name();
@@ -225,7 +225,7 @@ impl Spec {
         Duration::from_secs(self.time_limit.max(60))
     }
 
-    /// Whether two node faults must be active at the same time for the run to count.
+    /// Whether two node faults must be active at the same time for the run to be valid.
     pub fn must_overlap(&self) -> bool {
         self.replay.is_none() && self.faults.is_none() && self.planner.overlaps_node_faults(self.nemesis)
     }

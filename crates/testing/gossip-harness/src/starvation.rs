@@ -101,7 +101,7 @@ struct Slowdown {
 }
 
 impl Slowdown {
-    /// Adds a burst that ended at `now_ms`.
+    /// Adds a sample that ended at `now_ms`.
     fn add(&mut self, took: Duration, now_ms: u64) {
         if self.recent.len() == WINDOW {
             self.recent.pop_front();

@@ -108,7 +108,7 @@ impl Folder {
     }
 }
 
-/// `20261123T101530.250Z`. Civil date from days by Howard Hinnant's algorithm.
+/// `20261123T101530.250Z`. Uses Howard Hinnant's `civil_from_days` algorithm.
 fn utc(seconds: u64, millis: u32) -> String {
     let days = seconds / 86_400;
     let rest = seconds % 86_400;

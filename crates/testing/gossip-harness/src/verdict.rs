@@ -15,12 +15,12 @@ use crate::workload::Kind;
 
 /// The version of the pass criteria. A stored run is checked by the rules that applied when it was recorded.
 ///
-/// * 0: the first Jepsen suite, whose workloads and coverage checks were its own.
-/// * 1: the faults took effect, a lease was granted after the last one, and the workload did what it is about.
-/// * 2: adds the whole schedule, and the gossip in every workload.
+/// * 0: the first Jepsen suite, which had its own workloads and coverage checks.
+/// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
+/// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
 pub const RULES: u32 = 2;
 
-/// The time between two gossip exchanges that a node begins, in nanoseconds.
+/// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
 
 /// How much of its schedule a run executed.
@@ -34,14 +34,14 @@ pub struct Steps {
     pub ineffective: usize,
 }
 
-/// The facts about a run that affect its verdict but are not in its history.
+/// Run metadata that affects the verdict but is not in the history.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Conditions {
     /// See [`RULES`].
     pub rules: u32,
     /// `None` if the steps were not counted.
     pub steps: Option<Steps>,
-    /// The faults came from a stored schedule, so only the history says how far the clocks were skewed.
+    /// The faults came from a stored schedule, so only the history shows how far the clocks were skewed.
     pub replayed: bool,
     /// The schedule has two node faults at the same time.
     pub must_overlap: bool,
@@ -82,7 +82,7 @@ pub struct Criteria<'a> {
 }
 
 impl Criteria<'_> {
-    /// Checks the history. Adds gaps in the recording or the schedule to `diagnostics`, which the caller merges into
+    /// Checks the history. Adds gaps in the history or the schedule to `diagnostics`, which the caller merges into
     /// the verdict.
     ///
     /// # Errors
@@ -136,7 +136,7 @@ impl Criteria<'_> {
         } else if self.nodes > 1 {
             let (healthy, degraded) = gossip_rounds(self.nodes);
             options.required.insert(Invariant::G1);
-            // In a shorter run, no gossip fact can miss its propagation deadline.
+            // In a shorter run, no gossip update can miss its propagation deadline.
             if ops.last().is_some_and(|op| op.time > healthy * GOSSIP_ROUND_NS)
                 || self.workload == Kind::GossipConvergence
             {
@@ -148,10 +148,10 @@ impl Criteria<'_> {
         options
     }
 
-    /// The events without which a run cannot pass.
+    /// The events that must occur for a run to be valid.
     fn must_happen(&self) -> Vec<RequiredEvent> {
         if self.conditions.rules == 0 {
-            // The first Jepsen suite checked its own coverage, and the caller passes its findings on.
+            // The first Jepsen suite checked its own coverage, and the caller forwards its findings.
             return Vec::new();
         }
         let mut wanted: Vec<RequiredEvent> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
@@ -165,7 +165,7 @@ impl Criteria<'_> {
     }
 }
 
-/// The gossip rounds within which a fact must reach every node: in a healthy cluster, and in one with a fault.
+/// The gossip rounds within which a metadata update must reach every node: in a healthy cluster, and in one with a fault.
 ///
 /// The first bound is O(log n). During a fault a node may be able to reach only one peer, which it picks once in n - 1 rounds on
 /// average. The second bound limits the chance of a false alarm to about one in a million.
@@ -198,7 +198,7 @@ fn of_faults(nemesis: Nemesis) -> Vec<RequiredEvent> {
     }
 }
 
-/// The events that a workload exists to test.
+/// The events that a workload is designed to exercise.
 fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
     use Nemesis as N;
     let mut wanted = Vec::new();

@@ -73,7 +73,7 @@ fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     }
 }
 
-/// A crate's top-level modules, each with those that it imports as `crate::other` or by `super`.
+/// A crate's top-level modules, each with the modules that it imports as `crate::other` or by `super`.
 fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
     let root = crate_folder.join("src");
     let mut files = Vec::new();

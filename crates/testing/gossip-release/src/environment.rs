@@ -1,4 +1,4 @@
-//! The commit and the tool versions of a nightly run: `environment.tsv`.
+//! The commit and tool versions used by a nightly run: `environment.tsv`.
 
 use std::fs;
 use std::path::PathBuf;

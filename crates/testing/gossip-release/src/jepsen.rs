@@ -39,7 +39,7 @@ impl Outcome {
 pub(crate) struct Runner {
     /// Seconds that a run may take in addition to its load, for setup, recovery and the checkers.
     margin: u64,
-    /// Seconds that the script gets to stop the run in the container, before it is killed itself.
+    /// Seconds allowed for the script to stop the run in the container, before the script is killed.
     grace: u64,
 }
 
@@ -48,7 +48,8 @@ impl Runner {
         Ok(Runner { margin: number("JEPSEN_MARGIN", 900)?, grace: number("JEPSEN_GRACE", 60)? })
     }
 
-    /// Keeps the log as `out/name.log` and the run's folder as `out/name`. After a retry, those of the first try end in `.first`.
+    /// Keeps the log as `out/name.log` and the run's folder as `out/name`. After a retry, the first attempt's log and folder have
+    /// the suffix `.first`.
     pub(crate) fn run(&self, out: &Path, name: &str, seconds: u64, options: &[String]) -> Result<Outcome> {
         let log = out.join(format!("{name}.log"));
         let folder = out.join(name);

@@ -28,7 +28,7 @@ const HEADER: &str =
 /// The result file of a search for planted bugs. `gossip-verify mutants` writes the same format.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Searches {
-    /// The number of bugs to look for.
+    /// The number of bugs to test.
     pub(crate) planned: usize,
     pub(crate) mutants: Vec<Search>,
 }
@@ -101,12 +101,12 @@ pub(crate) fn command(names: &[String]) -> Result<Status> {
     Ok(searches.mutants.iter().map(|search| search.verdict).max().unwrap_or(Status::Unknown))
 }
 
-/// Looks for planted bugs.
+/// Runs the tests that must catch the planted bugs.
 #[derive(Debug)]
 pub(crate) struct Searcher {
     master_seed: String,
     bugs: Vec<&'static Planted>,
-    /// Some bugs show only if a particular node becomes the leader, so each gets several seeds.
+    /// Some bugs appear only if a particular node becomes the leader, so each gets several seeds.
     tries: u64,
     seconds: u64,
     runner: Runner,

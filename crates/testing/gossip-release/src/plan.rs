@@ -11,7 +11,7 @@ pub(crate) const LEVELS: [&str; 3] = ["1", "2", "3"];
 /// The checks of `tools/lint` that compare this commit with the last release.
 pub(crate) const COMPATIBILITY_CHECKS: [&str; 2] = ["contract", "api"];
 
-/// Where `tools/build-released` puts the last release's node.
+/// Where `tools/build-released` puts the last release's node binary.
 pub(crate) const RELEASED_WORKER: &str = "target/released/gossip-worker";
 
 /// The minimum seconds of load in an upgrade run, so that several nodes are upgraded and rolled back.
@@ -96,12 +96,12 @@ pub(crate) fn feature_runs(seconds: u64) -> [Run; 2] {
     ]
 }
 
-/// The bugs that the Jepsen tier can plant: those of the node, but not those of the scanner or `gossipctl`.
+/// The bugs that the Jepsen tier can plant: bugs in the node, but not in the scanner or `gossipctl`.
 pub(crate) fn jepsen_mutants() -> impl Iterator<Item = &'static Planted> {
     mutants::ALL.iter().filter(|bug| mutants::is_node_bug(bug.name))
 }
 
-/// Derives a seed from the master seed and a run's key alone, so a part of the matrix has the same seeds as the whole.
+/// Derives a seed from the master seed and a run's key alone, so a subset of the matrix uses the same seeds as the full matrix.
 pub(crate) fn seed_for<'a>(master: &'a str, key: impl IntoIterator<Item = &'a str>) -> u32 {
     let mut hash = Sha256::new();
     for word in std::iter::once(master).chain(key) {

@@ -12,17 +12,17 @@ use gossip_harness::result::Status;
 use serde::de::DeserializeOwned;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Variables that would make a tier test other binaries than those of this commit.
+/// Variables that would make a tier test binaries that were not built from this commit.
 const BINARY_OVERRIDES: [&str; 3] = ["BIN", "GOSSIP_BIN_DIR", "GOSSIP_WORKER"];
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// A program's exit code, or `None` if a signal ended it.
+/// A program's exit code, or `None` if a signal killed it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct Exit(pub(crate) Option<i32>);
 
 impl Exit {
-    /// The verdict for this exit code. Bad arguments and crashes give the verdict unknown.
+    /// The verdict for this exit code. Bad arguments and crashes map to an unknown verdict.
     pub(crate) fn status(self) -> Status {
         match self.0 {
             Some(0) => Status::Pass,
@@ -51,7 +51,7 @@ pub(crate) fn command(program: &str) -> Command {
     command
 }
 
-/// Runs the command to its end, and copies its output to both `log` and stdout.
+/// Runs the command to completion, and copies its output to both `log` and stdout.
 pub(crate) fn run_logged(mut command: Command, log: &Path) -> Result<Exit> {
     let mut file = create(log)?;
     let (mut reader, writer) = io::pipe()?;

@@ -1,4 +1,4 @@
-//! The results table: `rows.tsv`, and the Markdown tables made from it.
+//! The results table: `rows.tsv`, and the Markdown tables generated from it.
 
 use std::fmt::Write as _;
 
@@ -121,7 +121,7 @@ pub(crate) fn check_counts(result: &RunResult) -> String {
     counts.map(|(id, count)| format!("{id} {count}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Why a run did not pass, in a few words.
+/// Why a run did not pass, as a short message.
 pub(crate) fn reason(result: &RunResult) -> String {
     match result.verdict {
         Status::Pass => String::new(),

@@ -1,4 +1,4 @@
-//! What to run and for how long: the command line and the environment variables of nightly.
+//! What to run and for how long: the command line and the environment variables of `tools/nightly`.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use crate::plan;
 #[error("{0}")]
 pub(crate) struct BadInput(pub(crate) String);
 
-/// A group of tests that nightly runs as a unit.
+/// A group of tests that `tools/nightly` runs as a unit.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Tier {
     Test,
@@ -84,7 +84,7 @@ impl Slice {
     }
 }
 
-/// The command line of nightly.
+/// The command line of `tools/nightly`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_override_self = true)]
 pub(crate) struct Selection {
@@ -124,7 +124,7 @@ pub(crate) struct Settings {
     pub(crate) simulation_seconds: u64,
     /// Seconds of load in a run of the matrix.
     pub(crate) time_limit: u64,
-    /// Seconds of load in Jepsen's long runs. `None` leaves them out.
+    /// Seconds of load in Jepsen's long runs. `None` skips those runs.
     pub(crate) long_limit: Option<u64>,
     /// Concurrent runs of the local tier.
     pub(crate) jobs: u64,

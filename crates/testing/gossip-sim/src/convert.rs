@@ -4,7 +4,7 @@ use gossip_check::service::{self, Grant, LeaseId, Mutation, NewShard, Request, R
 use gossip_core::coordination::answer::{ChildShard, LeaseView};
 use gossip_core::coordination::{Answer, Command, Cursor, Op, Range, ShardSpec, ShardView};
 
-/// Converts an error reason to its spelling in histories.
+/// Converts an error reason to the format used in histories.
 pub fn in_history(reason: &str) -> String {
     reason.to_ascii_lowercase().replace('_', "-")
 }

@@ -30,11 +30,11 @@ fn number(n: u64) -> Value {
 pub enum Position {
     /// The newest entry that the read saw.
     Read(u64),
-    /// The entry that decided the mutation.
+    /// The entry at which the mutation was applied or rejected.
     Write(Decided),
 }
 
-/// A position as histories record it.
+/// Encodes a log position for the history.
 pub fn log(position: Position) -> Value {
     match position {
         Position::Read(index) => Value::map([("index", number(index))]),
@@ -62,7 +62,7 @@ impl Recorder {
         self.lines.push(line.with_error(&in_history(reason), ""));
     }
 
-    /// Adds the log position to the last line.
+    /// Adds the log position to the last recorded op.
     pub fn at(&mut self, log: Option<Value>) {
         if let Some((line, log)) = self.lines.last_mut().zip(log) {
             line.ext.set("log", log);
@@ -151,7 +151,7 @@ pub fn completion(sent: Value, success: &Answer, believed: Nanos) -> Value {
     if leased { value.with("believed-until", number(believed)) } else { value }
 }
 
-/// A shard's record as reads show it.
+/// A shard's record as returned by reads.
 pub fn record(view: &ShardView) -> Value {
     service::record(view.shard.as_str(), &shard(view))
 }
@@ -167,7 +167,7 @@ pub fn run_read(run: &RunId, node: &str) -> Value {
     Value::map([("run", run.as_str()), ("node", node)]).with("final?", true)
 }
 
-/// The log positions of a run's read: one for its status, and one for its shards.
+/// The log positions of a `read-run` op: one for its status, and one for its shards.
 pub fn run_log(status: u64, shards: u64) -> Value {
     Value::map([("index", number(shards)), ("status-index", number(status))])
 }

@@ -94,7 +94,7 @@ fn run_seed(plan: &Plan, args: &RunArgs) -> anyhow::Result<u8> {
     keep_violation(code, written.map(drop).context("cannot write the history"))
 }
 
-/// A violation keeps its exit code even if a file could not be written.
+/// Returns the exit code for a violation even if a file could not be written.
 fn keep_violation(code: u8, written: anyhow::Result<()>) -> anyhow::Result<u8> {
     match written {
         Err(error) if code == VIOLATION => {
@@ -157,7 +157,7 @@ fn sweep_all(args: &SweepArgs) -> anyhow::Result<u8> {
     keep_violation(print_sweep_verdict(&results, requirements), write_result(&results, args.seed, requirements))
 }
 
-/// Writes the file given by `SIM_RESULT_FILE`, if any.
+/// Writes the file specified by `SIM_RESULT_FILE`, if any.
 fn write_result(results: &[LevelResult], first_seed: u64, requirements: Requirements) -> anyhow::Result<()> {
     let Some(file) = std::env::var_os("SIM_RESULT_FILE").filter(|file| !file.is_empty()) else { return Ok(()) };
     let level = |level: &LevelResult| {

@@ -35,11 +35,11 @@ events! {
     WaitGranted = "wait-granted",
     /// A worker wrote under a lease that had expired by its own clock.
     ZombieWrite = "zombie-write",
-    /// A node made a snapshot.
+    /// A node created a snapshot.
     SnapshotMade = "snapshot-made",
     /// A node caught up from a snapshot.
     SnapshotInstalled = "snapshot-installed",
-    /// A node started again from its disk.
+    /// A node restarted from its disk.
     Restart = "restart",
     /// A follower served a linearizable read.
     FollowerRead = "follower-read",
@@ -55,7 +55,7 @@ events! {
     RunEnded = "run-ended",
     /// A recorded run was deleted.
     RunDeleted = "run-deleted",
-    /// The deletion of a recorded run was refused because it had not ended.
+    /// The deletion of a recorded run was rejected because it had not ended.
     DeletionRefused = "deletion-refused",
     /// A node's failure detector declared another node dead.
     MemberDead = "member-dead",
@@ -63,7 +63,7 @@ events! {
     ForgottenByNumber = "forgotten-by-number",
     /// An op id was retried after the op log's size limit had evicted it.
     ForgottenByBytes = "forgotten-by-bytes",
-    /// All nodes were upgraded while the load ran, and the cluster's level has risen.
+    /// All nodes were upgraded while the load ran, and the cluster level (format version) was raised.
     Upgraded = "upgraded",
     /// A cluster was restored from a backup, and granted higher fences than the original cluster.
     Restored = "restored",
@@ -73,13 +73,13 @@ events! {
     Skipped = "skipped",
 }
 
-/// The error reasons that a sweep must reach. A new row of the error table is included unless [`NOT_SIMULATED`] lists it.
+/// The error reasons that a sweep must reach. A reason added to the error table is included unless [`NOT_SIMULATED`] lists it.
 static REASONS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let table = gossip_proto::errors::REASONS.iter().map(|reason| reason.name);
     table.filter(|name| !NOT_SIMULATED.contains(name)).chain(CLIENT_REASONS).collect()
 });
 
-/// A client reports these when it gets no response, so the table has no rows for them.
+/// A client reports these when it gets no response, so they are not in the service's error table.
 const CLIENT_REASONS: [&str; 3] = ["UNREACHABLE", "DEADLINE", "TRANSPORT"];
 
 /// The service returns these when it checks a connection or a certificate. The simulator has neither.

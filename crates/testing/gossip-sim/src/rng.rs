@@ -38,7 +38,7 @@ pub enum Subject {
     Triggered,
     /// How held messages and backlogs are released.
     Delays,
-    /// Which of the delay faults exist in a swarm run.
+    /// Which of the delay faults are enabled in a swarm run.
     SwarmDelays,
     /// The sizes that a node's storage uses.
     Sizes(u32),
@@ -79,7 +79,7 @@ impl Subject {
     }
 }
 
-/// SplitMix64: small, fast, and equal on every platform. Not for secrets.
+/// SplitMix64: small, fast, and identical on every platform. Not cryptographically secure.
 #[derive(Clone, Debug)]
 pub struct Rng(SplitMix64);
 

@@ -175,7 +175,7 @@ pub fn commit() -> &'static str {
 pub struct Outcome {
     /// The first violation, if there was one.
     pub violation: Option<Violation>,
-    /// A hash of all events. Equal plans give equal digests.
+    /// A hash of all events. Identical plans produce identical digests.
     pub digest: u64,
     /// The run's coverage.
     pub reach: RunCoverage,
@@ -219,7 +219,7 @@ pub fn run(plan: &Plan) -> Outcome {
     Outcome { violation, digest, reach, stats, undecided, trace: trace.into_text(), history, judged: counts, begun }
 }
 
-/// Runs the history checker. It sees only the history, so the verdict equals that for a history file.
+/// Runs the history checker. It sees only the history, so the verdict is the same as for a history file.
 fn judged(history: &[Op]) -> (Option<Violation>, Option<String>, [u64; JUDGED.len()]) {
     let verdict = match judge(history, &judge::Options::default()) {
         Ok(verdict) => verdict,
@@ -253,7 +253,7 @@ thread_local! {
     static PANICKED_AT: Cell<Option<String>> = const { Cell::new(None) };
 }
 
-/// Keeps panics off stderr. A panic in the core is reported as a violation, with its location.
+/// Suppresses panic output on stderr. A panic in the core is reported as a violation, with its location.
 pub fn quiet_panics() {
     std::panic::set_hook(Box::new(|panic| {
         PANICKED_AT.set(panic.location().map(ToString::to_string));

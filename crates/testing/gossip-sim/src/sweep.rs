@@ -17,7 +17,7 @@ pub enum Limit {
     Time(Duration),
 }
 
-/// The result of a sweep at one level.
+/// The result of a sweep at one fault level.
 #[derive(Debug)]
 pub struct LevelResult {
     /// The fault level.
@@ -65,20 +65,20 @@ pub enum Verdict {
     Pass,
     /// An invariant was never checked, or a check was undecided.
     Unknown,
-    /// A seed failed, or the coverage does not match the level.
+    /// A seed failed, or the coverage does not match the fault level.
     Violation,
 }
 
 /// A sweep's pass criteria, in addition to having no failed seeds.
 #[derive(Clone, Copy, Debug)]
 pub struct Requirements {
-    /// Every fault, error reason and rare event of the level must occur.
+    /// Every fault, error reason and rare event expected at the fault level must occur.
     pub coverage: bool,
     /// The history checker must check every invariant at least once.
     pub judged: bool,
 }
 
-/// The verdict for all levels, with messages. A fault that occurs at a level that excludes it is always a violation.
+/// The verdict for all fault levels, with messages. A fault that occurs at a fault level that excludes it is always a violation.
 pub fn verdict(results: &[LevelResult], requirements: Requirements) -> (Verdict, Vec<String>) {
     let mut verdict = Verdict::Pass;
     let mut messages = Vec::new();

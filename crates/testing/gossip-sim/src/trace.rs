@@ -40,7 +40,7 @@ impl Trace {
         }
     }
 
-    /// Equal runs have equal fingerprints.
+    /// Identical runs have identical fingerprints.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint
     }

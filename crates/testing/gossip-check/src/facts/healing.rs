@@ -3,8 +3,8 @@
 //!
 //! `:value {:unmended ["n3"]}` lists the nodes that may still have faults (`histories/README.md`). If they are fewer than half of
 //! the nodes, only they are exempt. Otherwise the rest may lack a majority, and all nodes are exempt. A failed heal op that lists
-//! no nodes also exempts all nodes, unless its error is `:not-serving`: that op did end the faults. A history without a heal op
-//! counts as free of faults.
+//! no nodes also exempts all nodes, unless its error is `:not-serving`: such an op did heal the faults. A history without a heal
+//! op counts as free of faults.
 
 use std::collections::BTreeSet;
 
@@ -16,12 +16,12 @@ pub(crate) enum Healing<'a> {
     Over { still_faulty: BTreeSet<Name<'a>> },
     /// Too many nodes may still have faults.
     Open,
-    /// The recording ends before the run did.
+    /// The history is truncated: it ends before the run finished.
     Truncated,
 }
 
 impl<'a> Healing<'a> {
-    /// The result of one heal op, in a history with these nodes.
+    /// The result of one heal op. `nodes` are all nodes in the history.
     pub(crate) fn of(heal: &'a Op, nodes: &BTreeSet<Name<'a>>) -> Self {
         match heal.value.some("unmended").map(Value::items) {
             Some(named) => {
@@ -67,7 +67,7 @@ pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {
     last_heal(ops).map_or(Healing::Over { still_faulty: BTreeSet::new() }, |heal| Healing::of(heal, &nodes))
 }
 
-/// Describes what cannot be checked because a heal op failed. Such a run cannot pass.
+/// Describes what cannot be checked because a heal op failed. Such a run is never reported as valid.
 pub(crate) fn left_out(ops: &[Op], healing: &Healing<'_>) -> Option<String> {
     match healing {
         Healing::Open => Some("the faults were not healed, so progress was not checked".to_owned()),

@@ -32,7 +32,7 @@ pub(crate) fn is_change(f: &str) -> bool {
         || matches!(f, "unpark" | "skip" | "start-run" | "set-run-limit")
 }
 
-/// Calls to the service about runs and shards.
+/// Service calls that operate on runs and shards.
 pub(crate) fn is_of_service(f: &str) -> bool {
     is_change(f) || matches!(f, "delete-run" | "read-run" | "read-shard")
 }
@@ -60,7 +60,7 @@ pub(crate) fn finds_nothing(call: &Call<'_>) -> bool {
     call.failed() && matches!(call.reason().as_deref(), Some("run-not-found" | "shard-not-found"))
 }
 
-/// The reason, if the state machine rejected the call because of its state. Only the linearizability search uses this, and it
+/// The rejection reason, if the state machine rejected the call based on its state. Only the linearizability search uses this; it
 /// ignores unknown reasons.
 pub(crate) fn refusal(call: &Call<'_>) -> Option<String> {
     const OF_THE_STATE: [&str; 9] =

@@ -21,7 +21,7 @@ pub(crate) struct Lease<'a> {
     pub(crate) renewals: Vec<Call<'a>>,
     /// All responses to the grant, including replays.
     pub(crate) answers: Vec<Call<'a>>,
-    /// The position in the history where the holder first tried to give up the lease.
+    /// The position in the history where the holder first tried to release the lease.
     pub(crate) ended_from: Option<usize>,
     /// The time of that attempt, in nanoseconds on the recorder's clock.
     pub(crate) ended_at: Option<i64>,
@@ -33,7 +33,7 @@ impl<'a> Lease<'a> {
         self.ended_from.is_some_and(|from| from < other.end)
     }
 
-    /// The intervals of real time, in nanoseconds, in which the holder considered the lease valid. Each comes with the
+    /// The intervals of real time, in nanoseconds, in which the holder considered the lease valid. Each is paired with the
     /// call whose response began it. A renewal extends an interval, but does not fill a gap before it.
     pub(crate) fn beliefs(&self) -> impl Iterator<Item = (i64, i64, &Call<'a>)> {
         self.answers.iter().chain(&self.renewals).filter_map(|call| {

@@ -1,5 +1,5 @@
-//! Facts that several checks need: the calls, run and leases of each shard. They come from client calls. Only clock rates and the
-//! result of the last heal op come from the nemesis.
+//! Derived data that several checks share: each shard's calls, run and leases. It is computed from client calls. Only clock rates
+//! and the result of the last heal op come from the nemesis.
 
 mod kinds;
 mod names;
@@ -34,7 +34,7 @@ pub(crate) struct Facts<'a> {
     deleted_from: HashMap<Name<'a>, usize>,
     /// The result of the nemesis's last heal op, which ends all faults.
     pub(crate) healing: Healing<'a>,
-    /// Whether monotonic clocks kept within the drift margin.
+    /// Whether monotonic clocks stayed within the drift margin.
     pub(crate) rates_are_sane: bool,
 }
 

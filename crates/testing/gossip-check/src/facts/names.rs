@@ -1,7 +1,7 @@
-//! Finds runs whose names are ambiguous without the order of the log.
+//! Finds runs whose names are ambiguous unless the log order is known.
 //!
-//! A deleted run's name can be reused, and two runs can have shards of the same name. Treating the two as one would fail a
-//! correct service. Checks that rely on names therefore skip all calls about such runs.
+//! A deleted run's name can be reused, and two runs can have shards of the same name. Treating the two as one would report a
+//! false violation for a correct service. Checks that rely on names therefore skip all calls on such runs.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::kinds::{is_fresh, is_of_service, is_run_maker};
 use super::runs::{Runs, made};
 use crate::history::{Call, Name};
 
-/// Removes the calls about ambiguous runs. Returns an explanation for each run.
+/// Removes the calls on ambiguous runs. Returns an explanation for each run.
 pub(super) fn leave_out_unclear<'a>(calls: &mut Vec<Call<'a>>, runs: &Runs<'a>) -> Vec<String> {
     let mut unclear: BTreeMap<Name<'a>, String> = BTreeMap::new();
     let mut by_run: BTreeMap<Name<'a>, Vec<&Call<'a>>> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Finds the shards in a call, and the run of each shard. Older histories omit the run in calls about a shard.
+//! Finds the shards that a call refers to, and each shard's run. Older histories omit the run from calls on a shard.
 
 use std::collections::HashMap;
 use std::slice;
@@ -33,7 +33,8 @@ pub(crate) fn records<'a>(call: &Call<'a>) -> impl Iterator<Item = (Name<'a>, &'
 pub(crate) struct Runs<'a>(HashMap<Name<'a>, Name<'a>>);
 
 impl<'a> Runs<'a> {
-    /// A shard belongs to the run of its registration or of its parent. Failing that, it belongs to the run given in a response.
+    /// A shard belongs to the run in which it was registered, or to its parent's run. If neither is known, the run
+    /// in a response is used.
     pub(super) fn new(calls: &[Call<'a>]) -> Self {
         let mut runs = Self::default();
         let makers: Vec<&Call<'a>> =

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use super::{HistoryError, Op, OpType, Process, Value};
 
-/// The end of a call with an unknown outcome, which may take effect at any later time.
+/// The end position of a call with an unknown outcome, which may take effect at any later time.
 pub const OPEN_END: usize = usize::MAX;
 
 /// The name of a shard, run, node, worker or op id.
@@ -95,7 +95,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// A value as a name: the text of a string, keyword or symbol, or the printed form of any other value.
+/// Converts a value to a name: the text of a string, keyword or symbol, or the printed form of any other value.
 pub fn name(value: &Value) -> Name<'_> {
     value.name().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed)
 }

@@ -13,7 +13,7 @@ const REPLACEMENT: char = char::REPLACEMENT_CHARACTER;
 /// The nesting limit: deeper than any op, and shallow enough not to overflow the stack.
 const MAX_DEPTH: usize = 64;
 
-/// A map's first keys are scanned for duplicates. Later ones go into a set, or a large map would take quadratic time.
+/// A map's first keys are scanned for duplicates. Later keys go into a set; otherwise a large map would take quadratic time.
 const FEW_KEYS: usize = 16;
 
 const AN_OP: &str = "a history holds ops in EDN, such as {:process 0, :type :invoke, :f :acquire, :value {}, :time 0}";
@@ -100,7 +100,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Parses a map. Calls `entry` for each keyword, with the parser in front of its value.
+    /// Parses a map. Calls `entry` for each keyword, with the parser positioned at its value.
     pub(super) fn each_field<E: From<SyntaxError>>(
         &mut self,
         mut entry: impl FnMut(&mut Self, &'a str) -> std::result::Result<(), E>,

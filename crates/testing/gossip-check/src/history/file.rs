@@ -19,7 +19,7 @@ pub struct Recording {
 }
 
 impl Recording {
-    /// The warning for a truncated recording.
+    /// The warning for a truncated history.
     pub fn warning(&self) -> Option<String> {
         let how = self.truncated.as_ref()?;
         Some(format!("the history is truncated, and was checked up to that point: {how}"))

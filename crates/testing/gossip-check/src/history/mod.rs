@@ -36,14 +36,14 @@ pub struct Op {
     /// The operation's name, without the colon: `acquire`, `read-shard`, `start-partition`.
     pub f: String,
     pub value: Value,
-    /// `[reason detail]`, with `reason` from the error table.
+    /// `[reason detail]`, with `reason` from the service's error table.
     pub error: Option<Value>,
     /// Fields this crate does not know. They are kept and written back.
     pub ext: Map,
 }
 
 impl Op {
-    /// An op without error or unknown fields. [`Writer`] and [`number`] give it its index.
+    /// An op without error or unknown fields. [`Writer`] and [`number`] assign its index.
     pub fn new(process: Process, typ: OpType, f: impl Into<String>, value: Value, time: i64) -> Self {
         Self { index: 0, time, process, typ, f: f.into(), value, error: None, ext: Map::new() }
     }

@@ -40,7 +40,7 @@ pub fn read_str(text: &str) -> Result<Vec<Op>, HistoryError> {
     read(text.as_bytes()).collect()
 }
 
-/// The iterator of [`read`].
+/// The iterator returned by [`read`].
 #[derive(Debug)]
 pub struct Reader<R> {
     input: R,
@@ -241,19 +241,19 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// The value of a client's op, and the shard records in it.
+/// The maps to validate: a client op's value, and the shard records in it.
 fn checked_maps(draft: &Draft) -> impl Iterator<Item = &Value> {
     let records = draft.value.get("shards").and_then(Value::items).unwrap_or_default();
     let all = [&draft.value].into_iter().chain(records);
     all.filter(|_| matches!(draft.process, Some(Process::Client(_))))
 }
 
-/// A malformed status, which would otherwise count as omitted.
+/// Finds a malformed status, which would otherwise be treated as omitted.
 fn unreadable_status(draft: &Draft) -> Option<&Value> {
     checked_maps(draft).filter_map(|fields| fields.some("status")).find(|status| status.name().is_none())
 }
 
-/// A malformed number in a client's op, with its field.
+/// Finds a malformed number in a client op, and returns it with its field name.
 fn unreadable_number(draft: &Draft) -> Option<(&'static str, &Value)> {
     checked_maps(draft).find_map(|fields| {
         let number =

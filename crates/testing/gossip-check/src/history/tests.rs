@@ -47,7 +47,7 @@ fn byte_order_mark_is_skipped() {
     assert_eq!(error(&format!("\n\u{feff}{INVOKE}")).line, 2);
 }
 
-/// A quadratic search for duplicates would not finish.
+/// The map is so large that a quadratic duplicate check would not finish.
 #[test]
 fn large_map_is_parsed_and_duplicate_keys_are_detected() {
     let keys = |count: usize| (0..count).map(|i| format!(":k{i} {i} ")).collect::<String>();

@@ -113,7 +113,7 @@ fn float(out: &mut impl fmt::Write, x: f64) -> fmt::Result {
     } else if x.is_infinite() {
         out.write_str(if x > 0.0 { "##Inf" } else { "##-Inf" })
     } else {
-        // Debug, unlike Display, always has a point or an exponent, so that it reads back as a float.
+        // Debug, unlike Display, always prints a decimal point or an exponent, so that it reads back as a float.
         write!(out, "{x:?}")
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A fault counts if the nemesis recorded it without `:error` and clients made calls afterwards. Jepsen records each fault twice:
 //! at its start and when it is done. A partition or client fault also needs its own stop op, which reports whether it affected
-//! traffic. A lease expired if its holder did not give it up and the shard's next grant came at or after its deadline.
+//! traffic. A lease expired if its holder did not release it and the shard's next grant came at or after its deadline.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -18,13 +18,13 @@ pub enum RequiredEvent {
     Fault(BTreeSet<String>),
     /// A lease expired and its shard was granted again.
     LeaseExpiry,
-    /// Like `LeaseExpiry`, and the holder's own deadline fell between a nemesis op `start` and the next `stop`.
+    /// Like `LeaseExpiry`, and the holder's local deadline fell between a nemesis op `start` and the next `stop`.
     LeaseExpiryDuring { start: String, stop: String },
     /// A lease was granted after the last of these faults began, and before the nemesis op `before`, if there is one.
     GrantAfterFaults { faults: BTreeSet<String>, before: String },
     /// An operation of this name succeeded.
     Success(String),
-    /// An operation of this name was refused for this reason, in lower case with dashes.
+    /// An operation of this name was rejected for this reason, in lower case with dashes.
     Refusal { f: String, reason: String },
 }
 

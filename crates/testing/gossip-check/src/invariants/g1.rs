@@ -1,10 +1,10 @@
 //! Invariant G1, convergence: every live node's gossip view becomes the same.
 //!
-//! The check takes each node's last final view separately, because a union would hide a fact that one node lacks. All
-//! views must be equal, and must have every published fact at its version or a later one. A node that was asked for its
-//! view must answer at least once.
+//! The check compares each node's last final view separately, because a union would mask a metadata entry that one node lacks.
+//! All views must be equal, and must contain every published entry at its published version or a later one. A node that was
+//! queried for its view must respond at least once.
 //!
-//! The views and facts of nodes that may still have faults at the end are ignored ([`crate::facts::healing`]).
+//! The views and metadata of nodes that may still have faults at the end are ignored ([`crate::facts::healing`]).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -12,7 +12,7 @@ use crate::facts::{Facts, is_final};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 
-/// The version of each fact in a view, by node and key.
+/// The version of each metadata entry in a view, by node and key.
 pub(super) type Versions<'a> = HashMap<(Name<'a>, Name<'a>), Option<i64>>;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
@@ -49,7 +49,7 @@ fn entries<'a>(view: &Call<'a>, excluded: &BTreeSet<Name<'_>>) -> BTreeMap<Name<
     nodes.map(|(node, entries)| (name(node), entries)).filter(|(node, _)| !excluded.contains(node)).collect()
 }
 
-/// Nodes that were asked for their view and never answered.
+/// Nodes that were queried for their view and never responded.
 fn silent_nodes(facts: &Facts<'_>, views: &BTreeMap<Name<'_>, &Call<'_>>, tally: &mut Tally) {
     let mut silent: BTreeMap<Name<'_>, Vec<usize>> = BTreeMap::new();
     for call in facts.calls.iter().filter(|c| c.f() == "read-view" && is_final(c)) {
@@ -75,7 +75,7 @@ pub(super) fn versions<'a>(view: &Call<'a>) -> Versions<'a> {
     versions
 }
 
-/// Reports published facts that are missing or outdated in a node's view.
+/// Reports published metadata entries that are missing or outdated in a node's view.
 fn missing(facts: &Facts<'_>, reader: &str, view: &Call<'_>, tally: &mut Tally) {
     let versions = versions(view);
     for publish in facts.calls.iter().filter(|c| c.f() == "publish" && c.ok() && c.end() < view.at) {

@@ -1,12 +1,12 @@
-//! Invariant G2, gossip latency: a published fact arrives at every reachable node within a time bound, and its version never
-//! decreases.
+//! Invariant G2, gossip latency: a published metadata entry arrives at every reachable node within a time bound, and its version
+//! never decreases.
 //!
 //! A view may lack a published version only within the bound. The time counts from the publication, or from when the
-//! nodes began to [reach](reach) each other, whichever is later. Facts from before their owner's last restart do not
+//! nodes became mutually [reachable](reach), whichever is later. Entries published before their owner's last restart do not
 //! count.
 //!
 //! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node resets its
-//! version counter, and its old facts may still be in transit.
+//! version counter, and its old entries may still be in transit.
 //!
 //! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed fault counts
 //! in full, because it may have been applied in part. A failed repair does not count. After a heal op, nodes that it did not
@@ -25,12 +25,12 @@ use crate::facts::healing::has_failed;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Op, Process, name};
 
-/// Identifies a gossip entry (fact) by its owner and its key.
+/// Identifies a gossip metadata entry by its owner and its key.
 type Fact<'a> = (Name<'a>, Name<'a>);
-/// Each fact's publications, sorted by version, as (version, time, position in the history).
+/// Each metadata entry's publications, sorted by version, as (version, time, position in the history).
 type Published<'a> = BTreeMap<Fact<'a>, Vec<(i64, i64, usize)>>;
 
-/// The time limits for a fact to arrive, in nanoseconds.
+/// The time limits for a metadata entry to propagate, in nanoseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) healthy: i64,
@@ -42,7 +42,7 @@ pub(crate) struct Bounds {
 /// The two parts of invariant G2.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
-    /// Facts that missed the bound: a liveness property.
+    /// Metadata entries that did not arrive within the time bound: a liveness property.
     pub(crate) late: Tally,
     /// Versions that decreased: a safety property.
     pub(crate) backwards: Tally,
@@ -100,7 +100,7 @@ fn published<'a>(facts: &Facts<'a>) -> Published<'a> {
     published
 }
 
-/// Reports facts that have not reached the view within the bound.
+/// Reports metadata entries that have not reached the view within the time bound.
 fn late<'a>(
     facts: &Facts<'a>,
     view: &Call<'a>,
@@ -140,7 +140,7 @@ fn backwards<'a>(
     view: &Call<'a>,
     (before, old): (usize, &Versions<'a>),
     current: &Versions<'a>,
-    // Whether the facts from before the owner's last restart had time to arrive.
+    // Whether the entries published before the owner's last restart have had time to propagate.
     is_settled: &dyn Fn(&Name<'a>) -> bool,
     tally: &mut Tally,
 ) {

@@ -14,7 +14,7 @@ use crate::facts::Facts;
 use crate::findings::Tally;
 use crate::history::{Call, Name, Value, name};
 
-/// The number of items that a message lists.
+/// The maximum number of items listed in a message.
 const MAX_EXAMPLES: usize = 3;
 
 /// Returns `tally` with the violations of `invariant` added.

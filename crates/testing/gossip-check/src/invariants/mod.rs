@@ -1,4 +1,4 @@
-//! The list of invariants, and the checks that the model of the [`service`](crate::service) cannot make. Each check has
+//! The list of invariants, and the checks that the [`service`](crate::service) model does not cover. Each check has
 //! its own file and counts its comparisons. With no comparison its result is *unknown*.
 
 pub(crate) mod coverage;
@@ -36,13 +36,13 @@ pub enum Invariant {
     G2,
     /// The planned faults took effect.
     Faults,
-    /// Each name in the history is unambiguous. Reported only if a name is ambiguous.
+    /// Run and shard names in the history are unambiguous. Reported only on failure.
     Names,
 }
 
 impl Invariant {
     /// The invariants that need no options. [`Invariant::G2`] needs a bound, and [`Invariant::Faults`] a list of
-    /// faults. [`Invariant::Names`] is about the recording itself.
+    /// faults. [`Invariant::Names`] concerns the history itself, not the service.
     pub const CATALOGUE: [Self; 10] =
         [Self::S1, Self::S2, Self::S3, Self::S4, Self::S5, Self::S6, Self::S7, Self::S8, Self::S9, Self::G1];
 

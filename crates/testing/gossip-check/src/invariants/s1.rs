@@ -1,6 +1,6 @@
 //! Invariant S1, lease exclusivity from the holders' point of view: no two workers rely on the same shard at the same time.
 //!
-//! A holder relies on its lease from the response until `:believed-until`, or until it sends a request that gives the lease up.
+//! A holder relies on its lease from the response until `:believed-until`, or until it sends a request that ends the lease.
 //! Times are on the recorder's clock. A critical section is work done in that interval, and must not overlap another holder's
 //! section or interval. A section counts only up to its own `:believed-until`: later work is at the holder's risk.
 //!

@@ -3,7 +3,7 @@
 //!
 //! The test run enforces the time bound. This check looks at the final reads:
 //!
-//! - Each node that was asked for a shard or run must respond at least once. "Not found" counts; views and stale reads
+//! - Each node that was queried for a shard or run must respond at least once. "Not found" counts; views and stale reads
 //!   do not.
 //! - Every shard in a final read must be terminal.
 //! - Every shard that a response mentioned before the last final read must be in a final read.

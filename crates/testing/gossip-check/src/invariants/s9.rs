@@ -5,8 +5,8 @@
 //! version. The last successful `:read-report` lists what was scanned and found. The check counts files that were skipped or
 //! scanned twice, and secrets that were missed, reported twice, or reported but never planted.
 //!
-//! A finished scan without a complete report is a violation too, unless all nodes are exempt ([`crate::facts::healing`]). A scan
-//! that did not finish violates invariant S6.
+//! A finished scan without a complete report is a violation too, unless all nodes are exempt because faults remain
+//! ([`crate::facts::healing`]). A scan that did not finish violates invariant S6.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -155,7 +155,7 @@ fn g1_views_converge() {
     has_nothing_for!(G1: publish());
     accepts!(G1: publish(), view("n1", 2), view("n2", 2));
     accepts!(G1: publish(), view("n1", 2), view("n2", 2).failed("timeout"), view("n2", 2));
-    // Each node's last view counts.
+    // Only each node's last view is checked.
     accepts!(G1: publish(), view("n2", 0), view("n1", 3), view("n2", 3));
 }
 
@@ -167,7 +167,7 @@ fn violations_list_their_op_indices() {
     assert_eq!(violation.ops, [1, 3, 5]);
     assert_eq!(violation.time, 5_000_000);
     assert!(violation.message.starts_with("shard s: no linearization explains the checkpoint"));
-    // In an excerpt, violations use the ops' own indices.
+    // In an excerpt, violations use the ops' recorded indices.
     let part: Vec<Op> = ops[2..].to_vec();
     let verdict = judge(&part, &Options::only(S2)).unwrap();
     assert_eq!(verdict.check(S2).unwrap().violations[0].ops, [3, 5]);

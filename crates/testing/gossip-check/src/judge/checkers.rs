@@ -13,7 +13,7 @@ pub struct Checker {
 }
 
 impl Verdict {
-    /// This crate's own verdict on the responses, as one checker among others.
+    /// This crate's verdict on the responses, as an entry in the list of checkers.
     pub fn own_checker(&self) -> Option<Checker> {
         let found = self.linearizability.as_ref()?;
         let validity = if self.violations().next().is_some() { Validity::False } else { found.validity };

@@ -7,7 +7,7 @@ use super::{Validity, Verdict};
 pub struct Diagnostics {
     /// Failures of the nodes: an unexpected exit, a panic, an error in a log. They fail the run.
     pub system: Vec<String>,
-    /// Problems of the harness or its machine. The run cannot pass.
+    /// Problems in the harness or on its machine. With any of these, the run is never reported as valid.
     pub harness: Vec<String>,
     /// Measurements. They do not affect the verdict.
     pub notes: Vec<String>,
@@ -22,7 +22,7 @@ impl Diagnostics {
 }
 
 impl Verdict {
-    /// A node failure makes the verdict invalid. A harness problem makes it unknown at best.
+    /// A node failure makes the verdict invalid. A harness problem downgrades a valid verdict to unknown.
     #[must_use]
     pub fn with_diagnostics(self, diagnostics: Diagnostics) -> Self {
         let validity = match &diagnostics {

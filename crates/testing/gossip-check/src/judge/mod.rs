@@ -31,7 +31,7 @@ pub struct Check {
     pub id: Invariant,
     pub name: &'static str,
     pub validity: Validity,
-    /// The number of comparisons. Zero makes the result unknown.
+    /// The number of comparisons. If it is zero, the result is unknown.
     pub count: u64,
     /// Whether an unknown result makes the run's verdict unknown.
     pub required: bool,
@@ -47,21 +47,22 @@ pub struct Options {
     pub invariants: BTreeSet<Invariant>,
     /// Invariants that need at least one comparison. Otherwise the verdict is unknown.
     pub required: BTreeSet<Invariant>,
-    /// Whether monotonic clock rates stayed within the drift margin. If not, invariant S1 ignores the holders' own deadlines.
+    /// Whether monotonic clock rates stayed within the drift margin. If not, invariant S1 ignores the holders' local deadlines.
     pub rates_are_sane: Option<bool>,
     /// Events that the run must contain. Otherwise it did not test its scenario, and the verdict is unknown.
     pub must_happen: Vec<RequiredEvent>,
-    /// The time in which a published fact must arrive at every reachable node, in nanoseconds. `None` skips invariant G2.
+    /// The time in which a published metadata entry must arrive at every reachable node, in nanoseconds. `None`
+    /// skips invariant G2.
     pub gossip_bound_ns: Option<i64>,
-    /// A longer bound for facts that propagate while a node is down or a link is cut.
+    /// A longer bound for metadata that propagates while a node is down or a link is cut.
     pub gossip_degraded_bound_ns: Option<i64>,
-    /// The periods in which the machine was starved of CPU. A deadline that was missed because of that gives an unknown result.
+    /// The periods in which the machine was starved of CPU. A deadline that was missed because of that is reported as unknown.
     pub starvation: Starvation,
     /// The time and memory limits of the linearizability search.
     pub limits: Limits,
     /// The history is truncated, so final reads are not required.
     pub truncated: bool,
-    /// Whether to replay a recording that has log indexes. Turn it off for an excerpt, which cannot be replayed.
+    /// Whether to replay a history that has log indexes. Turn it off for an excerpt, which cannot be replayed.
     pub replay: bool,
 }
 
@@ -94,7 +95,7 @@ pub struct Verdict {
     pub validity: Validity,
     /// The result for each invariant, in report order.
     pub checks: Vec<Check>,
-    /// Whether the holders' own deadlines were checked.
+    /// Whether the holders' local lease deadlines were checked.
     pub rates_are_sane: bool,
     pub linearizability: Option<Linearizability>,
     /// Each checker's own verdict, if several checked the history.
@@ -115,7 +116,7 @@ impl Verdict {
         self.checks.iter().any(|c| c.validity != Validity::Unknown || c.required)
     }
 
-    /// Whether a check or the search says why the verdict is unknown.
+    /// Whether a check or the search explains why the verdict is unknown.
     fn explains_unknown(&self) -> bool {
         let search = self.linearizability.as_ref();
         self.checks.iter().any(|c| c.required && c.validity == Validity::Unknown)
@@ -151,7 +152,7 @@ impl Verdict {
 ///
 /// The search can also check an excerpt: it uses the order of the slice, not the ops' indices. It skips runs with
 /// ambiguous names, and lists them under [`Invariant::Names`]. [`Invariant::S6`] lists nodes that still have faults. In
-/// both cases the verdict is unknown at best.
+/// both cases the verdict is unknown or invalid, never valid.
 ///
 /// # Errors
 ///
@@ -211,7 +212,8 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     Ok(verdict)
 }
 
-/// Reads and checks a history file of any tier. A truncated history is checked up to its end, and cannot pass.
+/// Reads and checks a history file from any test tier. A truncated history is checked up to its end, and is never
+/// reported as valid.
 ///
 /// # Errors
 ///
@@ -231,7 +233,7 @@ pub fn check_file(path: &Path, options: &Options) -> Result<(Vec<Op>, Verdict), 
     Ok((ops, verdict.with_diagnostics(Diagnostics { harness, ..Diagnostics::default() })))
 }
 
-/// Corruption in the middle of a file must not hide an earlier violation. If there is no such violation, the file is rejected.
+/// Corruption in the middle of a file must not mask an earlier violation. If there is no such violation, the file is rejected.
 fn violation_before(path: &Path, options: &Options, damage: FileError) -> Result<(Vec<Op>, Verdict), FileError> {
     let Ok(ops) = history::open(path) else { return Err(damage) };
     let ops: Vec<Op> = ops.map_while(Result::ok).collect();
@@ -277,7 +279,7 @@ fn gossip_speed(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Che
     check
 }
 
-/// If the heal op failed to end the faults, the result of the progress check is unknown at best.
+/// If the heal op failed, the progress check may be reported as unknown or invalid, but never as valid.
 fn limit_after_failed_heal(check: Check, facts: &Facts<'_>) -> Check {
     match healing::left_out(facts.ops, &facts.healing) {
         None => check,

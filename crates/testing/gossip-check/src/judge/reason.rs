@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::facts::is_judged;
 use crate::history::{Call, Op};
 
-/// How many unknown operations a message lists.
+/// The maximum number of unknown operations listed in a message.
 const MAX_NAMES: usize = 10;
 
 /// Explains why nothing was checked. `calls` are the calls of known operations.

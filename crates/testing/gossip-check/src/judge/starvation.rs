@@ -19,7 +19,7 @@ impl Starvation {
         self.0.iter().any(overlaps).then(|| format!("{missed}, but the machine was starved of CPU"))
     }
 
-    /// Removes the violations of a liveness check that starvation explains. The check is then unknown at best.
+    /// Removes the violations of a liveness check that starvation explains. The check is then never reported as valid.
     pub(super) fn excuse(&self, mut check: Check, window: i64) -> Check {
         let mut first = None;
         check.violations.retain(|violation| {

@@ -27,7 +27,7 @@ pub struct Shape {
     pub lost: u64,
 }
 
-/// The SplitMix64 generator, which gives the same numbers on every platform.
+/// The SplitMix64 generator, which produces the same numbers on every platform.
 #[derive(Debug, Clone)]
 struct Rng(SplitMix64);
 
@@ -156,7 +156,7 @@ impl ModelService {
 /// In milliseconds on the lease clock.
 const LEASE_MS: u64 = 100;
 
-/// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not sent again.
+/// A history of shards, each with its own clients that acquire, renew, checkpoint, release and read. Lost calls are not retried.
 pub fn shards(shape: &Shape) -> Vec<Op> {
     let mut rng = Rng::new(shape.seed);
     let mut service = ModelService::default();

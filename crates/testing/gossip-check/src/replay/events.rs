@@ -27,8 +27,8 @@ pub(super) struct Event<'a> {
 pub(super) enum Kind {
     /// The mutation took effect here. The response was lost, but a retry reported this entry.
     Effect,
-    /// A successful response, with the index of the entry in which the mutation took effect. The index is 0 if the service no
-    /// longer knows it.
+    /// A successful response, with the index of the entry in which the mutation took effect. The index is 0 if the service has
+    /// discarded it.
     Answered(u64),
     Refused,
     Shard,
@@ -122,7 +122,7 @@ pub(super) fn events<'a>(calls: &[Call<'a>]) -> Vec<Event<'a>> {
     events
 }
 
-/// Checks that no call ended before one with a lower index began, and that no entry decided two mutations. Also checks
+/// Checks that no call ended before one with a lower index began, and that no two mutations share a log entry. Also checks
 /// that the lease clock never decreases, and runs no faster than real time plus the drift margin.
 pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bool, found: &mut Found<'_>) {
     let is_stale =

@@ -1,5 +1,5 @@
-//! Places unanswered calls in the log. Recorders retry, so few calls stay unanswered. Each of these may or may not have taken
-//! effect. The replay tries applying them just before the first response that the model cannot explain otherwise.
+//! Infers the log positions of unanswered calls. Recorders retry, so few calls stay unanswered. Each of these may or may not have
+//! taken effect. The replay tries applying them just before the first response that the model cannot explain otherwise.
 
 use std::collections::{HashMap, HashSet};
 

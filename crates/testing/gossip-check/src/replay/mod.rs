@@ -27,8 +27,8 @@ impl Found<'_> {
     }
 }
 
-/// Checks that responses have the required keys. The service always sends them, so a missing one is the recorder's
-/// fault.
+/// Checks that responses have the required keys. The service always sends them, so a missing one indicates a bug in the
+/// recorder.
 fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
     let Some(op) = call.completion.filter(|op| events::place(op, "index").is_some()) else { return Ok(()) };
     let keys: &[&str] = match call.f() {

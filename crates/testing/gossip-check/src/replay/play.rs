@@ -1,4 +1,4 @@
-//! One pass through the model. It compares each response with the expected one, and names the invariant that a difference
+//! One pass through the model. It compares each response with the expected one, and identifies the invariant that a difference
 //! violates.
 
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -44,7 +44,7 @@ impl Fault<'_> {
     }
 }
 
-/// The faults in order of their start, without those that failed.
+/// The faults in order of their start, excluding those that failed.
 pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>> {
     let mut faults: Vec<Fault<'a>> = Vec::new();
     let mut before: Option<&Op> = None;
@@ -59,7 +59,8 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
         } else if !before.is_some_and(|before| completes(before, op)) {
             faults.push(Fault { op, end: None, nodes: nodes(op) });
         }
-        // A resume op does not list a node that was killed meanwhile, and a start op does not list a removed node.
+        // Drop these nodes from the other active faults: a later resume op omits killed nodes, and a later start op
+        // omits removed nodes.
         if matches!(&*op.f, "kill" | "power-loss" | "shrink") {
             let gone = nodes(op);
             for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.op.f != op.f) {
@@ -71,7 +72,7 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
     faults
 }
 
-/// Whether a request about runs or shards began or ended while a fault was active.
+/// Whether a request on runs or shards began or ended while a fault was active.
 pub fn had_load_during_a_fault(ops: &[Op]) -> bool {
     faults(ops).iter().any(|fault| {
         let end = fault.end.map_or(u64::MAX, |end| end.index);
@@ -115,7 +116,7 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
 }
 
 /// Jepsen records each fault twice, under one `:step`. In histories without steps the values are equal, or the first targets
-/// `:leader` and the second gives the actual node.
+/// `:leader` and the second contains the actual node.
 fn completes(before: &Op, op: &Op) -> bool {
     let same_step = op.ext.get("step").is_some_and(|step| before.ext.get("step") == Some(step));
     before.f == op.f && (same_step || before.value == op.value || before.value.to_string().contains(":leader"))

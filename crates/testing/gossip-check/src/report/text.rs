@@ -117,7 +117,7 @@ fn table(checks: &[Check]) -> Vec<String> {
     lines
 }
 
-/// A check without comparisons is `UNKN` if it was required, and `-` otherwise.
+/// A check that made no comparisons is shown as `UNKN` if it was required, and as `-` otherwise.
 pub(super) fn status_word(check: &Check) -> &'static str {
     match check.validity {
         Validity::True => "PASS",

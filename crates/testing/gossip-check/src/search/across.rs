@@ -1,4 +1,4 @@
-//! Checks that span shards, which the search of a single shard cannot make.
+//! Checks that span shards, which the per-shard search does not cover.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -9,7 +9,7 @@ use crate::findings::{Broken, Findings};
 use crate::history::{Call, Name, Value};
 use crate::service::{Mutation, Range, Status, read_range};
 
-/// The successive maxima of a service-wide number that never decreases, each with the call that returned it.
+/// The successive maxima of a monotonic service-wide counter, each with the call that returned it.
 pub(super) struct Maxima<'a>(Vec<(u64, Call<'a>)>);
 
 impl<'a> Maxima<'a> {

@@ -4,7 +4,7 @@
 //! Searching a whole tenant would take too long. So the attempts of each request are merged into one operation, and
 //! each shard and each run's status is searched separately. If a search gives up, its result is unknown.
 //!
-//! The search detects fewer violations than a replay, and accepts the service's behaviour when in doubt. A refusal only shows
+//! The search detects fewer violations than a replay, and accepts the service's behaviour when in doubt. A rejection only shows
 //! whether the run or shard existed. The orders found for two shards need not agree. Child names, quotas, lease limits and the
 //! first fence after a deletion are not checked.
 

@@ -1,6 +1,6 @@
 //! Merges the attempts of each request into one operation, and checks invariant S5: an op id has one effect and one response.
 //!
-//! Invariant S5 holds only while the service remembers the op id. Evictions are not recorded, so the check tests whether an
+//! Invariant S5 holds only while the op id is in the service's op log. Evictions are not recorded, so the check tests whether an
 //! eviction was possible.
 
 use std::cell::OnceCell;
@@ -54,7 +54,7 @@ pub(super) fn by_run<'a>(facts: &Facts<'a>, found: &mut Findings) -> Result<Vec<
     Ok(all)
 }
 
-/// Groups attempts by op id. A call without an op id is its own group, unless it repeats a request about the run.
+/// Groups attempts by op id. A call without an op id forms its own group, unless it repeats a run-level request.
 fn by_op_id<'a>(calls: &[Call<'a>]) -> Result<Vec<Vec<Attempt<'a>>>, HistoryError> {
     let mut all: Vec<Vec<Attempt<'a>>> = Vec::new();
     let mut by_id = HashMap::new();

@@ -10,7 +10,7 @@ use crate::wgl::{Entry, Exhausted, Limits, Model, Outcome, check};
 /// response's call.
 const MOST_CONCURRENT: usize = 3;
 
-/// A model that can say why it does not allow a step.
+/// A model that can explain why it rejects a step.
 pub(super) trait ExplainMismatch: Model {
     fn why_not(&self, state: &Self::State, input: &Self::Input, output: Option<&Self::Output>) -> Option<Mismatch>;
 }
@@ -21,7 +21,7 @@ pub(super) struct Partition<'a, M: Model> {
     title: String,
     pub(super) model: M,
     pub(super) entries: Vec<Entry<M::Input, M::Output>>,
-    /// The call of each entry, where the recording has one.
+    /// The call of each entry, if the history contains one.
     calls: Vec<Option<Call<'a>>>,
 }
 

@@ -35,7 +35,7 @@ pub(super) struct RunModel {
     is_older: bool,
 }
 
-/// The run's status after a mutation, unless the mutation is refused.
+/// The run's status after a mutation, unless the mutation is rejected.
 fn after(before: Option<Status>, mutation: &Mutation) -> Option<Option<Status>> {
     match before {
         None => matches!(mutation, Mutation::CreateRun { .. }).then_some(Some(Status::Open)),
@@ -103,8 +103,8 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         // Older histories do not record the run's creation.
         part.add(0, None, create(), None);
     }
-    // Deleting a run deletes its op log, so a delayed duplicate request can create the run again. So can the unrecorded creation
-    // before a refused registration.
+    // Deleting a run deletes its op log, so a delayed duplicate request can create the run again. So can the unrecorded create
+    // request that precedes a rejected registration.
     for late in calls.iter().filter(|call| !call.ok() && is_run_maker(call.f())) {
         part.add(late.at, Some(late), create(), None);
     }
@@ -132,10 +132,10 @@ pub(super) fn part<'a>(recorded: &Recorded<'a>, found: &mut Findings) -> Partiti
         let from = if is_fresh(call) { call.at } else { 0 };
         match (refusal(call).as_deref(), call.f()) {
             (Some("run-not-found"), _) if is_fresh(call) => part.add(from, Some(call), Step::Is(vec![None]), Some(())),
-            // The op id of a deletion is remembered after its run is gone.
+            // A deletion's op id is retained after the run is deleted.
             (Some("run-not-found" | "shard-not-found"), _) | (Some("op-id-conflict") | None, "delete-run") => {}
             (None, _) if !call.ok() => {}
-            // Release db78c04 ignored refusals before a run's first success, and its recordings must keep their
+            // Release db78c04 ignored rejections before a run's first successful call, and its histories must keep their
             // verdicts.
             (Some(_), _) if known.is_none_or(|known| call.end() < known) => {}
             (None, "read-run") if call.output("status").is_some() => {

@@ -12,7 +12,7 @@ pub(super) struct State {
     /// The shard's state. An empty worker name means that the lease holder is not yet known.
     pub(super) shard: Shard,
     pub(super) unknown: Unknown,
-    /// The lease clock of the last grant or renewal that recorded one.
+    /// The lease clock value at the last grant or renewal that recorded one.
     pub(super) clock: u64,
 }
 

@@ -1,5 +1,5 @@
-//! Distributes a run's operations to its shards. A split also goes to each child. The run's end, its reads and unanswered claims
-//! go to every shard.
+//! Distributes a run's operations to its shards. A split is also added to each child shard. Run termination, run reads and
+//! unanswered claims are added to every shard.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -123,7 +123,7 @@ fn add_made<'a>(parts: &mut ByName<'a>, Operation { from, call, is_answered, .. 
     }
 }
 
-/// Adds a creation for shards that lack one, if they can be older than the recording or children of an unanswered split.
+/// Adds a create step for shards that lack one, if they may predate the history or be children of an unanswered split.
 fn add_missing_creations<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, facts: &Facts<'a>) {
     let operations = || recorded.operations.iter();
     let is_registered = operations().any(|operation| operation.call.f() == "register");
@@ -188,8 +188,8 @@ fn add_lost_grants<'a>(parts: &mut ByName<'a>, recorded: &Recorded<'a>, found: &
     }
 }
 
-/// Counts a shard's fences that no answered call created. With `surely`, only those that need a grant or unpark;
-/// otherwise an upper bound.
+/// Counts a shard's fences that no answered call created. With `surely`, counts only fences that imply a grant or unpark;
+/// otherwise returns an upper bound.
 fn unexplained_fences(part: &ShardPart<'_>, surely: bool) -> usize {
     let fence = |entry: &Entry<Step, Observed>| match (&entry.input, &entry.output) {
         (_, None) if surely => None,

@@ -1,4 +1,4 @@
-//! Compares a response with the model's, and names the invariant that a difference violates.
+//! Compares a response with the model's, and identifies the invariant that a difference violates.
 
 use super::{Expected, Logged, Service};
 use crate::history::Value;
@@ -16,7 +16,7 @@ pub type Checked = Result<(), Mismatch>;
 /// The recorded outcome of a mutation.
 #[derive(Clone, Copy, Debug)]
 pub enum Response<'a> {
-    /// The response, and the index of the entry in which the mutation took effect. The index is 0 if the service no longer knows
+    /// The response, and the index of the entry in which the mutation took effect. The index is 0 if the service has discarded
     /// it.
     Answer(&'a Value, u64),
     Refusal(&'a str),
@@ -108,7 +108,7 @@ pub(crate) fn tested_invariants(f: &str) -> &'static [&'static str] {
     }
 }
 
-/// The invariant that is violated if a call succeeds instead of getting this refusal.
+/// The invariant that is violated if a call succeeds although it should be rejected for this reason.
 pub(crate) fn broken_by(refusal: &str) -> &'static str {
     match refusal {
         "lease-held" | "lease-expired" | "no-shard-free" | "not-owner" => "S1",
@@ -138,7 +138,7 @@ fn refused(reason: &str, expected: &Expected) -> Checked {
     }
 }
 
-/// Checks a replayed response. `effect` is 0 if the service no longer knows the original entry.
+/// Checks a replayed response. `effect` is 0 if the service has discarded the original entry's index.
 fn repeated(effect: u64, expected: &Expected, answer: &Value) -> Checked {
     match expected {
         Expected::Repeated(first, index) if effect == 0 || effect == *index => {

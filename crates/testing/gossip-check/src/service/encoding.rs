@@ -57,7 +57,7 @@ fn with_metadata(value: Value, metadata: &[u8]) -> Value {
     if metadata.is_empty() { value } else { value.with("metadata", Value::hex_key(metadata)) }
 }
 
-/// A shard's record as reads show it.
+/// A shard's record as returned by reads.
 pub fn record(name: &str, shard: &Shard) -> Value {
     let lease = shard.lease.as_ref();
     ranged(name, &shard.range)

@@ -1,8 +1,8 @@
 //! A model of the service, written from the `.proto` files and the manual alone. It predicts the response to each log
 //! entry.
 //!
-//! The model predicts rejections too. Histories do not record the cluster level, which determines the shard that a claim gets.
-//! Without the level, any free shard is accepted.
+//! The model predicts rejections too. Histories do not record the cluster level (format version), which determines the shard that
+//! a claim is granted. Without the cluster level, any free shard is accepted.
 
 mod check;
 mod encoding;
@@ -28,7 +28,7 @@ pub(crate) use run::{ANSWER_BYTES, ANSWERS};
 
 use run::Entry;
 
-/// The number of deletions that a tenant remembers.
+/// The number of deletions that are retained per tenant, to deduplicate retries.
 const DELETIONS: usize = 1_024;
 
 /// A tenant's quotas. The defaults are the service's.

@@ -15,7 +15,7 @@ pub struct Range {
     pub end: Bytes,
 }
 
-/// How far a shard is processed.
+/// A shard's progress marker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cursor {
     pub key: Bytes,
@@ -141,7 +141,7 @@ pub struct NewShard {
     pub range: Range,
 }
 
-/// Why a mutation is rejected: a reason from the error table, in lower case with dashes.
+/// Why a mutation is rejected: a reason from the service's error table, in lower case with dashes.
 pub type Refusal = &'static str;
 
 impl Range {

@@ -13,13 +13,13 @@ use super::shard::{Moment, Shard};
 pub(crate) const ANSWERS: usize = 64;
 pub(crate) const ANSWER_BYTES: usize = 256 * 1024;
 
-/// The context in which a request is decided.
+/// The context in which a request is evaluated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     pub(super) index: u64,
     pub(super) at: Moment,
-    /// The shard that a claim was granted. Any free shard is accepted, because the order depends on the cluster's
-    /// level.
+    /// The shard that a claim was granted. Any free shard is accepted, because the order depends on the cluster
+    /// level (format version).
     pub(super) claimed: Option<&'a str>,
     /// Whether a claim takes the least recently granted shard instead of the first by range. `None`: unknown.
     pub(super) rotates_claims: Option<bool>,
@@ -54,7 +54,8 @@ pub struct Run {
     children: u64,
     known: HashMap<Id, OpLogEntry>,
     rings: HashMap<Id, EvictableResponses>,
-    /// The number of grants since cluster level 1, and the sequence number of each shard's last grant.
+    /// The number of grants since the cluster level (format version) reached 1, and the sequence number of each
+    /// shard's last grant.
     grants: u64,
     turns: HashMap<Id, u64>,
 }
@@ -143,7 +144,7 @@ impl Run {
         self.known.contains_key(op_id)
     }
 
-    /// Goes through the checks in the order of `docs/reference.md`.
+    /// Runs the checks in the order documented in `docs/reference.md`.
     pub(super) fn expected(&self, entry: &Entry<'_>, request: &Request) -> Expected {
         let named = request.mutation.shard().map(|name| self.shards.get(name));
         if let Some(None) = named {
@@ -218,7 +219,7 @@ impl Run {
         }
     }
 
-    /// Checks the shard that the claim was given, if known, because that gives the more precise reason.
+    /// Checks the shard that the claim was granted, if known, because that yields a more precise rejection reason.
     fn refuses_claim(&self, entry: &Entry<'_>) -> Option<Refusal> {
         if self.is_at_limit(entry.at) {
             return Some("no-shard-free");

@@ -1,4 +1,4 @@
-//! Checks of a request that need no state. The limits are those of `docs/reference.md`.
+//! Stateless request validation. The limits are documented in `docs/reference.md`.
 
 use super::request::{Cursor, Mutation, Refusal, Root, Write};
 

@@ -56,7 +56,7 @@ impl Shard {
         self.rejects_by_status().or_else(|| self.live(at).map(|_| "lease-held"))
     }
 
-    /// Unpark and skip both need a parked shard.
+    /// Unpark and skip both require a parked shard.
     pub(crate) fn refuses_unless_parked(&self) -> Option<Refusal> {
         match self.status {
             Status::Parked => None,
@@ -167,7 +167,7 @@ impl Shard {
 }
 
 impl Lease {
-    /// Narrows an uncertain deadline to the one in a response.
+    /// Narrows an uncertain deadline to the deadline reported in a response.
     pub(crate) fn learn_deadline(&mut self, seen: u64) {
         self.deadline = seen.clamp(self.deadline, self.latest);
         self.latest = self.deadline;

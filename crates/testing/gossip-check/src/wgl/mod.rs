@@ -89,7 +89,7 @@ pub struct Failure<S> {
     pub stuck: usize,
     /// A linearization of the operations that completed before that response.
     pub prefix: Vec<usize>,
-    /// The last operation of `prefix` that made `stuck` impossible. `None` if it never was possible.
+    /// The last operation of `prefix` that made `stuck` impossible. `None` if it was never possible.
     pub blocker: Option<usize>,
     /// Up to [`MAX_STATES`] possible states just before that response.
     pub states: Vec<S>,

@@ -189,7 +189,7 @@ impl<'a, M: Model> Search<'a, M> {
             self.events.put_back(step.operation);
             self.unmark(&step);
             self.state = step.before;
-            // A legal read blocks nothing, so linearizing it later cannot help.
+            // A legal read does not change the state, so linearizing it later cannot help.
             if !(was_idle && self.model.is_read(&self.entries[step.operation].input)) {
                 return Some(self.events.next(step.operation));
             }

@@ -1,4 +1,4 @@
-//! History files in common formats are either checked, or rejected with an error that names the cause.
+//! History files in common formats are either checked, or rejected with an error that states the cause.
 
 use std::io::Write;
 
@@ -79,7 +79,7 @@ fn all_file_formats_give_the_same_verdict() {
     }
 }
 
-/// A truncated recording can fail, but cannot pass.
+/// A truncated history may be reported as invalid, but never as valid.
 #[test]
 fn truncated_history_is_checked_up_to_its_end() {
     let torn = |lines: Vec<String>| {

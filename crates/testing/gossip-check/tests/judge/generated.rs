@@ -15,7 +15,7 @@ fn checked(ops: &[Op]) -> Findings {
     Partitions::new(ops).unwrap().search(Limits::default())
 }
 
-/// The positions of the responses of one kind.
+/// The positions of the responses with this operation and outcome.
 fn answers(ops: &[Op], f: &str, typ: OpType) -> Vec<usize> {
     (0..ops.len()).filter(|i| ops[*i].f == f && ops[*i].typ == typ).collect()
 }

@@ -1,4 +1,4 @@
-//! Histories of release db78c04 have no log indexes. They must keep the verdict that the checker of that release gave.
+//! Histories from release db78c04 have no log indexes. Their verdicts must match the ones from that release's checker.
 
 use std::path::Path;
 

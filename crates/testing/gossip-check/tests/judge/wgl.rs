@@ -1,4 +1,4 @@
-//! The search for a linearization: against brute force on small histories, and at its limits.
+//! Tests the linearizability search against brute force on small histories, and at its resource limits.
 
 use std::time::Duration;
 

@@ -147,8 +147,8 @@ impl RunMetadata {
 /// Checks the history in a folder, adds the other checkers' findings from `run.edn`, and writes the reports, `verdict.edn` and
 /// `result.json`.
 ///
-/// A run that crashed has `:crash` in its run.edn, and may have no history. Its verdict is a failure if there is evidence against
-/// the service, and unknown otherwise.
+/// A run that crashed has `:crash` in its run.edn, and may have no history. Its verdict is a failure if there is evidence of a
+/// bug in the service, and unknown otherwise.
 pub(super) fn judge(path: &Path) -> Result<u8> {
     let note_path = path.join(NOTE);
     let note = fs::read_to_string(&note_path).with_context(|| format!("reading {}", note_path.display()))?;
@@ -210,7 +210,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     };
     let logs: Vec<NodeLog> = info.nodes.iter().map(log).collect();
     let report = text(&info, &verdict, ops);
-    // Printed first, so that a full disk cannot hide the verdict.
+    // Printed first, so that a full disk cannot prevent the verdict from being reported.
     stdout::text(&report);
     folder.keep_original_reports()?;
     folder.write("report.txt", &report)?;

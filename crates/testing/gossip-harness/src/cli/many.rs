@@ -97,7 +97,7 @@ fn reasons(outcome: &Outcome) -> Vec<String> {
     outcome.result.reasons.iter().cloned().chain(unwritten).collect()
 }
 
-/// Writes the file given by `--result-file`, if any.
+/// Writes the file specified by `--result-file`, if any.
 fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), String> {
     let Some(file) = file else { return Ok(()) };
     std::fs::write(file, format!("{result:#}\n")).map_err(|error| format!("--result-file {}: {error}", file.display()))
@@ -272,7 +272,7 @@ impl Summary {
     }
 }
 
-/// Looks for every planted bug.
+/// Checks that each planted bug is caught.
 pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     if let Some(name) = args.only.iter().find(|name| mutants::ALL.iter().all(|row| row.name != **name)) {
         let known: Vec<&str> = mutants::ALL.iter().map(|row| row.name).collect();
@@ -320,7 +320,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
     Ok(worst.exit_code())
 }
 
-/// The result of looking for a planted bug.
+/// The result of trying to catch a planted bug.
 enum Search {
     /// The bug was caught. Contains the guarantees that it violated.
     Caught(Vec<String>),

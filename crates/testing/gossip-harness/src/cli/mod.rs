@@ -72,7 +72,7 @@ pub enum Command {
     Check {
         /// For example store/latest/history.edn
         file: PathBuf,
-        /// Also check G2: each published fact must reach all connected nodes within this many seconds
+        /// Also check G2: each gossip metadata update must reach all connected nodes within this many seconds
         #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..))]
         gossip_bound: Option<u32>,
     },
@@ -183,7 +183,7 @@ async fn test(args: &RunArgs) -> anyhow::Result<u8> {
     Ok(worst.exit_code())
 }
 
-/// Prints the verdict first, so that a storage error cannot hide it.
+/// Prints the verdict first, so that a storage error cannot suppress it.
 fn print_outcome(outcome: &Outcome) {
     stdout::text(&outcome.report);
     stdout::line(format_args!("\nResults: {}", outcome.folder.display()));

@@ -91,7 +91,7 @@ impl RunArgs {
     /// Checks the options against each other. Picks a random seed if none is given.
     ///
     /// # Errors
-    /// A one-line message that names the invalid option.
+    /// A one-line message that identifies the invalid option.
     pub fn spec(&self) -> Result<Spec, String> {
         let workload = workload(&self.workload)?;
         let nemesis = match &self.nemesis {
@@ -109,7 +109,7 @@ impl CommonArgs {
     /// The validated options for this workload and nemesis.
     ///
     /// # Errors
-    /// As [`RunArgs::spec`].
+    /// Same as [`RunArgs::spec`].
     pub fn spec(&self, workload: Kind, nemesis: Nemesis, seed: u64) -> Result<Spec, String> {
         let spec = Spec {
             workload,

@@ -28,7 +28,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(20);
 #[error("{what}")]
 pub struct NodeEnded {
     what: String,
-    /// The resource that the machine had run out of, if any.
+    /// The resource that was exhausted on the machine, if any.
     pub lack: Option<String>,
 }
 
@@ -75,7 +75,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Whether the node is removed from the group, or about to be. Such a node stops by itself, and only [`Cluster::grow`]
+    /// Whether the node is removed from the group, or about to be. Such a node exits on its own, and only [`Cluster::grow`]
     /// restarts it.
     fn is_out(&self) -> bool {
         self.membership != Membership::Member
@@ -85,7 +85,7 @@ impl Node {
 /// A cluster of local node processes.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The cluster's nodes, by number.
+    /// The cluster's nodes, by index.
     pub nodes: Vec<Node>,
     /// The fault proxies between the nodes, and between clients and nodes.
     pub wiring: Wiring,
@@ -99,7 +99,7 @@ pub struct Cluster {
     client: Client,
     deaths: Vec<String>,
     machine: Machine,
-    /// The resource that the machine had run out of when a node exited.
+    /// The resource that was exhausted on the machine when a node exited.
     lack: Option<String>,
     // Deleted when the cluster is dropped.
     _folder: tempfile::TempDir,
@@ -172,7 +172,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The plan of a second cluster like this one, which is restored from `backup` and has no faults.
+    /// The configuration for a second, similar cluster, which is restored from `backup` and has no faults.
     pub fn restored_plan(&self, backup: PathBuf, logs: PathBuf) -> Plan {
         Plan { older: None, mutant: None, records_syncs: false, backup: Some(backup), logs, ..self.plan.clone() }
     }
@@ -249,7 +249,7 @@ impl Cluster {
     pub async fn serving(&mut self, limit: Duration) -> Result<()> {
         let start = Instant::now();
         loop {
-            // A node that has exited is the cause if others cannot serve, so it is reported first.
+            // Report exited nodes first, because they may be why the others cannot serve.
             self.note_deaths();
             if let Some(node) = self.nodes.iter_mut().find_map(|node| (!node.process.is_up()).then_some(&node.name)) {
                 let death = self.deaths.iter().rfind(|death| death.starts_with(&format!("{node} ")));
@@ -300,7 +300,7 @@ impl Cluster {
         }
     }
 
-    /// The resource that the machine had run out of when a node exited unexpectedly.
+    /// The resource that was exhausted on the machine when a node exited unexpectedly.
     pub fn lack(&mut self) -> Option<String> {
         self.note_deaths();
         self.lack.clone()
@@ -321,7 +321,7 @@ impl Cluster {
         self.nodes[number].process.kill().await.map(drop)
     }
 
-    /// Starts every node of the group that is down, other than `except`. Returns those that it started.
+    /// Starts every node of the group that is down, other than `except`. Returns the started nodes.
     ///
     /// # Errors
     /// A node cannot be started.
@@ -377,7 +377,7 @@ impl Cluster {
         self.nodes[number].process.is_up()
     }
 
-    /// Whether a member of the group is killed or paused.
+    /// Whether any Raft group member is killed or paused.
     pub fn lacks_a_member(&mut self) -> bool {
         (0..self.nodes.len()).any(|number| !self.nodes[number].is_out() && !self.is_running(number))
     }

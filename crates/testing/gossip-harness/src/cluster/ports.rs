@@ -6,14 +6,14 @@ use anyhow::{Result, bail};
 
 use crate::rng::{Stream, fresh_seed};
 
-/// Below the ephemeral range, so that no outgoing connection can take a stopped node's port.
+/// Below the ephemeral range, so that no outgoing connection can occupy a stopped node's port.
 const RANGE: (u64, u64) = (20_000, 31_999);
 
-/// A port that is reserved against other runs on this machine until it is dropped.
+/// A port that other runs on this machine cannot use until this value is dropped.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
-    /// Nodes use only TCP. Binding the same UDP port reserves the number against other runs.
+    /// Nodes use only TCP. Binding the same UDP port stops other runs from picking the same port number.
     _taken: UdpSocket,
 }
 

@@ -6,7 +6,7 @@ use crate::rng::Stream;
 
 const ITEMS: u64 = 200;
 
-/// The number of consecutive slow items. They keep one worker busy for long enough that idle ones split its shard.
+/// The number of consecutive slow items. They keep one worker busy for long enough that idle workers split its shard.
 const SLOW_ITEMS: u64 = 40;
 
 /// The script of a healthy worker. Its argument is the item.
@@ -29,7 +29,7 @@ pub(super) struct List {
 }
 
 impl List {
-    /// Generates a list with one poison item, one that hangs, and a stretch of slow ones.
+    /// Generates a list with one poison item, one item that hangs, and a series of slow items.
     pub(super) fn generate(seed: u64, job: String) -> List {
         let mut random = Stream::new(seed, &job);
         let first_slow = random.below(ITEMS - SLOW_ITEMS);

@@ -150,7 +150,7 @@ impl Jobs {
         }
     }
 
-    /// Gives the last job `limit` to finish, and records the outcome of every job. The faults must have ended.
+    /// Waits up to `limit` for the last job to finish, and records the outcome of every job. The faults must have ended.
     ///
     /// # Errors
     /// No job was started, a log could not be read, or a process could not be started.
@@ -192,7 +192,7 @@ impl Jobs {
         }
     }
 
-    /// Adds what `gossipctl` reports about the job, before and after its failed items are skipped.
+    /// Adds the job status reported by `gossipctl`, before and after its failed items are skipped.
     async fn outcome(&self, job: &Job, value: Value) -> Result<Value> {
         let name = job.list.job.as_str();
         let exit_code = job.exit_code.context("the job did not finish in time")?;

@@ -1,6 +1,7 @@
 //! A directory that loses everything unsynced when its power is cut, including directory entries.
 //!
-//! The programs under test are the shipped ones. They run with `preload.c`, which records what they sync. This needs no root.
+//! The programs under test are unmodified production binaries. They run with `preload.c`, which records what they
+//! sync. This needs no root.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -37,7 +38,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// A disk that [`Disk::create`] made earlier.
+    /// Opens a disk that was created earlier by [`Disk::create`].
     pub fn at(root: PathBuf) -> Self {
         Disk { root }
     }

@@ -24,11 +24,11 @@
 enum { BLOCK = 65536, ID_LENGTH = 64 };
 
 static const char *root;
-// A pattern of paths whose syncs are ignored. It plants the bug of a missing sync.
+// A pattern of paths whose syncs are ignored. Used to plant a missing-sync bug.
 static const char *ignored;
 static char records[PATH_MAX];
 
-// A record that is silently lost would look like a bug of the program.
+// A record that is silently lost would look like a bug in the program under test.
 static void require(int is_ok, const char *what) {
     if (is_ok) return;
     fprintf(stderr, "power-loss recorder: %s: %s\n", what, strerror(errno));

@@ -18,7 +18,7 @@ pub(super) struct FinalPhase<'a> {
 }
 
 impl FinalPhase<'_> {
-    /// Drives every shard to a terminal state, and ends the runs. Anything left over shows in the final reads. The runs are
+    /// Drives every shard to a terminal state, and ends the runs. Unfinished shards appear in the final reads. The runs are
     /// divided among the clients, because their number grows with the load.
     pub(super) async fn drive(&self, closers: &mut [Caller]) {
         let until = Instant::now() + self.limit;
@@ -32,7 +32,7 @@ impl FinalPhase<'_> {
         futures::future::join_all(driving).await;
     }
 
-    /// Reads everything from each node, until each has answered or the time is up.
+    /// Reads everything from each node, until each has responded or the time limit expires.
     pub(super) async fn final_reads(&self, closer: &mut Caller) {
         let until = Instant::now() + self.limit;
         for node in self.nodes {
@@ -52,7 +52,7 @@ impl FinalPhase<'_> {
 const NO_RUN: &str = "RUN_NOT_FOUND";
 
 async fn drive_one(closer: &mut Caller, run: &str, until: Instant) {
-    // The first pass does not wait. Later ones wait for the load's leases to expire.
+    // The first pass does not wait. Later passes wait for the workload's leases to expire.
     let mut wait = Duration::ZERO;
     while Instant::now() < until && !finished(closer, run).await {
         // Parked shards must be unparked before they can be claimed.

@@ -44,7 +44,7 @@ impl JobTask {
         Ok(Some(JobTask { task, over }))
     }
 
-    /// Stops starting jobs, gives the last one `limit` to finish, and records all outcomes.
+    /// Stops starting jobs, waits up to `limit` for the last job to finish, and records all outcomes.
     pub(super) async fn finish(mut self, limit: Duration, diagnostics: &mut Diagnostics) -> Result<()> {
         self.over.send_replace(true);
         let jobs = self.task.join_next().await.context("the task is missing")???;

@@ -35,7 +35,7 @@ impl Times {
     }
 }
 
-/// The content of `run.json`: everything about a run that its history lacks.
+/// The content of `run.json`: the run metadata that is not in the history.
 #[derive(Debug, Deserialize, Serialize)]
 struct RunMetadata {
     workload: String,
@@ -163,7 +163,7 @@ const HISTORY: &str = "history.edn";
 /// The history's name after `gzip`.
 const PACKED: &str = "history.edn.gz";
 
-/// Writes a run's files. It collects write errors, so that a full disk cannot hide the verdict.
+/// Writes a run's files. It collects write errors, so that a full disk cannot prevent the verdict from being reported.
 #[derive(Debug)]
 pub(super) struct Store {
     folder: Folder,
@@ -196,7 +196,7 @@ impl Store {
         self.unwritten.extend(kept.err().map(|error| format!("{error:#}")));
     }
 
-    /// A read-only folder must not prevent the verdict.
+    /// Copies the original reports. Errors are not fatal, so that a run in a read-only folder can still be checked.
     pub(super) fn keep_original_reports(&mut self) {
         self.unwritten.extend(self.folder.keep_original_reports().err().map(|error| format!("{error:#}")));
     }

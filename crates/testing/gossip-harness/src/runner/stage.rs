@@ -28,7 +28,7 @@ use crate::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, register
 
 /// The time limit for recovery after the faults end.
 const LIVENESS: Duration = Duration::from_secs(60);
-/// How long each of the last phases waits after a node has crashed.
+/// How long each remaining phase waits once a node has crashed.
 const AFTER_A_CRASH: Duration = Duration::from_secs(5);
 /// The time limit for all gossip views to converge after the last change.
 const GOSSIP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -39,7 +39,7 @@ pub(super) struct Stage<'a> {
     pub(super) cluster: Cluster,
     pub(super) recorder: Recorder,
     pub(super) diagnostics: Diagnostics,
-    /// Missed deadlines with their times. They are failures of the service, unless the machine was starved of CPU.
+    /// Missed deadlines with their times. They count as service failures, unless the machine was starved of CPU.
     pub(super) missed_deadlines: Vec<(i64, String)>,
     pub(super) steps: Option<Steps>,
     pub(super) events: Events,
@@ -259,13 +259,13 @@ impl Load {
         Ok(Load { workers, watcher, scanning })
     }
 
-    /// The scans, once faults against their scanners have ended.
+    /// Returns the scans, once fault injection into the scanners has stopped.
     async fn scanning(&mut self, diagnostics: &mut Diagnostics) -> Option<Scanning> {
         let ended = self.scanning.take()?.await;
         ended.map_err(|error| diagnostics.harness.push(format!("the scans: {error}"))).ok()
     }
 
-    /// Waits for the last operations. If a task panicked, the run cannot pass.
+    /// Waits for the last operations. If a task panicked, the run is never reported as valid.
     async fn end(&mut self, diagnostics: &mut Diagnostics) -> Option<Watcher> {
         while let Some(ended) = self.workers.join_next().await {
             diagnostics.harness.extend(ended.err().map(|error| format!("a worker task: {error}")));

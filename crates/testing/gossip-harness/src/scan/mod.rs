@@ -44,7 +44,7 @@ pub fn binary(worker: &Path) -> PathBuf {
     worker.with_file_name("gossip-scan")
 }
 
-/// The settings of a run that scans need.
+/// The run settings used by the scans.
 #[derive(Debug)]
 pub struct ScanSettings {
     /// The path of `gossip-scan`.
@@ -116,7 +116,7 @@ impl Scanning {
                 Err(error) => Err(error),
             };
             if let Err(error) = worked {
-                // A scan cannot start without a leader. The retry uses a new name, because this scan may be half created.
+                // A scan cannot start without a leader. The retry uses a new name, because this scan may be partially created.
                 self.problem = Some(format!("{error:#}"));
                 sleep(TICK).await;
             }

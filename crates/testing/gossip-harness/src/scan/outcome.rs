@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Runs the scanner and returns its output.
 ///
 /// # Errors
-/// The scanner's last error message, if its exit code is not in `codes`.
+/// The exit code is not in `codes`. The error contains the scanner's last error message.
 pub(super) async fn output(
     binary: &Path,
     environment: &Environment,
@@ -41,7 +41,7 @@ pub(super) async fn output(
     bail!("{}: {}", output.status, stderr.lines().next_back().unwrap_or_default())
 }
 
-/// The scanned files or commits, and the findings. `arguments` are those of `gossip-scan report`.
+/// The scanned files or commits, and the findings. `arguments` are passed to `gossip-scan report`.
 pub(super) async fn report(
     binary: &Path,
     environment: &Environment,
@@ -98,7 +98,7 @@ pub(super) async fn stranded(client: &Client, run: &str, pages: &Path) -> Result
         for cursor in list.items.into_iter().filter_map(|shard| shard.cursor) {
             let mut next = String::from_utf8(cursor.token).ok();
             while let Some(page) = next.filter(|page| committed.insert(page.clone())) {
-                // A missing page makes the report fail.
+                // A missing page is detected when the report is generated.
                 next = before(&pages.join(page + PAGE)).unwrap_or_default();
             }
         }

@@ -20,7 +20,7 @@ pub struct Shape {
 
 /// Less than half the drift margin, so that a fast and a slow clock together stay within it.
 const MILD_SKEW_PPM: u64 = DRIFT_MARGIN_PPM * 2 / 5;
-/// Even half of this is beyond the drift margin.
+/// Even half of this skew exceeds the drift margin.
 const STRONG_SKEW_PPM: u64 = DRIFT_MARGIN_PPM * 4;
 const _: () = assert!(STRONG_SKEW_PPM < 1_000_000, "a slow clock must still move forward");
 
@@ -53,7 +53,7 @@ impl Plan {
         self.interval_ms.map(|interval| self.rng.between(interval / 2, interval * 3 / 2))
     }
 
-    /// A fault's length: by default from `shortest` to two leases.
+    /// A fault's length: by default between `shortest` and two lease durations.
     fn length(&mut self, shortest: u64) -> u64 {
         if self.is_long {
             return LONG_FAULT_MS;
@@ -77,7 +77,7 @@ impl Plan {
         }
     }
 
-    /// A duration longer than a lease.
+    /// A duration longer than the lease duration.
     pub(super) fn past_a_lease(&mut self) -> u64 {
         let lease = self.shape.lease_ms;
         self.length(lease + lease / 4)
@@ -203,7 +203,7 @@ impl Plan {
         length
     }
 
-    /// Nodes are paused in two of three cases, and so are lease holders.
+    /// Pauses nodes in two out of three cases, and lease holders in two out of three cases.
     fn pause(&mut self, at: u64) -> u64 {
         let length = self.past_a_lease();
         let kind = (self.round + self.rng.below(2)) % 3;
@@ -222,11 +222,11 @@ impl Plan {
         self.rng.shuffle(&mut workers);
         workers.truncate((self.shape.workers / 2).max(1));
         workers.sort_unstable();
-        // A longer pause reveals nothing more, and reduces the load.
+        // A longer pause would expose no further bugs, and would reduce the load.
         self.during(at, length.min(self.shape.lease_ms * 2), Action::PauseWorkers(workers), Action::ResumeWorkers);
     }
 
-    /// Each node's wall clock jumps independently. Rates deviate by between half of `ppm` and all of it.
+    /// Each node's wall clock jumps independently. Rates deviate by between `ppm / 2` and `ppm`.
     fn skew(&mut self, at: u64, ppm: u64) -> u64 {
         let mut skews = Vec::new();
         for node in 0..self.shape.nodes {

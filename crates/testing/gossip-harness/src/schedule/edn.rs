@@ -10,7 +10,7 @@ pub fn node_name(index: usize) -> String {
 }
 
 impl Schedule {
-    /// One step a line: `{:at 2500 :f :pause :value {...}}`, `:at` in milliseconds since the load began.
+    /// One step per line: `{:at 2500 :f :pause :value {...}}`, `:at` in milliseconds since the load began.
     pub fn to_edn(&self) -> String {
         let mut text = String::from("[");
         for (i, step) in self.steps.iter().enumerate() {

@@ -1,11 +1,11 @@
-//! Infers the nemeses of a stored schedule, so that a report never claims a fault that the run did not have.
+//! Infers the nemeses of a stored schedule, so that a report never lists a fault that was not injected.
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
 use super::{Action, LinkFault, Nemesis, PartitionShape, Schedule};
 
 impl Action {
-    /// The nemesis that begins this kind of fault.
+    /// The nemesis that injects this kind of fault.
     fn nemesis(&self) -> Option<Nemesis> {
         use Nemesis as N;
         Some(match self {
@@ -35,7 +35,7 @@ impl Schedule {
         Nemesis::turns(&self.steps.iter().filter_map(|step| step.action.nemesis()).collect::<Vec<_>>())
     }
 
-    /// Whether a run of this schedule may be reported under this nemesis's name.
+    /// Whether a run of this schedule may be reported as a run of this nemesis.
     pub fn is_of(&self, nemesis: Nemesis) -> bool {
         let own = self.nemesis();
         own == nemesis || (nemesis.parts().contains(&Nemesis::Combined) && own.parts().len() > 1)

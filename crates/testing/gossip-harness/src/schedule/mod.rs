@@ -54,12 +54,12 @@ pub enum Nemesis {
     Turns(Set),
 }
 
-/// A set of nemeses, as indexes into the list of all.
+/// A set of nemeses, stored as a bit set over all nemeses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Set(u16);
 
 impl Nemesis {
-    /// All nemeses that need only one build.
+    /// All nemeses that do not need a second, older build.
     pub const ALL: [Nemesis; 13] = [
         Nemesis::None,
         Nemesis::PartitionRandomHalves,
@@ -115,13 +115,13 @@ impl Nemesis {
         name.into()
     }
 
-    /// The nemesis of this name.
+    /// The nemesis with this name.
     pub fn named(name: &str) -> Option<Nemesis> {
         let short = Nemesis::SHORT.into_iter().find(|(short, _)| *short == name).map(|(_, nemesis)| nemesis);
         short.or_else(|| Nemesis::single().find(|n| n.name() == name))
     }
 
-    /// Every name that [`Nemesis::named`] knows.
+    /// Every name that [`Nemesis::named`] accepts.
     pub fn names() -> Vec<Cow<'static, str>> {
         Nemesis::single().map(Nemesis::name).chain(Nemesis::SHORT.map(|(short, _)| short.into())).collect()
     }
@@ -320,7 +320,7 @@ pub struct Step {
     pub action: Action,
 }
 
-/// The whole plan of one run's faults.
+/// The complete fault schedule of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     /// The steps, in order of time.

@@ -13,7 +13,7 @@ use crate::rng::Stream;
 
 /// A `combined` run of this length gets a long fault even if none was requested.
 const LONG_RUN_MS: u64 = 120_000;
-/// The time that the cluster gets to elect a leader before a membership change.
+/// The time allowed for a leader election before a membership change.
 const ELECTION_MS: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -110,7 +110,7 @@ struct Program {
 pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, period: Range<u64>) -> Vec<Step> {
     let mut rng = Stream::new(seed, "combined-2");
     let mut programs = programs(nemesis, &mut rng, period.start);
-    // The flaky-links nemesis disturbs the clients too.
+    // The flaky-links nemesis also injects client faults.
     let has_flaky_links = nemesis.parts().contains(&Nemesis::FlakyLinks);
     let mut own = vec![
         (Track::Links, Turn::AnyPartition),
@@ -155,7 +155,7 @@ pub(super) fn list(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, 
     draw(options, &programs, seed, shape, period.end)
 }
 
-/// The tracks of the named nemeses. A membership change comes first, while the cluster can commit it.
+/// The tracks of the specified nemeses. A membership change comes first, while the cluster can commit it.
 fn programs(nemesis: Nemesis, rng: &mut Stream, start: u64) -> BTreeMap<Track, Program> {
     let mut programs: BTreeMap<Track, Program> = BTreeMap::new();
     for part in nemesis.parts() {

@@ -16,7 +16,7 @@ impl Schedule {
     /// Reads the schedule of a run with these nodes and this many workers.
     ///
     /// # Errors
-    /// The file cannot be read, or a step is not valid for this run. The error names the step.
+    /// The file cannot be read, or a step is not valid for this run. The error identifies the step.
     pub fn read(path: &Path, nodes: &[String], workers: usize) -> Result<Schedule> {
         ensure!(!path.is_dir(), "the path is a folder: pass the schedule.edn inside it");
         let mut text = String::new();

@@ -6,13 +6,13 @@ use crate::rng::Stream;
 
 /// The load runs this long before the first fault.
 const LEAD_IN_MS: u64 = 1_500;
-/// Every fault ends this long before the load does.
+/// Every fault ends this long before the load ends.
 const LEAD_OUT_MS: u64 = 500;
 
 /// The options that decide how faults are arranged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planner {
-    /// Affects only `combined`. Version 1 pairs one node fault with a fault of clocks or clients. Version 2 schedules each kind
+    /// Affects only `combined`. Version 1 pairs one node fault with a clock or client fault. Version 2 schedules each kind
     /// independently.
     pub version: u32,
     /// The mean length of faults and of the time between them.
@@ -113,7 +113,7 @@ mod tests {
         Planner::default().cycle_ms(nemesis, lease_ms)
     }
 
-    /// The length of each fault, excluding faults of the workers.
+    /// The length of each fault, excluding worker faults.
     fn lengths(schedule: &Schedule) -> Vec<u64> {
         let ends =
             schedule.steps.iter().zip(schedule.beginnings()).filter(|(end, _)| end.action != Action::ResumeWorkers);

@@ -34,7 +34,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 /// The first worker's process number in the history. The workload's own process numbers stay below it.
 const FIRST_PROCESS: i64 = 900_000_000;
 
-/// The run and key of all processed work.
+/// The processed keys, as (run, key) pairs.
 type Processed = BTreeSet<(String, [u8; 2])>;
 
 /// The state that the workers share.
@@ -50,7 +50,7 @@ struct Attempt<'a> {
     guards: &'a Guards,
     process: i64,
     options: LeaseOptions,
-    /// The client's only connection, and the fault that it gets after the first key.
+    /// The client's only connection, and the fault to inject into it after the first key is processed.
     disconnect: Option<(&'a Link, Rule)>,
 }
 
@@ -105,7 +105,7 @@ impl Guards {
                     attempt.with_guard(&client, &run, &name).await
                 }
             };
-            // Applications cancel these futures too.
+            // Real applications may also cancel these futures.
             if !matches!(timeout(4 * lease, work).await, Ok(Ok(()))) {
                 sleep(RETRY_DELAY).await;
             }

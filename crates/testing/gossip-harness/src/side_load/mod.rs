@@ -1,4 +1,4 @@
-//! Load that runs beside every workload, and uses the client library as applications do.
+//! Load that runs alongside every workload, and uses the client library as applications do.
 //!
 //! Each part has its own tenant, so unrecorded calls cannot affect the runs that the history records.
 
@@ -39,7 +39,7 @@ pub struct Context {
     pub over: watch::Receiver<bool>,
 }
 
-/// Wrong results of the service or the client. Clones share the list.
+/// Incorrect results from the service or the client. Clones share the list.
 #[derive(Clone, Debug, Default)]
 struct Violations(Arc<Mutex<Vec<String>>>);
 
@@ -82,8 +82,8 @@ impl SideLoad {
         SideLoad { tasks, guards, violations }
     }
 
-    /// Waits for the tasks, and makes the final checks with `client` if the cluster serves. Returns the violations, and the errors of
-    /// the harness.
+    /// Waits for the tasks, and runs the final checks with `client` if the cluster is available. Returns the violations and the
+    /// harness errors.
     pub async fn finish(mut self, client: Option<&Client>) -> (Vec<String>, Vec<String>) {
         let mut errors = Vec::new();
         while let Some(ended) = self.tasks.join_next().await {

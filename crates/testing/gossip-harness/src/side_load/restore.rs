@@ -23,8 +23,8 @@ const SHARD: &str = "all";
 /// A lease length that does not expire during the check.
 const LEASE: Duration = Duration::from_secs(300);
 
-/// The number of grants after the backup. They put the original cluster further ahead than the restored cluster gets through its
-/// own first log entries.
+/// The number of grants after the backup. It is large enough that the restored cluster's first log entries cannot catch up with
+/// the original cluster's log index.
 const LATER_GRANTS: usize = 16;
 
 /// A description of each run and shard, by its path.
@@ -84,7 +84,7 @@ async fn acquire(client: &Client) -> Result<Grant> {
     Ok(client.acquire(client.op_id(), RUN, SHARD, "restorer", LEASE, Duration::ZERO).await?)
 }
 
-/// A backup, and the contents that it must have. A late request from the load may still change the contents, which requires
+/// A backup and its expected contents. A late request from the load may still change the contents, which requires
 /// another attempt.
 async fn consistent_backup(client: &Client) -> Result<(Contents, Vec<u8>)> {
     let mut before = contents(client).await?;

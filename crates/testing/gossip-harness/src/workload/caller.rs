@@ -1,4 +1,4 @@
-//! A worker's client. It records each call, and takes a new process number after a call whose outcome is unknown.
+//! A worker's client. It records each call, and switches to a new process number after a call whose outcome is unknown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub struct Start {
     pub tls: Option<Tls>,
     /// The recorder of the test history.
     pub recorder: Recorder,
-    /// The caller's first process number. The worker is named after it.
+    /// The caller's first process number. The worker name is derived from it.
     pub process: i64,
     /// Added to the process number after a call whose outcome is unknown.
     pub step: i64,
@@ -70,7 +70,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// A caller that begins as process `process` and names its worker after it.
+    /// A caller with the initial process number `process`, from which its worker name is derived.
     ///
     /// # Errors
     /// An address is malformed.
@@ -237,7 +237,7 @@ impl Caller {
     /// The duplicate is sent immediately, a little later, or after the lease has expired.
     fn duplicate_delay(&mut self, late: DuplicateDelay) -> Duration {
         let lease = u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX);
-        // A shard remembers its last 64 responses. This delay allows for 32 more operations.
+        // A shard's op log keeps its last 64 responses. This delay allows for 32 more operations.
         let soon = ((32_000.0 / self.rate) as u64).min(lease / 8);
         let most = match (late, self.dice.below(4)) {
             (_, 0) => 1,
@@ -249,7 +249,7 @@ impl Caller {
     }
 }
 
-/// Records the completion of a background call. Returns whether the service decided it.
+/// Records the completion of a background call. Returns whether its outcome is definite.
 fn note<T: Answered>(recorder: &Recorder, call: Call, (outcome, place): Placed<T>) -> bool {
     let call = call.at(place.as_ref().map(log));
     match outcome {

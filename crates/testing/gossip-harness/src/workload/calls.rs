@@ -35,7 +35,7 @@ fn under(op: OpId, lease: &LeaseRef, write: Write) -> Request {
 }
 
 impl Caller {
-    /// Takes a shard's lease.
+    /// Acquires a shard's lease.
     ///
     /// # Errors
     /// The reason why the call was rejected or failed.
@@ -51,7 +51,7 @@ impl Caller {
         self.send(&asked, DuplicateDelay::Soon, request).await
     }
 
-    /// Takes the lease of a free shard.
+    /// Claims any free shard.
     ///
     /// # Errors
     /// The reason why the call was rejected or failed.
@@ -124,7 +124,7 @@ impl Caller {
         self.send(&asked, DuplicateDelay::PastTheLease, request).await
     }
 
-    /// Makes a parked shard active.
+    /// Unparks a shard, making it active again.
     ///
     /// # Errors
     /// The reason why the call was rejected or failed.
@@ -136,7 +136,7 @@ impl Caller {
         self.send(&asked, DuplicateDelay::Soon, request).await
     }
 
-    /// Replaces the shard by its parts.
+    /// Replaces the shard with its child shards.
     ///
     /// # Errors
     /// The reason why the call was rejected or failed.

@@ -1,4 +1,4 @@
-//! `concurrent-acquisition`: all workers want the same shard at once, with and without queueing.
+//! `concurrent-acquisition`: all workers compete for the same shard at once, with and without queueing.
 //!
 //! Violations: two holders (invariant S1), fences out of order (S2), or a wrong grant to a queued request (linearizability).
 

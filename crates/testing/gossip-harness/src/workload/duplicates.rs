@@ -1,8 +1,8 @@
 //! Duplicated requests: while the fault is active, every mutation is sent twice.
 //!
-//! A duplicate has the same op id and payload. It uses its own connection, goes first to a random node, and may be delayed beyond
-//! the lease. The history records it as a separate call by a separate process. The checker compares the two responses (invariant
-//! S5), and treats both calls as one operation (linearizability).
+//! A duplicate has the same op id and payload. It uses its own connection, is first sent to a random node, and may be delayed
+//! beyond the lease. The history records it as a separate call by a separate process. The checker compares the two responses
+//! (invariant S5), and treats both calls as one operation (linearizability).
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -76,10 +76,10 @@ impl Duplicates {
     }
 }
 
-/// How late a duplicate may come.
+/// The maximum delay of a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DuplicateDelay {
-    /// Within the time for which the service remembers the op id. Later, a request without a fence would count as a new
+    /// While the op id is still in the service's op log. Later, a request without a fence would count as a new
     /// request.
     Soon,
     /// Possibly after the lease has ended, when the duplicate's fence is stale.

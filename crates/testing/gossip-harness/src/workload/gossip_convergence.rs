@@ -1,10 +1,10 @@
 //! `gossip-convergence`: reads every node's view of the cluster while leaders and leases change. All views must converge at the end.
 //!
-//! A watcher records each node's applied log index as a published fact, and reads each node's view of the others. The workers' writes
-//! advance that index.
+//! A watcher records each node's applied log index as published metadata, and reads each node's view of the others. The workers'
+//! writes advance that index.
 //!
-//! Violations: a fact that a reachable node does not see within the bound, or sees in an older version than before (invariant
-//! G2); final views that differ or lack a published fact (G1). A node without a final view has not converged.
+//! Violations: a metadata entry that a reachable node does not see within the time bound, or sees in an older version than before
+//! (invariant G2); final views that differ or lack a published entry (G1). A node without a final view has not converged.
 
 use gossip_check::invariants::Invariant;
 
@@ -15,7 +15,7 @@ pub(super) const WORKLOAD: Workload = Workload {
     name: "gossip-convergence",
     least_workers: 1,
     required: &[Invariant::G1, Invariant::G2],
-    // Long leases result in long faults, which give facts time to propagate through a third node.
+    // Long leases result in long faults, which give metadata time to propagate through a third node.
     lease_ms: 5_000,
     mix: Mix {
         roots: 6,

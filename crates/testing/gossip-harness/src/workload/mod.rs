@@ -46,7 +46,7 @@ struct Workload {
     nemesis: Nemesis,
     /// The minimum number of workers.
     least_workers: usize,
-    /// The checks that must have data, in addition to those of every workload.
+    /// The checks that must make at least one comparison, in addition to the checks required for every workload.
     required: &'static [Invariant],
     /// Whether a lease must expire.
     leases_run_out: bool,
@@ -112,7 +112,7 @@ impl Kind {
         self.workload().name
     }
 
-    /// The workload of this name.
+    /// The workload with this name.
     pub fn named(name: &str) -> Option<Kind> {
         Kind::ALL.iter().copied().find(|kind| kind.name() == name)
     }
@@ -132,7 +132,7 @@ impl Kind {
         self.workload().mix
     }
 
-    /// The checks that must have data, or the verdict is unknown.
+    /// The checks that must make at least one comparison. Otherwise the verdict is unknown.
     pub fn required(self) -> Vec<Invariant> {
         use Invariant as I;
         [&[I::S1, I::S2, I::S4, I::S6, I::S7, I::S8][..], self.workload().required].concat()

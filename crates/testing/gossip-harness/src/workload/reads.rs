@@ -68,7 +68,7 @@ impl Caller {
         self.client.pinned(&node.address).status().await.ok().filter(|status| !status.loading)
     }
 
-    /// Records that a node published a fact.
+    /// Records that a node published a metadata entry.
     pub(super) fn published(&self, node: &str, key: &str, version: i64) {
         let value = Value::map([("node", node), ("key", key)]).with("version", version);
         self.begin("publish", value).ok(|sent| sent);

@@ -1,6 +1,6 @@
 //! The rotation of runs under load: which runs exist, and which of their shards the workers have seen.
 //!
-//! Once all shards are finished, further load tests nothing. So the load moves on to a fresh run after a number of
+//! Once all shards are finished, further load exercises nothing. So the load moves on to a fresh run after a number of
 //! sessions, and the liveness phase finishes the old one. Side runs are instead cancelled or failed while workers still
 //! use them. The sessions come from the seed, but which run a session uses depends on timing.
 
@@ -108,7 +108,7 @@ struct State {
     deleted: VecDeque<String>,
 }
 
-/// How many deleted runs the final reads check on each node.
+/// The number of deleted runs that the final reads check on each node.
 const ASKED: usize = 32;
 
 /// The state of the run rotation, shared by all workers.

@@ -3,7 +3,7 @@
 //!
 //! Three `gossip-scan work` processes scan one corpus after another (`crate::scan`). In addition to the nemesis's faults on the
 //! nodes, the scanners are killed, paused for longer than their leases, and disconnected from all nodes, while files change.
-//! Meanwhile some workers take leases as in other workloads, so that the service is checked as well.
+//! Meanwhile some workers acquire leases as in other workloads, so that the service is checked as well.
 //!
 //! Operations: plant, which records the expected findings of a corpus, and read-report; acquire, claim, checkpoint, release,
 //! replays, reads. Violations: a file that is skipped or scanned twice, a secret that is missed, reported twice or falsely

@@ -1,7 +1,7 @@
 //! A worker's planned operations: sessions that are generated from the seed.
 //!
-//! A session takes one lease, works under it and ends it. Its results depend on the service and the faults. Its plan
-//! does not, and is part of the schedule's digest. Each session has its own random stream, because the number of random
+//! A session acquires one lease, does work while holding it, and ends it. Its results depend on the service and the faults. Its
+//! plan does not, and is part of the schedule's digest. Each session has its own random stream, because the number of random
 //! values that it consumes depends on its results.
 
 use std::fmt::Write as _;

@@ -127,7 +127,7 @@ impl Answered for RunInfo {
     }
 }
 
-/// A shard's record as reads show it.
+/// A shard's record as returned by reads.
 pub(super) fn record(info: &ShardInfo) -> Value {
     let lease = |lease: &gossip_client::LeaseRecord| Lease {
         worker: lease.worker[..].into(),
@@ -148,7 +148,7 @@ pub(super) fn record(info: &ShardInfo) -> Value {
     service::record(&info.shard, &shard)
 }
 
-/// The gossip keys whose values stop changing when writes stop. Load figures never stop changing.
+/// The gossip keys whose values stop changing when writes stop. Load metrics never stop changing.
 const SETTLED: [&str; 4] = ["role", "leader", "build", "applied"];
 
 /// The version of a gossip value that only increases: a node's applied log index, or the term of its leader.

@@ -1,8 +1,8 @@
-//! Records what each node reports about itself, and what it knows about the others through gossip.
+//! Records what each node reports about itself, and its gossip view of the other nodes.
 //!
-//! Clients cannot publish facts, so the applied log index in a node's `Status` is recorded as its publication. The leader fact is
-//! withdrawn while a node knows no leader. Views therefore need not show that fact, but its version must never decrease in them.
-//! Views are read from `Members`.
+//! Clients cannot publish gossip metadata, so the applied log index in a node's `Status` is recorded as its publication. The
+//! `leader` entry is withdrawn while a node has no leader. Views therefore need not contain that entry, but its version must
+//! never decrease in them. Views are read from `Members`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ const FINAL_INTERVAL: Duration = Duration::from_millis(125);
 /// The gossip key that every view must contain.
 const APPLIED: &str = "applied";
 
-/// Facts with a version: owner and key to version.
+/// The version of each versioned metadata entry, by owner and key.
 type Versions = BTreeMap<(String, String), i64>;
 
 /// Polls the status and the gossip view of every node.
@@ -64,7 +64,7 @@ impl Watcher {
         }
     }
 
-    /// Reads each node's view; `None` for one that does not answer.
+    /// Reads each node's view; `None` for a node that does not respond.
     async fn views(&mut self, last: bool) -> Vec<Option<Vec<Member>>> {
         let mut views = Vec::new();
         for node in &self.nodes {

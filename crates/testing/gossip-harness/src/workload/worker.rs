@@ -50,7 +50,7 @@ pub async fn register(caller: &mut Caller, rotation: &Rotation) -> Outcome<()> {
     Ok(())
 }
 
-/// A lease under which the worker works.
+/// A lease that the worker holds.
 struct HeldLease {
     lease: LeaseRef,
     believed_until: Moment,
@@ -169,7 +169,7 @@ impl Worker {
         finished
     }
 
-    /// Performs the session's additional operation before it takes a lease.
+    /// Performs the session's additional operation before it acquires a lease.
     async fn aside(&mut self, session: &mut Session, run: &str) {
         let dice = &mut session.dice;
         // A shard that a worker has seen, or else the first root.
@@ -240,9 +240,9 @@ impl Worker {
         }
     }
 
-    /// Works in steps, and checks the local lease deadline after each step and before leaving. The worker can be paused inside.
-    /// The section's true times are recorded, and it must not overlap another. A section that runs past the deadline is recorded
-    /// as failed, because work after the last check is at the holder's risk.
+    /// Works in steps, and checks the local lease deadline after each step and before leaving. The worker can be paused inside
+    /// the section. The section's true times are recorded, and it must not overlap another. A section that runs past the deadline
+    /// is recorded as failed, because work after the last check is at the holder's risk.
     async fn section(&mut self, holding: &HeldLease) {
         const STEPS: u32 = 4;
         let left = holding.left();

@@ -14,7 +14,7 @@ pub(super) struct Document<'a> {
     pub(super) rows: &'a [Row],
     /// The commit and tool versions of all machines.
     pub(super) facts: &'a Facts,
-    /// What is required but was not run.
+    /// The required tests that were not run.
     pub(super) gaps: &'a [String],
 }
 

@@ -7,7 +7,7 @@ use crate::plan::{self, Run};
 use crate::rows::{Row, Verdict};
 use crate::settings::Tier;
 
-/// One line for each gap.
+/// Returns one message for each missing test.
 pub(super) fn find(rows: &[Row]) -> Vec<String> {
     let mut gaps = Vec::new();
     for tier in Tier::of_signoff() {

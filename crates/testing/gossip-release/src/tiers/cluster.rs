@@ -83,7 +83,7 @@ fn local_row(run: SummaryRun) -> Row {
     }
 }
 
-/// Builds the last release if the run needs it. If that fails, the run gets a row with an unknown verdict and the result is
+/// Builds the last release if the run needs it. If that fails, the run is recorded with an unknown verdict and this returns
 /// false.
 fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
     if !run.is_upgrade() {

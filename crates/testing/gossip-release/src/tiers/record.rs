@@ -1,4 +1,4 @@
-//! The results of a nightly run. They are saved after every row, so a run that is killed keeps what it found.
+//! The results of a nightly run. They are saved after every row, so a run that is killed keeps its partial results.
 
 use std::path::PathBuf;
 
@@ -66,7 +66,7 @@ impl<'a> Record<'a> {
         self.save()
     }
 
-    /// The worst verdict. It is at best unknown before the end, and also if an explicitly selected tier skipped anything.
+    /// The worst verdict. It is never a pass until the run has finished, or if an explicitly selected tier skipped anything.
     pub(crate) fn status(&self) -> Status {
         let named = !self.settings.selection.tiers.is_empty();
         let skipped = self.rows.iter().any(|row| row.verdict == Verdict::Skipped);

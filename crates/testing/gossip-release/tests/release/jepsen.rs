@@ -9,7 +9,7 @@ use crate::local::{CRASHES, DISK_FULL, real_result};
 const ONE_RUN: &str = "tools/nightly --workload crash-recovery --nemesis none jepsen";
 const THREE_RUNS: &str = "tools/nightly --workload crash-recovery --nemesis none,membership,combined jepsen";
 
-/// Checks the exit code of a nightly with one run, and how often the run was tried.
+/// Checks the exit code of `tools/nightly` with one run, and the number of attempts.
 #[track_caller]
 fn one_run(answers: &[String], code: i32, tries: usize) -> Checkout {
     let checkout = checkout();

@@ -11,7 +11,7 @@ pub(crate) const DISK_FULL: &str = "echo 'gossip-worker: No space left on device
 
 const PAIR: &str = "--workload crash-recovery --nemesis none";
 
-/// Replaces every build of the node.
+/// Replaces every build of the node binary with this script.
 fn set_node(checkout: &Checkout, script: &str) {
     for folder in ["release", "released", "mutants/release"] {
         let script = format!("[[ $* == --version || $* == *--help ]] && exit 0\n{script}");

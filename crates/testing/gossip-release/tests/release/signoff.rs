@@ -8,7 +8,7 @@ use crate::jepsen_stub::{self, prepare, violation};
 
 /// A checkout whose folder `all` has passing rows of every tier.
 ///
-/// The two Jepsen tiers come from nightly. The other tiers would take hours, so their rows are written here.
+/// The two Jepsen tiers come from `tools/nightly`. The other tiers would take hours, so their rows are written here.
 fn passed() -> Checkout {
     let checkout = jepsen_stub::checkout();
     for bug in mutants::ALL {

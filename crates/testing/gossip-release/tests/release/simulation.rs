@@ -2,7 +2,7 @@
 
 use crate::checkout::{Checkout, assert_line, program};
 
-/// Makes each sweep a single short seed. `arguments` is a Bash expression for the other arguments.
+/// Limits each sweep to a single short seed. `arguments` is a Bash expression for the other arguments.
 fn shorten(checkout: &Checkout, arguments: &str, after: &str) {
     let script = format!("'{}' {arguments} --seeds 1 --length short\n{after}", program("gossip-sim").display());
     checkout.script("target/release/gossip-sim", &script);

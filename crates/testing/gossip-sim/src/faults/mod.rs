@@ -71,7 +71,7 @@ faults! {
     WildRate = "wild-rate",
     /// A process is killed, and later restarts on the same disk.
     Crash = "kill-random-node",
-    /// A process is killed between two outputs of its consensus group.
+    /// A process is killed between handling two consecutive consensus outputs.
     CrashBetween = "kill-between-outputs",
     /// All processes are killed at once.
     KillAll = "kill-all",
@@ -87,16 +87,16 @@ faults! {
     TransferLeader = "transfer-leader",
     /// One direction of a link holds its messages, and then releases them in order, in bursts.
     HoldLink = "hold-link",
-    /// Faults start right after a certain kind of message, at its sender and receiver.
+    /// Faults start right after a certain kind of message, and affect its sender and receiver.
     Triggered = "triggered",
-    /// A paused process resumes with reads waiting, and handles its connections in any order.
+    /// A paused process resumes with queued read requests, and handles its connections in any order.
     ResumeBacklog = "resume-backlog",
     /// One node is isolated while the operator tries to replace another.
     MissedMembership = "missed-membership",
 }
 
 impl Fault {
-    /// These kinds have their own random streams. Omitting them leaves all other random choices of a seed unchanged.
+    /// These faults use separate RNG streams, so disabling them does not affect other random choices.
     pub const INDEPENDENT: [Fault; 4] =
         [Fault::HoldLink, Fault::Triggered, Fault::ResumeBacklog, Fault::MissedMembership];
 

@@ -7,7 +7,7 @@ use super::{Fault, FaultSet};
 use crate::rng::{Rng, Subject};
 use crate::time::{MICRO, MILLI, Nanos, SECOND, TRUE_RATE};
 
-/// How many faults a run has.
+/// The fault level: which faults a run injects, and how often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Level 1: no faults.
@@ -21,7 +21,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// All levels.
+    /// All fault levels.
     pub const ALL: [Level; 4] = [Level::NoFaults, Level::CommonFaults, Level::AllFaults, Level::Swarm];
 
     /// The faults that may occur at this level.
@@ -77,11 +77,11 @@ pub enum Length {
 /// How a worker forces evictions from the op log. Ordinary runs are too short to cause any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionBy {
-    /// Evicts with many writes, in a run that the history records.
+    /// Evicts with many writes, in a run that is recorded in the history.
     Recorded,
-    /// Evicts with many writes, in a separate run.
+    /// Evicts with many writes, in a separate, unrecorded run.
     Number,
-    /// Evicts with large cursors, in a separate run.
+    /// Evicts with large cursors, in a separate, unrecorded run.
     Bytes,
 }
 
@@ -90,7 +90,7 @@ pub enum EvictionBy {
 pub enum Builds {
     /// The current build throughout.
     New,
-    /// The previous release throughout. No feature of a later cluster level may appear.
+    /// The previous release throughout. No feature of a later cluster level (format version) may appear.
     Old,
     /// The previous release at first. Each node is upgraded to the current build under load.
     Upgraded,
@@ -282,7 +282,7 @@ pub fn rate_fault(rate: u64, kind: Fault) -> Option<Fault> {
     }
 }
 
-/// Uses its own random stream, so that it does not change the seed's other settings.
+/// Uses a separate RNG stream, so that the other settings derived from the seed are unaffected.
 fn draw_eviction(seed: u64, length: Length) -> Option<EvictionBy> {
     let mut rng = Rng::stream(seed, Subject::EvictionBy);
     let kinds = [EvictionBy::Recorded, EvictionBy::Number, EvictionBy::Bytes];
@@ -302,7 +302,7 @@ fn draw_builds(seed: u64, level: Level, length: Length) -> Builds {
 /// The drift margin in the unit of [`TRUE_RATE`].
 const DRIFT_MARGIN: u64 = TRUE_RATE * gossip_check::DRIFT_MARGIN_PPM / 1_000_000;
 
-/// Less than half of the margin, because the leader's clock may run fast while the holder's runs slow.
+/// Less than half of the margin, because the leader's clock may run fast while the lease holder's clock runs slow.
 const MAX_SANE_SKEW: u64 = DRIFT_MARGIN * 45 / 100;
 
 fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
@@ -315,7 +315,7 @@ fn draw_faults(rng: &mut Rng, seed: u64, level: Level) -> FaultSet {
     }
     // The probability varies by seed, so that some seeds have a single kind of fault and some have nearly all.
     let share = rng.within(1, 9) as u32 * 100_000;
-    // Some fault kinds use a separate random stream, so that they do not change the seed's other faults.
+    // Some fault kinds use a separate RNG stream, so that they do not affect which other faults are chosen.
     let mut separate = Rng::stream(seed, Subject::SwarmDelays);
     let exists = |fault: &Fault| match fault {
         Fault::SetBackDisk => true,

@@ -72,7 +72,7 @@ pub enum Action {
 }
 
 impl Planned {
-    /// Disables the fault. It stays in the schedule, so the others keep their numbers.
+    /// Disables the fault. It stays in the schedule, so the other faults keep their indices.
     pub fn omit(&mut self) {
         self.action = Action::Nothing;
         self.lasts = 0;
@@ -118,8 +118,8 @@ pub fn draw(options: &Options) -> Vec<Planned> {
     schedule
 }
 
-/// Uses its own random stream. Of five nodes, the isolated one then has to catch up across a change of the voters. Of three, the
-/// leader must refuse the removal until the partition ends.
+/// Uses a separate RNG stream. With five nodes, the isolated node must then catch up across a membership change. With three, the
+/// leader must reject the removal until the partition ends.
 fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     let fault = Fault::MissedMembership;
     let mut rng = Rng::stream(options.seed, Subject::MissedMembership);
@@ -128,7 +128,7 @@ fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     if !is_enabled || lasts >= options.fault_phase || !rng.chance(300_000) {
         return Vec::new();
     }
-    // Workers are busiest at the start, so that the leader compacts its log during the partition.
+    // Start early, while the workers are busiest, so that the leader compacts its log during the partition.
     let at = rng.within(0, (options.fault_phase - lasts) / 4);
     let isolated = rng.index(options.nodes);
     let replaced = (isolated + 1 + rng.index(options.nodes - 1)) % options.nodes;
@@ -139,7 +139,7 @@ fn draw_missed_membership(options: &Options) -> Vec<Planned> {
     ]
 }
 
-/// Uses its own random stream. The previous release does not announce its restarts, so it cannot detect a rolled-back
+/// Uses a separate RNG stream. The previous release does not announce its restarts, so it cannot detect a rolled-back
 /// disk.
 fn draw_set_backs(options: &Options) -> Vec<Planned> {
     let mut rng = Rng::stream(options.seed, Subject::SetBack);

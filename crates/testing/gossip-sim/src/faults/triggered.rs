@@ -34,7 +34,7 @@ pub enum Trigger {
 }
 
 impl Trigger {
-    /// Each trigger and its weight. Reads have the highest weights, because the log does not protect them.
+    /// Each trigger and its weight. Reads have the highest weights, because they do not go through the Raft log.
     const WEIGHTS: [(Trigger, u32); 9] = [
         (Trigger::ReadRequest, 35),
         (Trigger::ReadResponse, 5),
@@ -74,7 +74,7 @@ pub enum End {
     Receiver,
 }
 
-/// What a triggered fault does to one end.
+/// A triggered fault's effect on the sender or receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Holds back the node's messages to the other end.
@@ -109,7 +109,7 @@ pub struct Triggered {
 }
 
 impl Triggered {
-    /// The action for a message between these two of `nodes` nodes.
+    /// The action for a message from `sender` to `receiver`, in a cluster of `nodes` nodes.
     pub fn action(self, sender: usize, receiver: usize, nodes: usize) -> Action {
         let (node, other) = if self.end == End::Sender { (sender, receiver) } else { (receiver, sender) };
         match self.effect {

@@ -110,7 +110,7 @@ impl SimFs {
         state.fail_next_sync = false;
     }
 
-    /// Empties the cache. `faults` says what may happen to unsynced data; without any of them all of it survives.
+    /// Empties the cache. `faults` selects what may happen to unsynced data; if it has no power-loss fault, all data survives.
     pub fn lose_power(&self, rng: &mut Rng, faults: FaultSet, reach: &mut RunCoverage) {
         self.clear_failures();
         let mut state = self.state();

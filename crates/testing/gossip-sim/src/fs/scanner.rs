@@ -1,4 +1,4 @@
-//! The simulated file system under the scanner's page store.
+//! The simulated file system that backs the scanner's page store.
 
 use std::io;
 use std::path::Path;

@@ -60,13 +60,13 @@ pub struct Ledger {
     applies: u64,
     /// How often a restored or final state was compared.
     compared: u64,
-    /// Fingerprints of whole states, by their applied index and the cluster level at which they were written.
+    /// Fingerprints of whole states, by their applied index and the cluster level (format version) at which they were written.
     digests: BTreeMap<(u64, Known), u64>,
     /// Whether the ledger's checks are disabled, to test the history checker alone.
     blind: bool,
 }
 
-/// A node's whole state is compared with the others' at this interval of indexes, and at each snapshot.
+/// A node's whole state is compared with the other nodes' state once per this many log entries, and at each snapshot.
 const DIGEST_EVERY: u64 = 16;
 
 impl Ledger {
@@ -144,7 +144,7 @@ impl Ledger {
         }
     }
 
-    /// Compares the whole state at this index, given as the snapshot `bytes`, with that of every other node at the same index.
+    /// Compares the whole state at this index, given as the snapshot `bytes`, with every other node's state at the same index.
     fn check_digest(&mut self, index: u64, bytes: &[u8], state: &State) {
         if self.blind {
             return;

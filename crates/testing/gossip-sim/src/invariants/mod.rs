@@ -5,20 +5,20 @@
 //! | leader-per-term | at most one node leads in a term | `elections` |
 //! | log-matching | entries with the same index and term are equal, and so is what precedes them | `logs` |
 //! | applied-prefix | every node applies the same commands in the same order and gets the same results; a restored log reuses no index | `ledger`, `world/succession` |
-//! | lease-clock | stamps never fall | `model` |
+//! | lease-clock | lease clock timestamps never decrease | `model` |
 //! | S1 | no grant or write ignores a live lease, a deadline, the owner or the run's limit | `model` |
 //! | S2 | each grant and unpark raises the fence, even across a restore; writes carry the current one | `model`, `world/succession` |
 //! | S3 | no mutation succeeds on an ended run or shard | `model` |
-//! | S4 | the leaves cover the roots exactly | `model`, `State::check_invariants` |
-//! | S5 | one op id, one effect, one response | `model` |
-//! | S6 | after the heal every shard finishes and every node serves; the event queue never runs empty before that | `world/finish`, `world` |
+//! | S4 | the leaf shards cover the root shards exactly | `model`, `State::check_invariants` |
+//! | S5 | each op id has at most one effect and one response | `model` |
+//! | S6 | after healing, every shard finishes and every node serves, before the event queue is empty | `world/finish`, `world` |
 //! | S7 | cursors move forward, inside the range | `model` |
 //! | S9 | the committed pages contain each file of a scan once | `world/workers/scan` |
 //! | state | every node's records match the responses; every rejection has the right reason | `ledger`, `model` |
 //! | disk | a node recovers and sends exactly what it wrote, and never serves from a damaged disk | `world/disk`, `world/process` |
 //! | voters | a new node has data before it votes; a removal leaves a reachable majority | `world/operator`, `world/configuration` |
 //! | stopped | a node starts from a healthy disk, and its core never reports a fatal error | `world/process` |
-//! | panic | no assertion of the core fails | `run` |
+//! | panic | no assertion in the core fails | `run` |
 //! | history | the checks of `gossip-check` on the workers' history (S1-S8, L) | `run` |
 
 mod elections;
@@ -32,7 +32,7 @@ pub use elections::Elections;
 pub use ledger::{CheckedStateMachine, Effect, Ledger};
 pub use logs::Logs;
 
-/// The rules, by the names of the table above.
+/// The rules, as named in the table above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// At most one node leads in a term.
@@ -63,7 +63,7 @@ pub enum Rule {
     State,
     /// A node recovers what it wrote, and never serves from a damaged disk.
     Disk,
-    /// A change of the voters keeps a working majority.
+    /// A membership change keeps a working majority.
     Voters,
     /// The core stopped although no injected fault required it.
     Stopped,

@@ -71,7 +71,7 @@ impl Model {
         }
     }
 
-    /// Sets the cluster's level for the following entries.
+    /// Sets the cluster level (format version) for the following entries.
     pub fn set_level(&mut self, level: u32) {
         self.level = level;
     }
@@ -260,7 +260,7 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
 /// Checks the validation of a request before it enters the log.
 ///
 /// # Errors
-/// Validation accepted a malformed request, rejected a valid one, or gave the wrong reason.
+/// Validation accepted a malformed request, rejected a valid one, or returned the wrong reason.
 pub fn check_validation(command: &Command, refused: Option<&Rejection>) -> Checked {
     let expected = convert::request(command).mutation.malformed();
     let right = refused.map_or(expected.is_empty(), |why| expected.contains(&&*convert::in_history(why.reason())));

@@ -14,7 +14,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A clock that shows `reading` at the start of the simulation.
+    /// A clock that reads `reading` at the start of the simulation.
     pub fn new(reading: u64, rate: u64) -> Self {
         Clock { since: (0, reading), rate, wall_offset: 0 }
     }
@@ -24,7 +24,7 @@ impl Clock {
         Time::from_nanos(self.since.1 + scale(now - self.since.0, self.rate, TRUE_RATE))
     }
 
-    /// The first true time, not before `now`, at which the clock shows at least `reading`. Returns `None` if that time
+    /// The first true time, not before `now`, at which the clock reads at least `reading`. Returns `None` if that time
     /// cannot be represented.
     pub fn when(&self, reading: Time, now: Nanos) -> Option<Nanos> {
         if reading == Time::MAX {

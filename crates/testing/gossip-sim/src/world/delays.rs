@@ -14,7 +14,7 @@ use crate::faults::triggered::Trigger;
 use crate::invariants::CheckedStateMachine;
 use crate::rng::{Rng, Subject};
 
-/// For this long before a paused node resumes, workers prefer it for their reads.
+/// The time before a paused node resumes during which workers prefer to send it their reads.
 const BEFORE_RESUME: Nanos = 150 * MILLI;
 
 /// The number of recent messages whose duplicates may arrive when a node resumes.

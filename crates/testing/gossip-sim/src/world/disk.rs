@@ -1,7 +1,7 @@
 //! A node's disk: the service's own storage code on a simulated file system.
 //!
-//! The store is driven as by the service's storage thread. Writes that arrive during a sync form the next batch. A batch is
-//! written when its sync ends, or partly if the process dies before that.
+//! The store is driven in the same way as by the service's storage thread. Writes that arrive during a sync form the next batch.
+//! A batch is written when its sync ends, or partly if the process dies before that.
 
 mod checks;
 mod expected;
@@ -43,7 +43,7 @@ pub struct Disk {
     store: Option<Store>,
     /// The index and term of each entry, as they will be when everything is written.
     terms: VecDeque<(u64, u64)>,
-    /// `None` from a rollback of the disk until the next start.
+    /// The expected disk contents. `None` between a disk rollback and the next start.
     expected: Option<Expected>,
     /// Whether a batch has removed entries since the last check.
     removed_entries: bool,
@@ -55,7 +55,7 @@ pub struct Disk {
     faults: FaultSet,
     planted: Planted,
     rng: Rng,
-    /// A separate stream, so that checks do not change the run.
+    /// A separate RNG stream, so that checks do not affect the run.
     check_rng: Rng,
 }
 
@@ -133,10 +133,10 @@ impl Disk {
         Ok((record, checked))
     }
 
-    /// Reads an encoded snapshot piece by piece, as the service does to send it. `None` if a newer one has replaced it.
+    /// Reads an encoded snapshot in chunks, as the service does to send it. `None` if a newer one has replaced it.
     ///
     /// # Errors
-    /// A piece cannot be read, or the pieces do not add up to the snapshot's size.
+    /// A chunk cannot be read, or the chunks do not add up to the snapshot's size.
     pub fn read_snapshot(&self, index: u64) -> Result<Option<Vec<u8>>, Violation> {
         let snapshots = self.store.as_ref().expect("only a running process reads").disk.snapshots();
         let Some((size, pieces)) = snapshots.read(index, snapshots.piece_size()) else { return Ok(None) };
@@ -184,7 +184,7 @@ impl Disk {
         Some(self.rng.within(self.options.sync.0, self.options.sync.1) * self.slowness)
     }
 
-    /// Writes the batch in progress, for a cluster at `level`. Returns the ticket of the last completed write.
+    /// Writes the batch in progress, using the format of cluster level `level`. Returns the ticket of the last completed write.
     ///
     /// # Errors
     /// The write failed, and the process must exit.
@@ -194,7 +194,7 @@ impl Disk {
             self.fs.fail_next_sync();
         } else if self.full {
             reach.fault(Fault::DiskFull);
-            // Another program may take the space between the node's check and its write.
+            // Another program may use up the free space between the node's check and its write.
             match self.rng.below(4) {
                 0 => self.fs.set_full(true),
                 operations => self.fs.fail_after(operations - 1, Failure::NoSpace),
@@ -220,7 +220,7 @@ impl Disk {
         }
     }
 
-    /// The machine loses power, possibly in the middle of a batch.
+    /// Simulates a power loss, possibly in the middle of a batch.
     pub fn crash(&mut self, reach: &mut RunCoverage) {
         if let Some(mut store) = self.store.take() {
             // The storage thread may already have started a batch that the core does not know about.

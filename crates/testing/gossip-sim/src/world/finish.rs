@@ -1,4 +1,4 @@
-//! The final phase of a run: end all faults, finish every shard, and read all runs at every node.
+//! The final phase of a run: heal all faults, finish every shard, and read all runs at every node.
 
 use std::collections::VecDeque;
 
@@ -59,7 +59,7 @@ enum Stage {
 }
 
 impl World {
-    /// Ends all faults, and starts the final phase.
+    /// Heals all faults, and starts the final phase.
     pub(super) fn heal(&mut self) {
         let now = self.queue.now();
         self.finish_upgrade();
@@ -234,7 +234,8 @@ impl World {
         }
     }
 
-    /// Waits until every node is ready, has applied the same entries, and is at the highest common cluster level.
+    /// Waits until every node is ready, has applied the same entries, and is at the highest common cluster level
+    /// (format version).
     fn settle(&mut self) {
         let applied: Vec<Option<(u64, bool)>> = self
             .machines

@@ -1,6 +1,6 @@
 //! Runs the gossip protocol in each process, over the same simulated network as consensus.
 //!
-//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own facts. The
+//! As in the service, gossip gets its members from consensus, and each process periodically publishes its own metadata. The
 //! incarnation number is the wall-clock time at process start, and that clock may have jumped.
 
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::faults::Fault;
 use crate::reach::Event as Rare;
 use crate::rng::{Rng, Subject};
 
-/// How often a process checks for new facts to publish.
+/// How often a process checks for new metadata to publish.
 const PUBLISH: Duration = Duration::from_millis(500);
 /// The number of packets that a paused process buffers. Further ones are lost.
 const BACKLOG: usize = 256;
@@ -241,7 +241,7 @@ impl World {
         self.gossip(place, Input::Tick);
     }
 
-    /// At the end, cuts gossip between two nodes and lets every node publish. The other nodes must relay the facts.
+    /// At the end, cuts gossip between two nodes and lets every node publish. The other nodes must relay their metadata.
     pub(super) fn mute(&mut self) {
         let mut rng = Rng::stream(self.options.seed, Subject::Mute);
         let n = self.machines.len();
@@ -273,7 +273,7 @@ impl World {
         }
     }
 
-    /// This node's view of each current member: its status and its facts. Removed nodes are omitted, because nodes that
+    /// This node's view of each current member: its status and its metadata. Removed nodes are omitted, because nodes that
     /// join later never learn of them (see `gossip_core::gossip::membership`).
     fn view(&self, place: usize) -> Option<Value> {
         let talk = self.machines[place].process.as_ref()?.talk.as_ref()?;

@@ -71,8 +71,8 @@ impl World {
         self.queue.after(planned.lasts, Event::FaultEnd(number));
     }
 
-    /// Coverage counts effects. Most faults are therefore counted later, when a message is dropped or a sync is
-    /// delayed. This counts those that take effect immediately.
+    /// Coverage counts only faults that had an effect. Most faults are therefore counted later, when a message is dropped or a
+    /// sync is delayed. This counts those that take effect immediately.
     fn mark_fault(&mut self, fault: Fault) {
         let is_immediate =
             matches!(fault, Fault::Crash | Fault::KillAll | Fault::NodeRate | Fault::WorkerRate | Fault::WildRate);
@@ -130,7 +130,7 @@ impl World {
         is_running
     }
 
-    /// Whether a majority keeps its data if this node loses its own.
+    /// Whether a majority keeps its data if this node loses its data.
     pub(super) fn may_lose(&self, place: usize) -> bool {
         let any_damaged = self.machines.iter().any(|m| m.disk.is_damaged() || m.retired || m.set_back);
         // A node may not have applied the entry that adds the newest voter yet, or may lose it in a crash. In that node's view,

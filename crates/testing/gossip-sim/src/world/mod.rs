@@ -208,13 +208,13 @@ pub struct World {
     skipped: BTreeSet<Step>,
     /// Steps in which an operation began.
     pub begun: Vec<Step>,
-    /// The nodes' own state is not checked.
+    /// Whether to skip the checks of the nodes' internal state.
     blind: bool,
     replacement: Option<Replacement>,
     /// The nodes whose disks were rolled back.
     rolled_back: BTreeSet<NodeId>,
     backup: Option<SnapshotRecord>,
-    /// The log index after which the last node replacement can no longer be lost in a crash.
+    /// The log index after which the most recent node replacement can no longer be lost in a crash.
     settled_at: u64,
     finish: Option<Finish>,
     /// The number of workers that have steps left.

@@ -98,7 +98,7 @@ fn skew(clock: &Clock) -> Value {
     Value::map([("rate-ppm", number(clock.rate())), ("wall-ms", Value::Int(wall_ms))])
 }
 
-/// A map whose keys are names, not keywords.
+/// A map whose keys are strings, not keywords.
 fn named<'a>(pairs: impl IntoIterator<Item = (&'a str, Value)>) -> Value {
     let mut map = gossip_check::history::Map::new();
     for (name, value) in pairs {

@@ -85,7 +85,7 @@ pub(super) struct Machine {
     pub(super) process: Option<Process>,
     /// The number of processes started on this machine.
     pub(super) generation: u32,
-    /// The installed build, identified by the highest cluster level that it supports.
+    /// The installed build, identified by the highest cluster level (format version) that it supports.
     pub(super) build: Known,
     /// The node must rejoin before it is started again.
     pub(super) retired: bool,

@@ -103,10 +103,10 @@ impl World {
         self.queue.after(SUPERVISOR, Event::Start { place });
     }
 
-    /// The core reports a fatal error. That is a violation, unless the disk returned wrong data.
+    /// Handles a fatal error from the core. That is a violation, unless the disk returned wrong data.
     pub(super) fn fatal(&mut self, place: usize, line: &str) {
         if self.machines[place].set_back {
-            // A leader that stayed up remembers which entries this node had acknowledged, so the node detects its
+            // A leader that stayed up tracks which entries this node had acknowledged, so the node detects its
             // rollback.
             return self.notice_set_back(place);
         }

@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    /// All writes up to this ticket count as durable.
+    /// Marks all writes up to this ticket as durable.
     fn persisted(&mut self, place: usize, ticket: u64) {
         let Some(process) = &mut self.machines[place].process else { return };
         process.outbox.set_durable(Ticket(ticket));
@@ -290,7 +290,7 @@ impl World {
         }
     }
 
-    /// A request reaches a machine.
+    /// Handles a request that arrives at a machine.
     pub(super) fn request(&mut self, place: usize, caller: Caller, ask: Request, timeout: Nanos) {
         self.tokens += 1;
         let token = Token(self.tokens);

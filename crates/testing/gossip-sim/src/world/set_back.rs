@@ -33,7 +33,7 @@ impl World {
         }
     }
 
-    /// Kills all nodes, and rolls one node's disk back. The fault waits until the others can detect it, and until
+    /// Kills all nodes, and rolls one node's disk back. The fault waits until the other nodes can detect it, and until
     /// another node lacks an entry that this one helped to commit.
     pub(super) fn set_back(&mut self, number: usize, place: usize) -> bool {
         let took_effect = self.set_back_now(place);
@@ -93,7 +93,7 @@ impl World {
         false
     }
 
-    /// Stops a node that has learned of its rollback, and replaces it.
+    /// Stops a node that has detected that its disk was rolled back, and replaces it.
     pub(super) fn notice_set_back(&mut self, place: usize) {
         self.trace
             .line(self.queue.now(), || format!("n{} detects that its disk was rolled back, and stops", place + 1));

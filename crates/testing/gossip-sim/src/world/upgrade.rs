@@ -1,6 +1,6 @@
 //! A rolling upgrade under load. One node may be rolled back first.
 //!
-//! A build is represented by the highest [level](gossip_core::level) that it supports.
+//! A build is represented by the highest [cluster level](gossip_core::level) (format version) that it supports.
 
 use gossip_core::consensus::Input;
 use gossip_core::level::Level as ClusterLevel;

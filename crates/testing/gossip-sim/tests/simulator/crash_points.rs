@@ -1,4 +1,4 @@
-//! The real storage code, interrupted at every file operation of a short scenario that reaches all its paths.
+//! Interrupts the real storage code at every file operation of a short scenario that covers all its code paths.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ fn compact(index: u64, term: u64) -> Step {
     Step::Write(Box::new(Persist { snapshot, keeps_log: true, compact_to: Some(index), ..Persist::default() }))
 }
 
-/// Appends, truncations and snapshots before and after the move to the journal, whose segments are created and removed.
+/// Appends, truncations and snapshots before and after the migration to the journal, including segment creation and removal.
 fn scenario() -> Vec<Step> {
     let install = Persist { snapshot: Some(snapshot(30, 4)), ..Persist::default() };
     let mut steps = vec![Step::Found, append(2..=4, 1), append(4..=5, 2), compact(3, 1), Step::RaiseLevel];
@@ -166,7 +166,7 @@ fn a_power_loss_at_any_operation_loses_nothing_acknowledged() {
     });
 }
 
-/// The second process finds the unsynced writes of the first in the cache.
+/// The second process finds the unsynced writes of the first process in the cache.
 #[test]
 fn a_kill_at_any_operation_and_a_power_loss_during_recovery_lose_nothing_acknowledged() {
     let steps = scenario();

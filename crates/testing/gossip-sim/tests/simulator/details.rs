@@ -7,7 +7,7 @@ use gossip_core::consensus::StateMachine;
 use gossip_core::coordination::answer::{RunSummary, ShardCounts};
 use gossip_core::coordination::*;
 
-/// A run as reads return it.
+/// A run as returned by reads.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Records {
     pub(crate) summary: RunSummary,

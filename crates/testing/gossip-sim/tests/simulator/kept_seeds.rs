@@ -25,7 +25,8 @@ const KEPT: [Row; 4] = [
 
 fn play(seed: u64, level: Level, planted: Planted) -> Outcome {
     let mut plan = Plan::new(seed, level, Length::Normal);
-    // These seeds were found before cluster levels existed, and do not reach the bug under a later level's rules.
+    // These seeds were found before cluster levels existed, and do not reach the bug under the rules of a later cluster level
+    // (format version).
     plan.builds = Some(Builds::Old);
     plan.cut.kinds = FaultSet::of(&Fault::INDEPENDENT);
     plan.planted = planted;

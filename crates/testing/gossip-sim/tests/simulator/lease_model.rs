@@ -101,7 +101,7 @@ impl State {
         self.workers[worker].lease.is_some_and(|(_, _, until)| self.own_clock(worker) < until)
     }
 
-    /// Stamps a log entry with the leader's clock.
+    /// Timestamps a log entry with the leader's clock.
     fn apply(&mut self, design: Design) -> u8 {
         let clock = (self.now as i8 + self.ahead) as u8;
         let stamp = if design.continues_clock { clock.max(self.shard.stamp) } else { clock };

@@ -46,7 +46,7 @@ const ALL: &[Row] = &[
     (M::FailedRunReadsCancelled, NoFaults, &["S3"]),
     (M::EndedRunForgotten, NoFaults, &["S8"]),
     (M::HolderCountsFromAnswer, CommonFaults, &["S1"]),
-    // A stale listing can also hide a shard from the operator who finishes the run.
+    // A stale listing can also omit a shard that the operator needs to finish the run.
     (M::StaleRead, CommonFaults, &["L", "S3", "S6", "S7", "S8"]),
     (M::SnapshotWithoutOpLog, CommonFaults, &["applied-prefix"]),
     (M::LeaseClockRestarts, CommonFaults, &["S1", "lease-clock"]),
@@ -65,19 +65,19 @@ const ALL: &[Row] = &[
     // Lost entries can also keep a run from finishing.
     (M::SetBackUnnoticed, AllFaults, &["S6", "applied-prefix", "leader-per-term", "log-matching", "stopped", "panic"]),
     (M::GossipOwnFactsOnly, CommonFaults, &["G1"]),
-    // A node that accepted an older fact may forward it. Its peers reject that message, which fails a simulator
+    // A node that accepted an outdated metadata entry may forward it. Its peers reject that message, which fails a simulator
     // assertion.
     (M::OlderFactOverwrites, CommonFaults, &["G1", "panic"]),
 ];
 
-/// With the history checker alone. It reports the first response that differs from the model, which may be a side
-/// effect of the bug. These bugs are excluded:
+/// The bugs that the history checker must catch on its own. It reports the first response that differs from the model, which may
+/// be a side effect of the bug. These bugs are excluded:
 ///
 /// * `ack-before-sync`, `recovery-sees-a-hole`, `vote-not-persisted` and `checksum-unchecked` stop the core or make
 ///   replicas diverge long before a worker notices.
 /// * `empty-learner-votes` and `set-back-unnoticed` are only visible if a second node is lost at the same moment.
 /// * `restore-keeps-fences`: the simulated workers never use the restored cluster.
-/// * `lease-length-unchecked` and `command-before-level`: histories record neither malformed requests nor the level.
+/// * `lease-length-unchecked` and `command-before-level`: histories record neither malformed requests nor the cluster level.
 const BLIND: &[Row] = &[
     (M::FenceNotRaisedOnTakeover, NoFaults, &["S2"]),
     (M::FenceUnchecked, NoFaults, &["L", "S1", "S2"]),

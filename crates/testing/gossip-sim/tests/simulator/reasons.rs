@@ -1,4 +1,4 @@
-//! Checks that coverage takes its error reasons from the error table.
+//! Checks that coverage derives its error reasons from the error table.
 
 use gossip_sim::faults::options::Level;
 use gossip_sim::reach::{Coverage, RunCoverage};

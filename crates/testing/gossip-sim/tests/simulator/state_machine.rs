@@ -28,7 +28,7 @@ struct Step {
     /// Selects one of the existing shards.
     shard: prop::sample::Index,
     worker: &'static str,
-    /// Uses the lease under the name of `worker` instead of its holder's name.
+    /// Uses the lease as `worker` rather than as its holder.
     wrong_worker: bool,
     /// An offset from the current fence.
     fence: i64,
@@ -304,7 +304,7 @@ fn run_history(steps: &[Step]) -> OutcomeCounts {
     let mut pair = Pair { state: State::new(QUOTAS, Planted::NONE), model, answers: BTreeMap::new() };
     let mut used: Vec<Command> = Vec::new();
     let mut now = 0;
-    // The first half runs at cluster level 0, the second at the newest level.
+    // The first half runs at cluster level 0, the second at the newest cluster level (format version).
     let raised = steps.len() as u64 / 2;
     for (index, step) in (1..).zip(steps) {
         if index == raised {
@@ -378,7 +378,7 @@ fn the_generator_covers_every_operation_and_every_rejection() {
     for op in leased.into_iter().chain(others).chain(["acquire", "claim", "unpark", "skip", "set-run-limit"]) {
         assert!(times(op, "OK") >= 20, "{op} hardly ever succeeded: {outcomes:#?}");
     }
-    // The generator makes no malformed commands.
+    // The generator produces no malformed commands.
     for reason in refusals().iter().map(Rejection::reason).filter(|reason| *reason != "INVALID_ARGUMENT") {
         assert!(outcomes.keys().any(|(_, r)| *r == reason), "{reason} never occurred: {outcomes:#?}");
     }

@@ -1,4 +1,4 @@
-//! A short sweep of each level finds no violation, and has the expected coverage.
+//! A short sweep at each fault level finds no violation, and has the expected coverage.
 
 use gossip_sim::faults::Fault;
 use gossip_sim::faults::options::Level;

@@ -28,7 +28,7 @@ mod mutants {
     use super::*;
 
     /// The first safety rule that the bug violates. The bug may also keep a run from finishing, for example when the nodes'
-    /// cluster levels diverge.
+    /// cluster levels (format versions) diverge.
     fn caught(mutant: Mutant, level: Level, builds: Builds) -> Option<Rule> {
         (1..=200).find_map(|seed| {
             let mut plan = Plan::new(seed, level, Length::Normal);
@@ -52,7 +52,7 @@ mod mutants {
 
     #[test]
     fn a_claim_in_the_wrong_order_is_caught() {
-        // The claim gets a shard other than the one that has waited longest.
+        // The claim is granted a shard other than the one that has waited longest.
         assert_eq!(caught(Mutant::ClaimsIgnoreTurns, Level::NoFaults, Builds::New), Some(Rule::S4));
     }
 }

@@ -1,7 +1,7 @@
-//! Which nodes reach each other, and since when.
+//! Tracks which nodes are mutually reachable, and since when.
 //!
-//! Two nodes reach each other if messages can pass both ways, directly or through running nodes. After a fault ends, the nodes
-//! that it separated get twice the time bound, so that they can start and reconnect.
+//! Two nodes are mutually reachable if messages can pass both ways, directly or through running nodes. After a fault ends, the
+//! nodes that it separated get twice the time bound, so that they can start and reconnect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,7 @@ impl<'a> Reachability<'a> {
         reach
     }
 
-    /// Applies a step of the nemesis.
+    /// Applies a nemesis op.
     pub(super) fn take(&mut self, op: &'a Op) {
         if self.healthy_since.is_some_and(|since| op.time - since > self.bounds.healthy) {
             self.joining.clear();
@@ -152,7 +152,7 @@ impl<'a> Reachability<'a> {
         reached.contains(b)
     }
 
-    /// The time from which `reader` must receive the facts of `owner`. `None` if they do not reach each other.
+    /// The time from which `reader` must receive `owner`'s metadata. `None` if the two nodes are partitioned.
     pub(super) fn since(&self, owner: &Name<'a>, reader: &Name<'a>) -> Option<i64> {
         self.since.get(&(owner.clone(), reader.clone())).copied()
     }
@@ -162,11 +162,11 @@ impl<'a> Reachability<'a> {
         self.started.get(node).copied().unwrap_or(i64::MIN)
     }
 
-    /// The time bound for a fact that was published at `published` and could propagate from time `from`.
+    /// The time bound for a metadata entry that was published at `published` and could propagate from time `from`.
     pub(super) fn bound(&self, published: i64, from: i64) -> i64 {
         let Bounds { healthy, degraded } = self.bounds;
         let was_healthy = self.healthy_since.is_some_and(|since| since <= from);
-        // The time to reconnect counts towards the longer bound. Added together, they would be longer than most faults.
+        // The time to reconnect counts towards the longer bound. The sum of both would exceed the duration of most faults.
         let reconnecting = from.saturating_sub(published).min(healthy);
         degraded.filter(|_| !was_healthy).map_or(healthy, |degraded| healthy.max(degraded - reconnecting))
     }

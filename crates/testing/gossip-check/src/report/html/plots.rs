@@ -62,7 +62,7 @@ pub(super) fn rate(calls: &[Call<'_>], faults: &[Fault]) -> Option<String> {
     svg(|area| draw_rate(area, &points, span, faults))
 }
 
-/// Returns `None` if drawing fails. The page then shows a text instead.
+/// Returns `None` if drawing fails. The page then shows a message instead.
 fn svg(draw: impl for<'a> FnOnce(&Area<'a>) -> Result<(), DrawError<'a>>) -> Option<String> {
     let mut text = String::new();
     {

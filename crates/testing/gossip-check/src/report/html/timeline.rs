@@ -247,7 +247,7 @@ impl Scale {
 }
 
 /// Maps the lease clock to real time. Each grant's response gives one point, and times between points are interpolated.
-/// The mapping keeps order, so leases that overlap on the lease clock overlap on the page.
+/// The mapping is monotonic, so leases that overlap on the lease clock overlap on the page.
 struct LeaseClock {
     /// Milliseconds of the lease clock and seconds of real time, both ascending.
     known: Vec<(i64, f64)>,

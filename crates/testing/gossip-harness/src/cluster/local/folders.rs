@@ -1,4 +1,4 @@
-//! Operations on a node's data folder: a restore, a change of build, power loss, and damage.
+//! Operations on a node's data folder: a restore, switching builds, power loss, and damage.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -13,7 +13,7 @@ use crate::logs;
 use crate::power_loss::Disk;
 use crate::schedule::Damage;
 
-/// How long a node with a damaged disk gets to exit or to serve.
+/// How long a node with a damaged disk may take to exit or to start serving.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The exit code of a node that detects a damaged disk.
 const DAMAGED: i32 = 3;
@@ -30,7 +30,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The state that `gossip-worker export` finds in a data folder, if it finds any.
+    /// The state that `gossip-worker export` reads from a data folder, if any.
     async fn export(&self, data: &Path) -> Result<Option<Vec<u8>>> {
         let mut command = Command::new(&self.plan.binary);
         command.arg("export").arg("--data").arg(data).arg("-").stdin(Stdio::null()).kill_on_drop(true);

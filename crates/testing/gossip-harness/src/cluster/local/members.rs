@@ -62,7 +62,7 @@ impl Cluster {
         self.change(number, false, limit).await.with_context(|| format!("removing {}", self.nodes[number].name))?;
         let node = &mut self.nodes[number];
         if node.process.is_up() && node.process.terminate(Duration::from_secs(5)).await.is_err() {
-            // The kill fails only if the node has just stopped by itself.
+            // The kill fails only if the node has just exited on its own.
             let _ = node.process.kill().await;
         }
         let _ = node.process.take_death();
@@ -79,7 +79,7 @@ impl Cluster {
     /// Adds the removed nodes again, without their data, and returns them.
     ///
     /// # Errors
-    /// The group did not make a change within `limit`.
+    /// The group did not commit a membership change within `limit`.
     pub async fn grow(&mut self, limit: Duration) -> Result<Vec<usize>> {
         let out: Vec<usize> = (0..self.nodes.len()).filter(|&number| self.nodes[number].is_out()).collect();
         for &number in &out {

@@ -66,7 +66,7 @@ async fn sessions_at(address: &str, wanted: usize) -> (Vec<Option<u64>>, Vec<Op>
 #[tokio::test]
 async fn sessions_follow_the_plan_whatever_their_results() {
     const WANTED: usize = 24;
-    // One server refuses connections and the other never responds, which gives definite and indefinite errors.
+    // One server refuses connections and the other never responds, which produces definite and indefinite errors.
     let refusing = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (refused, history) = sessions_at(&refusing, WANTED).await;

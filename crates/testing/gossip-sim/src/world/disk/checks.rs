@@ -10,10 +10,10 @@ use crate::invariants::{Checked, Rule, Violation, ensure};
 use crate::reach::RunCoverage;
 
 impl Disk {
-    /// Checks a power loss if the last batch removed entries. Doing so after every batch would be too slow.
+    /// Checks recovery from a power loss if the last batch removed entries. Doing so after every batch would be too slow.
     ///
     /// # Errors
-    /// The node would not start, or would recover other data than it wrote.
+    /// The node would not start, or would recover different data from what it wrote.
     pub fn check_after_sync(&mut self) -> Checked {
         if std::mem::take(&mut self.removed_entries) && !self.damaged {
             self.check_power_loss()?;
@@ -21,7 +21,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Checks a power loss, and then damage if the run has that kind of fault.
+    /// Checks recovery from a power loss, and then from corruption if that fault is enabled.
     ///
     /// # Errors
     /// As for [`Disk::check_after_sync`], or the node would accept damaged data.

@@ -244,7 +244,7 @@ impl Worker {
         Cursor { key: key(at), token: Vec::new() }
     }
 
-    /// One to three split points after the cursor.
+    /// Between one and three split points after the cursor.
     fn cuts(&mut self, held: &Lease) -> Vec<Box<[u8]>> {
         let (from, end) = self.rest(held);
         let count = self.rng.within(1, 3);

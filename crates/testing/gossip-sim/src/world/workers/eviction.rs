@@ -24,7 +24,7 @@ const MAX_ATTEMPTS: u32 = 12;
 const LEASE_MS: u64 = 10_000;
 /// The number of successive leases with large cursors. The op log has room for four.
 const LARGE: usize = 8;
-/// Slack for unanswered writes of other workers, which a history checker cannot count exactly.
+/// Slack for unanswered writes from other workers, which a history checker cannot count exactly.
 const SLACK: usize = 16;
 
 /// The progress of an evicting worker.

@@ -20,7 +20,7 @@ const SENT: usize = 8;
 /// The maximum number of shards in the directory.
 const KNOWN: usize = 64;
 
-/// The runs and shards that all workers know.
+/// The runs and shards known to all workers.
 #[derive(Debug)]
 pub(in crate::world) struct Directory {
     pub(super) runs: Vec<RunId>,
@@ -70,7 +70,7 @@ fn believed(lease_ms: u64) -> Duration {
 }
 
 impl Worker {
-    /// Handles a write under a lease that was rejected or lost.
+    /// Handles a rejected or unanswered write under a lease.
     pub(super) fn lost(&mut self, command: &Command, failure: Failure, definite: bool) {
         let Some(token) = command.op.lease() else { return };
         let over = ["FENCE_MISMATCH", "LEASE_EXPIRED", "NOT_OWNER", "SHARD_TERMINAL", "SHARD_PARKED", "RUN_ENDED"];
@@ -80,8 +80,8 @@ impl Worker {
         }
     }
 
-    /// Retries a failed creation of a run, or the workers would have nothing to do. The retry does not count as a step, because
-    /// without a leader the worker would soon use up all its steps.
+    /// Retries a failed creation of a run; otherwise the workers would have nothing to do. The retry does not count as a step,
+    /// because without a leader the worker would soon use up all its steps.
     pub(super) fn retry_creation(&mut self, command: &Command, failure: Failure) {
         let creation = matches!(command.op, Op::CreateRun { .. } | Op::RegisterShards { .. } | Op::StartRun);
         let there = ["RUN_EXISTS", "RUN_NOT_OPEN", "RUN_ENDED", "OP_ID_CONFLICT"].contains(&failure.reason);
@@ -124,7 +124,7 @@ impl World {
     /// Handles a success. Returns the real time until which the worker relies on the granted lease.
     pub(super) fn learn(&mut self, place: usize, command: &Command, answer: &Answer, first: Time) -> Nanos {
         if self.workers[place].scanner.is_some() && !is_recorded_run(&command.run) {
-            // Other workers must not learn of a scan's shards, which only scanners use.
+            // Other workers must not discover a scan's shards, which only scanners use.
             return 0;
         }
         let now = self.queue.now();

@@ -1,4 +1,4 @@
-//! The workers: clients that take leases, do the work under them, and misbehave in every way that a client may.
+//! The workers: clients that acquire leases, do work while holding them, and misbehave in every way that a client may.
 //!
 //! A worker has one operation in progress at a time. It sends the operation to the presumed leader, follows redirects, and
 //! retries with the same op id after a lost response. An operation is indefinite if any of its attempts was.
@@ -150,7 +150,7 @@ struct Call {
     attempt: u64,
     tries: u32,
     indefinite: bool,
-    /// In the second half of a run's read, the status from the first half and its log index.
+    /// While a `read-run` op lists the shards: the run status that it read first, and its log index.
     status: Option<(RunStatus, u64)>,
 }
 
@@ -235,13 +235,13 @@ fn tenant_of(run: &RunId) -> TenantId {
     TenantId::parse("tenant", name).expect("a valid name")
 }
 
-/// A read as the tenant of the recorded runs.
+/// A query on behalf of the tenant that owns the recorded runs.
 pub(super) fn ask_of(query: Query) -> TenantQuery {
     TenantQuery { tenant: TenantId::parse("tenant", "main").expect("a valid name"), query }
 }
 
 impl World {
-    /// The worker takes its next step.
+    /// Runs the worker's next step.
     pub(super) fn step(&mut self, place: usize) {
         let now = self.queue.now();
         let scans = self.is_scanner(place);

@@ -1,6 +1,6 @@
 //! Handles and records the results of reads.
 //!
-//! A read of a run gets its status and then its shards, and is recorded as one operation. In that order, an ended run's
+//! A `read-run` op reads the run's status and then its shards, and is recorded as one operation. In that order, an ended run's
 //! shards must have ended too.
 
 use gossip_core::coordination::limits::MAX_PAGE;

@@ -29,7 +29,7 @@ use crate::rng::{Rng, Subject};
 use crate::world::World;
 use crate::world::queue::MILLI;
 
-/// The number of workers that scan. They are the first ones.
+/// The number of workers that act as scanners. They have the lowest indices.
 const SCANNERS: usize = 3;
 /// The probability of each kind of fault before a step, in ppm.
 const FAULT_PPM: u32 = 30_000;

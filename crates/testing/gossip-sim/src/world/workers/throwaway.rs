@@ -2,7 +2,7 @@
 //! shards meanwhile, and their calls arrive late.
 //!
 //! Each run has a unique name, and continues only if every attempt to create it was answered. A duplicate request that arrived
-//! after the deletion would create a second run of that name, and make the history ambiguous.
+//! after the deletion would create a second run with that name, and make the history ambiguous.
 
 use std::collections::VecDeque;
 
@@ -77,7 +77,7 @@ impl Worker {
         !is_creation(command)
     }
 
-    /// Queues the completion of a granted shard, if its throwaway run is to be completed.
+    /// Queues the completion of a granted shard, if its throwaway run should be completed.
     pub(super) fn finish_shard(&mut self, run: &RunId, lease: &LeaseRef) {
         let next = self.intents.front().filter(|next| next.run == *run);
         if next.is_some_and(|next| matches!(next.op, Op::Acquire { .. } | Op::CompleteRun)) {

@@ -15,7 +15,7 @@ use gossip_scan::item::{Item, Key};
 use super::super::learn::key;
 use crate::rng::Rng;
 
-/// The files are numbered from 1 to this.
+/// The files are numbered from 1 to this value.
 pub(super) const FILES: u32 = 60;
 
 /// The result of one step of the scan.
