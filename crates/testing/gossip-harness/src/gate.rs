@@ -65,6 +65,6 @@ mod tests {
         assert!(standing.await.unwrap());
         assert!(!gate.pass(1).await);
         gate.stop(&[2]);
-        assert_eq!(gate.open(), BTreeSet::new(), "it never came by");
+        assert_eq!(gate.open(), BTreeSet::new(), "the worker never reached the barrier");
     }
 }

@@ -159,7 +159,7 @@ mod tests {
         assert!(says(&path, 0, &["clock control"]).unwrap());
         assert!(!says(&path, 14, &["clock control"]).unwrap());
         assert!(!says(&path, 0, &["clock control", "rate 2"]).unwrap(), "not in one line");
-        assert!(!says(&path, 99, &["clock control"]).unwrap(), "a place behind the end");
+        assert!(!says(&path, 99, &["clock control"]).unwrap(), "an offset past the end");
         assert!(says(&folder.path().join("n2.log"), 0, &[""]).is_err());
     }
 

@@ -109,7 +109,7 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
         "the database drops corrupt records before our checksums are verified (`checksum-unchecked`): this nemesis checks that \
          a node detects the loss of acknowledged writes",
     ),
-    (Nemesis::Combined, "each of its faults has its own planted bug; this nemesis looks for unknown ones"),
+    (Nemesis::Combined, "each of its faults has its own planted bug; this nemesis looks for unknown bugs"),
 ];
 
 /// Whether a bug is planted in the nodes, and not in the scanner or `gossipctl`.

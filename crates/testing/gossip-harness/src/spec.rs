@@ -174,7 +174,7 @@ impl Spec {
         }
         if let Some(replay) = self.replay.as_ref().filter(|replay| !replay.schedule.is_of(self.nemesis)) {
             let own = replay.schedule.nemesis().name();
-            return Err(format!("--nemesis {nemesis}: the faults of --schedule are {own}; omit --nemesis"));
+            return Err(format!("--nemesis {nemesis}: the faults in --schedule are {own}; omit --nemesis"));
         }
         if self.nemesis.parts().contains(&Nemesis::Upgrade) != self.old_bin.is_some() {
             return Err(format!("--nemesis {nemesis}: upgrade and --old-bin must be used together"));

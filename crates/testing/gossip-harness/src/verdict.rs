@@ -103,7 +103,7 @@ impl Criteria<'_> {
         }
         diagnostics
             .notes
-            .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} without effect"));
+            .push(format!("schedule: {executed} of {planned} steps executed, {ineffective} had no effect"));
         // Earlier releases deliberately skipped the last steps of most runs.
         let required = if self.conditions.rules >= 2 { planned } else { planned.div_ceil(2) };
         if executed < required {

@@ -33,15 +33,15 @@ fn dependencies() -> BTreeMap<String, Vec<String>> {
 #[test]
 fn the_dependency_rules_hold() {
     let all = dependencies();
-    assert!(all.len() >= 7, "cargo metadata names only {:?}", all.keys());
+    assert!(all.len() >= 7, "cargo metadata lists only {:?}", all.keys());
     let ours =
         |of: &str| -> Vec<&str> { all[of].iter().map(String::as_str).filter(|d| all.contains_key(*d)).collect() };
 
-    assert_eq!(ours("gossip-core"), Vec::<&str>::new(), "the core depends on no crate of ours");
-    assert_eq!(ours("gossip-check"), Vec::<&str>::new(), "the judge shares no code with the service");
+    assert_eq!(ours("gossip-core"), Vec::<&str>::new(), "the core depends on no workspace crate");
+    assert_eq!(ours("gossip-check"), Vec::<&str>::new(), "the checker shares no code with the service");
     assert!(!ours("gossip-sim").contains(&"gossip-worker"), "the simulator and the service do not link each other");
     assert!(!ours("gossip-worker").contains(&"gossip-sim"), "the simulator and the service do not link each other");
-    assert!(!ours("gossip-worker").contains(&"gossip-check"), "the service does not link its judge");
+    assert!(!ours("gossip-worker").contains(&"gossip-check"), "the service does not link the checker");
     assert!(!ours("gossip-client").contains(&"gossip-core"), "users of the client do not link the state machine");
     for light in ["gossip-ctl", "gossip-common"] {
         for heavy in ["gossip-core", "gossip-worker", "raft", "sled"] {
@@ -185,7 +185,7 @@ fn the_core_uses_no_clock_io_or_hash_order() {
         let text = fs::read_to_string(file).expect("source is text");
         for (number, line) in text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with("//")) {
             let hit = banned.iter().find(|word| line.contains(*word));
-            assert!(hit.is_none(), "{}:{}: {:?} has no place in the core", file.display(), number + 1, hit);
+            assert!(hit.is_none(), "{}:{}: {:?} is not allowed in the core", file.display(), number + 1, hit);
         }
     }
 }

@@ -43,7 +43,7 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         let output = verify(arguments, store.path());
         assert_eq!(output.status.code(), Some(254), "{arguments:?}: {}", stderr(&output));
         assert!(stderr(&output).contains(word), "{arguments:?}: {}", stderr(&output));
-        assert!(is_empty(store.path()), "{arguments:?} left something behind");
+        assert!(is_empty(store.path()), "{arguments:?} left files behind");
     }
 }
 

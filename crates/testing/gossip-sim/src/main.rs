@@ -223,7 +223,7 @@ fn meta(plan: &Plan, times: u32) -> u8 {
         let repeat = run(plan);
         if (repeat.digest, &repeat.trace) != (first.digest, &first.trace) {
             let differs = first.trace.lines().zip(repeat.trace.lines()).find(|(a, b)| a != b);
-            stdout::line(format_args!("VIOLATION the same seed gave a different run: {differs:?}"));
+            stdout::line(format_args!("VIOLATION the same seed produced a different run: {differs:?}"));
             return VIOLATION;
         }
     }

@@ -107,7 +107,11 @@ mod tests {
         assert_eq!(healing(&format!(":value {{:unmended #{{:n3}}}} {failed}")), but(&["n3"]));
         assert_eq!(healing(&format!(":value {{:unmended [\"n2\" \"n3\"]}} {failed}")), None, "no majority is left");
         assert_eq!(healing(":value {:unmended [\"n3\"]} :error [:not-serving \"n2\"]"), but(&["n3"]));
-        assert_eq!(healing(":value {:unmended [\"n1\" \"n2\" \"n3\"]}"), None, "a heal that was only begun");
-        assert_eq!(healing(":value {:unmended \"n3\"}"), None, "an unreadable list could name any node");
+        assert_eq!(
+            healing(":value {:unmended [\"n1\" \"n2\" \"n3\"]}"),
+            None,
+            "the heal op started but never completed"
+        );
+        assert_eq!(healing(":value {:unmended \"n3\"}"), None, "an unreadable list could contain any node");
     }
 }

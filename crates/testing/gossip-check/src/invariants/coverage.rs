@@ -53,7 +53,7 @@ pub(crate) fn check(facts: &Facts<'_>, wanted: &[RequiredEvent]) -> (Tally, Vec<
             RequiredEvent::Success(f) => (calls(facts, f, |call| call.ok()), format!("no {f} succeeded")),
             RequiredEvent::Refusal { f, reason } => {
                 let refused = |call: &Call<'_>| call.failed() && call.reason().as_deref() == Some(reason);
-                (calls(facts, f, refused), format!("no {f} was refused as {reason}"))
+                (calls(facts, f, refused), format!("no {f} was rejected with {reason}"))
             }
             RequiredEvent::GrantAfterFaults { faults, before } => {
                 (grants_after(facts, faults, before), "no lease was granted after the last fault began".to_owned())
@@ -253,6 +253,6 @@ mod tests {
         assert!(!happened(wanted(), &(early.clone() + &nemesis("heal", 3.0) + &grant(1, 2, 4000, 6000, 4.0, 5.8))));
         assert!(happened(wanted(), &(early.clone() + &grant(1, 2, 2500, 4500, 2.5, 4.3) + &nemesis("heal", 3.0))));
         let again = early + &grant(1, 2, 2500, 4500, 2.5, 4.3) + &nemesis("kill", 3.0) + &nemesis("heal", 4.0);
-        assert!(!happened(wanted(), &again), "nothing after the last one");
+        assert!(!happened(wanted(), &again), "no grant after the last fault");
     }
 }

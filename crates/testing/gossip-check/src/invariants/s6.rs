@@ -31,7 +31,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
     for call in facts.final_reads("read-shard").chain(facts.final_reads("read-run")) {
         for (shard, record) in records(call) {
             if let Some(status) = record.get("status").and_then(Value::name).map(str::to_ascii_lowercase) {
-                let message = || format!("shard {shard} is left {status}");
+                let message = || format!("shard {shard} is still {status} at the end");
                 tally.add((!is_terminal(&status)).then(|| facts.violation(message(), [call.end()])));
             }
             seen.insert(shard);

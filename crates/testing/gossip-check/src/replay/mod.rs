@@ -43,7 +43,7 @@ fn check_answer_keys(call: &Call<'_>) -> Result<(), HistoryError> {
         op.error.is_none().then_some("error")
     };
     missing.map_or(Ok(()), |key| {
-        let message = format!("is missing in the response to :{}", call.f());
+        let message = format!("is missing from the response to :{}", call.f());
         Err(HistoryError { line: op.index + 1, index: Some(op.index), message, ..Missing(key).of(call) })
     })
 }

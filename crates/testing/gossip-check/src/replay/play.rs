@@ -219,14 +219,14 @@ fn absent(call: &Call<'_>, expected: &str) -> Checked {
     if call.reason().as_deref() == Some(expected) {
         return Ok(());
     }
-    wrong("S8", format!("its target does not exist, so the read must be refused as {expected}"))
+    wrong("S8", format!("its target does not exist, so the read must be rejected with {expected}"))
 }
 
 fn present(call: &Call<'_>) -> Checked {
     if call.ok() {
         return Ok(());
     }
-    wrong("S8", format!("a read is refused as {}, but its target exists", call.reason().unwrap_or_default()))
+    wrong("S8", format!("a read was rejected with {}, but its target exists", call.reason().unwrap_or_default()))
 }
 
 /// Compares a record with the model. The record may reveal a deadline that an unanswered call left uncertain.

@@ -58,7 +58,7 @@ pub(super) fn check_presence(facts: &Facts<'_>, found: &mut Findings) {
         let is_missed =
             |shard: &Name<'_>| if call.ok() { !listed.contains(shard) } else { call.shard().as_ref() == Some(shard) };
         if let Some((shard, since)) = known.iter().find(|(shard, since)| since.end() < call.at && is_missed(shard)) {
-            found.broken.push(Broken::new("S8", format!("shard {shard} is gone"), [since, call]));
+            found.broken.push(Broken::new("S8", format!("shard {shard} has disappeared"), [since, call]));
         }
     }
 }

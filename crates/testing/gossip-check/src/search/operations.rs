@@ -138,7 +138,7 @@ impl<'a> OpLog<'_, 'a> {
             None if is_same => Some("got a different response".to_owned()),
             None => Some("was accepted for a different request".to_owned()),
             Some(reason) if reason == "op-id-conflict" && !has_same_fields(&first.call, call) => None,
-            Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was refused as {reason}")),
+            Some(reason) => (is_same && first.call.end() < call.at).then(|| format!("was rejected with {reason}")),
         };
         found.checked(&["S5"]);
         let is_gone = first.mutation != Mutation::DeleteRun && self.facts.may_be_deleted(self.run, call.end());

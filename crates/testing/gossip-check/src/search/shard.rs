@@ -234,7 +234,7 @@ impl Model for ShardModel {
 impl ExplainMismatch for ShardModel {
     fn why_not(&self, state: &Option<State>, step: &Step, answer: Option<&Observed>) -> Option<Mismatch> {
         let (id, what) = match self.apply(state.as_ref(), step, answer).err()? {
-            StepError::Refused(why) => (broken_by(why), format!("the call must be refused as {why}")),
+            StepError::Refused(why) => (broken_by(why), format!("the call must be rejected with {why}")),
             StepError::Breaks(id, what) => (id, what.to_owned()),
         };
         let was = state.as_ref().map_or_else(|| "not yet created".to_owned(), State::describe);

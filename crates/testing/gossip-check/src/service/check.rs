@@ -77,7 +77,7 @@ impl Service {
         };
         match expected {
             Expected::Refused(why) => {
-                wrong(broken_by(why[0]), format!("the call succeeded, but must be refused as {}", why[0]))
+                wrong(broken_by(why[0]), format!("the call succeeded, but must be rejected with {}", why[0]))
             }
             Expected::Repeated(_, first) => wrong("S5", format!("the call took effect again, after entry {first}")),
             Expected::New => {
@@ -125,15 +125,15 @@ fn refused(reason: &str, expected: &Expected) -> Checked {
     match expected {
         Expected::Refused(why) if why.contains(&reason) => Ok(()),
         Expected::Refused(why) => {
-            wrong(broken_by(why[0]), format!("the call is refused as {reason}, but the reason must be {}", why[0]))
+            wrong(broken_by(why[0]), format!("the call was rejected with {reason}, but the reason must be {}", why[0]))
         }
         Expected::Repeated(_, first) => {
-            wrong("S5", format!("the call is refused as {reason}, but it succeeded at entry {first}"))
+            wrong("S5", format!("the call was rejected with {reason}, but it succeeded at entry {first}"))
         }
         Expected::New => {
             let absent = matches!(reason, "run-not-found" | "shard-not-found");
             let id = if absent { "S8" } else { "L" };
-            wrong(id, format!("the call is refused as {reason}, but must succeed"))
+            wrong(id, format!("the call was rejected with {reason}, but must succeed"))
         }
     }
 }
@@ -145,7 +145,7 @@ fn repeated(effect: u64, expected: &Expected, answer: &Value) -> Checked {
             same(&first.to_value(Value::Nil), answer)
         }
         Expected::Repeated(_, index) => {
-            wrong("S5", format!("the call took effect at entry {index}, but the response names entry {effect}"))
+            wrong("S5", format!("the call took effect at entry {index}, but the response reports entry {effect}"))
         }
         // A retried deletion counts as successful if the run no longer exists.
         Expected::Refused(why) if effect == 0 && why[0] == "run-not-found" => Ok(()),

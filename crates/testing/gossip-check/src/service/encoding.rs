@@ -17,7 +17,7 @@ impl Missing {
             line: call.invoke.index + 1,
             index: Some(call.invoke.index),
             field: Some(self.0.to_owned()),
-            message: format!("is missing in a call of :{}", call.f()),
+            message: format!("is missing from a call to :{}", call.f()),
             is_truncated: false,
             source: None,
         }

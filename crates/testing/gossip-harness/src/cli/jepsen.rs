@@ -275,7 +275,7 @@ mod tests {
             .unwrap();
         let code = judge(folder.path()).unwrap();
         let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
-        assert_eq!(code == 1, read("verdict.edn").starts_with("{:valid? false"), "the exit code tells the verdict");
+        assert_eq!(code == 1, read("verdict.edn").starts_with("{:valid? false"), "the exit code reports the verdict");
         assert!(read("report.html").contains("full-lifecycle"));
         (read("report.txt"), read("verdict.edn"), serde_json::from_str(&read(result::FILE)).unwrap())
     }

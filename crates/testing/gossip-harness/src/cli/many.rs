@@ -93,7 +93,7 @@ impl Row {
 
 /// The reasons for the run's verdict, and the first file that could not be stored.
 fn reasons(outcome: &Outcome) -> Vec<String> {
-    let unwritten = outcome.unwritten.first().map(|line| format!("not stored: {line}"));
+    let unwritten = outcome.unwritten.first().map(|line| format!("failed to save: {line}"));
     outcome.result.reasons.iter().cloned().chain(unwritten).collect()
 }
 
@@ -105,7 +105,7 @@ fn write_result(file: Option<&Path>, result: &serde_json::Value) -> Result<(), S
 
 /// A file that cannot be written does not change the verdict.
 fn warn_if_not_stored(written: Result<(), impl Display>) {
-    written.unwrap_or_else(|error| stderr::line(format_args!("gossip-verify: not stored: {error:#}")));
+    written.unwrap_or_else(|error| stderr::line(format_args!("gossip-verify: failed to save: {error:#}")));
 }
 
 fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {

@@ -188,7 +188,7 @@ fn print_outcome(outcome: &Outcome) {
     stdout::text(&outcome.report);
     stdout::line(format_args!("\nResults: {}", outcome.folder.display()));
     for line in &outcome.unwritten {
-        stderr::line(format_args!("gossip-verify: not stored: {line}"));
+        stderr::line(format_args!("gossip-verify: failed to save: {line}"));
     }
 }
 

@@ -36,11 +36,11 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
             let mut byte = [0];
             file.read_exact_at(&mut byte, offset)?;
             file.write_all_at(&[byte[0] ^ 1], offset)?;
-            format!("a bit flipped in byte {offset} of {name}")
+            format!("a bit was flipped in byte {offset} of {name}")
         }
         Damage::PartitionShape { .. } => {
             file.set_len(offset)?;
-            format!("{name} was cut from {written} to {offset} bytes")
+            format!("{name} was truncated from {written} to {offset} bytes")
         }
     };
     // Without the witness file, which records the last durable write, damage at the journal's end looks like a write

@@ -250,7 +250,7 @@ mod tests {
         assert!(process.is_up() && process.is_paused());
         process.kill().await.unwrap();
         assert!(!process.is_up() && !process.is_paused());
-        assert_eq!(process.take_death(), None, "a death that was asked for is none");
+        assert_eq!(process.take_death(), None, "a requested kill is not an unexpected exit");
     }
 
     #[tokio::test]

@@ -115,11 +115,11 @@ mod tests {
         std::fs::create_dir(&other_folder).unwrap();
         watchdog.remove_with_us(&folder.path().join("kept\nand more"));
         drop(watchdog);
-        assert!(other_folder.exists(), "the beginning of a name is another folder's");
+        assert!(other_folder.exists(), "a folder matching only a prefix must be kept");
         use std::os::unix::process::ExitStatusExt;
         assert_eq!(left.wait().unwrap().signal(), Some(9));
         assert_eq!(other.wait().unwrap().signal(), Some(9));
-        assert!(gone.try_wait().unwrap().is_none(), "a process that was taken back must live");
+        assert!(gone.try_wait().unwrap().is_none(), "an unregistered process must not be killed");
         gone.kill().unwrap();
         gone.wait().unwrap();
     }

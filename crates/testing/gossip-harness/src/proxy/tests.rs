@@ -59,7 +59,7 @@ async fn dropped_bytes_are_counted_and_the_connection_is_reset_after_healing() {
     assert!(is_silent(&mut stream).await);
     assert_eq!(link.counters().dropped.load(Ordering::Relaxed), 4);
     link.set(Rule::default());
-    assert!(round_trip(&mut stream, b"after").await.is_err(), "a stream with a hole must not go on");
+    assert!(round_trip(&mut stream, b"after").await.is_err(), "a stream that lost bytes must be reset");
     let mut fresh = TcpStream::connect(link.address()).await.unwrap();
     round_trip(&mut fresh, b"after").await.unwrap();
 }

@@ -116,9 +116,9 @@ impl<'a> Stage<'a> {
         let are_gone = !(0..spec.nodes).any(|node| self.cluster.is_running(node));
         let mut timeout = if are_gone { Duration::ZERO } else { LIVENESS };
         if let Some(why) = &unended {
-            self.diagnostics.harness.push(format!("faults could not be healed: {why}"));
+            self.diagnostics.harness.push(format!("failed to heal the faults: {why}"));
         } else if let Err(error) = nemesis.recovery(&mut self.cluster, timeout).await {
-            let problem = format!("after the faults healed: {error:#}");
+            let problem = format!("after healing the faults: {error:#}");
             progress.print(&problem);
             if error.is::<NodeEnded>() {
                 // The run has failed, and the node will not return.
@@ -138,7 +138,7 @@ impl<'a> Stage<'a> {
         let watcher = load.end(&mut self.diagnostics).await;
         // A duplicate may be delayed by 1.5 lease durations, and is then retried.
         self.diagnostics.harness.extend(shared.duplicates.end(timeout).await);
-        progress.print("finishing all shards and reading every node");
+        progress.print("finishing all shards and reading from every node");
         let closing = finish::FinalPhase { nodes: &shared.nodes, rotation: &shared.rotation, limit: timeout };
         closing.drive(&mut closers).await;
         closing.final_reads(&mut closers[0]).await;

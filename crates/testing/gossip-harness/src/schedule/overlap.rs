@@ -297,7 +297,11 @@ mod tests {
             assert_eq!(overlapping(&Planner::default().build(list, seed, SHAPE)), 0);
             let schedule = Planner { overlap: true, ..Planner::default() }.build(list, seed, SHAPE);
             assert!(overlapping(&schedule) > 10, "seed {seed}");
-            assert_eq!(schedule.beginnings().iter().flatten().count(), schedule.faults(), "each has its own end");
+            assert_eq!(
+                schedule.beginnings().iter().flatten().count(),
+                schedule.faults(),
+                "each fault has its own end step"
+            );
         }
     }
 }

@@ -150,7 +150,7 @@ impl Parser<'_> {
             ("deaf", who) => PartitionShape::Deaf(self.who(who)?),
             ("mute", who) => PartitionShape::Mute(self.who(who)?),
             ("bridge", who) => PartitionShape::Bridge(self.who(who)?),
-            _ => bail!("unknown cut {value}"),
+            _ => bail!("unknown partition shape {value}"),
         })
     }
 

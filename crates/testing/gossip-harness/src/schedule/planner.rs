@@ -142,7 +142,7 @@ mod tests {
                     assert_eq!(
                         schedule.beginnings().iter().flatten().count(),
                         schedule.faults(),
-                        "each fault has its end"
+                        "each fault has an end step"
                     );
                 }
             }

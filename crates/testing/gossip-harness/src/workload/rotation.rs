@@ -226,15 +226,15 @@ mod tests {
             assert_eq!(rotation.begin(false), ("main-0".into(), None));
         }
         let (run, rotate) = rotation.begin(false);
-        let rotate = rotate.expect("the fourth session moves on");
+        let rotate = rotate.expect("the fourth session rotates the run");
         assert_eq!((run.as_str(), &rotate.end, &rotate.open), ("main-0", &None, &("main-1".into(), 5)));
-        assert_eq!(rotation.begin(false), ("main-0".into(), None), "others do not wait");
+        assert_eq!(rotation.begin(false), ("main-0".into(), None), "other sessions do not wait");
         rotation.moved(&rotate, false);
         let (run, again) = rotation.begin(false);
         assert_eq!((run.as_str(), &again.as_ref().unwrap().open.0[..]), ("main-0", "main-2"));
         rotation.moved(&again.unwrap(), true);
         assert_eq!(rotation.begin(false), ("main-2".into(), None));
-        assert_eq!(rotation.runs(), ["main-0", "main-1", "main-2", "side-0"], "one that may exist must be read");
+        assert_eq!(rotation.runs(), ["main-0", "main-1", "main-2", "side-0"], "a run that may exist must be read");
     }
 
     #[test]

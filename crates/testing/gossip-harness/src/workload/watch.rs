@@ -160,12 +160,12 @@ mod tests {
         assert!(watcher.is_settled(&[Some(now()), Some(now())]));
         assert!(!watcher.is_settled(&[Some(now()), None]), "a view is missing");
         let old = vec![member("n1", &[("applied", "39"), ("leader", "2@7")])];
-        assert!(!watcher.is_settled(&[Some(old.clone()), Some(old)]), "both lack what was published");
+        assert!(!watcher.is_settled(&[Some(old.clone()), Some(old)]), "both views lack the published version");
         let other = vec![member("n1", &[("applied", "41"), ("leader", "2@6")])];
-        assert!(!watcher.is_settled(&[Some(now()), Some(other)]), "they differ");
+        assert!(!watcher.is_settled(&[Some(now()), Some(other)]), "the views differ");
         let mut dead = now();
         dead[0].health = Health::Dead.into();
-        assert!(!watcher.is_settled(&[Some(now()), Some(dead)]), "they differ in who is alive");
+        assert!(!watcher.is_settled(&[Some(now()), Some(dead)]), "the views disagree on which nodes are alive");
     }
 
     #[test]

@@ -205,14 +205,14 @@ impl Ledger {
 impl Record {
     fn compare(&self, previous: u64, index: u64, stamp: Stamp, command: &Command, answer: &Outcome) -> Checked {
         ensure(self.previous == previous, Rule::AppliedPrefix, || {
-            format!("before index {index} one node applied {}, another one {previous}", self.previous)
+            format!("before index {index} one node applied {}, but another node applied {previous}", self.previous)
         })?;
         let same = self.stamp == stamp && self.command == *command;
         ensure(same, Rule::AppliedPrefix, || {
-            format!("at index {index} one node applied {:?}, another one {command:?}", self.command)
+            format!("at index {index} one node applied {:?}, but another node applied {command:?}", self.command)
         })?;
         ensure(self.answer == *answer, Rule::AppliedPrefix, || {
-            format!("index {index} {command:?} was answered {:?}, by another node {answer:?}", self.answer)
+            format!("at index {index}, {command:?} returned {:?}, but {answer:?} on another node", self.answer)
         })
     }
 }

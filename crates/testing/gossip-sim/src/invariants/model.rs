@@ -117,7 +117,7 @@ impl Model {
         self.now = stamp;
         let needs_level_2 = matches!(command.op, Op::SetRunLimit { .. } | Op::Skip { .. });
         ensure(self.level >= 2 || !needs_level_2, Rule::State, || {
-            format!("{command:?} is in the log at level {}, where older nodes cannot decode it", self.level)
+            format!("{command:?} is in the log at cluster level {}, where older nodes cannot decode it", self.level)
         })?;
         self.note(index, command, answer, effect);
         let request = convert::request(command);
@@ -188,7 +188,7 @@ impl Model {
         let shard = self.service.run(tenant, run).and_then(|run| run.shards.get(name.as_str()));
         match (state.read(&TenantQuery { tenant: command.tenant.clone(), query }), shard) {
             (Ok(View::Shard(view)), Some(shard)) => agree(shard, &view),
-            (view, shard) => Err(Violation::new(Rule::State, format!("{name} is {view:?}, it should be {shard:?}"))),
+            (view, shard) => Err(Violation::new(Rule::State, format!("{name} is {view:?}, but should be {shard:?}"))),
         }
     }
 
@@ -254,7 +254,7 @@ fn agree(expected: &service::Shard, view: &ShardView) -> Checked {
     }
     let name = view.shard.as_str();
     service::same(&service::record(name, expected), &service::record(name, &seen)).map_err(|why| broken(why, name))?;
-    Err(Violation::new(Rule::State, format!("{name} should be {expected:?}, is {seen:?}")))
+    Err(Violation::new(Rule::State, format!("{name} should be {expected:?}, but is {seen:?}")))
 }
 
 /// Checks the validation of a request before it enters the log.
@@ -265,6 +265,6 @@ pub fn check_validation(command: &Command, refused: Option<&Rejection>) -> Check
     let expected = convert::request(command).mutation.malformed();
     let right = refused.map_or(expected.is_empty(), |why| expected.contains(&&*convert::in_history(why.reason())));
     ensure(right, Rule::State, || {
-        format!("validation of {command:?} gave {refused:?}, but the model expects {expected:?}")
+        format!("validation of {command:?} returned {refused:?}, but the model expects {expected:?}")
     })
 }

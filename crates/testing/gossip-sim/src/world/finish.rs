@@ -100,7 +100,7 @@ impl World {
                 None => format!("{}: down", m.name),
             })
             .collect();
-        format!("the run does not finish: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
+        format!("the run did not finish: {}; {}", stage.unwrap_or_default(), nodes.join("; "))
     }
 
     /// Starts the operator's next operation.

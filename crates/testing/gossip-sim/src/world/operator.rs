@@ -120,7 +120,7 @@ impl World {
         machine.build = last;
         self.set_stage(Stage::Joins);
         self.nemesis("shrink", place);
-        self.trace.line(self.queue.now(), || format!("n{} has left and is wiped", place + 1));
+        self.trace.line(self.queue.now(), || format!("n{} is removed and its disk is wiped", place + 1));
     }
 
     fn join(&mut self, place: usize, id: NodeId) {

@@ -84,7 +84,7 @@ impl World {
         let now = self.queue.now();
         let Some(process) = self.machines[place].process.take() else { return };
         self.trace.mark(now, 0x200 | place as u64);
-        self.trace.line(now, || format!("n{} dies", place + 1));
+        self.trace.line(now, || format!("n{} is killed", place + 1));
         self.nemesis("kill", place);
         self.machines[place].disk.crash(&mut self.reach);
         for caller in process.calls.into_values() {

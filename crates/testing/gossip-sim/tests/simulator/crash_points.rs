@@ -119,7 +119,7 @@ fn check_recovery(fs: &SimFs, steps: &[Step], done: usize, seed: u64, context: &
     let reached = [done, next].into_iter().find(|count| found == expected(&steps[..*count]));
     let reached = reached.unwrap_or_else(|| panic!("{context}: after {done} steps the store holds {found:?}"));
     lose_power(fs, seed);
-    assert_eq!(recovered(fs, context), found, "{context}: a start did not make its state durable");
+    assert_eq!(recovered(fs, context), found, "{context}: opening the store did not make its state durable");
     assert_eq!(run(fs, &steps[reached..]), steps.len() - reached, "{context}");
     lose_power(fs, seed);
     assert_eq!(recovered(fs, context), expected(steps), "{context}");
@@ -150,7 +150,7 @@ fn the_scenario_creates_and_removes_segments() {
         left = fs.list(JOURNAL.as_ref()).unwrap_or_default();
         seen.extend(left.clone());
     }
-    assert!(left.len() >= 2 && seen.len() >= left.len() + 2, "{left:?} are left of {seen:?}");
+    assert!(left.len() >= 2 && seen.len() >= left.len() + 2, "only {left:?} remain out of {seen:?}");
 }
 
 #[test]

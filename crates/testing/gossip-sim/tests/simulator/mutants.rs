@@ -233,5 +233,5 @@ fn shrunk_plan_is_minimal_and_still_fails() {
     }
     // Runs differ in how far they shrink, so check the total.
     assert!(cut > 0, "no operation was left out of any run");
-    assert!(seeds == 4 && left * 4 < all, "{left} of {all} operations of {seeds} runs are left");
+    assert!(seeds == 4 && left * 4 < all, "{left} of {all} operations remain across {seeds} runs");
 }

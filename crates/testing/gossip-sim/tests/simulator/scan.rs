@@ -20,7 +20,7 @@ fn each_file_is_scanned_once_whatever_fails() {
             assert_eq!(outcome.violation, None, "level {level} seed {seed}");
             stranded += outcome.stats.stranded;
         }
-        assert!(stranded > 0, "level {level}: no page was stored in vain, so none could be counted by mistake");
+        assert!(stranded > 0, "level {level}: no page was left uncommitted, so none could be counted by mistake");
     }
 }
 

@@ -65,7 +65,11 @@ fn fact_must_cross_a_cut_only_if_a_third_node_bridges_it() {
     assert_eq!(violations(&bridge).len(), 1, "n3 reaches both");
     let healed = apart + &line(":nemesis", "info", "stop-partition", "nil", 20.5);
     assert_eq!(violations(&(healed.clone() + &view("n2", 3, 30.0))), Vec::<String>::new());
-    assert_eq!(violations(&(healed + &view("n2", 3, 31.0))).len(), 1, "the fact is still missing after healing");
+    assert_eq!(
+        violations(&(healed + &view("n2", 3, 31.0))).len(),
+        1,
+        "the metadata entry is still missing after healing"
+    );
 }
 
 #[test]

@@ -70,9 +70,12 @@ async fn sessions_follow_the_plan_whatever_their_results() {
     let refusing = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (refused, history) = sessions_at(&refusing, WANTED).await;
-    assert!(history.iter().all(|op| op.typ != OpType::Info), "nobody was reached");
+    assert!(history.iter().all(|op| op.typ != OpType::Info), "a refused connection is a definite failure");
     let (unanswered, history) = sessions_at(&silent.local_addr().unwrap().to_string(), WANTED).await;
-    assert!(history.iter().any(|op| op.process == Process::Client(13)), "a process was spent");
+    assert!(
+        history.iter().any(|op| op.process == Process::Client(13)),
+        "an unknown outcome retires the process number"
+    );
     let meant: Vec<Option<u64>> =
         Kind::FullLifecycle.mix().sessions(77, 3).take(WANTED).map(|session| session.root).collect();
     assert_eq!(refused, meant);
@@ -80,7 +83,7 @@ async fn sessions_follow_the_plan_whatever_their_results() {
     let intents = Kind::FullLifecycle.mix().intents(77, 4);
     let lines = intents.lines().filter_map(|line| line.strip_prefix("3 Session { root: "));
     let written: Vec<bool> = lines.take(WANTED).map(|line| line.starts_with("Some")).collect();
-    assert_eq!(written, meant.iter().map(Option::is_some).collect::<Vec<_>>(), "the digest is taken over the same");
+    assert_eq!(written, meant.iter().map(Option::is_some).collect::<Vec<_>>(), "the digest covers the same sessions");
 }
 
 #[tokio::test]
@@ -96,7 +99,7 @@ async fn the_end_of_the_load_does_not_wait_for_the_rate_limiter() {
     sleep(Duration::from_millis(100)).await;
     over.send_replace(true);
     let ended = tokio::time::timeout(Duration::from_secs(30), futures::future::join_all(working)).await;
-    assert!(ended.is_ok(), "a turn comes every 100 s");
+    assert!(ended.is_ok(), "workers must not wait 100 s for the rate limiter");
 }
 
 fn holding(believed: Duration) -> HeldLease {
@@ -124,7 +127,7 @@ async fn a_section_records_true_times_and_fails_if_it_outlasts_the_lease() {
         gate.open()
     };
     let (_, stood) = tokio::join!(worker.section(&held), opened);
-    assert_eq!(stood, [3].into(), "it stalled inside");
+    assert_eq!(stood, [3].into(), "the worker paused inside the section");
     assert_eq!((last().typ, last().f.as_ref()), (OpType::Fail, "section"));
-    assert!(last().value.get("left").and_then(Value::as_i64).unwrap() > believed, "the time is not clipped");
+    assert!(last().value.get("left").and_then(Value::as_i64).unwrap() > believed, "the exit time is not clamped");
 }

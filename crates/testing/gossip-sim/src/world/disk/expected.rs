@@ -86,7 +86,7 @@ fn difference(written: &Recovered, found: &Recovered) -> Option<String> {
         return Some(format!("its snapshot at {found} differs from the one that it wrote or sends at {written}"));
     }
     if written.hard_state != found.hard_state {
-        return Some(format!("it has {{{:?}}}, but wrote {{{:?}}}", found.hard_state, written.hard_state));
+        return Some(format!("it recovered {{{:?}}}, but wrote {{{:?}}}", found.hard_state, written.hard_state));
     }
     let equal = written.entries.iter().zip(&found.entries).take_while(|(written, found)| written == found).count();
     let [written, found] = [written, found].map(|state| state.entries.get(equal));
