@@ -12,7 +12,7 @@ use serde_json::json;
 use super::args::Global;
 use super::{Failure, print, show};
 
-/// Writes a backup to `file`, or to `out` where that is `-`.
+/// Writes a backup to `file`, or to `out` if `file` is `-`.
 pub(super) async fn backup(client: &Client, global: &Global, file: &Path, out: &mut dyn Write) -> Result<(), Failure> {
     let unwritable = |e: std::io::Error| Failure::Internal(format!("cannot write {}: {e}", file.display()));
     check_target(global, file).map_err(Failure::Usage)?;

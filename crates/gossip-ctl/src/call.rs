@@ -130,7 +130,7 @@ async fn shard(client: &Client, consistency: Consistency, op: OpId, command: Sha
     }
 }
 
-/// The current lease clock. The clock in a read's response advances only with writes, so it could make an expired lease
+/// The current lease clock. The clock in a read response advances only with writes, so it could make an expired lease
 /// look live.
 async fn clock<T>(client: &Client, read: &Read<T>) -> u64 {
     // The status call has no log position. Give it its own scope, so that it does not overwrite the read's position.

@@ -187,7 +187,7 @@ fn load_ca(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
     Issuer::from_ca_cert_der(ca, key).map_err(|e| file_error(&cert_file, e))
 }
 
-/// Issues one certificate for each list of roles. It writes nothing unless every file name is free.
+/// Issues one certificate for each list of roles. Writes nothing if any file name conflicts.
 fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Report, Failure> {
     let ca = load_ca(&args.directory.dir)?;
     let requests: Vec<_> = each.map(|roles| Request::new(roles, args)).collect();
@@ -218,8 +218,8 @@ fn issue(args: &IssueArgs, each: impl Iterator<Item = Vec<String>>) -> Result<Re
     Ok(show::done(files.join("\n"), json!({ "files": files })))
 }
 
-/// Writes a certificate and its key, each atomically. A reader that comes between the two sees a mismatch and retries. The
-/// certificate is first, so that repeating an interrupted command counts as a renewal.
+/// Writes a certificate and its key, each atomically. A reader that runs between the two writes sees a mismatch and
+/// retries. The certificate is written first, so that repeating an interrupted command counts as a renewal.
 fn write_pair((cert_file, cert): (&Path, &str), (key_file, key): (&Path, &str)) -> Result<(), Failure> {
     for (file, text, mode) in [(cert_file, cert, 0o644), (key_file, key, 0o600)] {
         let written = AtomicFile::create(file).and_then(|mut new| {

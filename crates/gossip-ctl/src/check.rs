@@ -75,7 +75,7 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
     let run = format!("check-{}", client.op_id());
     client.create_run(client.op_id(), &run, Vec::new()).await?;
     let measured = measure(client, &run, command.r#for).await;
-    // Clean up even if the measurement failed, because only this command knows the run.
+    // Clean up even if the measurement failed, because nothing else would delete the temporary run.
     client.cancel_run(client.op_id(), &run, "the check is over").await?;
     client.delete_run(client.op_id(), &run).await?;
     let (mut report, is_fast) = measured?.report(Duration::from_millis(command.election_timeout_ms));
@@ -89,7 +89,7 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
 }
 
 async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measurements, Error> {
-    // Each shard has the keys that begin with its name.
+    // Each shard covers the keys that are prefixed with its name.
     let name = |number: usize| format!("{number:02}");
     let shard = |number| ShardSpec::new(name(number), name(number), name(number + 1));
     client.register_shards(client.op_id(), run, (0..WORKERS).map(shard).collect(), true).await?;
@@ -120,7 +120,7 @@ async fn measure(client: &Client, run: &str, time: Duration) -> Result<Measureme
     Ok(Measurements { seconds, latencies: took, elections: self::term(client).await.saturating_sub(term) })
 }
 
-/// The newest term that any node knows: each election raises it.
+/// The highest Raft term that any node reports. Each election increments it.
 async fn term(client: &Client) -> u64 {
     statuses(client).await.into_iter().filter_map(|(_, node)| Some(node.ok()?.term)).max().unwrap_or_default()
 }

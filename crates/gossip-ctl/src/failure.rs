@@ -83,7 +83,7 @@ impl From<io::Error> for Failure {
 }
 
 impl Failure {
-    /// gossipctl rejects a request itself, with one of the service's reasons.
+    /// Builds a client-side rejection that uses one of the service's error reasons.
     pub(crate) fn rejected(reason: &str, message: String) -> Failure {
         local_error(reason, true, &message).into()
     }

@@ -71,7 +71,7 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
         }
         None => {
             let former = former_member(&view, name)?;
-            // Repeating the removal succeeds only under its original op id. At level 0 the cluster remembers no op ids.
+            // Repeating the removal succeeds only with its original op id. At cluster level 0, op ids are not stored.
             if status.level > 0 && !remove(client, op(former), name).await? {
                 let add = format!("gossipctl add {name} {}", former.address);
                 return Err(bad_change(format!("{name} was removed, and is not a member: add it with {add}")));
@@ -88,13 +88,13 @@ async fn replace(client: &Client, name: &str) -> Result<(u64, String), Error> {
     }
 }
 
-/// The op id under which `replace` removes a node. It distinguishes an interrupted `replace` from a `remove`.
+/// The op id that `replace` uses to remove a node. It distinguishes an interrupted `replace` from a `remove`.
 fn replacement_op(cluster: &str, node_id: u64) -> OpId {
     let hash = Sha256::digest(format!("replace node {node_id} of cluster {cluster}"));
     OpId::again(hash[..16].iter().fold(0, |id, byte| id << 8 | u128::from(*byte)))
 }
 
-/// The last removed node with this name. Older builds only have its address in their gossip.
+/// The most recently removed node with this name. On older builds, its address is available only through gossip.
 fn former_member<'a>(view: &'a ClusterView, name: &str) -> Result<&'a Member, Error> {
     let former = view.removed.iter().chain(&view.others).filter(|member| member.node == name);
     let last = former.max_by_key(|member| (member.node_id, &member.address));

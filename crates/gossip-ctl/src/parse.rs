@@ -65,7 +65,7 @@ pub(super) fn limit(text: &str) -> Result<Limit, String> {
     Ok(Limit(if text == "none" { None } else { Some(number()?) }))
 }
 
-/// The key as [`key`] reads it: text if that is unambiguous, otherwise hexadecimal digits.
+/// Formats a key so that [`key`] can parse it: text if that is unambiguous, otherwise hexadecimal digits.
 pub(super) fn show_key(key: &[u8]) -> String {
     let plain = |text: &&str| text.chars().all(|c| !c.is_control() && !c.is_whitespace());
     let text = std::str::from_utf8(key).ok().filter(plain);
@@ -84,12 +84,12 @@ pub(super) fn readable_key(key: &[u8]) -> String {
     }
 }
 
-/// The range as [`shard`] reads it.
+/// Formats a range so that [`shard`] can parse it.
 pub(super) fn show_range(range: &Range) -> String {
     format!("{}..{}", show_key(&range.start), show_key(&range.end))
 }
 
-/// `NAME:START..END`, or with `=` for a name that has a colon.
+/// Parses `NAME:START..END`, or `NAME=START..END` if the name contains a colon.
 pub(super) fn shard(text: &str) -> Result<ShardArg, String> {
     const FORM: &str = "expected NAME:START..END, for example a:..m";
     let (head, end) = text.split_once("..").ok_or(FORM)?;

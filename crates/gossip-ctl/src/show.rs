@@ -209,7 +209,7 @@ pub(super) fn shards(read: &Read<Vec<ShardProgress>>, clock: u64) -> Report {
     Report { json: with_read(json!({ "shards": shards }), read), text: table(&head, &rows) }
 }
 
-/// How long ago the shard's cursor moved.
+/// The time since the shard's cursor last advanced.
 fn moved(progress: &ShardProgress, clock: u64) -> String {
     progress.moved_ms.map_or_else(|| "-".into(), |at| format!("{} ago", time(clock.saturating_sub(at))))
 }

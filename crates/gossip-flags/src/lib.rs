@@ -37,7 +37,7 @@ fn is_empty(arg: &Arg) -> bool {
     value.is_some_and(|value| value.to_str().is_some_and(|text| text.trim().is_empty()))
 }
 
-/// The variable that gave `flag` its value: `None` if the flag is on the command line or has its default.
+/// The environment variable that set `flag`: `None` if the flag is on the command line or has its default.
 pub fn variable(command: &Command, line: &[OsString], flag: &str) -> Option<String> {
     let typed = |word: &OsString| {
         word.to_str()

@@ -10,7 +10,7 @@ pub const LEVEL: u32 = 2;
 
 static COMMIT: OnceLock<&str> = OnceLock::new();
 
-/// Records the commit of this binary: `GOSSIP_COMMIT` at build time, or else the one that is checked out.
+/// Records the commit of this binary: `GOSSIP_COMMIT` at build time, or else the checked-out commit.
 ///
 /// Call it first in `main`, and never in a library, or every commit would rebuild that library.
 #[macro_export]
@@ -30,7 +30,7 @@ pub fn commit() -> Option<&'static str> {
     COMMIT.get().copied().filter(|commit| !commit.is_empty())
 }
 
-/// The version, commit and supported level: `0.2.0 (0f1e2d3c4b5a), max level 2`.
+/// The version, commit and maximum cluster level: `0.2.0 (0f1e2d3c4b5a), max level 2`.
 pub fn text() -> &'static str {
     static TEXT: OnceLock<String> = OnceLock::new();
     TEXT.get_or_init(|| {

@@ -18,7 +18,7 @@ HERE = Path(__file__).parent
 
 # CredData labels these as true, but they are not secrets by themselves. Training ignores them.
 NEUTRAL = {"UUID", "Nonce", "Salt", "AWS S3 Bucket", "Tencent WeChat API App ID"}
-# Whatever the other features are, a higher value of these must not lower, or raise, the score.
+# Monotonic constraints: a higher value of these features must not lower (INCREASING) or raise (DECREASING) the score.
 INCREASING = {"relative_entropy", "classes", "digits_before_letters", "name_ends_password", "name_ends_secret"}
 INCREASING |= {"name_ends_credential", "name_ends_token", "name_secret", "name_service"}
 INCREASING |= {"generated", "name_for_secret"}

@@ -129,7 +129,7 @@ impl Walker<'_> {
         io::Error::other(format!("archives are nested more than {} deep: raise --max-archive-depth", self.max_depth))
     }
 
-    /// Enters a member of the archive at `archive`.
+    /// Scans a member of the archive at `archive`.
     fn member(&mut self, content: &mut dyn Read, archive: Position<'_>, name: &[u8]) {
         self.enter(content, Position { name: &member_name(archive, name), depth: archive.depth + 1, layers: 0 });
     }

@@ -91,7 +91,7 @@ impl fmt::Debug for Bucket {
     }
 }
 
-/// Where requests for a bucket go.
+/// The URL to which a bucket's requests are sent.
 struct Location {
     /// The scheme and host.
     server: String,

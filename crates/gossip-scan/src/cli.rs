@@ -116,7 +116,7 @@ impl SourceArgs {
         Access { endpoint: self.endpoint.clone(), ..Access::default() }
     }
 
-    /// The paths from the command line, followed by those in `--repos`.
+    /// The paths from the command line, followed by the paths listed in `--repos`.
     fn paths(&self, given: &[PathBuf]) -> anyhow::Result<Vec<PathBuf>> {
         let Some(file) = &self.repos else { return Ok(given.to_vec()) };
         Ok([given, &read_list(file).with_context(|| format!("--repos {}", file.display()))?].concat())

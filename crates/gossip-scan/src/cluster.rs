@@ -23,12 +23,12 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Everything that a worker needs to know about a scan. It is stored as the run's metadata.
+/// Everything that a worker needs to run a scan. It is stored as the run's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanSpec {
     #[serde(default = "first_format")]
     pub format: u32,
-    /// The engine version that `start` ran with. An older worker would miss findings, so it refuses to work.
+    /// The engine version that `start` ran with. An older worker would miss findings, so it refuses to join the scan.
     #[serde(default = "first_format")]
     pub engine: u32,
     #[serde(flatten)]

@@ -39,8 +39,8 @@ enum Kind {
     Runs,
     /// UTF-16 strings in binary data. Handled like `Runs`, but the rest of each line is dropped.
     Wide,
-    /// Escape sequences. A hit is reported at its exact position, even if it is only adjacent to an escape that hid a
-    /// word boundary.
+    /// Escape sequences. A hit is reported at its exact position, even if it is only adjacent to an escape that
+    /// obscured a word boundary.
     Escapes,
 }
 

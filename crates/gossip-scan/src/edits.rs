@@ -9,7 +9,8 @@ use std::ops::Range;
 
 /// The number of equal bytes that ends an edit.
 const ANCHOR: usize = 64;
-/// After this many searches for an anchor, the remaining text counts as one edit. This keeps the time linear.
+/// After this many searches for an anchor (a common substring), the remaining text counts as one edit. This keeps the
+/// time linear.
 const MAX_SEARCHES: usize = 200;
 /// Slices of this length are compared at once, which is much faster than comparing bytes.
 const BLOCK: usize = 256;

@@ -161,7 +161,7 @@ impl Scanner<'_> {
         self.engine.rules.as_slice().iter().enumerate().filter_map(found).collect()
     }
 
-    /// All secrets that start in this chunk's own text, excluding the overlap, sorted by position.
+    /// All secrets that start in this chunk, excluding the overlap with its neighbours, sorted by position.
     pub fn scan(&mut self, place: FileContext<'_>, part: &Part<'_>) -> Vec<Hit> {
         let place = Some(place);
         self.find_spans(part.text.as_bytes());
@@ -385,7 +385,7 @@ impl Scanner<'_> {
     }
 }
 
-/// Whether the mark in `line` applies to a match. In a file whose lines end with a carriage return, `line` holds all of them.
+/// Whether a `gitleaks:allow` comment in `line` applies to a match. With CR-only line endings, `line` spans all lines.
 fn is_marked(text: &str, found: Span, line: Line<'_>) -> bool {
     if !line.has("\r", |line| line.trim_end().contains('\r')) {
         return true;

@@ -42,7 +42,7 @@ pub(crate) struct Repository {
     objects: Objects,
 }
 
-/// Where a repository is. Opening it from here needs no git process.
+/// A repository's paths. Opening a repository from these needs no git process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     git: Git,
@@ -140,7 +140,7 @@ fn hook_variables() -> io::Result<Vec<(&'static str, OsString)>> {
     Ok(variables)
 }
 
-/// `git`, without the settings that hide objects or select another repository.
+/// A `git` command, without the settings that mask objects or select another repository.
 fn command() -> Command {
     let mut command = Command::new("git");
     for name in HOOK_PATHS.into_iter().chain(HOOK_OTHERS).chain(["GIT_NAMESPACE", "GIT_SHALLOW_FILE"]) {

@@ -1,14 +1,14 @@
-//! Checks that a container image has every file that its manifests name.
+//! Checks that a container image contains every file that its manifests reference.
 //!
-//! Three layouts are known: `docker save`, the OCI image layout, and the `dir:` layout of Podman and Skopeo.
+//! Three layouts are supported: `docker save`, the OCI image layout, and the `dir:` layout of Podman and Skopeo.
 
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashSet};
 use std::io;
 
-/// Registries accept no larger manifest.
+/// The maximum manifest size that registries accept.
 pub(crate) const MAX_MANIFEST: u64 = 4 << 20;
-/// Files that exist only next to the top manifest of an image.
+/// Files that exist only next to the top-level manifest of an image.
 const MARKERS: [&str; 3] = ["oci-layout", "repositories", "version"];
 /// How many problems an error lists.
 const MAX_LISTED: usize = 3;
@@ -64,7 +64,7 @@ enum Role {
     Layer,
 }
 
-/// A file that a manifest names.
+/// A file that a manifest references.
 struct Reference {
     role: Role,
     path: String,
@@ -73,7 +73,7 @@ struct Reference {
     platform: Option<Platform>,
 }
 
-/// The top manifest of an image.
+/// The top-level manifest of an image.
 pub(crate) struct Image<'a> {
     /// Empty, or with a trailing slash.
     folder: &'a str,
@@ -82,7 +82,7 @@ pub(crate) struct Image<'a> {
     references: Option<Vec<Reference>>,
 }
 
-/// Whether a file has the name of an image's top manifest.
+/// Whether a file has the name of an image's top-level manifest.
 pub(crate) fn is_top_manifest(path: &[u8]) -> bool {
     matches!(path.rsplit(|byte| *byte == b'/').next(), Some(b"index.json" | b"manifest.json"))
 }
@@ -128,7 +128,7 @@ impl<'a> Image<'a> {
         Err(io::Error::other(format!("the image is incomplete: {}", listed.collect::<Vec<_>>().join("; "))))
     }
 
-    /// Checks one file, and returns the files that it names.
+    /// Checks one file, and returns the files that it references.
     fn follow(&self, files: &dyn Files, reference: &Reference) -> Result<Vec<Reference>, String> {
         let unreadable = |error: io::Error| match (error.kind(), &reference.platform) {
             (io::ErrorKind::NotFound, Some(Platform { os, architecture })) => {

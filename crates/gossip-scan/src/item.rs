@@ -32,7 +32,7 @@ impl Key {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Item {
     pub key: Key,
-    /// The version that was scanned. `None` means that the next scan must read it again.
+    /// The version that was scanned. `None` forces the next scan to read the entry again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<Version>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -97,7 +97,7 @@ pub struct Version {
 const MIN_FILE_AGE: Duration = Duration::from_secs(2);
 
 impl Version {
-    /// Uses the change time, which a user cannot set back. Returns `None` for a file that has just changed.
+    /// Uses the ctime, which a user cannot backdate. Returns `None` for a file that has just changed.
     pub fn of_file(file: &Metadata) -> Option<Self> {
         let limit = (SystemTime::now() - MIN_FILE_AGE).duration_since(SystemTime::UNIX_EPOCH).ok()?.as_nanos();
         let changed = file.ctime().checked_mul(1_000_000_000)?.checked_add(file.ctime_nsec())?;
@@ -205,7 +205,7 @@ impl Item {
         self.count_findings() == 0 && self.is_complete()
     }
 
-    /// Removes the findings that an earlier scan of the same entry had, even if they moved. Added copies remain.
+    /// Removes the findings that an earlier scan of the same entry reported, even if they moved. Additional copies are kept.
     pub fn forget(&mut self, old: &Item) {
         let old: HashMap<&Key, &Item> = old.files().map(|file| (&file.key, file)).collect();
         for file in self.files_mut() {
@@ -225,7 +225,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// A checksum with which a redacted baseline tells one secret from another at the same position.
+/// A checksum that lets a redacted baseline distinguish different secrets at the same position.
 ///
 /// The checksum is short, so that it cannot confirm a guess: 16 bits, or 8 for a secret with less than 80 bits of entropy.
 pub fn secret_check(secret: &str, entropy: f64) -> u16 {

@@ -1,7 +1,8 @@
 //! Finds the keywords of all rules in one pass over a text, ignoring case.
 //!
-//! This is an Aho-Corasick automaton. That of the `aho-corasick` crate takes a sixth of a pre-commit scan to build. Each step waits
-//! for a memory load, so several lanes of the text are searched in an interleaved loop.
+//! This is a custom Aho-Corasick automaton, because building the `aho-corasick` crate's automaton takes a sixth of a
+//! pre-commit scan. Each step waits for a memory load, so several slices (lanes) of the text are searched in an
+//! interleaved loop.
 
 mod versions;
 
@@ -79,7 +80,8 @@ impl Keywords {
         self.outputs[row / self.width].push(number);
     }
 
-    /// Gives each state the transitions and keywords of its longest suffix in the trie, shortest states first.
+    /// Adds the failure transitions: each state inherits the transitions and keywords of its longest suffix in the
+    /// trie, shortest states first.
     fn complete(&mut self) {
         let mut pending = VecDeque::from([(0, 0)]);
         while let Some((row, suffix)) = pending.pop_front() {

@@ -30,7 +30,7 @@ impl<R> Queue<R> {
     }
 }
 
-/// Runs the jobs on `threads` threads, and calls `sink` on the current thread, in order. Stops at its first error.
+/// Runs the jobs on `threads` threads, and calls `sink` on the current thread, in order. Stops at the sink's first error.
 pub(crate) fn in_order<J, R: Send, S, E>(
     jobs: impl Iterator<Item = J> + Send,
     threads: usize,

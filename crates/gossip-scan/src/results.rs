@@ -71,7 +71,7 @@ struct Run {
     number: u64,
     plan: Plan,
     cursor: Option<Cursor>,
-    /// The run's report has not been written, so its findings still count as new.
+    /// The run's report has not been written yet, so its findings still count as new.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_unreported: bool,
 }
@@ -90,7 +90,7 @@ struct State {
     finished: Vec<Run>,
 }
 
-/// Results that this process holds exclusively: by a lock in a folder, and by conditional writes in a bucket.
+/// A result store with exclusive access, enforced by a lock in a folder and by conditional writes in a bucket.
 #[derive(Debug)]
 pub struct Results {
     place: StoreLocation,
@@ -169,7 +169,7 @@ impl Results {
         Ok(self.items(superseded)?.map_while(Result::ok).chain(rest))
     }
 
-    /// The items of the newest finished run, and those of the previous run if it had the same source.
+    /// The items of the newest finished run, and the previous run's items if it had the same source.
     pub fn newest(&self) -> Result<(Items, Items), StoreError> {
         let mut runs = self.state.finished.iter().rev();
         let newest = runs.next();

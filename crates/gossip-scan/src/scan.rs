@@ -43,7 +43,7 @@ pub fn count(rules: &Rules, sources: &[Box<dyn Source>], progress: &Progress) {
 #[derive(Debug)]
 pub struct Limit {
     bytes_per_second: f64,
-    /// The earliest time at which the bytes read so far comply with the rate limit.
+    /// The earliest time at which the bytes read so far are within the rate limit.
     due: Mutex<Instant>,
 }
 
@@ -53,7 +53,7 @@ impl Limit {
         Self { bytes_per_second, due: Mutex::new(Instant::now()) }
     }
 
-    /// Sleeps for the time that `bytes` take at this rate. Idle time earns no credit for a later burst.
+    /// Sleeps for the time that `bytes` take at this rate. Idle time does not accumulate into a later burst.
     fn wait(&self, bytes: usize) {
         let now = Instant::now();
         let mut due = self.due.lock().unwrap_or_else(PoisonError::into_inner);

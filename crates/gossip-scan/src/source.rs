@@ -191,7 +191,7 @@ pub struct ChangeSet {
     pub message: Option<(Key, Vec<u8>)>,
     pub files: Vec<Blob>,
     pub blobs: Box<dyn Blobs>,
-    /// Rules that replace those of the scan.
+    /// Rules that override the scan's rules.
     pub engine: Option<Arc<Engine>>,
     /// See [`Source::rule_prefix`].
     pub rule_prefix: String,

@@ -79,7 +79,7 @@ impl<R: Read> Parts<R> {
         })
     }
 
-    /// The next part, or none after the last one.
+    /// The next part, or `None` after the last one.
     pub fn next_part(&mut self) -> io::Result<Option<Part<'_>>> {
         if self.ended {
             return Ok(None);
@@ -117,7 +117,7 @@ impl<R: Read> Parts<R> {
     }
 }
 
-/// How many characters UTF-8 text has.
+/// The number of characters in UTF-8 text.
 pub(crate) fn characters(text: &[u8]) -> u64 {
     text.iter().filter(|byte| starts_character(**byte)).count() as u64
 }

@@ -1,8 +1,8 @@
 //! Accepts connections. A connection is passed to the server only after its HTTP/2 preface has arrived, because hyper would wait
 //! for it forever, and silent connections would use up the file descriptors.
 //!
-//! Some descriptors are reserved for peers, so that clients cannot keep a node from reconnecting. Once the others are
-//! used up, only connections from peers are kept.
+//! Some descriptors are reserved for peers, so that clients cannot prevent a node from reconnecting. Once the
+//! unreserved descriptors are exhausted, only connections from peers are kept.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -38,7 +38,7 @@ const MIN_PROBATION: Duration = Duration::from_millis(50);
 /// How often the warning about too many connections is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The first delay before peeking again at an incomplete preface. It doubles.
+/// The first delay before peeking again at an incomplete preface. It doubles on each attempt.
 const FIRST_PEEK_DELAY: Duration = Duration::from_millis(10);
 
 /// The number of open connections.
@@ -111,7 +111,7 @@ impl BytesRead {
     }
 }
 
-/// Counts a connection as long as it is open.
+/// Includes a connection in the `gossip_connections` gauge while it is open.
 struct Counted(&'static str);
 
 impl Counted {
@@ -243,7 +243,7 @@ pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mp
     incoming
 }
 
-/// Adds a connection to those that have not identified themselves. Meanwhile, new connections wait in the kernel's backlog.
+/// Adds a connection to the list of unidentified connections. Meanwhile, new connections wait in the kernel's backlog.
 async fn start_probation(on_probation: &mut VecDeque<(Instant, Weak<SlotState>)>, slot: &Slot) {
     on_probation.retain(|(_, other)| other.upgrade().is_some_and(|other| !other.stays.load(Ordering::Relaxed)));
     if on_probation.len() >= MAX_ON_PROBATION

@@ -270,10 +270,10 @@ fn named_addresses(field: &str, text: &str) -> Result<BTreeMap<String, String>, 
     Ok(pairs)
 }
 
-/// The founding members, numbered in the order of their names, and the one that is named `id`.
+/// The founding members, with ids assigned in name order, and the member named `id`.
 ///
 /// # Errors
-/// The invalid flag.
+/// Returns the flag that is invalid.
 pub fn founders(id: &str, peers: &str) -> Result<(Members, Member), Invalid> {
     let peers = named_addresses("--peers", peers)?;
     if !matches!(peers.len(), 1 | 3 | 5) {
@@ -341,7 +341,7 @@ impl NodeArgs {
     /// Validates the flags.
     ///
     /// # Errors
-    /// The invalid flag.
+    /// Returns the flag that is invalid.
     pub fn settings(self) -> Result<Settings, Invalid> {
         let (Some(id), Some(listen), Some(data)) = (&self.id, self.listen, &self.data) else {
             return Err(self.missing());
@@ -413,7 +413,7 @@ impl NodeArgs {
                 catch_up_bytes: 4 * (self.snapshot_mib << 20),
                 max_uncommitted_bytes: u64::from(self.in_flight_mib) << 20,
                 // The read timeout is long enough for an election, and short enough that a client with a one-second
-                // timeout gets the reason.
+                // timeout receives the error reason.
                 read_timeout: 4 * Duration::from_millis(self.election_timeout_ms),
                 raise_to: self.hold_level.map_or(Level::NEWEST, |level| Level(level).min(Level::NEWEST)),
                 max_message_bytes: tuning.message_bytes,

@@ -25,7 +25,7 @@ pub fn run(listen: SocketAddr, http_listen: SocketAddr) -> Result<(), Exit> {
     let folder = tempfile::Builder::new().prefix("gossip-dev-").tempdir();
     let folder = folder.map_err(|e| Exit::Config(format!("cannot create a temporary folder: {e}")))?;
     let data = folder.path().display().to_string();
-    // Bypass clap, because the environment may have flags for a real node.
+    // Bypass clap, because the environment may contain settings for a real node.
     let flags = NodeArgs::alone("dev", listen, folder.path());
     let mut settings = flags.settings().map_err(|e| Exit::Config(e.to_string()))?;
     settings.http = Some(HttpListen::Socket(Arc::new(http_socket)));

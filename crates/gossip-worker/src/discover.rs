@@ -1,4 +1,4 @@
-//! Finds the cluster again for a node that joined, and was restarted before it received its first snapshot.
+//! Rediscovers the cluster for a node that joined, and was restarted before it received its first snapshot.
 //!
 //! The member list is part of the replicated state. A node without a snapshot has no member list, so it could not reply to the
 //! leader.

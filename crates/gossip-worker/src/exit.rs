@@ -2,7 +2,7 @@
 
 use crate::store::StoreError;
 
-/// Why a node did not start, or stopped without being asked.
+/// Why a node failed to start, or stopped unexpectedly.
 #[derive(Debug, thiserror::Error)]
 pub enum Exit {
     /// A flag, the port or the data directory is unusable. Nothing was changed.

@@ -21,7 +21,8 @@ use crate::founding::Founding;
 /// lost. Lost entries are an error only if `is_strict`.
 ///
 /// # Errors
-/// The folder is in use or has no intact snapshot, or the backup cannot be written. After [`Exit::Incomplete`], it was written.
+/// The folder is in use or has no intact snapshot, or the backup cannot be written. With [`Exit::Incomplete`], the
+/// backup was still written.
 pub fn export(data: &Path, file: &Path, is_strict: bool) -> Result<(), Exit> {
     let is_stdout = file == Path::new("-");
     if is_stdout { check_stdout(data) } else { check_target(data, file) }.map_err(Exit::Config)?;

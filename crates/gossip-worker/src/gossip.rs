@@ -1,4 +1,4 @@
-//! Runs the gossip protocol: publishes this node's status and collects that of the others. It has no effect on leases.
+//! Runs the gossip protocol: publishes this node's status and collects the other nodes' status. It has no effect on leases.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,8 +18,8 @@ use crate::transport::{Local, Outbound, Packets};
 /// How often this node publishes its status.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// After losing its leader, a node ignores hints of the same term for this long. By then the failure detector suspects the leader
-/// if it is dead.
+/// After losing its leader, a node ignores leader hints from the same term for this long. By then the failure detector
+/// suspects the leader if it is dead.
 const STALE_HINT_PERIOD: Duration = Duration::from_secs(10);
 
 /// This node's gossip state. Clones share it.
@@ -29,7 +29,7 @@ pub struct GossipView(Arc<Mutex<Shared>>);
 #[derive(Debug)]
 struct Shared {
     view: View,
-    /// The term and the time at which Raft last knew a leader.
+    /// The term and the time at which Raft last had a known leader.
     last_leader: Option<(u64, Instant)>,
 }
 
@@ -47,7 +47,7 @@ impl GossipView {
         self.lock().view.members.clone()
     }
 
-    /// The leader according to other nodes. It is a hint for clients while this node knows of no leader in `term`.
+    /// The leader according to other nodes. Used as a hint for clients while this node has no known leader in `term`.
     pub fn leader(&self, term: u64) -> Option<u64> {
         let shared = self.lock();
         let just_lost =
@@ -212,7 +212,7 @@ fn statuses(core: Handle) -> mpsc::Receiver<StatusPage> {
     statuses
 }
 
-/// Passes the full member list, so that gossip drops removed members and contacts those that it has forgotten.
+/// Passes the full member list, so that gossip drops removed members and contacts members that it no longer tracks.
 fn join(node: &mut Node, members: &[Member], clock: &mut Clock) {
     let peers = members.iter().map(|member| Peer { id: member.id, address: member.address.clone() }).collect();
     if let Err(error) = node.handle(clock.now(), Input::Join { peers }) {

@@ -1,8 +1,9 @@
 //! Determines a node's identity: from its data folder, from `--peers`, or from the cluster that added it.
 //!
-//! A founding member (founder) that lost its data could vote twice or forget what it acknowledged. So each data folder has a
-//! random id, its folder id. A founder does not participate until every other founder has stored that id, and peers reject a node
-//! whose id has changed. While one founder's folder survives, no other can be emptied unnoticed.
+//! A founding member (founder) that lost its data could vote twice or lose acknowledged writes. So each data folder has
+//! a random id, its folder id. A founder does not participate until every other founder has stored that id, and peers
+//! reject a node whose id has changed. As long as one founder's folder survives, data loss on any other founder is
+//! detected.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The node warns of founding members that are still unreachable after this long.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
-/// A node's identity, and the members it knows before it reads its log.
+/// A node's identity, and its initial member list, used until the log is read.
 #[derive(Clone, Debug)]
 pub struct Bootstrap {
     pub identity: Identity,
@@ -146,7 +147,7 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
     Ok(identity)
 }
 
-/// How this node identifies itself to peers.
+/// The identity that this node presents to peers.
 pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
     Local {
         cluster: identity.cluster.clone(),
@@ -189,8 +190,8 @@ async fn check_for_data_loss(settings: &Settings, identity: &Identity, others: &
     tokio::time::timeout(DATA_LOSS_CHECK_TIMEOUT, responses).await.unwrap_or(Ok(()))
 }
 
-/// The message of a rejection that makes a new founding member exit. If two new members only have different flags, both
-/// wait for an operator instead.
+/// Returns the error message if a rejection is fatal for a new founding member. If two new members only have different
+/// flags, both wait for an operator instead.
 fn fatal_rejection(detail: &ErrorDetail) -> Option<String> {
     let founded = detail.metadata.get("founded").is_some_and(|founded| founded == "true");
     let is_fatal = matches!(&detail.reason[..], "NODE_REPLACED" | "NODE_REMOVED" | "LEVEL_UNKNOWN")
@@ -278,7 +279,7 @@ async fn join_through_seeds(settings: &Settings) -> Result<(Identity, Vec<Member
     }
 }
 
-/// Sends one join request. The flag in an error says whether it is permanent.
+/// Sends one join request. On failure, the boolean indicates whether the error is permanent.
 async fn request_join(settings: &Settings, seed: &str) -> Result<v1::JoinResponse, (String, bool)> {
     let transient = |problem: String| (problem, false);
     let endpoint = Endpoint::from_shared(format!("http://{seed}")).map_err(|e| transient(e.to_string()))?;

@@ -20,7 +20,7 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
     let problem = format!(
         "the cluster is at level {level}, and this build of {name} supports levels up to {knows}: start it with a newer build. Its data folder is unchanged"
     );
-    // A build that predates cluster levels exits on NODE_REPLACED, but retries forever on a reason that it does not know.
+    // A build that predates cluster levels exits on NODE_REPLACED, but retries forever on an unknown error reason.
     let reason = if knows == 0 { "NODE_REPLACED" } else { "LEVEL_UNKNOWN" };
     Err(ErrorDetail::new(reason, problem).into_status())
 }
@@ -34,7 +34,7 @@ pub fn warn_if_hold_is_too_low(hold: Level, level: Level) {
     }
 }
 
-/// Records each new level in the data folder, so that an older build refuses to open it.
+/// Records each new cluster level in the data folder, so that an older build refuses to open it.
 pub async fn mark(core: Handle, identity: Arc<IdentityFile>) {
     let mut level = core.level();
     loop {

@@ -31,7 +31,7 @@ pub mod tuning;
 
 pub use gossip_common::{logs, memory};
 
-/// The name, version, commit and supported level of this binary, as `--version` prints them.
+/// The name, version, commit and maximum cluster level of this binary, as `--version` prints them.
 pub fn build() -> String {
     format!("gossip-worker {}", gossip_flags::version::text())
 }

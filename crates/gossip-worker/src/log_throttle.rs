@@ -1,11 +1,11 @@
-//! Suppresses repeated log lines.
+//! Suppresses repeated log messages.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 #[derive(Debug)]
 pub(crate) struct LogThrottle {
-    /// The minimum time between equal lines about one subject.
+    /// The minimum interval between identical log messages with the same key.
     pause: Duration,
     last: BTreeMap<String, (String, Instant)>,
 }

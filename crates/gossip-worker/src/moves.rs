@@ -13,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// After this long without a leader, a node suspects that addresses have changed.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The addresses from the flags that may differ from those in the log. `moved` says whether `--peers` has changed.
+/// The addresses from the flags that may differ from the ones in the log. `moved` indicates whether `--peers` has changed.
 pub fn addresses(settings: &Settings, founders: &[Member], moved: bool) -> Addresses {
     let own = (settings.advertised || moved).then_some(&settings.address[..]);
     Addresses::new(&settings.detours, own, if moved { founders } else { &[] })

@@ -57,7 +57,7 @@ const BACKLOG: u32 = 65_535;
 const REMOVED: &str = "this node was removed from the cluster: stopping. Its data folder cannot be used again. To rejoin \
     after `gossipctl replace` or `gossipctl add`, empty the folder and start the node with --join";
 
-/// The signals of a shutdown.
+/// The channels that signal the phases of a shutdown.
 #[derive(Debug)]
 struct Shutdown {
     /// Rejects new mutations and ends watches.
@@ -77,7 +77,7 @@ pub fn run_to_end(settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Re
     outcome
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until shutdown is requested.
 async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Result<(), Exit> {
     let mut signals = Signals::new().map_err(|e| Exit::Fatal(format!("cannot install signal handlers: {e}")))?;
     // Bind without listening, so that no client waits while this node looks for its cluster.
@@ -107,7 +107,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let server = tokio::spawn(serve(connections, startup.clone(), RequestMemory::new(request_budget.clone())));
     let loaded = tokio::select! {
         loaded = load(&settings, &known, serving) => loaded?,
-        // The store survives an exit at any moment.
+        // The store is crash-safe, so exiting here is harmless.
         () = signals.shutdown_requested() => return Ok(()),
     };
     let identity_file = Arc::clone(&loaded.identity_file);
@@ -270,7 +270,7 @@ async fn removed(core: &Handle) {
     }
 }
 
-/// Transfers leadership and finishes requests in flight, so that no client gets an indefinite error.
+/// Transfers leadership and finishes requests in flight, so that no client is left with an unknown outcome.
 async fn drain(core: &Handle, forwarder: &Forwarder, shutdown: &Shutdown) {
     shutdown.draining.send_replace(true);
     let leads = core.status().await.is_some_and(|page| page.status.role == Role::Leader && !page.removed);

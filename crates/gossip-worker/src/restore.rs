@@ -13,7 +13,7 @@ use crate::config::{Restore, check_node_name, founders};
 use crate::exit::Exit;
 use crate::founding::Founding;
 
-/// A clock that shows less than this was never set: 2025-01-01, in microseconds since 1970.
+/// An earlier time means that the system clock was never set: 2025-01-01, in microseconds since 1970.
 const EARLIEST_TIME: u64 = 1_735_689_600_000_000;
 
 /// The index increment per step of `--times`. A cluster would need an hour at a million entries per second to use it up.
@@ -79,8 +79,9 @@ fn choose(files: &[PathBuf]) -> Result<&Path, String> {
     Ok(&files[newest(&heads)?])
 }
 
-/// The log index and the lowest fence of a restored cluster: the time in microseconds. No cluster appends a million entries per second,
-/// and a fence grows by at most one per entry. So this is above every fence of every earlier restore, whichever backup it used.
+/// The first log index and the lowest fence of a restored cluster: the current time in microseconds. No cluster appends
+/// a million entries per second, and a fence grows by at most one per entry. So this exceeds every fence from any
+/// earlier restore, whichever backup it used.
 fn first_index(backup_index: u64, times: Option<u64>, now: SystemTime) -> Result<u64, Exit> {
     let micros = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
     let micros = u64::try_from(micros).ok().filter(|micros| *micros > backup_index.max(EARLIEST_TIME));

@@ -28,7 +28,7 @@ impl Signals {
         })
     }
 
-    /// Returns when the process is to stop.
+    /// Returns when shutdown is requested.
     pub(crate) async fn shutdown_requested(&mut self) {
         loop {
             tokio::select! {

@@ -11,7 +11,7 @@ const MAX_VALUE: usize = 8 << 20;
 /// The values of `--tuning`.
 #[derive(Clone, Copy, Debug)]
 pub struct Tuning {
-    /// The sizes of journal segments and snapshot pieces.
+    /// The sizes of journal segments and snapshot chunks.
     pub sizes: Sizes,
     /// The limit on events that the consensus task handles at once.
     pub batch: usize,

@@ -1,6 +1,6 @@
 //! Stores a list in the cluster. Each root shard's metadata is a block: its items, NUL-terminated and compressed with zlib.
 //!
-//! A block starts with the position of its first item, because a shard that was split off does not know its root's range.
+//! A block starts with the position of its first item, because a shard that was split off does not store its root's range.
 
 use std::io::{Read, Write};
 use std::ops::Range;
@@ -45,7 +45,7 @@ pub(super) fn pack(mut items: &[u8]) -> Result<Vec<Packed>, String> {
     Ok(blocks)
 }
 
-/// The length of as many items as fit into `target` bytes, and of at least one.
+/// The byte length of the leading items that fit into `target` bytes. Always includes at least one item.
 fn whole_items(items: &[u8], target: usize) -> usize {
     let last = items[..target.min(items.len())].iter().rposition(|byte| *byte == 0);
     last.or_else(|| items.iter().position(|byte| *byte == 0)).map_or(items.len(), |at| at + 1)

@@ -103,7 +103,7 @@ fn check_existing(info: &RunInfo, job: &Job) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Another build may have cut the same list at other positions. Continuing would then leave a gap.
+/// Another build may have split the same list at different positions. Resuming its registration would then leave a gap.
 async fn check_registered(client: &Client, run: &str, roots: &[ShardSpec], registered: usize) -> Result<(), Failure> {
     let Some(last) = registered.checked_sub(1) else { return Ok(()) };
     if let Some(expected) = roots.get(last) {

@@ -1,4 +1,4 @@
-//! `run failed`, `run retry` and `run skip`: the items of a job that were set aside, or the parked shards of any other run.
+//! `run failed`, `run retry` and `run skip`: a job's failed (parked) items, or the parked shards of any other run.
 
 use futures::{StreamExt, TryStreamExt, stream};
 use gossip_client::{Client, Consistency, Error, RunStatus, ShardInfo, ShardStatus};

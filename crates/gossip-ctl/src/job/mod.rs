@@ -21,7 +21,7 @@ pub(crate) fn of(run: &RunInfo) -> Result<Option<Job>, Failure> {
     Job::decode(&run.metadata).map_err(|error| Failure::Internal(format!("{}: {error}", run.run)))
 }
 
-/// The positions of the items that a shard has not processed.
+/// The positions of a shard's unprocessed items.
 pub(crate) fn remaining(job: &Job, shard: &ShardInfo) -> Option<Range<u64>> {
     job.remaining(&shard.range.start, &shard.range.end, shard.cursor.as_ref().map(|cursor| &cursor.key[..]))
 }

@@ -12,7 +12,7 @@ use crate::failure::Failure;
 
 const POLL: Duration = Duration::from_millis(250);
 
-/// The time between two lines in a log or a pipe.
+/// The interval between progress lines when the output is a file or a pipe.
 const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long to tolerate a cluster outage. Workers retry for the same time.

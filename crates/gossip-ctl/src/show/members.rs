@@ -66,7 +66,7 @@ fn rows(view: &ClusterView) -> Vec<Vec<String>> {
     all(view).map(row).collect()
 }
 
-/// The leader and term that a node reports. The leader is given by name if the view knows it.
+/// The leader and term that a node reports. The leader is shown by name if it is in the view.
 fn leader(view: &ClusterView, member: &Member) -> (String, String) {
     let Some((id, term)) = member.facts.get("leader").and_then(|hint| hint.split_once('@')) else {
         return (String::new(), String::new());

@@ -15,7 +15,7 @@ use super::worker::Worker;
 /// How often the lease and the timeouts are checked.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why gossipctl told a command to stop.
+/// Why gossipctl interrupted a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Interruption {
     Signal,
@@ -59,7 +59,7 @@ impl<'a> Control<'a> {
         self.last_progress = Instant::now();
     }
 
-    /// Why the command was told to stop, if it was. Exit code 0 then does not mean success, because many programs exit
+    /// Why the command was interrupted, if it was. Exit code 0 then does not mean success, because many programs exit
     /// with 0 on a signal.
     pub(super) fn interruption(&self) -> Option<Interruption> {
         self.interrupted.map(|(interruption, _)| interruption)
@@ -98,7 +98,8 @@ impl<'a> Control<'a> {
             _ => {}
         }
         let until = match self.guard.check() {
-            // Another worker may have the shard, or the run has ended. Give the command only the notice period to exit.
+            // Another worker may hold the shard, or the run has ended. Allow the command only the SIGTERM notice period
+            // to exit.
             Err(Lost::Refused(_)) if !self.is_revoked => {
                 self.is_revoked = true;
                 now.after(self.worker.notice())

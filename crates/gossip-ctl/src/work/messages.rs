@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
-/// When a command must end.
+/// The deadline by which a command must exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Deadline {
     /// The time until which the lease can be relied on, in nanoseconds of the client's clock.
@@ -35,7 +35,7 @@ pub(super) enum Request {
     Run(Invocation, Deadline),
     /// A new [`Deadline::until`].
     Until(u64),
-    /// Forward this signal.
+    /// Forward this signal to the command.
     Signal(i32),
 }
 

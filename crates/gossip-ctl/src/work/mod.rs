@@ -1,4 +1,5 @@
-//! `gossipctl work`: any command as a worker. `job` runs it for each item of a job, and `shards` for each shard of any other run.
+//! `gossipctl work`: runs any command as a worker. The `job` module runs it for each item of a job, and the `shards`
+//! module for each shard of any other run.
 //!
 //! Two gossipctl processes run each command. This one talks to the cluster and sends the lease deadline to the *supervisor*,
 //! which starts the command. The supervisor kills the command and its descendants before that deadline, or as soon as this
@@ -86,7 +87,7 @@ async fn warn_of_ignored_input() {
     }
 }
 
-/// Runs a command line that `gossipctl work` made for one of its own processes. Returns `None` for any other line.
+/// Runs an internal subcommand that `gossipctl work` uses for its child processes. Returns `None` for any other command line.
 pub(super) fn run_internal(line: &[OsString]) -> Option<io::Result<()>> {
     let (word, rest) = line.get(1..)?.split_first()?;
     match word.to_str()? {

@@ -26,8 +26,9 @@ pub(super) fn supervise(work: impl AsyncFnOnce(Monitor, Sender) -> io::Result<()
     let _ = prctl::set_name(c"gossip-supervis");
     prctl::set_child_subreaper(true)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        // `gossipctl` decides which signals the command gets. Handling a signal here also resets it for the command, which
-        // would otherwise inherit an ignored one from a script's background job.
+        // `gossipctl` decides which signals the command receives. Installing a handler also restores the default
+        // disposition in the command, which would otherwise inherit ignored signals when started as a script's
+        // background job.
         for signal in SIGNALS {
             drop(unix::signal(SignalKind::from_raw(signal as i32))?);
         }

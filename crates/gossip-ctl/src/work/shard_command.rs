@@ -13,8 +13,8 @@ use super::worker::{Worker, warn};
 use super::{environment, shard_supervisor};
 use crate::parse::readable_key;
 
-/// The token of a cursor that must not be resumed from. The command does not process its keys in byte order, so keys before the
-/// cursor may be unprocessed.
+/// The cursor token that marks a cursor as unsafe to resume from. The command does not process its keys in byte order,
+/// so keys before the cursor may be unprocessed.
 const UNORDERED: &[u8] = b"gossipctl:unordered";
 
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl Checkpoints<'_> {
     }
 }
 
-/// Saves the newest cursor whenever the previous request has finished. Returns after the last one.
+/// Saves the latest cursor, with one request in flight at a time. Returns after the final cursor.
 async fn save(worker: &Worker, guard: &LeaseGuard, mut unsaved: watch::Receiver<Option<Cursor>>) {
     while unsaved.changed().await.is_ok() {
         let Some(cursor) = unsaved.borrow_and_update().clone() else { continue };

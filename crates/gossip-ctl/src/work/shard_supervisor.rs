@@ -30,14 +30,14 @@ pub(super) const EXEC: &str = "exec-command";
 /// A key has at most 4 KiB, and twice that in hexadecimal.
 const MAX_LINE: usize = 16 * 1024;
 
-/// Starts the line that reports a failed `exec` on file descriptor 3.
+/// The prefix of the line that reports a failed `exec` on file descriptor 3.
 const NOT_STARTED: &[u8] = b"\0not started ";
 
 /// Returns when the command and all its descendants have exited.
 pub(super) fn supervise(line: &[OsString]) -> io::Result<()> {
     let [deadline, command @ ..] = line else { return Err(io::Error::other("no command")) };
     let deadline = serde_json::from_slice(deadline.as_encoded_bytes())?;
-    // Do this before any other file is opened, so that the pipe gets number 3.
+    // Do this before any other file is opened, so that the pipe gets file descriptor 3.
     let (checkpoints, three) = third_descriptor()?;
     process_tree::supervise(async |monitor, events| run(monitor, events, deadline, command, checkpoints, three).await)
 }

@@ -88,7 +88,7 @@ async fn process(worker: &Worker, guard: &LeaseGuard, failures: &Cell<u32>) -> R
     Ok(Some(backoff(FIRST_BACKOFF, failures.get())))
 }
 
-/// If this fails, the lease expires.
+/// Releases the lease. If the request fails, the lease is left to expire.
 async fn release(worker: &Worker, guard: &LeaseGuard) {
     let error = guard.give_back().await.err().map(|error| error.to_string());
     log_outcome(worker, guard, "released", &error.unwrap_or_default());
@@ -101,7 +101,7 @@ fn log_outcome(worker: &Worker, guard: &LeaseGuard, end: &str, reason: &str) {
     worker.log(&show::done(format!("{shard} {end}{colon}{reason}"), json));
 }
 
-/// Explains why the worker is idle: the remaining shards are leased or parked. Also ends a backoff when the run has ended.
+/// Logs why the worker is idle: the remaining shards are leased or parked. Also ends a backoff when the run has ended.
 async fn explain_waiting(worker: &Worker, busy: &Cell<u32>) -> Infallible {
     let mut last_printed = String::new();
     loop {

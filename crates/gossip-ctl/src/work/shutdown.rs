@@ -1,4 +1,4 @@
-//! Tells all loops of a worker to stop, after a signal or when one of them ends.
+//! Signals shutdown to all of a worker's loops, after a signal or when one of the loops exits.
 
 use std::io;
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(super) struct Shutdown {
 impl Shutdown {
     pub(super) fn new() -> io::Result<Shutdown> {
         let shutdown = Shutdown { stopping: watch::Sender::new(false), signal: watch::Sender::new(None) };
-        // Under `nohup`, the work continues.
+        // Keep ignoring SIGHUP under `nohup`.
         for signal in SIGNALS.into_iter().filter(|signal| *signal != Signal::SIGHUP || !is_ignored(*signal as i32)) {
             let mut stream = unix::signal(SignalKind::from_raw(signal as i32))?;
             let stopping = shutdown.stopping.clone();

@@ -22,8 +22,8 @@ use crate::failure::Failure;
 /// The name in `ps`. It differs from `gossipctl`, so that the supervisor survives `pkill gossipctl` and can kill the command.
 const NAME: &str = "gossip-supervisor";
 
-/// The running supervisors, and children that a shell left to this process with `exec`. Any other child is an orphan of a
-/// command whose supervisor was killed.
+/// The running supervisors, and the children inherited from a shell that called `exec`. Any other child is an orphan of
+/// a command whose supervisor was killed.
 static KNOWN_CHILDREN: LazyLock<Mutex<BTreeSet<Pid>>> = LazyLock::new(|| Mutex::new(children().into_iter().collect()));
 
 fn known_children() -> MutexGuard<'static, BTreeSet<Pid>> {
@@ -43,10 +43,10 @@ impl Supervisor {
         prctl::set_child_subreaper(true)?;
         let (ours, theirs) = UnixStream::pair()?;
         let (events, requests) = messages::open(ours)?;
-        // This path gives the same build, even if the file was replaced or removed meanwhile.
+        // This path refers to the running binary, even if the file has been replaced or removed.
         let mut command = Command::new("/proc/self/exe");
         command.arg0(NAME).stdin(OwnedFd::from(theirs)).process_group(0);
-        // So that `gossipctl` in a script uses the same cluster.
+        // Pass the endpoints on, so that `gossipctl` in a script uses the same cluster.
         command.env("GOSSIP_ENDPOINTS", client.endpoints().join(",")).env("GOSSIP_TENANT", &client.options().tenant);
         configure(&mut command);
         let mut known = known_children();

@@ -51,13 +51,13 @@ impl Worker {
         self.shutdown.unless_stopping(claim).await.unwrap_or(Ok(None))
     }
 
-    /// Takes this shard if it is free.
+    /// Acquires this shard if it is free.
     pub(super) async fn try_acquire(&self, shard: &str) -> Option<LeaseGuard> {
         LeaseGuard::acquire(&self.client, self.run(), shard, &self.name, self.lease_options()).await.ok()
     }
 
-    /// Checks that the run still has the job that this worker started with, or still has none. The run may have been
-    /// deleted and created again, and its positions would then refer to other items. Returns `false` if the lease was
+    /// Checks that the run's job definition, or its absence, is unchanged since this worker started. The run may have
+    /// been deleted and recreated, and its positions would then refer to other items. Returns `false` if the lease was
     /// lost first.
     pub(super) async fn verify_run(&self, guard: &LeaseGuard, expected: Option<&Job>) -> Result<bool, Failure> {
         while guard.check().is_ok() {
@@ -75,7 +75,7 @@ impl Worker {
         Ok(false)
     }
 
-    /// Retries while the lease lasts. Returns `false` if the lease was lost first.
+    /// Saves a checkpoint, retrying while the lease is held. Returns `false` if the lease was lost first.
     pub(super) async fn checkpoint(&self, guard: &LeaseGuard, cursor: Cursor) -> Result<bool, Error> {
         let op = self.client.op_id();
         loop {

@@ -15,7 +15,7 @@ pub(super) enum Format {
     Unsupported(&'static str),
 }
 
-/// Formats that can hide text, but are not read.
+/// Formats that may contain text, but are not supported.
 const UNSUPPORTED: &[(&[u8], &str)] = &[
     (b"7z\xbc\xaf\x27\x1c", "7z"),
     (b"Rar!\x1a\x07", "rar"),

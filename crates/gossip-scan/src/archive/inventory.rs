@@ -21,7 +21,7 @@ pub(super) struct Inventory {
     /// The members that may be manifests.
     manifests: BTreeMap<String, Vec<u8>>,
     kept: usize,
-    /// The members that have the name of a top manifest.
+    /// The members whose file name is that of an image's top-level manifest.
     top_manifests: Vec<String>,
 }
 
@@ -29,7 +29,7 @@ enum Member {
     File {
         size: u64,
     },
-    /// A blob that does not have the digest in its name.
+    /// A blob whose content does not match the digest in its name.
     Corrupt,
     Link {
         target: Box<str>,
@@ -71,7 +71,7 @@ impl Files for Inventory {
 }
 
 impl Walker<'_> {
-    /// Enters a member of `size` bytes, and records it.
+    /// Scans a member of `size` bytes, and records it.
     pub(super) fn listed_member(
         &mut self,
         content: &mut dyn Read,
@@ -85,7 +85,7 @@ impl Walker<'_> {
         let digest = path.rsplit_once("blobs/sha256/").and_then(|(_, digest)| from_hex(digest));
         let mut content = Hashing { content, hash: digest.is_some().then(Sha256::new) };
         self.keep_manifest(&mut content, archive, name, size, inventory);
-        // A read error was already reported, or leaves the digest wrong.
+        // A read error was either already reported, or causes a digest mismatch.
         let is_corrupt = digest.is_some_and(|digest| {
             _ = io::copy(&mut content, &mut io::sink());
             content.hash.is_some_and(|hash| hash.finalize()[..] != digest)
@@ -93,7 +93,7 @@ impl Walker<'_> {
         inventory.members.insert(key, if is_corrupt { Member::Corrupt } else { Member::File { size } });
     }
 
-    /// Enters a member, and keeps its content if it may be a manifest.
+    /// Scans a member, and keeps its content if it may be a manifest.
     fn keep_manifest(
         &mut self,
         content: &mut dyn Read,

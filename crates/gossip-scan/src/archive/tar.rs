@@ -42,7 +42,7 @@ impl Walker<'_> {
         match (u64::MAX - archive.into_inner().limit()).checked_sub(end) {
             // Some programs omit the padding of the last member, such as `umoci insert`.
             Some(0) if !end.is_multiple_of(BLOCK as u64) => return Ok(()),
-            // Others omit the end marker. In a compressed stream, the checksum shows that nothing was cut off.
+            // Other programs omit the end marker. In a compressed stream, the checksum shows that nothing was truncated.
             Some(rest) if rest < BLOCK as u64 && at.layers == 0 && outcome.is_ok() => {
                 self.check(at.name, Err(io::Error::other("the tar archive is truncated: it has no end marker")));
             }

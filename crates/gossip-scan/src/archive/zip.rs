@@ -12,7 +12,7 @@ const MEMBER_SIGNATURE: &[u8; 4] = b"PK\x03\x04";
 const END_SIGNATURE: &[u8; 4] = b"PK\x05\x06";
 /// The length of the end record, without its comment.
 const END_LENGTH: usize = 22;
-/// How far the end record is searched from the start of the directory.
+/// The maximum distance from the start of the central directory to search for the end record.
 const MAX_DIRECTORY: u64 = 64 << 20;
 
 impl Walker<'_> {
@@ -65,7 +65,7 @@ impl Walker<'_> {
         }
     }
 
-    /// Enters the data that was appended to an archive.
+    /// Scans the data that was appended to an archive.
     fn after_directory(&mut self, mut file: &File, directory: u64, at: Position<'_>) -> io::Result<()> {
         let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(directory))?;

@@ -1,4 +1,4 @@
-//! Gives `reqsign` our HTTP client, hashes and file access. Its futures block, so they need no async runtime.
+//! Provides `reqsign` with our HTTP client, hashes and file access. Its futures block, so they need no async runtime.
 
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
@@ -30,7 +30,7 @@ struct Http(ureq::Agent);
 
 impl Http {
     fn run(&self, request: Request<impl ureq::AsSendBody>) -> std::result::Result<Response<Bytes>, ureq::Error> {
-        // A proxy would see the credentials, or return those of its own machine.
+        // A proxy would see the credentials, or return its own machine's credentials.
         let request =
             if is_local(request.uri()) { self.0.configure_request(request).proxy(None).build() } else { request };
         let (head, body) = self.0.run(request)?.into_parts();

@@ -50,7 +50,7 @@ mod tests {
     use reqsign_aws_core::signing::{SigV4SigningOptions, sign_request_parts};
     use reqsign_aws_v4::{EMPTY_STRING_SHA256, PercentEncodingMode};
 
-    /// The listing example in the Signature Version 4 documentation. Only the lower-level function accepts a time.
+    /// Uses the listing example from the Signature Version 4 documentation. Only the lower-level function accepts a timestamp.
     #[test]
     fn the_documented_example_has_its_signature() {
         let credential = Credential {

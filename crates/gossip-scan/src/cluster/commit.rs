@@ -104,7 +104,7 @@ impl<L: Lease> ShardWriter<'_, L> {
         Ok(commits)
     }
 
-    /// Gives the keys from `cut` onwards to another shard, if they are all still `remaining`.
+    /// Splits off the keys from `cut` onwards into a new shard, if they are all still in `remaining`.
     pub async fn split(&self, remaining: &mut KeyRange, cut: Key) -> Result<(), Stop> {
         if remaining.contains(&cut) && self.lease.split_off(&cut.0).await? {
             remaining.end = Some(cut);

@@ -85,8 +85,8 @@ impl Shard<'_> {
                 return Ok(());
             }
             if self.runtime.block_on(self.guard.demand()).split {
-                // The lock is held until the split's outcome is known, so that no thread starts an entry that moves to the new
-                // shard.
+                // The lock is held until the split's outcome is known, so that no thread starts scanning an entry that
+                // moves to the new shard.
                 let mut remaining = remaining.lock();
                 if let Some(cut) = source.split_point(scan.engine.rules(), &remaining) {
                     self.runtime.block_on(writer.split(&mut remaining, cut))?;

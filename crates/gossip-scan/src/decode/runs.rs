@@ -46,7 +46,7 @@ fn candidates(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     std::iter::from_fn(move || {
         loop {
-            // A run that is long enough covers one of these groups of eight bytes.
+            // A run that is long enough fully contains one of these eight-byte chunks.
             let inside = at + 8 * text.get(at..)?.chunks_exact(8).position(may_be_base64)?;
             let ahead = text[inside..].iter().take_while(|byte| is_base64(**byte)).count();
             let behind = text[at..inside].iter().rev().take_while(|byte| is_base64(**byte)).count();
@@ -88,7 +88,7 @@ pub(super) fn pieces(text: &[u8]) -> (Vec<Piece>, Vec<Piece>) {
     (single, wrapped)
 }
 
-/// Whether these lines of a text may hold a piece. A line within a wrapped block need not decode to text on its own.
+/// Whether these lines may contain encoded text. A line within a wrapped block need not decode to text on its own.
 pub(super) fn may_have_piece(lines: &[u8]) -> bool {
     candidates(lines).any(|run| {
         let is_at_break = || {
@@ -125,7 +125,7 @@ fn next_line(text: &[u8], end: usize) -> Option<usize> {
     Some(start + text[start..].iter().take_while(|byte| matches!(byte, b' ' | b'\t')).count())
 }
 
-/// Decodes a block, and assigns each line its share of the text.
+/// Decodes a wrapped block, and maps each line to its part of the decoded text.
 fn decode_block(text: &[u8], lines: &[Range<usize>]) -> Option<Vec<Piece>> {
     let encoded: Vec<u8> = lines.iter().flat_map(|line| &text[line.clone()]).copied().collect();
     let plain = decode(&encoded)?;

@@ -8,7 +8,7 @@ use regex_automata::Span;
 
 /// How far the assignment parser and the model read beyond the line of a value.
 const VALUE_CONTEXT: usize = 512;
-/// How far they read from a name, not counting the line of its value.
+/// How far the parser and the model read from a name, not counting the line of its value.
 const NAME_CONTEXT: usize = 1_536;
 
 impl Scanner<'_> {

@@ -28,7 +28,7 @@ pub(super) fn drop_generic(rules: &[Rule], hits: &mut Vec<Hit>) {
     hits.retain(|hit| !is_generic(hit) || !specific.get(&hit.start_line).is_some_and(|all| all.contains(&hit.secret)));
 }
 
-/// Drops a hit whose secret overlaps that of a more specific hit. Hits of plain rules in a user's file are all kept, as in
+/// Drops a hit whose secret overlaps a more specific hit's secret. Hits of plain rules in a user's file are all kept, as in
 /// gitleaks.
 pub(super) fn drop_less_specific(rules: &[Rule], hits: &mut Vec<Hit>) {
     if hits.len() < 2 || hits.iter().all(|hit| rules[hit.rule].specificity == Specificity::Custom) {

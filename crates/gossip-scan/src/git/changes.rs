@@ -13,7 +13,7 @@ pub(crate) struct Change {
     pub(crate) id: Result<String, String>,
     /// For each parent, the blob that it has at this path.
     pub(crate) previous: Vec<Option<String>>,
-    /// If so, the ids are those of commits in another repository.
+    /// Whether this is a submodule. If so, the ids refer to commits in another repository.
     pub(crate) is_submodule: bool,
 }
 
@@ -89,7 +89,7 @@ impl Repository {
                 return Ok(());
             }
         };
-        // An unreadable parent counts as empty, which can report extra changes but never hide one.
+        // An unreadable parent counts as empty, which can report extra changes but never miss one.
         let old: Vec<_> = folder.previous.iter().map(|id| id.as_ref().and_then(|id| read(id).ok())).collect();
         let mut old: Vec<_> =
             old.iter().map(|content| Tree::new(content.as_deref().unwrap_or_default(), id_length)).collect();

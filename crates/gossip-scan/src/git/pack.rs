@@ -1,6 +1,7 @@
 //! Reads objects directly from pack files, which takes less than half the CPU time of `git cat-file`.
 //!
-//! This is only a shortcut. Whatever is absent, large, damaged or in another format yields `None`, and is then requested from git.
+//! This is only a fast path. An object that is absent, large, damaged or in another format yields `None`, and is then
+//! requested from git.
 //! The `gix-pack` crate does not cache the bases of a delta chain, which a scan from the oldest commit needs.
 
 mod delta;
@@ -19,7 +20,7 @@ use std::path::Path;
 
 /// Only the largest packs are opened, because each needs two file descriptors.
 const MAX_PACKS: usize = 8;
-/// git's own limit. It also ends a cycle in a damaged pack.
+/// git's own limit on the length of a delta chain. It also breaks a cycle in a damaged pack.
 const MAX_CHAIN: usize = 4_095;
 /// The first read of an entry has this size, which covers most commits and deltas.
 const FIRST_READ: usize = 768;
@@ -127,7 +128,7 @@ impl Pack {
     fn inflate(&self, Entry { size, mut data, mut next, .. }: Entry) -> Option<Vec<u8>> {
         INFLATER.with_borrow_mut(|inflater| {
             inflater.reset(true);
-            // The spare byte reveals an entry that is longer than its header says.
+            // The extra byte detects an entry that is longer than the size in its header.
             let mut output = vec![0; size + 1];
             loop {
                 let written = inflater.total_out() as usize;

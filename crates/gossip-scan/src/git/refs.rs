@@ -20,7 +20,7 @@ pub enum Selection {
     Staged,
 }
 
-/// The refs of a repository at one moment. Later changes to the refs do not affect a scan.
+/// A snapshot of a repository's refs. Later changes to the refs do not affect a scan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pins {
     /// The commit at `HEAD`. `None` if the current branch has no commit.

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 #[serde(transparent)]
 pub struct Remote {
     url: String,
-    /// The URL as it was given, if it had credentials.
+    /// The original URL, if it contained credentials.
     #[serde(skip)]
     private_url: Option<String>,
 }

@@ -77,7 +77,7 @@ impl<'a> Tree<'a> {
 
     /// Advances to the entry that has the same name and mode as an entry of another tree.
     ///
-    /// If a tree is not sorted, this can miss the entry. That reports an extra change, and never hides one.
+    /// If a tree is not sorted, this can miss the entry. That reports an extra change, but never misses one.
     pub(super) fn counterpart(&mut self, entry: &TreeEntry<'a>) -> io::Result<Option<TreeEntry<'a>>> {
         if let Some(rest) = self.rest.strip_prefix(entry.raw) {
             self.rest = rest;

@@ -1,4 +1,4 @@
-//! Derives the keywords in a file from those in its previous version, so that only the edited text is searched.
+//! Derives a file's keyword matches from the matches in its previous version, so that only the edited text is searched.
 
 use super::{Keyword, Keywords};
 use crate::edits::Edited;
@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 const MAX_SIZE: usize = 8 << 20;
 const BYTES_PER_VERSION: usize = 128;
 
-/// The number and the end of each keyword in a text, ordered by the end. Texts are far smaller than 4 GiB.
+/// The index and end offset of each keyword match, ordered by end offset. Texts are far smaller than 4 GiB.
 type Occurrences = Vec<(u32, u32)>;
 
 /// The keywords in recent versions, by blob id.
@@ -46,7 +46,7 @@ impl Keywords {
         };
         let mut done = 0;
         for (old, (copy, old_start)) in old.into_iter().flat_map(|old| edited.copies().map(move |copy| (old, copy))) {
-            // A keyword that ends earlier may start before the copy.
+            // A keyword that ends before this offset may start before the unchanged range.
             let first = copy.start + self.longest;
             if first < copy.end {
                 search(&mut new, done, first);

@@ -1,6 +1,6 @@
 //! Evaluates the gradient-boosted decision trees of `model/trees.txt`.
 //!
-//! The file's first line names the features. Each further line is a tree in preorder: `FEATURE:THRESHOLD` is a split whose
+//! The file's first line lists the features. Each further line is a tree in preorder: `FEATURE:THRESHOLD` is a split whose
 //! first subtree takes the values up to the threshold, and a single number is a leaf. The leaves add up to the log-odds.
 //! All numbers are integers, which are quick to parse: thresholds are in 64ths, and leaves in thousandths.
 

@@ -14,7 +14,7 @@ pub struct Collector {
     key: SecretKey,
     /// The accepted findings, matched against file names as the report shows them.
     accepted: Ignored,
-    /// The ignore list in the scanned folder or current repository. Matched against paths relative to that location.
+    /// The ignore list in the scanned folder or current repository. Its paths are relative to that location.
     local: Ignored,
     repository: Option<RepositoryFiles>,
     /// Whether a path relative to a repository is unambiguous.

@@ -59,7 +59,7 @@ struct BaselineEntry {
     secret_check: Option<u16>,
 }
 
-/// The gitleaks rules whose secret includes more text than that of the equivalent built-in rule.
+/// The gitleaks rules whose secret includes more text than the equivalent built-in rule's secret.
 const LONGER_IN_GITLEAKS: [&str; 5] =
     ["curl-auth-header", "curl-auth-user", "kubernetes-secret-yaml", "private-key", "slack-webhook-url"];
 
@@ -128,7 +128,7 @@ impl Ignored {
                     self.insert(&file, &rule_id, Scope::Anywhere, Identity::Secret(self.key.id(part)));
                 }
             } else if !commit.is_empty() {
-                // The entropy differs too, but the line of a commit cannot have changed.
+                // The entropy differs too, but a line number within a commit cannot change.
                 let line = Identity::Redacted { line: start_line, entropy: None, check: None };
                 self.insert(&file, &rule_id, Scope::Commit(commit), line);
             }
@@ -166,8 +166,8 @@ impl Ignored {
 
     /// Whether a finding in the file `name` is accepted under its rule id or one of the `aliases`.
     ///
-    /// With `by_commit`, only entries that specify the finding's commit count. This is for a `name` that is ambiguous without the
-    /// commit.
+    /// With `by_commit`, only entries that specify the finding's commit are considered. Use it for a `name` that is
+    /// ambiguous without the commit.
     pub(super) fn contains(&self, name: &Key, found: &Found, aliases: &[String], by_commit: bool) -> bool {
         let Some(rules) = self.entries.get(display::place(name, found).as_ref()) else { return false };
         let own = found.commit.as_ref().map_or(Scope::CurrentFiles, |commit| Scope::Commit(commit.id.clone()));

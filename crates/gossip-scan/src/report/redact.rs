@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Longer and shorter secrets are not looked for.
+/// The range of secret lengths to search for.
 const LENGTHS: Range<usize> = 4..300;
 
 /// The parts of a text that could be a secret: those that neither start nor end within a word.
@@ -18,7 +18,7 @@ pub(super) fn candidates(text: &str) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
-/// Redacts the secrets wherever the commit of a finding repeats one.
+/// Redacts the secrets wherever they appear in a finding's commit metadata.
 pub(super) fn commits(items: &mut [Item], key: &SecretKey, secrets: &HashSet<SecretId>) {
     let redact = |text: &str| {
         let mut redacted = String::new();

@@ -44,8 +44,8 @@ impl<'a> FileContext<'a> {
         regex.is_match(self.path) || (!self.prefix.is_empty() && regex.is_match(&[self.prefix, self.path].concat()))
     }
 
-    /// Whether an allowlist's path pattern matches. A match in the prefix alone does not count: it would hide the whole folder
-    /// that the user asked to scan.
+    /// Whether an allowlist's path pattern matches. A match in the prefix alone does not count, because it would
+    /// exclude the scan root itself.
     fn is_allowed_by(self, regex: &Expression) -> bool {
         let folder = self.prefix.trim_end_matches('/');
         regex.is_match(self.path) || (self.matches(regex) && !regex.is_match(self.prefix) && !regex.is_match(folder))
@@ -117,7 +117,7 @@ impl Allowlist {
         })
     }
 
-    /// Whether nothing in this file can be a finding, whatever it contains.
+    /// Whether the whole file is allowlisted, regardless of its content.
     pub(crate) fn allows_file(&self, place: FileContext<'_>) -> bool {
         let path = self.allows_path(place);
         let commit = self.allows_commit(place);
@@ -137,7 +137,7 @@ impl Allowlist {
         self.paths.as_ref().map(|paths| place.is_allowed_by(paths))
     }
 
-    /// A file outside history has no commit, so it fails a commit criterion.
+    /// A file outside a history scan has no commit, so it never matches a commit criterion.
     fn allows_commit(&self, place: FileContext<'_>) -> Option<bool> {
         (!self.commits.is_empty()).then(|| place.commit.is_some_and(|id| self.names_commit(id)))
     }

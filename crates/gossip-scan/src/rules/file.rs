@@ -110,7 +110,7 @@ pub(super) struct Rule {
     pub(super) required: Vec<Required>,
     #[serde(default, rename = "skipreport")]
     pub(super) skip_report: bool,
-    /// Texts that the rule must find, and texts that it must not: `gossip-scan rules` tests them.
+    /// Texts that the rule must match, and texts that it must not match. `gossip-scan rules` tests them.
     #[serde(default)]
     pub(super) examples: Vec<String>,
     #[serde(default)]
@@ -151,7 +151,7 @@ pub(super) struct Required {
     other: BTreeMap<String, toml::Value>,
 }
 
-/// All rules of a file and of those that it extends, in the order in which they are listed.
+/// All rules from a file and the files that it extends, in the order in which they are listed.
 #[derive(Debug, Default, Deserialize, Serialize)]
 pub(super) struct Merged {
     pub(super) rules: Vec<Rule>,

@@ -66,7 +66,7 @@ pub struct Rule {
     pub(crate) entropy: f64,
     pub(crate) allowlists: Vec<Allowlist>,
     pub(crate) required: Vec<Required>,
-    /// Whether the rule's matches are hidden, and only serve rules that require it.
+    /// Whether the rule's matches are unreported, and only used by rules that require it.
     pub(crate) silent: bool,
 }
 
@@ -118,7 +118,7 @@ impl Rules {
         Self::read_with(path, &|path| std::fs::read(path))
     }
 
-    /// Like [`Rules::read`], but `read` provides the content of the file and of those that it extends.
+    /// Like [`Rules::read`], but `read` provides the content of the file and of the files that it extends.
     pub fn read_with(path: &Path, read: ReadFile<'_>) -> Result<Self, RulesError> {
         Self::compile(path, Merged::read(path, read, 1)?)
     }

@@ -37,7 +37,7 @@ impl Expression {
         if validation == Validation::Now && states(&parse(go).map_err(|error| describe(&error))?) > MAX_STATES {
             return Err("is too large: reduce its repetition counts".into());
         }
-        // The built-in expressions are known to work with a smaller cache than those of gitleaks.
+        // The built-in expressions are known to need a smaller cache than gitleaks' expressions.
         let cache_size = if validation == Validation::InTests { 2 << 20 } else { 8 << 20 };
         Ok(Self { source: go.to_owned(), cache_size, groups: OnceLock::new(), regex: OnceLock::new() })
     }

@@ -56,7 +56,7 @@ impl Scan<'_> {
             (id.is_none() || !revision.files.is_empty() || !revision.warnings.is_empty()).then(|| Box::new(revision));
     }
 
-    /// The item of a modified file, if the text near its edits shows that they add no secret.
+    /// Returns a clean item for a modified file, if the text near its edits shows that they add no secret.
     fn clean_edit(
         &self,
         scratch: &mut Scratch,

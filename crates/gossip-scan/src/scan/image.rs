@@ -5,7 +5,7 @@ use crate::item::{Item, Key};
 use crate::source::{Content, Source, Stream};
 use std::io::{self, Read};
 
-/// If the item is the top manifest of an incomplete image, reports it as unscanned.
+/// If the item is the top-level manifest of an incomplete image, reports it as unscanned.
 pub(super) fn check(source: &dyn Source, item: &mut Item) {
     if !image::is_top_manifest(&item.key.0) {
         return;

@@ -10,7 +10,7 @@ use std::ops::Bound;
 
 /// A character that sorts after all others, used as the upper bound of a key prefix.
 const LAST: char = char::MAX;
-/// Threads that read a bucket mostly wait for its responses.
+/// The minimum thread count for a bucket. It is high because threads mostly wait for responses.
 const MIN_THREADS: usize = 16;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct Objects {
     /// The whole listing, sorted. Only for a single object, or a store that lists in another order.
     loaded: Option<Vec<bucket::Entry>>,
     excluded: Gitignore,
-    /// The prefix of the results, if they are below the root.
+    /// The key prefix of the stored results, if they are below the root.
     results: Option<String>,
 }
 

@@ -21,7 +21,7 @@ impl OwnFiles {
         self.0.extend(fs::metadata(path).ok().filter(Metadata::is_file).map(|file| (file.dev(), file.ino())));
     }
 
-    /// Opening a named pipe could block.
+    /// Rejects anything but a regular file, because opening a named pipe could block.
     fn open_regular(&self, path: &Path) -> io::Result<Content> {
         if path.metadata()?.is_file() { self.open(path) } else { Err(io::Error::other("it is not a regular file")) }
     }

@@ -197,7 +197,7 @@ fn keys_come_from_a_profile_or_from_a_program() {
         for name in ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_ENDPOINT_URL"] {
             command.env_remove(name);
         }
-        // A script replaces the AWS CLI.
+        // A script mocks the AWS CLI.
         let path = std::env::join_paths([folder.path(), Path::new("/usr/bin"), Path::new("/bin")]).expect("a path");
         let output = command.env("AWS_CONFIG_FILE", "config").env("AWS_PROFILE", "team").env("PATH", path).output();
         let output = output.expect("it runs");

@@ -157,7 +157,7 @@ fn standard_input_is_scanned() {
 #[test]
 fn unreadable_files_are_listed_and_make_the_scan_incomplete() {
     let folder = Folder::new(&[("a.txt", b"clean")]);
-    // Linux refuses to read this file from its start, even to root.
+    // Reading this file at offset 0 fails on Linux, even as root.
     let output = folder.scan(&["--rules", "rules.toml", "src", "/proc/self/mem"]);
     let words = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(2));

@@ -1,4 +1,4 @@
-//! Content that is easy to overlook is scanned, or named in the output.
+//! Content that is easy to overlook is scanned, or reported as skipped.
 
 use crate::sandbox::{Sandbox, token};
 use base64::Engine as _;
@@ -67,7 +67,7 @@ fn findings_stay_new_until_a_report_is_written() {
     sandbox.expect("", "src --results audit --new", 1, &["src/old:1"]);
     sandbox.write("src/new", token(2));
     for _ in 0..2 {
-        // A folder cannot be written to.
+        // Writing the report fails, because its path is a folder.
         sandbox.expect("", "src --results audit --new --report-path tmp", 2, &[]);
     }
     sandbox.expect("", "src --results audit --new", 1, &["src/new:1"]);

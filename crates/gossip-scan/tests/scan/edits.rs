@@ -1,4 +1,4 @@
-//! A history scan evaluates only the text near each edit. It must find what a scan of each whole version finds.
+//! A history scan evaluates only the text near each edit. It must find the same secrets as a full scan of each version.
 
 use crate::sandbox::Sandbox;
 use base64::Engine as _;

@@ -90,7 +90,7 @@ fn rule_paths_match_with_or_without_the_scanned_folder() {
         ("path = '^a'", &["src/a.conf:1"]),
         ("[allowlist]\npaths = ['^src/tests/']", &["src/a.conf:1"]),
         ("[allowlist]\npaths = ['^tests/']", &["src/a.conf:1"]),
-        // The folder that the user asked for is never hidden as a whole.
+        // An allowlist never excludes the scan root itself.
         ("[allowlist]\npaths = ['src']", &["src/a.conf:1", "src/tests/b.conf:1"]),
     ] {
         sandbox.write("rules.toml", format!("{RULES}{config}"));

@@ -1,4 +1,4 @@
-//! A container image is clean only if every file that its manifests name was read.
+//! A container image is clean only if every file that its manifests reference was read.
 
 use crate::sandbox::{Sandbox, token};
 use serde_json::{Value, json};

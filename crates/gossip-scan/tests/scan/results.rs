@@ -19,7 +19,7 @@ fn report(folder: &Path, args: &[&str]) -> (i32, String, String) {
     (output.status.code().expect("a code"), text(output.stdout), text(output.stderr))
 }
 
-/// Every fifth file has a token. The others are hard links to one file, which is old enough to have a version.
+/// Every fifth file has a token. The others are hard links to one file, which is old enough for its result to be cached.
 fn corpus(files: usize, filler: usize) -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     fs::write(folder.path().join("rules.toml"), RULES).expect("a file");
@@ -74,7 +74,7 @@ fn only_what_changed_is_read_and_reported_as_new() {
 
     let new = [&results[..], &["--new"]].concat();
     assert_eq!(report(folder, &new).0, 0);
-    // A secret that only moved to another line is not new, a second copy of it is.
+    // A secret that only moved to another line is not new, but a second copy of it is.
     let path = folder.join("src/0/0.txt");
     let old = fs::read_to_string(&path).expect("a file");
     fs::write(&path, format!("\n\n{old}")).expect("a file");

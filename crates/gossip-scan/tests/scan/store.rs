@@ -11,7 +11,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-/// The faults to inject. A number `n` selects every nth request.
+/// The faults to inject. A value `n` affects every nth request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
     /// Responds with `SlowDown`.
@@ -83,7 +83,7 @@ impl Store {
         format!("http://{}", self.address)
     }
 
-    /// Points a command at this store, and hides this machine's AWS and proxy settings.
+    /// Points a command at this store, and clears this machine's AWS and proxy settings.
     pub(crate) fn configure(&self, command: &mut Command) {
         for (name, _) in
             std::env::vars().filter(|(name, _)| name.starts_with("AWS_") || name.to_lowercase().ends_with("_proxy"))

@@ -49,7 +49,7 @@ pub enum Plain {
 }
 
 impl AuthArgs {
-    /// Loads the files for the node named `id`.
+    /// Loads the credential files for the node named `id`.
     ///
     /// # Errors
     /// The error identifies the invalid flag.

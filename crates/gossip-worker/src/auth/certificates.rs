@@ -13,7 +13,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The verified client certificates of all open connections. Clones share it.
+/// The verified client certificates of all open connections. Clones share the list.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClientCertificates(Arc<Mutex<Vec<Entry>>>);
 
@@ -48,7 +48,7 @@ impl ClientCertificates {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Never returns. It runs on the TLS thread, because a change of CAs costs a signature check for each connection.
+    /// Rechecks the certificates forever. Runs on the TLS thread, because a CA change costs a signature check per connection.
     pub(super) async fn watch(self, credentials: Credentials) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -59,7 +59,7 @@ pub(super) struct Forwarded {
 }
 
 /// Identifies the caller, checks the request as far as possible without its tenant, and attaches an [`AuthContext`] to it.
-/// `is_member` says whether a node role belongs to a current member of the cluster.
+/// `is_member` returns whether a node role belongs to a current member of the cluster.
 ///
 /// # Errors
 /// `UNAUTHENTICATED`, `FORBIDDEN`.
@@ -129,7 +129,7 @@ impl AuthContext {
         })
     }
 
-    /// Assumes the roles of the original caller, if the request comes from a cluster member. Clients cannot forward.
+    /// Adopts the original caller's roles, if the request comes from a cluster member. Clients cannot forward.
     fn accept_forwarding(
         &mut self,
         roles: &HeaderValue,
@@ -165,8 +165,8 @@ impl AuthContext {
 
     /// Resolves when the caller loses one of its roles. Streams and waiting requests end with the returned error.
     ///
-    /// The error is indefinite, because the request may just have been applied. Clients therefore retry, which succeeds if they
-    /// have a new token or another sufficient role.
+    /// The error reports an unknown outcome, because the request may just have been applied. Clients therefore retry,
+    /// which succeeds if they have a new token or another sufficient role.
     pub async fn revoked(&self) -> Status {
         if matches!(self.caller.credential, Credential::Fixed(_)) {
             return std::future::pending().await;

@@ -48,7 +48,7 @@ pub struct Auth {
     tls: Option<Tls>,
     /// The runtime of the TLS thread, once it is started.
     tls_runtime: Option<Handle>,
-    /// Whether this node's certificate has expired or lost its CA.
+    /// Whether this node's certificate has expired, or its CA is no longer trusted.
     expired: watch::Sender<bool>,
     /// Silences the warning about plaintext.
     insecure: bool,

@@ -19,7 +19,7 @@ const DEFAULT_AUDIENCE: &str = "gossip";
 /// The number of verified tokens to cache, so that a signature is not checked on every request.
 const CACHE_SIZE: usize = 10_000;
 
-/// Which tokens are valid, and which roles each subject has. Clones share it. The default accepts no tokens and grants
+/// Which tokens are valid, and which roles each subject has. Clones share this state. The default accepts no tokens and grants
 /// no roles.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Policy(Option<Arc<Inner>>);
@@ -66,7 +66,8 @@ impl Policy {
         self.0.as_ref()?.keys.as_ref()
     }
 
-    /// Rereads the grants, if there are any. Returns whether they changed. After an error, the old ones stay.
+    /// Rereads the grants, if there are any. Returns whether they changed. After an error, the previous grants remain
+    /// in effect.
     pub(super) fn reload_grants(&self) -> Option<Result<bool, Invalid>> {
         Some(self.0.as_ref()?.grants.reload())
     }
@@ -82,7 +83,7 @@ impl Policy {
         file.get().ignored.iter().map(|entry| invalid(file.flag, &file.path, entry)).collect()
     }
 
-    /// The roles that the grants file gives a subject.
+    /// The roles that the grants file assigns to a subject.
     pub(super) fn granted(&self, subject: &str) -> Vec<Role> {
         self.0.as_ref().map(|inner| inner.grants.get().of(subject).to_vec()).unwrap_or_default()
     }

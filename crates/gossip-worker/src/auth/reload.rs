@@ -24,7 +24,7 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The node warns this long before a certificate expires.
 const EXPIRY_WARNING: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// Converts a TLS file problem into an error that names its `--tls-*` flag.
+/// Converts a TLS file problem into an error that includes its `--tls-*` flag.
 pub(super) fn flag_error(problem: Problem) -> Invalid {
     Invalid::new(format!("--tls-{}", problem.field), problem.text)
 }
@@ -81,8 +81,8 @@ fn watch_source(
     std::thread::Builder::new().name("reload".into()).spawn(run).map(drop)
 }
 
-/// Reports the time left on this node's certificates, and sets `expired` while peers and clients would reject them: after their
-/// expiry, or after the removal of their CA.
+/// Reports the remaining validity of this node's certificates, and sets `expired` while peers and clients would reject
+/// them: after their expiry, or after the removal of their CA.
 pub(super) async fn watch_expiry(credentials: Credentials, expired: watch::Sender<bool>) {
     let mut last_warning = None::<Instant>;
     let mut last_valid = credentials.config();

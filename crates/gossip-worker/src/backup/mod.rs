@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 /// The size of each chunk of a streamed backup.
 const PIECE: usize = 512 << 10;
 
-/// The cluster id in the header of an export whose folder had lost its identity file.
+/// The cluster id in the header of an export whose folder had no identity file.
 pub const UNKNOWN_CLUSTER: &str = "unknown";
 
 /// The term in the header of an export that has only a snapshot, because the log with that snapshot's term was lost.
@@ -69,7 +69,7 @@ impl Draft {
         Ok(Draft { head, state })
     }
 
-    /// Encodes the state. Takes time in proportion to its size.
+    /// Encodes the state. Takes time linear in its size.
     pub fn encode(self) -> Backup {
         let SnapshotRecord { index, term, data: state, .. } = self.state.encode();
         Backup { head: Head { index, term, bytes: state.len() as u64, ..self.head }, state }
@@ -111,7 +111,7 @@ impl Backup {
         SnapshotRecord { index, term: term.max(1), data: self.state, ..SnapshotRecord::default() }
     }
 
-    /// Computes the checksum. Takes time in proportion to the state.
+    /// Computes the checksum. Takes time linear in the state's size.
     pub fn seal(self) -> Sealed {
         let head = serde_json::to_string(&self.head).expect("the header is always serializable");
         let head = format!("{MARK}{FORMAT}\n{head}\n").into_bytes();

@@ -1,8 +1,8 @@
-//! Chooses among the exports of one cluster's nodes.
+//! Selects the newest of several exports from the same cluster.
 
 use super::{Head, UNKNOWN_CLUSTER, UNKNOWN_TERM};
 
-/// The position of the backup with the most committed entries. The result does not depend on the order of `heads`, except among
+/// The index of the backup with the most committed entries. The result does not depend on the order of `heads`, except among
 /// backups with the same last entry.
 ///
 /// # Errors
@@ -15,7 +15,8 @@ pub fn newest(heads: &[Head]) -> Result<usize, String> {
         return Err(format!("the backups are from different clusters, {first} and {other}: give those of only one"));
     }
     let (snapshots, logs): (Vec<_>, Vec<_>) = heads.iter().enumerate().partition(|(_, head)| head.term == UNKNOWN_TERM);
-    // This is the order in which Raft elects leaders. A backup with a known cluster wins a tie, so that all founders agree.
+    // This is Raft's "up-to-date" ordering from leader election. A backup with a known cluster id wins a tie, so that
+    // all founding members agree.
     let best = |heads: Vec<(usize, &Head)>| {
         let rank = |head: &Head| (head.term, head.index, head.cluster != UNKNOWN_CLUSTER);
         heads.into_iter().max_by_key(|(_, head)| rank(head)).map(|(position, _)| position)
@@ -26,8 +27,9 @@ pub fn newest(heads: &[Head]) -> Result<usize, String> {
     }
 }
 
-/// A snapshot has only committed entries. A log that includes them cannot have a lower index or lease clock. The clock exposes a
-/// deposed leader's log, which may be long but ends early.
+/// Whether `log` may include all entries of `snapshot`. A snapshot has only committed entries, so such a log cannot
+/// have a lower index or lease clock. The clock check detects a deposed leader's log, which may be long but ends at an
+/// earlier time.
 fn may_include(log: &Head, snapshot: &Head) -> bool {
     log.index >= snapshot.index && log.lease_clock_ms >= snapshot.lease_clock_ms
 }

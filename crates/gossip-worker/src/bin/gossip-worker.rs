@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// A panic in any thread ends the process. The store survives a crash at any moment.
+/// A panic in any thread terminates the process. The store is crash-safe.
 fn exit_on_panic(panic: &PanicHookInfo<'_>) -> ! {
     // sled panics when it cannot read its files.
     if is_opening() || panic.location().is_some_and(|at| at.file().contains("/sled-")) {
@@ -55,7 +55,7 @@ fn exit_on_panic(panic: &PanicHookInfo<'_>) -> ! {
         std::process::exit(exit.code().into());
     }
     let thread = std::thread::current();
-    // Empty unless RUST_BACKTRACE asks for it.
+    // Empty unless RUST_BACKTRACE is set.
     let trace = match Backtrace::capture() {
         trace if trace.status() == BacktraceStatus::Captured => format!("\n{trace}"),
         _ => String::new(),

@@ -3,8 +3,8 @@
 //! Mutations and reads have separate budgets, so that unread list pages cannot block lease renewals. A large response
 //! stays charged until it is written.
 //!
-//! A request over budget is rejected with a definite error and a retry delay. A peer's message waits instead, which
-//! slows the peer down.
+//! A request over budget is rejected without effect, and the error includes a retry delay. A peer's message waits
+//! instead, which applies backpressure to the peer.
 
 use std::sync::Arc;
 

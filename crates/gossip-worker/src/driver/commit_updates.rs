@@ -1,4 +1,4 @@
-//! Delays commit updates. After each commit, a leader sends its followers an empty append with the new commit index.
+//! Delays commit index updates. After each commit, a leader sends its followers an empty append with the new commit index.
 //! Under load, the next append follows immediately and carries the same index. Delaying the update therefore saves half
 //! of all messages when there are few callers.
 
@@ -33,7 +33,7 @@ impl CommitUpdates {
         self.0.values().map(|(due, _)| *due).min().unwrap_or(Time::MAX)
     }
 
-    /// Takes an update whose delay has passed.
+    /// Pops an update whose delay has elapsed.
     pub(super) fn due(&mut self, now: Time) -> Option<Message> {
         let (&to, _) = self.0.iter().find(|(_, (due, _))| *due <= now)?;
         self.0.remove(&to).map(|(_, update)| update)

@@ -32,7 +32,7 @@ impl Disk {
         self.since.is_some_and(|since| since.elapsed() > HUNG)
     }
 
-    /// Like `hangs`, and logs each change.
+    /// Like `hangs`, but also logs each state change.
     pub(super) fn check(&mut self) -> bool {
         let hangs = self.hangs();
         if hangs && !self.warned {

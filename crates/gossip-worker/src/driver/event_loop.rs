@@ -94,7 +94,8 @@ pub enum Stopped {
 pub struct DriverConfig<F> {
     /// The node's store.
     pub storage: store::Disk,
-    /// The level in the identity file. The commit index is stored lazily, so after a crash the applied level may be lower.
+    /// The cluster level in the identity file. The commit index is stored lazily, so after a crash the applied cluster
+    /// level may be lower.
     pub recorded_level: Level,
     /// The node's clock.
     pub clock: Clock,
@@ -102,7 +103,7 @@ pub struct DriverConfig<F> {
     pub planted: Planted,
     /// The memory limit for mutations in flight. Reads have a separate limit of the same size.
     pub in_flight_bytes: u32,
-    /// The limit on events that share one write and one message to each follower.
+    /// The maximum number of events that are batched into one disk write and one message per follower.
     pub batch: usize,
     /// Sends a message to a peer, given the current members. Must not block.
     pub send: F,

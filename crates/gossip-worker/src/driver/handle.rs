@@ -26,7 +26,7 @@ pub enum Failure {
     /// The state machine rejected the request, at this log position.
     #[error("{0}")]
     Rejected(Rejection, Decided),
-    /// Consensus could not process the request. Includes the leader, if known.
+    /// Consensus could not process the request. Includes the current leader, if known.
     #[error("{0}")]
     Refused(Refusal, Option<Member>),
 }
@@ -198,7 +198,7 @@ impl Handle {
         answer.await.ok()
     }
 
-    /// The longest time since a leased shard's cursor moved, in milliseconds. It visits every lease.
+    /// The longest time since a leased shard's cursor advanced, in milliseconds. Iterates over all leases.
     pub async fn longest_stall(&self) -> Option<u64> {
         let (reply, answer) = oneshot::channel();
         self.send(Event::LongestStall(reply));
@@ -239,7 +239,7 @@ impl Handle {
         self.send(Event::SnapshotSent(node, arrived));
     }
 
-    /// Another part of the snapshot for `node` was sent.
+    /// Reports that another chunk of the snapshot for `node` was sent.
     pub fn snapshot_progressed(&self, node: NodeId) {
         self.send(Event::SnapshotProgressed(node));
     }

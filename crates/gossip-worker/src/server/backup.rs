@@ -14,7 +14,7 @@ use super::error::refused;
 use crate::auth::AuthContext;
 use crate::backup::Draft;
 
-/// How long a client may take to read one piece. The node holds a copy of its state meanwhile.
+/// How long a client may take to read one chunk. The node holds a copy of its state meanwhile.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The retry delay while another backup is running.
@@ -39,7 +39,7 @@ impl Backups {
     }
 }
 
-/// Sends the backup in pieces, until it is complete, or the client disconnects or loses access.
+/// Sends the backup in chunks, until it is complete, or the client disconnects or loses access.
 pub(super) async fn send(draft: Draft, permit: OwnedSemaphorePermit, auth: AuthContext) -> Result<Pieces, Status> {
     let encode = move || {
         let backup = draft.encode();

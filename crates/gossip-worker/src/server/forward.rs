@@ -43,7 +43,7 @@ const MAX_IN_FLIGHT: u32 = 4_096;
 /// How long the leader's identity is cached.
 const LEADER_CACHE_TIME: Duration = Duration::from_millis(50);
 
-/// Forwards requests to the leader. Clones share it.
+/// Forwards requests to the leader. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Forwarder {
     core: Handle,
@@ -56,7 +56,7 @@ pub struct Forwarder {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The leader to forward to. `None` if this node is the leader, or knows of none.
+    /// The leader to forward to. `None` if this node is the leader, or the leader is unknown.
     leader: Option<Member>,
     cached_at: Option<Instant>,
     channels: BTreeMap<Arc<str>, Channel>,
@@ -113,7 +113,7 @@ impl Forwarder {
         let address = self.addresses.of(leader);
         let channel = self.channel(&address).await.ok_or_else(unreached)?;
         request.headers_mut().remove(FORWARD);
-        // The leader sees this node's certificate, so tell it the caller's roles.
+        // The leader sees this node's certificate, so forward the caller's roles in headers.
         let auth = AuthContext::of(request.extensions());
         auth.add_forwarding_headers(request.headers_mut());
         request.extensions_mut().clear();

@@ -1,5 +1,5 @@
 //! tonic rejects undecodable requests with a plain message. This module adds error details, so that clients know that
-//! the error is definite and permanent.
+//! the request had no effect and must not be retried.
 
 use gossip_core::coordination::{Invalid, Rejection};
 use tonic::body::Body;

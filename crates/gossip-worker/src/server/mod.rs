@@ -45,7 +45,7 @@ use crate::driver::{Failure, Handle, ReadAnswer};
 use crate::gossip::GossipView;
 use crate::memory::Reserved;
 
-/// The limit on queueing for a lease. Clients queue again after it.
+/// The maximum time that a request waits for a lease. Clients retry after that.
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 /// The state that the run and shard services share.
@@ -56,7 +56,7 @@ pub struct ServiceState {
     draining: watch::Receiver<bool>,
 }
 
-/// A mutation's caller and its unvalidated names.
+/// A mutation's caller, and the unvalidated identifiers from its request.
 #[derive(Clone, Copy, Debug)]
 struct Target<'a> {
     auth: &'a AuthContext,

@@ -1,5 +1,5 @@
 //! Limits the memory of partly received requests. Memory is reserved as soon as a message's length prefix arrives. If
-//! the budget is exhausted, the request is rejected at once with a definite error.
+//! the budget is exhausted, the request is rejected immediately, and has no effect.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -40,7 +40,7 @@ enum Origin {
     Peer,
 }
 
-/// Middleware that applies the budget. Clones share it.
+/// Middleware that applies the budget. Clones share the budget.
 #[derive(Clone, Debug)]
 pub struct RequestMemory(MemoryBudget);
 
@@ -56,7 +56,7 @@ impl RequestMemory {
         let from = match path.strip_prefix("/gossip.v1.") {
             Some(rest) if rest.starts_with("PeerService/") => Origin::Peer,
             Some(rest) if !rest.starts_with("PipelineService/") => Origin::Caller,
-            // Pipelines, health and reflection take small messages only.
+            // Pipelines, health and reflection accept small messages only.
             _ => return request,
         };
         request.map(|body| Body::new(CountedBody::new(body, from, self.0.clone())))
@@ -100,7 +100,7 @@ impl CountedBody {
         self.from == Origin::Peer && self.known == PREFIX && self.left == 0
     }
 
-    /// Returns the bytes to pass on. It drops whatever follows the message of a unary call.
+    /// Returns the bytes to pass on. Drops any data after the message of a unary call.
     fn take(&mut self, mut bytes: Bytes) -> Result<Bytes, Status> {
         if self.passes() {
             return Ok(bytes);

@@ -1,7 +1,7 @@
 //! Serves requests while the node loads its data folder, and passes them to the real services afterwards.
 //!
 //! A small state loads in milliseconds, so early requests just wait. If loading takes longer, the node responds to status
-//! and health checks, and sends other callers to another node.
+//! and health checks, and directs other callers to another node.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -27,10 +27,10 @@ use crate::auth::authenticate;
 use crate::memory::SMALL;
 use crate::store::Identity;
 
-/// Until this long after the start, requests wait for the loading to finish.
+/// For this long after startup, requests wait for loading to finish.
 const MAX_WAIT: Duration = Duration::from_millis(250);
 
-/// The outermost service. Clones share it.
+/// The outermost service. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Startup(Arc<Inner>);
 
@@ -38,7 +38,7 @@ pub struct Startup(Arc<Inner>);
 struct Inner {
     services: SetOnce<AuthMiddleware<Routes>>,
     health: Routes,
-    /// The fields that are known without the log.
+    /// The status fields that are available before the log is loaded.
     status: v1::StatusResponse,
     started: Instant,
 }
@@ -73,7 +73,7 @@ impl Inner {
         Ok(match request.uri().path() {
             path if path.starts_with("/grpc.health.v1.Health/") => return self.health.clone().call(request).await,
             "/gossip.v1.ClusterService/Status" => self.status(request).await.unwrap_or_else(Status::into_http),
-            // A peer treats an error with a reason as a rejection, and would back off for seconds.
+            // A peer treats an error with a reason code as a rejection, and would back off for seconds.
             path if path.starts_with("/gossip.v1.PeerService/") => Status::unavailable(message).into_http(),
             _ => ErrorDetail::new("NOT_LEADER", message).into_status().into_http(),
         })

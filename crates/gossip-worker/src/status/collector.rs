@@ -1,7 +1,7 @@
 //! Builds reports on its own thread. The consensus thread only makes copy-on-write copies of runs for it.
 //!
-//! A report is reused for ten times as long as it took to build. So reports of small runs are always current, and any
-//! number of viewers of a large run cost a tenth of a core.
+//! A report is cached for ten times as long as it took to build. So reports of small runs are always current, and a
+//! large run costs at most a tenth of a core, regardless of the number of viewers.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -154,7 +154,7 @@ impl Collector {
             reports.extend(batch.unchanged);
             for run in batch.copied {
                 let mut report = RunReport::new(&run, now);
-                // Without a leader no run makes progress, so the earlier rate cannot give an estimate.
+                // Without a leader no run makes progress, so the earlier rate is not a valid estimate.
                 if report.status == RunStatus::Active && status.leader.is_some() {
                     let key = (report.tenant.clone(), report.name.clone());
                     let mut window = self.rates.remove(&key).unwrap_or_default();
@@ -230,7 +230,7 @@ impl Batch {
     }
 }
 
-/// Estimates the current lease clock. A follower knows only the time of the last log entry, so the leases of workers
+/// Estimates the current lease clock. A follower has only the timestamp of the last log entry, so the leases of workers
 /// that have all died would otherwise look live forever.
 #[derive(Debug, Default)]
 struct LeaseClock {

@@ -17,12 +17,12 @@ pub(super) const MAX_ROWS: usize = 200;
 #[derive(Debug)]
 pub(super) struct RunDetail {
     pub(super) report: RunReport,
-    /// The metadata that the user gave the run.
+    /// The run's user-supplied metadata.
     pub(super) metadata: Vec<u8>,
     pub(super) cells: Vec<Cell>,
     /// The parked shards, in key order.
     pub(super) parked: Table,
-    /// The stuck shards. Those that have been idle longest come first.
+    /// The stuck shards, longest idle first.
     pub(super) stuck: Table,
     /// Shards whose lease has expired, and that no worker has claimed since. In key order.
     pub(super) expired: Table,

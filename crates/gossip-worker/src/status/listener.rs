@@ -32,7 +32,7 @@ const MAX_STREAMS: u32 = 8;
 /// Serves connections forever. At the connection limit, a new connection replaces the oldest one, so that idle clients
 /// cannot make a probe fail.
 pub(super) async fn serve(socket: TcpListener, site: Arc<Site>, files: usize) {
-    // These connections use the file descriptors that are held back from gRPC clients.
+    // These connections use the file descriptors that are reserved, and unavailable to gRPC clients.
     let limit = (files / 16).clamp(8, 256);
     let mut open = VecDeque::<JoinHandle<()>>::new();
     loop {

@@ -16,7 +16,7 @@ const MIN_WINDOW: Duration = Duration::from_secs(1);
 pub(super) struct RateWindow(VecDeque<(Instant, u64)>);
 
 impl RateWindow {
-    /// Records that `done` units are complete, and returns the units per second. `is_leased` says whether any worker
+    /// Records that `done` units are complete, and returns the units per second. `is_leased` indicates whether any worker
     /// is making progress on the run.
     pub(super) fn observe(&mut self, now: Instant, done: u64, is_leased: bool) -> Option<f64> {
         // Idle time must not lower the next estimate. A lower count means that the run was deleted and created again.
@@ -38,7 +38,7 @@ impl RateWindow {
 mod tests {
     use super::*;
 
-    /// The last estimate after samples of seconds, completed units and whether a shard was leased.
+    /// The final estimate for samples of (seconds, completed units, whether a shard was leased).
     fn estimate(samples: impl IntoIterator<Item = (u64, u64, bool)>) -> Option<f64> {
         let start = Instant::now();
         let mut window = RateWindow::default();

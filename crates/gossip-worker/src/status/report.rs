@@ -104,8 +104,8 @@ impl RunReport {
     pub(super) fn problems(&self) -> impl Iterator<Item = Problem> + use<> {
         let parked = self.progress[Phase::Parked];
         let stuck = self.shards[Phase::Stuck];
-        // A worker briefly holds no lease between two shards. A run that still has a progress rate is therefore not
-        // unattended.
+        // A worker briefly holds no lease between two shards, so a run that still has a progress rate is not reported
+        // as having no workers.
         let is_unattended = self.workers == 0 && self.rate.is_none() && self.shards[Phase::Waiting] > 0;
         [
             (parked > 0).then_some(Problem::Parked(parked)),

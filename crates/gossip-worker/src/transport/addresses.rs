@@ -10,10 +10,10 @@ use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 
 use super::{Local, Refused, connect};
 
-/// The timeout for asking a node for its id.
+/// The timeout for querying a node's id.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Overrides from flags and from the nodes themselves. Clones share them.
+/// Address overrides, from flags or advertised by peers. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Addresses(Arc<Mutex<Declared>>);
 

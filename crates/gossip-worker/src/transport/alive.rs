@@ -1,7 +1,7 @@
 //! Distinguishes a restarted node from a second process on a copy of its data folder.
 //!
-//! Both cases have a higher start count. But after a restart the old stream is closed, whereas with a copy the original
-//! process keeps sending.
+//! In both cases the node reports a higher start counter. But after a restart the old stream is closed, whereas with a
+//! copy the original process keeps sending.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,7 +15,7 @@ const LATE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct PeerStream {
-    /// The newest stream, and when its last frame came.
+    /// The newest stream, and when its last frame arrived.
     stream: Option<(u64, Instant)>,
     /// The random id of the new process, and when it was first rejected.
     successor: Option<(u64, Instant)>,
@@ -25,7 +25,7 @@ struct PeerStream {
 #[derive(Clone, Debug, Default)]
 pub(super) struct OpenStreams(Arc<Mutex<(u64, BTreeMap<u64, PeerStream>)>>);
 
-/// The decision on a restarted node.
+/// Whether a restarted node is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Restart {
     /// The previous process is gone.

@@ -1,6 +1,6 @@
 //! The transport between nodes: one gRPC stream in each direction, for Raft and gossip.
 //!
-//! Delivery is not guaranteed. A full queue drops messages, and Raft is told so that it resends them. Raft and gossip
+//! Delivery is not guaranteed. A full queue drops messages, and Raft is notified so that it resends them. Raft and gossip
 //! have separate queues, and gossip gets at most one frame in 16 while Raft is busy.
 
 mod addresses;
@@ -36,7 +36,7 @@ use crate::driver::Handle;
 /// The size limit for a peer's message. It leaves room for one entry beyond Raft's own limit.
 pub const MAX_MESSAGE: usize = 16 << 20;
 
-/// How many frames of cancelled calls a connection tolerates in total. Each may keep a few bytes in memory.
+/// How many late frames from cancelled calls a connection tolerates in total. Each may keep a few bytes in memory.
 pub const LATE_FRAMES: usize = 1 << 18;
 
 /// The size limit for a snapshot from a peer.
@@ -48,7 +48,7 @@ const SET_BACK: &str = "set-back";
 /// Error metadata: the data folder id of the node that rejects the caller.
 const LIFE: &str = "life";
 
-/// How this node identifies itself on each stream.
+/// The identity that this node presents on each stream.
 #[derive(Clone, Debug)]
 pub struct Local {
     /// The cluster's id.
@@ -57,13 +57,13 @@ pub struct Local {
     pub id: u64,
     /// The name given by `--id`.
     pub name: String,
-    /// The random id of its data folder.
+    /// The random id of this node's data folder.
     pub life: u64,
     /// The flags that the cluster was created with. Empty on a node that joined later.
     pub founding: String,
     /// The highest cluster level that this node accepts.
     pub raise_to: Level,
-    /// Identifies this process among all starts on this data folder.
+    /// Distinguishes this process from earlier ones that used the same data folder.
     pub start: Start,
     /// This node's credentials.
     pub auth: Auth,
@@ -105,7 +105,7 @@ pub enum Refused {
     NoSuchHost(String),
     /// The peer rejected this node.
     By(ErrorDetail),
-    /// The peer's build is too old. The fields are the cluster level and the highest level that the peer supports.
+    /// The peer's build is too old. The fields are the cluster level and the highest cluster level that the peer supports.
     Behind(Level, u32),
 }
 

@@ -94,7 +94,7 @@ impl Outbound {
 
     /// Sends a gossip packet. The node need not be a member yet.
     pub fn gossip(&mut self, to: NodeId, address: Option<String>, packet: Vec<u8>) {
-        // The gossip remembers a removed node for a while, and its replacement may have the same address.
+        // Gossip retains a removed node for a while, and its replacement may have the same address.
         if self.is_removed(to) {
             return;
         }
@@ -103,7 +103,7 @@ impl Outbound {
         {
             self.known.insert(to, address.into());
         }
-        // Gossip tolerates lost packets, so Raft is not told.
+        // Gossip tolerates lost packets, so Raft is not notified.
         if !self.link(to, &[]).is_some_and(|link| link.queue.gossip(packet)) {
             let name = self.names.get(&to).cloned().unwrap_or_default();
             metrics::counter!("gossip_peer_dropped_packets_total", "peer" => name).increment(1);
@@ -111,7 +111,7 @@ impl Outbound {
     }
 
     fn is_removed(&self, id: NodeId) -> bool {
-        // A new node has no member list until its first snapshot, but it knows the members that admitted it.
+        // A new node has no member list until its first snapshot, but it has the addresses of the members that admitted it.
         let was_skipped =
             !self.names.contains_key(&id) && self.names.last_key_value().is_some_and(|(last, _)| id < *last);
         was_skipped || self.core.get().is_some_and(|core| is_removed(core, id))
@@ -119,7 +119,7 @@ impl Outbound {
 
     /// Returns the link to a node, and creates it if necessary. `None` if its address is unknown.
     fn link(&mut self, to: NodeId, members: &[Member]) -> Option<&Link> {
-        // The member list takes precedence over addresses from the gossip.
+        // The member list takes precedence over addresses learned through gossip.
         let member = members.iter().find(|member| member.id == to);
         let is_outdated = member.is_some_and(|member| !self.knows(member));
         if is_outdated || !self.known.contains_key(&to) || self.links.len() > members.len() {

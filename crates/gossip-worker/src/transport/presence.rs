@@ -13,8 +13,8 @@ use tonic::metadata::MetadataMap;
 
 const PROCESS: &str = "gossip-process";
 const ADDRESS: &str = "gossip-address";
-/// The metadata key for the token that tells a caller it was displaced by another process. The caller sends it back in its next
-/// request.
+/// The metadata key for the token that a caller receives when another process displaces it. The caller sends it back in
+/// its next request.
 const DISPLACED: &str = "gossip-displaced";
 
 /// This process's id. A later process has a higher one, if the clocks agree.
@@ -59,7 +59,7 @@ impl Presence {
     }
 }
 
-/// Tells a process that another one has displaced it.
+/// Adds the token that notifies a process that another one has displaced it.
 pub(super) fn write_token(token: u64, metadata: &mut MetadataMap) {
     metadata.insert(DISPLACED, token.into());
 }
@@ -89,7 +89,7 @@ struct Lost {
     token: u64,
 }
 
-/// The decision on a connecting process.
+/// Whether a connecting process is admitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     /// The process is accepted. The process that it displaces gets this token; 0 means that there is none.

@@ -1,4 +1,4 @@
-//! The queues for one peer. Raft and gossip have one each, so that neither can crowd out the other.
+//! The queues for one peer. Raft and gossip have one each, so that neither can starve the other.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,14 +8,14 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 
-/// The limit on queued Raft messages for one peer. Further ones are dropped, and Raft is told.
+/// The limit on queued Raft messages for one peer. Further ones are dropped, and Raft is notified.
 const RAFT: usize = 1024;
 
 /// The limit on queued gossip packets for one peer. There are only a few per second, and old ones are useless.
 const GOSSIP: usize = 64;
 
-/// The number of Raft frames that may overtake a gossip packet. A snapshot has hundreds of frames, and a probe that
-/// waited for all of them would time out.
+/// The number of Raft frames that may be sent ahead of a waiting gossip packet. A snapshot has hundreds of frames, and
+/// a probe that waited for all of them would time out.
 const AHEAD: u32 = 16;
 
 /// The sending end. It never blocks.

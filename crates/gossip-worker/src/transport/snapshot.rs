@@ -1,4 +1,4 @@
-//! Sends a snapshot to a peer: its size, its data in parts, and then Raft's message.
+//! Sends a snapshot to a peer: its size, its data in chunks, and then the Raft message.
 
 use gossip_proto::v1::PeerMessage;
 use gossip_proto::v1::peer_message::Message as Frame;

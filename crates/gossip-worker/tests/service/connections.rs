@@ -13,7 +13,7 @@ use crate::kit::{Cluster, until};
 /// The HTTP/2 preface, with an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// Opens a connection, keeps it, and opens the next when it is closed.
+/// Keeps one connection open, and reconnects whenever it is closed.
 async fn hold(address: String) {
     loop {
         if let Ok(mut connection) = TcpStream::connect(&address).await

@@ -55,7 +55,7 @@ async fn founders_with_different_flags_reject_each_other() {
     cluster.prepare(6).await;
 }
 
-/// The same flags give the same cluster id.
+/// The same flags produce the same cluster id.
 #[tokio::test]
 async fn a_folder_of_an_earlier_cluster_stops_no_other_node() {
     let mut cluster = Cluster::start(3, &[]).await;
@@ -111,7 +111,7 @@ async fn a_founder_that_lost_its_data_does_not_participate() {
     cluster.nodes[1].kill();
     let data = cluster.folder.path().join("n1");
     fs::remove_dir_all(&data).unwrap();
-    // Only n3 knows n1's previous data folder, and it does not know which entries n1 acknowledged.
+    // Only n3 has recorded n1's previous folder id, and it has no record of which entries n1 acknowledged.
     cluster.nodes[2].start();
     cluster.nodes[0].start();
     let status = cluster.nodes[0].ended();
@@ -139,7 +139,7 @@ async fn a_founder_that_lost_its_data_does_not_participate() {
         members.iter().any(|member| member.node == "n1" && member.voter)
     })
     .await;
-    // A node that joined later cannot come back without its data either.
+    // A node that joined later cannot rejoin without its data either.
     cluster.nodes[0].kill();
     fs::remove_dir_all(&data).unwrap();
     cluster.nodes[0].start();

@@ -139,7 +139,7 @@ async fn passage(to: String) -> (String, JoinHandle<()>) {
     (address, task)
 }
 
-/// Three nodes, of which n1 and n2 are partitioned. The partition starts after the bootstrap, which needs all three.
+/// Three nodes, with a partition between n1 and n2. The partition starts after the bootstrap, which needs all three.
 async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     let folder = tempfile::tempdir().unwrap();
     let addresses = free_addresses(3);
@@ -164,7 +164,7 @@ async fn with_a_cut_link() -> (tempfile::TempDir, Vec<Node>, Client) {
     (folder, nodes, client)
 }
 
-/// Raft on n1 cannot learn that n2 is the leader, but the gossip can, through n3.
+/// Raft on n1 cannot learn that n2 is the leader, but gossip can, through n3.
 #[tokio::test]
 async fn a_node_partitioned_from_the_leader_still_redirects_to_it() {
     let (_folder, nodes, client) = with_a_cut_link().await;

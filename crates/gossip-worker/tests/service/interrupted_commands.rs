@@ -1,4 +1,4 @@
-//! `gossipctl` or its node is killed at each step of a command. Running the command again must finish the job.
+//! `gossipctl` or its node is killed at each step of a command. Running the command again must complete the operation.
 //!
 //! A proxy between the two counts the chunks of data that it forwards. Each test kills after 1, 2, 3, ... chunks, until the
 //! command finishes first.

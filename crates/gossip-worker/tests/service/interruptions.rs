@@ -1,4 +1,4 @@
-//! Procedures finish although a process is killed halfway, or the link is slow.
+//! Multi-step operations complete even if a process is killed midway, or the link is slow.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -88,7 +88,7 @@ async fn the_level_change_survives_a_kill_at_each_file_that_it_writes() {
         let address = cluster.nodes.remove(0).address.clone();
         let data = cluster.folder.path().join("n1");
         let mut node = Node::new(cluster.folder.path(), "n1", &address, &["--peers", &format!("n1={address}")]);
-        // The log moves to the journal with the first write at the new cluster level.
+        // The log is migrated to the journal format on the first write at the new cluster level.
         let endpoints = [address];
         let mut writer = gossipctl_command(&endpoints, &["check"]).stdout(Stdio::null()).spawn().unwrap();
         let has_segment = || std::fs::read_dir(data.join("journal")).is_ok_and(|mut files| files.next().is_some());
@@ -127,7 +127,7 @@ async fn repeating_replace_finishes_one_that_was_killed_after_the_removal() {
     }
     let address = cluster.nodes.pop().unwrap().address.clone();
     std::fs::remove_dir_all(cluster.folder.path().join("n3")).unwrap();
-    // The op id of the removal must stay the same, so that a newer gossipctl can finish the job.
+    // The op id of the removal must stay the same, so that a newer gossipctl can complete the operation.
     let cluster_id = cluster.at(0).status().await.unwrap().cluster_id;
     let hash = Sha256::digest(format!("replace node 3 of cluster {cluster_id}"));
     let op = gossip_client::OpId::again(u128::from_be_bytes(*hash.first_chunk().unwrap()));

@@ -247,7 +247,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until n1 has moved its log into a journal, which happens with the first write at cluster level 1.
+    /// Waits until n1 has migrated its log to the journal format, which happens with the first write at cluster level 1.
     pub(crate) async fn journaled(&self) {
         let has_moved = async || {
             self.client.start_run(OpId::random(), "none").await.unwrap_err();

@@ -1,5 +1,5 @@
-//! The cluster's level: it rises automatically, an operator can hold it back, and a build that does not support it is
-//! rejected.
+//! The cluster level (format version): it is raised automatically, an operator can pin it, and a build that does not
+//! support it is rejected.
 
 use std::fs;
 use std::time::Duration;
@@ -46,7 +46,7 @@ async fn the_level_rises_when_the_last_node_no_longer_holds_it_back() {
     }
     let leader = cluster.at(cluster.leader().await).status().await.unwrap();
     assert_eq!(leader.levels.into_iter().collect::<Vec<_>>().len(), 3);
-    // The level never decreases, even without a leader that repeats the commit index, and even with `--hold-level`.
+    // The cluster level never decreases, even without a leader to resend the commit index, and even with `--hold-level`.
     cluster.nodes.iter_mut().for_each(Node::kill);
     for index in 0..3 {
         cluster.nodes[index].start();

@@ -1,4 +1,4 @@
-//! Every call on one node: its response, and its errors with their details.
+//! Every RPC against a single node: its response, and its errors with their details.
 
 use std::fs::File;
 use std::time::{Duration, Instant};

@@ -11,7 +11,7 @@ use crate::kit::{Cluster, Node, RUN, free_addresses, until};
 const LEASE: Duration = Duration::from_secs(600);
 const NOW: Duration = Duration::ZERO;
 
-/// Writes increasing cursors until it is told to stop, and returns the last acknowledged one.
+/// Writes increasing cursors until it is stopped, and returns the last acknowledged one.
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,

@@ -19,7 +19,7 @@ async fn acquire(client: &Client, shard: usize) -> Result<LeaseRef, Error> {
     Ok(client.acquire(client.op_id(), RUN, &shard, "w", Duration::from_secs(600), Duration::ZERO).await?.lease)
 }
 
-/// The number of workers exceeds the number of calls that a stream can queue.
+/// Uses more workers than the number of calls that a stream can queue.
 #[tokio::test]
 async fn each_worker_of_a_busy_client_gets_its_own_responses_and_errors() {
     const WORKERS: usize = 3_000;
@@ -63,7 +63,7 @@ async fn a_call_whose_stream_breaks_is_indefinite() {
     acquire(&cluster.client, 20).await.unwrap();
 }
 
-/// If a stream could stay open forever, so could the token that opened it.
+/// If a stream could stay open forever, the token that opened it would never expire.
 #[tokio::test]
 async fn a_node_ends_a_stream_that_its_caller_keeps_open() {
     let cluster = Cluster::start(1, &[]).await;

@@ -1,4 +1,4 @@
-//! A node whose disk was rolled back to an older copy cannot help to undo acknowledged writes.
+//! A node whose disk was rolled back to an older copy cannot cause the loss of acknowledged writes.
 
 use std::fs;
 use std::path::Path;
@@ -76,8 +76,8 @@ async fn a_node_with_entries_that_the_majority_lost_exits_and_keeps_them() {
     let data = cluster.folder.path().join("n3");
     let old = cluster.folder.path().join("old");
     cluster.nodes[1].kill();
-    // If n2 was the leader, the copy must have the next term. Otherwise that term is used twice, and its entries cannot be told
-    // apart.
+    // If n2 was the leader, the copy must include the next term. Otherwise that term is used twice, and its entries are
+    // indistinguishable.
     cluster.client.create_run(OpId::random(), "elected", Vec::new()).await.unwrap();
     copy(&data, &old);
     let grant = cluster.client.acquire(OpId::random(), RUN, "s0", "w", LEASE, Duration::ZERO).await.unwrap();

@@ -53,7 +53,7 @@ async fn with_certificates_all_traffic_uses_tls_and_rejections_name_the_cause() 
     let nowhere = client(&cluster, worker).for_tenant("never-heard-of").get_run(RUN, Consistency::Stale).await;
     assert_eq!(nowhere.unwrap_err().message, refused.message.replace("default", "never-heard-of"));
 
-    // A forwarded call has the rights of its original caller.
+    // A forwarded call has the permissions of its original caller.
     certs.make(&["client", "worker/default"]);
     let follower = &cluster.nodes[(leader + 1) % 3].address;
     let channel = connect(&certs, "worker-default", follower).await;
@@ -73,7 +73,7 @@ async fn with_certificates_all_traffic_uses_tls_and_rejections_name_the_cause() 
     assert_eq!(refused.message(), words);
     assert!(cluster.nodes[leader].log().contains(words), "the leader has decided it");
 
-    // A node cannot use another node's name.
+    // A node cannot impersonate another node.
     let channel = connect(&certs, "n2", &cluster.nodes[0].address).await;
     for (from, from_name, refused) in [(2, "n1", true), (1, "n2", true), (2, "n2", false)] {
         let hello = v1::PeerHello { from, from_name: from_name.into(), ..v1::PeerHello::default() };
@@ -217,7 +217,7 @@ async fn invalid_certificates_are_rejected_in_one_line() {
     }
     assert!(!data.path().join("n1").exists(), "nothing was changed");
 
-    // The node tells clients what is wrong with their certificates.
+    // The node reports why it rejects a client's certificate.
     certs.odd("late", "operator/*", -3, -1);
     certs.odd("king", "king/search", -1, 3);
     let cluster = Cluster::start_as(1, &[], certs.tls("operator"), |name| certs.flags(name)).await;

@@ -16,7 +16,7 @@ use crate::kit::{Cluster, RUN, TEST_TIMEOUT, gossipctl, run_to_end, until};
 
 pub(crate) const CRAWLER: &str = "system:serviceaccount:search:crawler";
 
-/// Makes tokens, as Kubernetes does.
+/// Issues tokens, like Kubernetes.
 pub(crate) struct Issuer {
     key: Ed25519KeyPair,
     id: &'static str,

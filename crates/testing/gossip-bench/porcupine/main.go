@@ -1,7 +1,7 @@
-// Judges one history with Porcupine: the peer of our own search in `make bench`.
+// Checks one history with Porcupine, the baseline for our linearizability checker in `make bench`.
 //
-// Reads the parts of a history as JSON from standard input and prints the verdict and the seconds that the search took. Our search
-// gets the same parts. The shard model here is a simpler one than the judge's.
+// Reads a partitioned history as JSON from standard input, and prints the verdict and the search time in seconds. Our
+// checker gets the same partitions. The shard model here is simpler than the one in gossip-check.
 package main
 
 import (
@@ -24,9 +24,9 @@ type history struct {
 type part struct {
 	Start *string `json:"start"`
 	End   *string `json:"end"`
-	// Fences that an unanswered grant can have made.
+	// Fences that an acquire without a response may have created.
 	LostFences []int64 `json:"lost_fences"`
-	// Fences with a renewal that was never answered.
+	// Fences with a renewal that got no response.
 	Unsure []int64     `json:"unsure"`
 	Ops    []operation `json:"ops"`
 }
@@ -56,7 +56,8 @@ type output struct {
 	Swapped  bool    `json:"swapped"`
 }
 
-// One call as the models see it. A call without an answer may come at any time after its invocation: last of all, if it never happened.
+// One call, as input to the models. A call without a response may be linearized at any time after its invocation, or
+// last if it never took effect.
 type call struct {
 	operation
 	part *shardPart
@@ -193,7 +194,7 @@ func set(of []int64) map[int64]bool {
 	return members
 }
 
-// All calls, each with its part, so that Porcupine's own partitioning finds them again.
+// All calls, each tagged with its partition, so that Porcupine can reconstruct the same partitions.
 func operations(h history) []porcupine.Operation {
 	var all []porcupine.Operation
 	for i := range h.Parts {

@@ -21,7 +21,7 @@ pub(crate) mod net;
 #[derive(Clone, Copy, Debug)]
 struct Size {
     nodes: u64,
-    /// The number of updates whose propagation is timed.
+    /// The number of metadata updates whose propagation is timed.
     facts: usize,
     /// Seconds over which messages are counted.
     seconds: u32,

@@ -182,8 +182,8 @@ fn shards_for_peer(ops: &[Op]) -> Result<Value> {
     Ok(json!({ "model": "shard", "parts": parts.collect::<Vec<_>>() }))
 }
 
-/// Adds hints that keep Porcupine's search small: the fences that unanswered acquires may have created, and the fences with an
-/// unanswered renewal.
+/// Adds hints that keep Porcupine's search small: the fences that acquires without a response may have created, and the
+/// fences with an unanswered renewal.
 fn shard_part([start, end]: [Option<&str>; 2], calls: &[&Call<'_>]) -> Value {
     let fences = |is_wanted: fn(&Call<'_>) -> bool| -> BTreeSet<i64> {
         calls.iter().filter(|call| is_wanted(call)).filter_map(|call| call.output_int("fence")).collect()

@@ -1,4 +1,4 @@
-//! The load: every worker runs lease cycles until the time is up; each step is one operation.
+//! The load generator: every worker runs lease cycles until the time is up; each step is one operation.
 
 use std::future::Future;
 use std::time::{Duration, Instant};

@@ -106,9 +106,9 @@ fn files(program: &Path, corpus: Option<&Path>, rules: Option<&Path>, earlier: O
     compare(&scanners, &corpus, Expected::SomeFiles, 1)
 }
 
-/// Prints a row for each scanner, with its times as multiples of the first one's.
+/// Prints a row for each scanner, with its times as multiples of the first scanner's times.
 fn compare(scanners: &[Scanner], folder: &Path, expected: Expected, runs: usize) -> Result<()> {
-    // Unmeasured runs fill the page cache, and Kingfisher's cache of compiled rules.
+    // Warm-up runs fill the page cache, and Kingfisher's cache of compiled rules.
     scanners[0].measure(folder, expected, 1)?;
     if scanners.iter().any(|scanner| scanner.name == "kingfisher") {
         let small = tempfile::tempdir()?;

@@ -88,7 +88,7 @@ async fn view(address: String, path: &'static str, end: Instant) -> Result<(&'st
     Ok((path, times))
 }
 
-/// Returns the size of the response.
+/// Formats the request count and the latency percentiles.
 fn summary(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
     let at = |percent: usize| times.get(times.len().saturating_sub(1) * percent / 100).copied().unwrap_or_default();

@@ -21,13 +21,13 @@ use crate::work::{environment, supervisor};
 
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
 
-/// How a batch ended. All items before the given position are done.
+/// The result of a batch. All items before the contained position are done.
 #[derive(Debug)]
 pub(super) enum BatchResult {
     Done,
     /// The worker is stopping, or the lease may be lost.
     Interrupted(u64),
-    /// This item has used all its tries.
+    /// This item has exhausted its retries.
     Failed(u64, ItemFailure),
     /// This item failed, but the machine may be at fault, so another worker should try it.
     Deferred(u64, ItemFailure),
@@ -86,7 +86,7 @@ impl BatchRun<'_, '_> {
         }
     }
 
-    /// The module `health` explains when an item is deferred.
+    /// Runs one item with retries. See the `health` module for when an item is deferred.
     async fn run_item(&mut self, position: u64) -> Result<BatchResult, Abort> {
         let cx = self.cx;
         let item = position..position + 1;
@@ -109,7 +109,7 @@ impl BatchRun<'_, '_> {
             let started = *started_at_failure.get_or_insert(cx.health.started());
             let has_evidence = match &history.failure {
                 _ if was_deferred_here || cx.health.has_success_after(started) => true,
-                // The item was set aside before, and `run retry` has requeued it.
+                // The item was parked earlier, and `run retry` has requeued it.
                 Some(earlier) if history.failed_on.is_empty() => is_same_failure(earlier, &failure),
                 // The item has failed on another machine too.
                 Some(_) => cx.health.successes() > 0,

@@ -9,7 +9,8 @@ use crate::job;
 /// After this many deferred items in a row, the worker continues at a random position.
 const PROBE_AFTER: u32 = 2;
 
-/// `ready` is a deferred shard to take first. Returns `None` when the run has ended or the worker is stopping.
+/// Leases the next shard, preferring the deferred shard `ready`. Returns `None` when the run has ended or the worker is
+/// stopping.
 pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Option<LeaseGuard>, Error> {
     let preferred = async {
         match ready.or_else(|| cx.health.take_ready()) {
@@ -24,7 +25,7 @@ pub(super) async fn next(cx: &Context<'_>, ready: Option<String>) -> Result<Opti
     }
 }
 
-/// Takes a free shard that starts at a random item. Bad items are often adjacent, so a failure elsewhere in the list is
+/// Acquires a free shard that starts at a random item. Bad items are often adjacent, so a failure elsewhere in the list is
 /// better evidence of a broken machine.
 async fn probe(cx: &Context<'_>) -> Option<LeaseGuard> {
     let (free, _) = active_shards(cx).await?;

@@ -26,7 +26,7 @@ pub(super) struct Context<'a> {
     pub(super) process: u64,
     pub(super) output: Output,
     pub(super) health: Health,
-    /// Commands share this lock. An item that is suspected of killing its worker holds it exclusively.
+    /// Each command takes this lock in shared mode. An item suspected of crashing its worker takes it exclusively.
     pub(super) running: RwLock<()>,
 }
 

@@ -1,10 +1,11 @@
 //! Decides whether a failure was caused by the item or by this machine.
 //!
-//! A worker sets an item aside only with evidence that its machine works: a command that started here after the item first
-//! failed has succeeded. Commands that were already running prove nothing, because the machine may have broken since.
+//! A worker parks an item only with evidence that its machine is healthy: a command that started here after the item
+//! first failed has succeeded. Commands that were already running prove nothing, because the machine may have broken
+//! since.
 //!
 //! Without that evidence the item is *deferred*. It is split off and released, so that another worker can try it. Too many
-//! deferred items in a row stop this worker. If no other worker is active to retry the item, it is set aside.
+//! deferred items in a row stop this worker. If no other worker is active to retry the item, it is parked.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +18,7 @@ use gossip_common::job::ItemFailure;
 const LIMIT_BEFORE_SUCCESS: u32 = 8;
 const LIMIT_AFTER_SUCCESS: u32 = 100;
 
-/// How long a deferred item stays free for other workers.
+/// How long a deferred item is left unleased, so that another worker can claim it.
 const OFFER_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -25,11 +26,11 @@ pub(super) struct Health {
     successes: Cell<u64>,
     /// The number of commands started so far. They are numbered from 1.
     started: Cell<u64>,
-    /// The highest number of a command that succeeded.
+    /// The highest sequence number of a successful command.
     latest_success: Cell<u64>,
     /// Items that were deferred since the last success.
     streak: Cell<u32>,
-    /// The shards of deferred items, oldest first, each with the number of commands started by then.
+    /// The shards of deferred items, oldest first, each with the value of `started` when it was deferred.
     deferred: RefCell<VecDeque<(String, u64)>>,
     offered: RefCell<BTreeMap<String, Offer>>,
 }
@@ -38,7 +39,7 @@ pub(super) struct Health {
 #[derive(Debug)]
 struct Offer {
     since: Instant,
-    /// The number of the run's completed shards at that time, if known.
+    /// The number of completed shards in the run when the period began, if known.
     done_shards: Option<u64>,
 }
 
@@ -55,7 +56,7 @@ impl Health {
         self.started.get()
     }
 
-    /// Returns the command's number.
+    /// Records that a command started, and returns its sequence number.
     pub(super) fn record_start(&self) -> u64 {
         self.started.set(self.started() + 1);
         self.started()
@@ -90,7 +91,7 @@ impl Health {
         limit > 0 && self.streak() >= limit
     }
 
-    /// Takes a deferred shard whose item can be retried here, because another command has succeeded since it failed.
+    /// Pops a deferred shard whose item can be retried here, because another command has succeeded since it failed.
     pub(super) fn take_ready(&self) -> Option<String> {
         let mut deferred = self.deferred.borrow_mut();
         deferred.front().filter(|(_, started)| self.has_success_after(*started))?;
@@ -103,12 +104,12 @@ impl Health {
         self.offered.borrow_mut().insert(shard.into(), Offer { since: Instant::now(), done_shards });
     }
 
-    /// Whether any shard may have been completed during this shard's offer.
+    /// Whether any shard may have been completed while this deferred shard was left to other workers.
     pub(super) fn has_progress_during_offer(&self, shard: &str, done_shards: Option<u64>) -> bool {
         done_shards.is_none() || self.offered.borrow().get(shard).is_some_and(|offer| offer.done_shards != done_shards)
     }
 
-    /// How much longer other workers may take this shard.
+    /// How much longer this deferred shard is left to other workers.
     pub(super) fn offer_left(&self, shard: &str) -> Duration {
         self.offered
             .borrow()
@@ -117,7 +118,7 @@ impl Health {
     }
 }
 
-/// Whether an item fails as it did when it was set aside. Digits are ignored, because messages have times and process ids.
+/// Whether a failure matches the one that parked the item. Digits are ignored, because messages contain times and process ids.
 pub(super) fn is_same_failure(earlier: &ItemFailure, now: &ItemFailure) -> bool {
     let message =
         |failure: &ItemFailure| failure.stderr.last().map(|line| line.replace(|c: char| c.is_ascii_digit(), ""));

@@ -25,7 +25,7 @@ impl Items {
         }
     }
 
-    /// How messages and `run failed` show these items.
+    /// The display name of these items, for messages and `run failed`.
     pub(super) fn name(&self, positions: &Range<u64>) -> String {
         let text = |position| self.value(position).to_string_lossy().chars().take(MAX_NAME).collect::<String>();
         match (self, positions.end - positions.start) {

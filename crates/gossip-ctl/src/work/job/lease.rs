@@ -98,7 +98,7 @@ impl<'a> ShardLease<'a> {
         self.finish(Finish::Complete).await
     }
 
-    /// Records that the next holder starts at `position`, and that this worker did not die there.
+    /// Checkpoints `position` as the resume point, and records a clean stop so that the next holder does not count a crash.
     pub(super) async fn stop_at(&self, position: u64) -> Result<(), Abort> {
         self.save(position, &self.history_of(position)).await
     }

@@ -23,7 +23,7 @@ const BUFFER: usize = 64 * 1024;
 pub(super) enum Status {
     Succeeded,
     Failed(Cause),
-    /// Stopped by a signal or because the lease may be lost. This does not count as a try.
+    /// Stopped by a signal or because the lease may be lost. This does not count as an attempt.
     Interrupted,
     /// The program is missing or not executable.
     CannotStart(String),

@@ -20,8 +20,8 @@ use crate::job;
 use crate::job::blocks::Block;
 use crate::show::{self, printable};
 
-/// After this many worker crashes, an item runs with no other command in parallel. So an item is never set aside for a
-/// crash that a concurrent item caused.
+/// After this many worker crashes, an item runs with no other command in parallel. This ensures that an item is never
+/// parked for a crash that a concurrent item caused.
 const EXCLUSIVE_AFTER: u32 = 2;
 
 const SPLIT_TIME: Duration = Duration::from_millis(250);
@@ -30,7 +30,7 @@ const SPLIT_TIME: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) enum Next {
     Claim,
-    /// Take this deferred shard.
+    /// Acquire this deferred shard.
     Acquire(String),
     /// Leave the shard to other workers for this long.
     Wait(Duration),
@@ -65,7 +65,7 @@ pub(super) async fn process(cx: &Context<'_>, guard: &LeaseGuard, runner: &mut R
     let mut run = BatchRun { cx, items: &items, lease: &mut lease, runner, is_exclusive };
     let share = async {
         backlog.share(guard, |position| cx.split_key(position)).await;
-        // The command must end before the lease is given up. The next batch or checkpoint reports the error.
+        // The command must exit before the lease is released. The next batch or checkpoint reports the error.
         pending().await
     };
     let (result, next) = tokio::select! {
@@ -106,7 +106,8 @@ async fn offer_time(cx: &Context<'_>, guard: &LeaseGuard, history: &ShardState) 
         let has_peer = claim::has_untried_peer(cx, history).await;
         let done_shards = claim::done_shards(cx).await;
         if has_peer || cx.health.has_progress_during_offer(shard, done_shards) {
-            // While this shard is not free, busy workers may split theirs, which gives this worker other items.
+            // While this shard is leased, busy workers may split their shards, which makes other items available to
+            // this worker.
             cx.worker.shutdown.sleep(SPLIT_TIME).await;
             cx.health.restart_offer(shard, done_shards);
         }

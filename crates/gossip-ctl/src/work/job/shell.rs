@@ -70,7 +70,7 @@ fn read(path: &OsStr) -> Option<String> {
     Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned())
 }
 
-/// Whether a script reads single items, and has no way to reach all of its arguments.
+/// Whether a script reads only individual positional arguments, and never the whole argument list.
 pub(super) fn reads_only_some_arguments(script: &str, is_inline: bool) -> bool {
     let code = script.lines().filter(|line| !line.trim_start().starts_with('#')).collect::<Vec<_>>().join("\n");
     let code = code.replace("${", "$");

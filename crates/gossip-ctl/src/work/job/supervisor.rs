@@ -1,4 +1,5 @@
-//! The supervisor of a job's commands. It runs one after another, because starting a supervisor costs more than a short item.
+//! The supervisor of a job's commands. It is reused for consecutive commands, because starting a supervisor takes
+//! longer than a short item.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;

@@ -138,7 +138,7 @@ impl Template {
     }
 }
 
-/// Finds one of GNU parallel's other placeholders. Left as it is, it would give every item the same output file.
+/// Finds one of GNU parallel's other placeholders. Left unexpanded, it would make all items write to the same output file.
 fn unsupported_placeholder(command: &[OsString]) -> Option<&'static str> {
     let is_used =
         |placeholder: &&str| command.iter().any(|word| word.to_string_lossy().replace("${", "").contains(placeholder));

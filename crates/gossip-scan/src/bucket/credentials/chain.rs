@@ -113,7 +113,7 @@ impl Chain<'_> {
             provider = provider.with_duration_seconds(seconds?);
         }
         match block_on(provider.provide_credential(self.context)) {
-            // `reqsign` accepts only AWS's form of ARN. The CLI also accepts those of Ceph and MinIO.
+            // `reqsign` accepts only AWS-style ARNs. The AWS CLI also accepts Ceph and MinIO ARNs.
             Err(error) if error.kind() == ErrorKind::RequestInvalid => {
                 aws_cli(profile, &format!("{origin} ({error})")).map(|keys| Keys { origin: origin.into(), ..keys })
             }

@@ -23,7 +23,7 @@ pub(super) fn credential_process(line: &str, origin: &str) -> Result<Keys, Failu
     run(Command::new(program).args(arguments), origin)
 }
 
-/// Asks the AWS CLI, which manages interactive sign-ins and their token caches.
+/// Gets credentials from the AWS CLI, which manages interactive sign-ins and their token caches.
 pub(super) fn aws_cli(profile: &str, allow_metadata: bool, origin: &str) -> Result<Keys, Failure> {
     let mut aws = Command::new("aws");
     aws.args(["configure", "export-credentials", "--format", "process", "--profile", profile]);

@@ -2,7 +2,7 @@
 
 use crate::git::objects::MAX_IN_MEMORY;
 
-/// Parses a number that has seven bits in each byte, the lowest first.
+/// Parses a varint: seven bits per byte, least significant first.
 pub(super) fn size(bytes: &mut &[u8]) -> Option<usize> {
     let mut size = 0;
     for shift in (0..usize::BITS - 7).step_by(7) {
@@ -38,7 +38,7 @@ pub(super) fn apply(base: &[u8], mut delta: &[u8]) -> Option<Vec<u8>> {
     (result.len() == expected).then_some(result)
 }
 
-/// Parses a little-endian number. Each bit of `present` tells whether a byte is stored, or is zero.
+/// Parses a little-endian number. Each bit of `present` indicates whether a byte is stored, or is zero.
 fn sparse_number(present: u8, bytes: &mut &[u8]) -> Option<usize> {
     let mut stored = (0..4).filter(|byte| present >> byte & 1 == 1);
     stored.try_fold(0, |number, byte| Some(number | usize::from(*bytes.split_off_first()?) << (8 * byte)))

@@ -21,10 +21,10 @@ const IS_LARGE: u32 = 1 << 31;
 pub(super) struct Index {
     file: File,
     size: u64,
-    /// For each first byte, the number of ids that start with at most that byte.
+    /// The fan-out table: for each byte value, the number of ids whose first byte is at most that value.
     counts: Vec<u64>,
     reads: AtomicU64,
-    /// Loaded once the reads from disk have cost as much. Empty if that failed.
+    /// The whole index, loaded once individual disk reads have cost as much as loading it. Empty if loading failed.
     content: OnceLock<Vec<u8>>,
 }
 

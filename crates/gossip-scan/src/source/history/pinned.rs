@@ -23,7 +23,7 @@ pub struct PinnedRepository {
     pub(super) location: Location,
     /// The refs, or the reason why they could not be read.
     pub(super) pins: Result<Pins, String>,
-    /// Saves a git process when staged changes are scanned, which is never distributed.
+    /// Avoids spawning a git process in a scan of staged changes. Such a scan is never distributed.
     #[serde(skip)]
     pub(super) layout: Option<Layout>,
 }

@@ -203,7 +203,7 @@ impl OpenRepository {
         };
         if let Some(engine) = &self.engine {
             revision.warnings.clone_from(&engine.rules().warnings);
-            // The report needs these rules to tell whether a rule id in the ignore list is unknown.
+            // The report needs these rules to detect unknown rule ids in the ignore list.
             let list = revision.ignore_list.as_deref().unwrap_or_default();
             let is_listed = |rule: &RuleInfo| rule.ids().any(|id| list.contains(&format!(":{id}:")));
             revision.rules = engine.rules().infos().into_iter().filter(is_listed).collect();
@@ -308,7 +308,7 @@ impl Blobs for Diff {
     fn both_versions(&self, blob: &Blob) -> Option<Versions> {
         let objects = self.repository.git.objects();
         let previous = self.change(blob)?.previous.iter().flatten().next()?;
-        // The content of a smaller blob may be in Git LFS.
+        // A smaller blob may be a Git LFS pointer.
         let read = |id: &str| objects.read(id).ok().filter(|object| object.size >= MAX_LFS_POINTER);
         let object = read(&blob.id)?;
         let Some(new) = object.in_memory() else {

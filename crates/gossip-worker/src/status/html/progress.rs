@@ -7,11 +7,11 @@ use super::format;
 use crate::status::phase::{Phase, STUCK_AFTER, Tally};
 use crate::status::report::{Problem, RunReport};
 
-/// The width of a progress bar in SVG units, and the least width of a segment. A single failed item must be visible.
+/// The width of a progress bar in SVG units, and the minimum width of a segment. A single failed item must be visible.
 const BAR_WIDTH: f64 = 1_000.0;
 const MIN_SEGMENT: f64 = 6.0;
 
-/// The CSS class that gives a phase its colour.
+/// The CSS class for a phase's colour.
 pub(super) fn class(phase: Phase) -> &'static str {
     match phase {
         Phase::Done => "done",
@@ -86,7 +86,7 @@ pub(super) fn bar(run: &RunReport) -> Markup {
     }
 }
 
-/// One line of the list of problems. `subject` names the run, unless the page is about that run.
+/// One line of the list of problems. `subject` identifies the run, unless the page is about that run.
 pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Markup {
     let (colour, title, text) = match problem {
         Problem::Parked(count) if run.job.is_some() => {

@@ -79,7 +79,7 @@ fn a_machine_that_breaks_leaves_its_items_to_another() {
     let script = "mkdir once || { echo $1 >> failed; exit 1; }";
     let breaking = fixture.worker("--worker breaking --tries 1", script).spawn().unwrap();
     until("an item has failed", || !fixture.file("failed").is_empty());
-    // Without the other worker, the item would be set aside after 2 s.
+    // Without the other worker, the item would be parked after 2 s.
     std::thread::sleep(std::time::Duration::from_secs(3));
     fixture.write("go", "");
     expect_exit(0, good.wait_with_output());

@@ -20,12 +20,12 @@ pub(in crate::work::job) enum Context {
     Unquoted,
     DoubleQuoted,
     SingleQuoted,
-    /// No quoting keeps special characters from being interpreted.
+    /// A context in which no quoting can prevent special characters from being interpreted.
     Code,
 }
 
 impl Context {
-    /// The text that stands for `item`, or `None` if the item cannot be passed safely.
+    /// The text to substitute for `item`, or `None` if the item cannot be passed safely.
     pub(in crate::work::job) fn reference(self, item: &OsStr) -> Option<&[u8]> {
         let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || !byte.is_ascii() || b"_-./:@%+".contains(byte);
         if item.as_encoded_bytes().iter().all(is_plain) {
@@ -82,7 +82,7 @@ struct Command {
 
 #[derive(Debug, Default)]
 struct Word {
-    /// Without quotes, substitutions and placeholders.
+    /// The word's text, without quotes, substitutions and placeholders.
     text: Vec<u8>,
     placeholders: Vec<usize>,
 }
