@@ -84,7 +84,7 @@ async fn run(client: &Client, consistency: Consistency, op: OpId, command: RunCa
         RunCall::Cancel { run, reason } => client.cancel_run(op, &run, &reason).await,
         RunCall::Delete { run } => {
             client.delete_run(op, &run).await.map_err(mutation)?;
-            return Ok(under(op, show::done(format!("{run} is deleted"), json!({ "run": run }))));
+            return Ok(under(op, show::done(format!("{run} was deleted"), json!({ "run": run }))));
         }
         RunCall::List => {
             let page = async |after: Option<String>| client.list_runs(after.as_deref(), pages::SIZE, consistency).await;

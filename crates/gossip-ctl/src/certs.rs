@@ -94,7 +94,7 @@ fn init(dir: &Path) -> Result<Report, Failure> {
     fs::create_dir_all(dir).map_err(|e| Failure::Internal(format!("--dir: cannot create {}: {e}", dir.display())))?;
     write_pair((&cert_file, &cert.pem()), (&key_file, &key.serialize_pem()))?;
     let files = vec![cert_file.display().to_string(), key_file.display().to_string()];
-    let text = format!("{}: give it to every node and client\n{}: keep it private", files[0], files[1]);
+    let text = format!("{}: distribute it to every node and client\n{}: keep it private", files[0], files[1]);
     Ok(show::done(text, json!({ "files": files })))
 }
 

@@ -82,7 +82,7 @@ pub(super) async fn check(client: &Client, command: &Check) -> Result<(Report, b
     let silent: Vec<_> =
         statuses(client).await.into_iter().filter_map(|(endpoint, node)| node.is_err().then_some(endpoint)).collect();
     if !silent.is_empty() {
-        report.text = format!("not tested, no response from: {}\n{}", silent.join(", "), report.text);
+        report.text = format!("nodes not tested because they did not respond: {}\n{}", silent.join(", "), report.text);
     }
     report.json["not_tested"] = json!(silent);
     Ok((report, is_fast))

@@ -20,7 +20,7 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
             let changed = result.is_ok();
             let id = result.or_else(already_applied).map_err(mutation)?;
             let text = if changed {
-                format!("{name} is a learner (number {id}); start it with --join")
+                format!("{name} is a learner (node id {id}); start it with --join")
             } else {
                 format!("{name} is already a member (number {id}); if it lost its data, run gossipctl replace {name}")
             };
@@ -34,7 +34,7 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
         ClusterCommand::Replace { name } => {
             let (id, address) = replace(client, &name).await.map_err(read)?;
             let text =
-                format!("{name} can rejoin at {address} with an empty folder (number {id}); start it with --join");
+                format!("{name} can rejoin at {address} with an empty folder (node id {id}); start it with --join");
             return Ok(show::done(text, json!({ "node": name, "node_id": id, "address": address })));
         }
     };

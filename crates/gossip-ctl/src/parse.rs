@@ -20,13 +20,13 @@ pub struct ShardArg {
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text).map_err(|e| format!("{e}; write for example 500ms, 30s, 5m"))
+    humantime::parse_duration(text).map_err(|e| format!("{e}; use a duration such as 500ms, 30s, 5m"))
 }
 
 /// A duration greater than zero.
 pub(super) fn some_time(text: &str) -> Result<Duration, String> {
     let time = duration(text)?;
-    if time.is_zero() { Err("must be more than zero; write for example 500ms, 30s, 5m".into()) } else { Ok(time) }
+    if time.is_zero() { Err("must be more than zero; use a duration such as 500ms, 30s, 5m".into()) } else { Ok(time) }
 }
 
 /// A lease that is long enough to start a command and to stop it in time.

@@ -32,8 +32,10 @@ fn check_equals_sign(shard: &ShardArg, all: &[ShardArg]) -> Result<Option<String
     // A range with an empty start cannot come from an `=` that belongs to the key.
     match range.start.is_empty() {
         true => Ok(None),
-        false if is_suspicious => Err(format!("{text} is ambiguous. {hint}. Otherwise give the keys in hexadecimal")),
-        false => Ok(Some(format!("{text} is the shard {name} with the range {}. {hint}", show_range(range)))),
+        false if is_suspicious => {
+            Err(format!("{text} is ambiguous. {hint}. Otherwise specify the keys in hexadecimal"))
+        }
+        false => Ok(Some(format!("{text} is parsed as the shard {name} with the range {}. {hint}", show_range(range)))),
     }
 }
 

@@ -106,7 +106,7 @@ impl Location {
         let own_host = endpoint.is_none() && !name.contains(['.', '_']);
         let endpoint = endpoint.map_or_else(|| access::aws_endpoint("s3", &region), str::to_owned);
         let invalid = || {
-            BucketError::Store(format!("--endpoint {endpoint}: must begin with http:// or https:// and name a host"))
+            BucketError::Store(format!("--endpoint {endpoint}: must begin with http:// or https:// and include a host"))
         };
         let uri: Uri = endpoint.parse().map_err(|_| invalid())?;
         let (Some(scheme @ ("http" | "https")), Some(host)) = (uri.scheme_str(), uri.authority()) else {

@@ -159,7 +159,7 @@ impl ScanSpec {
 
     pub fn source(&self, run: &str) -> Result<Box<dyn Source>, ClusterError> {
         if self.engine > ENGINE_VERSION {
-            return Err(ClusterError::TooNew("a newer gossip-scan started this scan: upgrade this one".into()));
+            return Err(ClusterError::TooNew("this scan was started by a newer version: upgrade gossip-scan".into()));
         }
         let repository_rules = match &self.target {
             Target::Source(path) => return self.open_path(path),

@@ -285,7 +285,7 @@ impl<'de> Deserialize<'de> for SecretId {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
         let bytes = from_hex(&text).and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or_else(|| serde::de::Error::custom("a secret's id has 32 hex digits"))
+        bytes.map(Self).ok_or_else(|| serde::de::Error::custom("a secret id must have 32 hex digits"))
     }
 }
 

@@ -243,7 +243,7 @@ impl Written {
         let items = lines.map(serde_json::from_slice).collect::<Result<Vec<Item>, _>>();
         let this = Self { header, items: items.map_err(|error| format(error.to_string()))? };
         if this.header.items != this.items.len() {
-            return Err(format("its item count is wrong".into()));
+            return Err(format("the item count does not match the header".into()));
         }
         Ok(this)
     }

@@ -44,7 +44,8 @@ pub fn listen_address(text: &str) -> Result<SocketAddr, String> {
         (Some(right), _) => format!("an IPv6 address goes in brackets: {right}"),
         (None, Some((_, port))) => format!("{port:?} is not a port: it must be a number up to 65535"),
         (None, None) => {
-            "it must be ADDR:PORT with an IP address of this machine, for example 0.0.0.0:7001 for all of them".into()
+            "it must be ADDR:PORT with an IP address of this machine, for example 0.0.0.0:7001 for all interfaces"
+                .into()
         }
     })
 }

@@ -440,7 +440,9 @@ fn planted(name: Option<&str>, testing: bool) -> Result<Planted, Invalid> {
     match name {
         None => Ok(Planted::NONE),
         Some(_) if !testing => Err(Invalid::new("--mutant", "is for tests only: it needs --unsafe-testing")),
-        Some(name) => Planted::named(name).ok_or_else(|| Invalid::new("--mutant", format!("no bug is named {name:?}"))),
+        Some(name) => {
+            Planted::named(name).ok_or_else(|| Invalid::new("--mutant", format!("unknown planted bug {name:?}")))
+        }
     }
 }
 

@@ -85,8 +85,8 @@ fn describe(loss: Loss) -> String {
     let Loss { last_saved, last_known, end_unknown } = loss;
     let first_lost = last_saved + 1;
     let lost = match (last_known - last_saved, end_unknown) {
-        (0, _) => format!("any entries from {first_lost} on are lost"),
-        (_, true) => format!("entries {first_lost} to {last_known} are lost, and any later ones"),
+        (0, _) => format!("any entries from index {first_lost} onwards are lost"),
+        (_, true) => format!("entries {first_lost} to {last_known} are lost, as are any later entries"),
         (_, false) => format!("entries {first_lost} to {last_known} are lost"),
     };
     format!("{lost}. The backup was written, but may lack acknowledged work after entry {last_saved}")

@@ -171,7 +171,7 @@ impl Gossip {
     fn log_event(&mut self, event: &Event) {
         match event {
             Event::MemberSuspect(node) => tracing::debug!(node, "suspected"),
-            Event::MemberDead(node) => tracing::info!(node, "gossip considers a node dead"),
+            Event::MemberDead(node) => tracing::info!(node, "gossip marked a node as dead"),
             Event::MemberAlive(node) => tracing::debug!(node, "alive"),
             Event::Departed => self.departed = true,
             Event::MemberLeft(_) | Event::MemberForgotten(_) | Event::FactChanged { .. } => {}

@@ -98,7 +98,7 @@ async fn join(settings: &Settings, found: Option<Identity>) -> Result<Bootstrap,
             check_name(settings, &identity)?;
             if !identity.met {
                 return Err(Exit::Config(format!(
-                    "data folder {} belongs to a founder that never started its cluster: empty it to join",
+                    "data folder {} belongs to a founder whose cluster never bootstrapped: empty it to join",
                     settings.data.display()
                 )));
             }
@@ -131,7 +131,7 @@ fn check_founder(settings: &Settings, founding: &Founding, mut identity: Identit
     }
     if identity.founding.is_empty() {
         return Err(Exit::Config(format!(
-            "data folder {} belongs to a node that joined cluster {} later: start it with --join",
+            "data folder {} belongs to a node that joined cluster {} after its creation: start it with --join",
             settings.data.display(),
             identity.cluster
         )));
@@ -240,7 +240,7 @@ pub async fn contact_founders(
                 let names: Vec<&str> = remaining.iter().map(|member| &member.name[..]).collect();
                 tracing::warn!(
                     waiting_for = names.join(", "),
-                    "waiting for the other founders: the first start needs all of them"
+                    "waiting for the other founders: bootstrap requires all of them"
                 );
             }
             tokio::time::sleep(pause).await;

@@ -29,7 +29,7 @@ pub fn check(level: Level, name: &str, knows: u32) -> Result<(), Status> {
 pub fn warn_if_hold_is_too_low(hold: Level, level: Level) {
     if hold < level {
         tracing::warn!(
-            "--hold-level {hold} has no effect: the cluster is already at level {level}, and cannot go back"
+            "--hold-level {hold} has no effect: the cluster is already at level {level}, and cannot be downgraded"
         );
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn pack(mut items: &[u8]) -> Result<Vec<Packed>, String> {
     while !items.is_empty() {
         if blocks.len() == MAX_BLOCKS {
             let limit = (MAX_BLOCKS * MAX_BLOCK_BYTES) >> 20;
-            return Err(format!("the compressed list is above the limit of {limit} MiB; split it into several jobs"));
+            return Err(format!("the compressed list exceeds the limit of {limit} MiB; split it into several jobs"));
         }
         let first = blocks.last().map_or(0, |block| block.positions.end);
         let (chunk, rest) = items.split_at(whole_items(items, target));

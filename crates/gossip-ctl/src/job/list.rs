@@ -54,7 +54,7 @@ fn parse(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
         count += 1;
         if count > MAX_ITEMS {
             return Err(format!(
-                "more than the limit of {} items; split it into several jobs",
+                "the list exceeds the limit of {} items; split it into several jobs",
                 format::number(MAX_ITEMS)
             ));
         }
@@ -107,7 +107,7 @@ fn separator(bytes: &[u8]) -> Result<u8, String> {
     let count = |wanted: u8| bytes.iter().filter(|byte| **byte == wanted).count();
     let has_stray_nul = (count(0) == 1 || contains(b"\n\0")) && count(b'\n') > count(0);
     if has_stray_nul || (item(last, 0).is_some() && bytes.contains(&b'\n')) {
-        return Err("the list has both line breaks and NULs; end every item with one of the two".into());
+        return Err("the list has both line breaks and NULs; use only one kind of separator".into());
     }
     Ok(0)
 }

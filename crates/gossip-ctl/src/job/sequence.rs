@@ -61,7 +61,11 @@ impl Sequence {
 fn bounds<T: Ord>(text: &str, example: &str, parse: impl Fn(&str) -> Option<T>) -> Result<(T, T), String> {
     let bounds = text.split_once("..").and_then(|(from, to)| parse(from.trim()).zip(parse(to.trim())));
     let (from, to) = bounds.ok_or_else(|| format!("{text:?} is not a valid FROM..TO, such as {example}"))?;
-    if from < to { Ok((from, to)) } else { Err(format!("{text} is empty: TO is excluded, and must be above FROM")) }
+    if from < to {
+        Ok((from, to))
+    } else {
+        Err(format!("{text} is empty: TO is excluded, and must be greater than FROM"))
+    }
 }
 
 fn date(text: &str) -> Option<Date> {

@@ -101,7 +101,7 @@ impl Checkpoints<'_> {
             }
         };
         warn(&format!(
-            "{}: checkpoint {} was not saved: {problem}. Keys are compared as bytes, not as numbers. So that no key is skipped, \
+            "{}: checkpoint {} was not saved: {problem}. Keys are compared as bytes, not as numbers. To avoid skipping keys, \
              an interrupted command will now restart at the beginning of this shard",
             self.guard.lease().shard,
             readable_key(&key),

@@ -63,7 +63,7 @@ async fn process(worker: &Worker, guard: &LeaseGuard, failures: &Cell<u32>) -> R
     let log = |end, reason: &str| log_outcome(worker, guard, end, reason);
     failures.set(if has_moved { 1 } else { failures.get().saturating_add(1) });
     match ended {
-        Ended::Abandoned => log("left", "the lease could not be kept; another worker will continue"),
+        Ended::Abandoned => log("left", "the lease may have been lost; another worker will continue"),
         Ended::Stopped | Ended::MustRestart | Ended::Exited { cause: Cause::ExitCode(TRY_LATER), .. } => {
             release(worker, guard).await;
         }

@@ -66,7 +66,7 @@ impl Files for Inventory {
 
     fn read_manifest(&self, path: &str) -> io::Result<Vec<u8>> {
         let content = self.manifests.get(self.resolve(path)?.0);
-        content.cloned().ok_or_else(|| io::Error::other("it is damaged, or too large"))
+        content.cloned().ok_or_else(|| io::Error::other("the file is damaged or too large"))
     }
 }
 

@@ -71,7 +71,7 @@ impl Bucket {
         };
         match next {
             Some(next) if next != *position => Ok((entries, Some(next))),
-            _ => Err(self.fail("the store truncates its listing, and provides no way to continue it")),
+            _ => Err(self.fail("the store returned a truncated listing without a continuation token")),
         }
     }
 

@@ -104,7 +104,7 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
             }
             Target::Source(absolute(path)?)
         }
-        _ => anyhow::bail!("a distributed scan takes one folder or bucket, or repositories with --history"),
+        _ => anyhow::bail!("a distributed scan requires one folder or bucket, or repositories with --history"),
     };
     let (runtime, client) = args.cluster.connect()?;
     if Remote::parse(&args.results).is_none() {
@@ -125,7 +125,7 @@ pub(crate) fn start(args: &StartArgs) -> anyhow::Result<ExitCode> {
     let ignore_list = folder.map(output::read_ignore_list).transpose()?.flatten().map(|(_, text)| text);
     let inputs = Inputs { rules: &rules, ignore_list: ignore_list.as_deref(), repositories: &repositories };
     args.cluster.with_run_name(runtime.block_on(spec.start(&client, &args.cluster.run, &inputs)))?;
-    eprintln!("Started. Now, on each machine: {}", args.cluster.command("work"));
+    eprintln!("Scan started. Run this on each machine: {}", args.cluster.command("work"));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -140,7 +140,7 @@ fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
 fn pin(paths: &[PathBuf], args: &SourceArgs) -> anyhow::Result<Vec<PinnedRepository>> {
     let repositories = history::pin(paths, &HistoryOptions { exclude: args.exclude.clone(), ..Default::default() })?;
     if repositories.iter().any(PinnedRepository::has_credentials) {
-        warn("credentials in URLs are not passed to the workers: give each worker a git credential helper");
+        warn("credentials in URLs are not passed to the workers: configure a git credential helper on each worker");
     }
     for repository in &repositories {
         if let Some(error) = repository.error() {

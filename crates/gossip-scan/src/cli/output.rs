@@ -60,7 +60,7 @@ impl OutputArgs {
     pub(super) fn check_inputs(&self, paths: &[PathBuf]) -> anyhow::Result<()> {
         let Some(report) = self.file().and_then(|file| file.canonicalize().ok()) else { return Ok(()) };
         let is_input = paths.iter().any(|path| path.canonicalize().is_ok_and(|path| path == report));
-        anyhow::ensure!(!is_input, "--report-path {}: this file is also given to scan", report.display());
+        anyhow::ensure!(!is_input, "--report-path {}: this file is also a scan input", report.display());
         Ok(())
     }
 

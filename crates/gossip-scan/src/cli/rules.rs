@@ -27,6 +27,6 @@ pub(crate) fn run(args: &RulesArgs) -> anyhow::Result<ExitCode> {
         }
         count += 1;
     }
-    writeln!(out, "{count} rules, {texts} examples and near misses tried, {wrong} wrong")?;
+    writeln!(out, "{count} rules, {texts} examples and near misses tested, {wrong} failed")?;
     Ok(ExitCode::from(u8::from(wrong > 0)))
 }

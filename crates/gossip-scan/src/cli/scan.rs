@@ -73,7 +73,7 @@ pub(crate) fn run(args: &ScanArgs) -> anyhow::Result<ExitCode> {
     let is_gitleaks_command = ["git", "dir", "detect", "protect"].iter().any(|command| paths[0] == Path::new(command));
     anyhow::ensure!(
         !is_gitleaks_command || paths[0].exists(),
-        "cannot read {}: instead of the commands of gitleaks, use PATH, --history PATH or --staged",
+        "cannot read {}: gitleaks subcommands are not supported; use PATH, --history PATH or --staged",
         paths[0].display()
     );
     let folder = single_folder(&paths);

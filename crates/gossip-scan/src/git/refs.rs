@@ -73,7 +73,7 @@ impl Repository {
             };
         }
         if pins.include.is_empty() {
-            return Err(io::Error::other(format!("the range {range:?} names no commit to scan")));
+            return Err(io::Error::other(format!("the range {range:?} contains no commits to scan")));
         }
         Ok(())
     }

@@ -82,7 +82,7 @@ impl Report {
             "ruleId": found.rule,
             "ruleIndex": rule_index,
             "level": "error",
-            "message": { "text": format!("{} has found a secret in {}.", found.rule, record.file) },
+            "message": { "text": format!("{} detected a secret in {}.", found.rule, record.file) },
             "locations": [{ "physicalLocation": { "artifactLocation": { "uri": uri(&file.0) }, "region": region } }],
             "partialFingerprints": { "gossipScan/v1": record.fingerprint },
             "properties": { "confidence": record.confidence, "confidenceReason": record.confidence_reason },

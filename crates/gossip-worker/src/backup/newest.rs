@@ -12,7 +12,9 @@ pub fn newest(heads: &[Head]) -> Result<usize, String> {
     if let Some(first) = clusters.next()
         && let Some(other) = clusters.find(|cluster| *cluster != first)
     {
-        return Err(format!("the backups are from different clusters, {first} and {other}: give those of only one"));
+        return Err(format!(
+            "the backups are from different clusters, {first} and {other}: specify backups from a single cluster"
+        ));
     }
     let (snapshots, logs): (Vec<_>, Vec<_>) = heads.iter().enumerate().partition(|(_, head)| head.term == UNKNOWN_TERM);
     // This is Raft's "up-to-date" ordering from leader election. A backup with a known cluster id wins a tie, so that
@@ -23,7 +25,7 @@ pub fn newest(heads: &[Head]) -> Result<usize, String> {
     };
     match (best(logs), best(snapshots)) {
         (Some(log), Some(snapshot)) => Ok(if may_include(&heads[log], &heads[snapshot]) { log } else { snapshot }),
-        (log, snapshot) => log.or(snapshot).ok_or_else(|| "no backup was given".into()),
+        (log, snapshot) => log.or(snapshot).ok_or_else(|| "no backup was specified".into()),
     }
 }
 

@@ -416,7 +416,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             self.members.send_replace(self.group.members().clone());
         }
         if self.level.send_if_modified(|published| std::mem::replace(published, status.level) != status.level) {
-            tracing::info!(level = status.level.0, "the cluster's level was raised");
+            tracing::info!(level = status.level.0, "the cluster level was raised");
         }
         let leads = status.role == Role::Leader;
         if status.leader != self.logged_leader {

@@ -125,7 +125,7 @@ impl ServiceState {
             error = auth.revoked() => Err(error),
             _ = draining.wait_for(|draining| *draining) => Err(error::refused(&Refusal::Stopping, None)),
             () = tokio::time::sleep(LONGEST_WAIT) => {
-                let problem = format!("this node has not applied entry {at_least} in time");
+                let problem = format!("timed out waiting for this node to apply entry {at_least}");
                 Err(ErrorDetail::new("READ_UNCONFIRMED", problem).into_status())
             }
         }

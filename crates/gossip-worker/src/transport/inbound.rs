@@ -79,7 +79,7 @@ impl Roster {
                 self.refusal("NODE_REPLACED", problem).with(SET_BACK, true).into_status()
             }
             PeerRejection::TooMany => {
-                let problem = format!("{own} cannot accept {name}: it tracks too many nodes");
+                let problem = format!("{own} cannot accept {name}: too many nodes are already tracked");
                 self.refusal("CLUSTER_MISMATCH", problem).into_status()
             }
         })
@@ -165,7 +165,7 @@ fn recovery_hint(name: &str) -> String {
 
 fn duplicate(own: &str, name: &str, id: u64) -> String {
     format!(
-        "{own} reports that two processes run as {name} (node {id}) with copies of one data folder. The cluster continues with the other one. Stop this one, empty its folder, and add it to the cluster under a name of its own"
+        "{own} reports that two processes run as {name} (node {id}) with copies of one data folder. The cluster continues with the other one. Stop this one, empty its folder, and add it to the cluster under a different name"
     )
 }
 
@@ -372,9 +372,12 @@ impl PeerService for Inbound {
             };
             activity.record_frame(Instant::now());
             if !self.take(hello.from, frame, &mut snapshot).await {
-                return Err(ErrorDetail::new("INVALID_ARGUMENT", "a snapshot is too large, or not the announced size")
-                    .with("field", "snapshot_part")
-                    .into_status());
+                return Err(ErrorDetail::new(
+                    "INVALID_ARGUMENT",
+                    "a snapshot is too large, or does not match its announced size",
+                )
+                .with("field", "snapshot_part")
+                .into_status());
             }
         }
     }

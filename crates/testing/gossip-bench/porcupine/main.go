@@ -153,7 +153,7 @@ func write(state shardState, c call) (bool, shardState) {
 	case "release":
 		next.holder, next.deadline = none, none
 	default:
-		panic("no such call of a shard: " + c.F)
+		panic("unknown shard operation: " + c.F)
 	}
 	return true, next
 }
@@ -175,7 +175,7 @@ func stepRegister(state *int64, c call) (bool, *int64) {
 		}
 		return true, state
 	default:
-		panic("no such call of a register: " + c.F)
+		panic("unknown register operation: " + c.F)
 	}
 }
 

@@ -42,7 +42,7 @@ impl Worker {
     async fn txn(&mut self, guard: Compare, request: Request) -> Result<i64> {
         let success = vec![RequestOp { request: Some(request) }];
         let answer = self.client.txn(TxnRequest { compare: vec![guard], success }).await?.into_inner();
-        ensure!(answer.succeeded, "etcd refused a guarded write");
+        ensure!(answer.succeeded, "etcd rejected a conditional write");
         Ok(answer.header.context("etcd's response has no header")?.revision)
     }
 }

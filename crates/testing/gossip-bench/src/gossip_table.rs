@@ -61,7 +61,7 @@ pub(crate) fn print(largest: u64) {
 
 fn print_spread(sizes: &[Size]) {
     println!(
-        "Time for a fact to reach all nodes. Rounds: every node starts one push-pull exchange per round, without probes."
+        "Time for an update to reach all nodes. Rounds: every node starts one push-pull exchange per round, without probes."
     );
     println!(
         "Seconds: default settings; the exchange interval is 0.5 s, multiplied by log2(n / 32) + 1 above 32 nodes."

@@ -161,7 +161,7 @@ impl Porcupine {
         input.write_all(&serde_json::to_vec(history)?)?;
         drop(input);
         let output = child.wait_with_output()?;
-        ensure!(output.status.success(), "Porcupine ended with {}", output.status);
+        ensure!(output.status.success(), "Porcupine exited with {}", output.status);
         let said = String::from_utf8(output.stdout)?;
         let (verdict, seconds) = said.trim().split_once(' ').context("Porcupine must print two words")?;
         Ok((verdict.to_owned(), seconds.parse()?))

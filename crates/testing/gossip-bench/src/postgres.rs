@@ -69,7 +69,7 @@ impl Service for Postgres {
         let made = program("initdb").args(["--auth=trust", "--username=bench"]).output()?;
         ensure!(made.status.success(), "initdb: {}", String::from_utf8_lossy(&made.stderr));
         let endpoint = free_addresses(1)?.remove(0);
-        let (host, port) = endpoint.split_once(':').context("an address without a port")?;
+        let (host, port) = endpoint.split_once(':').context("the address has no port")?;
         let mut command = program("postgres");
         command.args(["-h", host, "-p", port, "-k", "", "-N", &(2 * workers + 10).to_string()]);
         let server = [Server::start(command, endpoint, &folder.path().join("log"))?];
@@ -139,7 +139,7 @@ impl Cycle for Worker {
             Step::Checkpoint(n) => client.execute(checkpoint, &[&self.shard, &self.fence, &format!("{n:08}")]).await?,
             Step::Release => client.execute(release, &[&self.shard, &self.fence]).await?,
         };
-        ensure!(rows == 1, "PostgreSQL refused a fenced write");
+        ensure!(rows == 1, "PostgreSQL rejected a fenced write");
         Ok(())
     }
 }

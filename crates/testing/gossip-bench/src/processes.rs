@@ -90,7 +90,7 @@ impl Drop for Server {
 pub(crate) fn mib(pid: u32, name: &str) -> Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let kib = status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().nth(1));
-    Ok(kib.with_context(|| format!("the system reports no {name}"))?.parse::<u64>()? >> 10)
+    Ok(kib.with_context(|| format!("/proc/PID/status has no {name} field"))?.parse::<u64>()? >> 10)
 }
 
 /// Returns `count` unused loopback addresses.

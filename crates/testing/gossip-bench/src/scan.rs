@@ -140,7 +140,8 @@ fn compare(scanners: &[Scanner], folder: &Path, expected: Expected, runs: usize)
 /// The crate sources that Cargo has unpacked from its most recently used registry.
 fn cargo_sources() -> Result<PathBuf> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
-    let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("no home folder")?;
+    let home =
+        home.or_else(|| Some(std::env::home_dir()?.join(".cargo"))).context("cannot determine the home folder")?;
     let folder = home.join("registry/src");
     let registries =
         fs::read_dir(&folder).with_context(|| format!("cannot read {}: pass --corpus", folder.display()))?;

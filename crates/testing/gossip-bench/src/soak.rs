@@ -143,7 +143,7 @@ async fn process_run(client: &Client, number: u64) -> Result<()> {
     }
     // All shards are done, so this claim queues until it times out.
     let late = client.claim(client.op_id(), RUN, "late", LEASE, Duration::from_millis(5)).await;
-    ensure!(late.is_err(), "a shard of a finished run was granted");
+    ensure!(late.is_err(), "a lease was granted on a finished run");
     client.list_shards(RUN, None, None, 100, Consistency::Linearizable).await?;
     client.complete_run(client.op_id(), RUN).await?;
     Ok(())

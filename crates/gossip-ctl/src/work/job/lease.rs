@@ -113,7 +113,7 @@ impl<'a> ShardLease<'a> {
                 client.get_shard(self.guard.run(), &self.guard.lease().shard, Consistency::Linearizable).await?;
             if shard.value.range.end != end {
                 let message =
-                    "cannot set an item aside, because its shard cannot be split; check the tenant's shard quota";
+                    "cannot park a failed item, because its shard cannot be split; check the tenant's shard quota";
                 return Err(Abort::Fatal(Failure::rejected("LIMIT_EXCEEDED", message.into())));
             }
         }

@@ -93,7 +93,7 @@ async fn stop_when_only_failures_remain(worker: &Worker) -> Infallible {
         let load = read.value;
         let is_paused = load.limit == Some(0);
         if is_paused && !was_paused {
-            let text = format!("{0} is paused; `gossipctl run limit {0} none` continues it", worker.run());
+            let text = format!("{0} is paused; `gossipctl run limit {0} none` resumes it", worker.run());
             worker.log(&show::done(text, show::progress(&load.run).json));
         }
         was_paused = is_paused;

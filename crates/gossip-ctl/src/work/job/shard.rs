@@ -164,7 +164,7 @@ async fn defer(cx: &Context<'_>, lease: &ShardLease<'_>, position: u64, failure:
         return Ok(Next::Claim);
     }
     Err(Abort::Fatal(Failure::WorkerFailing(format!(
-        "{} failed in a row, so this worker stops and leaves them to others. The last was {last_failure}\n\
+        "{} failed in a row, so this worker stops and releases them to other workers. Last failure: {last_failure}\n\
          If the items are at fault and not this machine, run it with --max-failures 0",
         count(cx.health.streak().into(), "item"),
     ))))

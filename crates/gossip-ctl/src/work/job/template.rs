@@ -74,7 +74,7 @@ impl Template {
                 "the script would ignore most items of a batch. Loop over \"$@\", or leave out --batch"
             }
             _ if template.drops_first_item(command) => {
-                "the shell would take the item as $0. Put a name before it: sh -c 'SCRIPT' sh {}"
+                "the item would become the shell's $0. Add a dummy argument before it: sh -c 'SCRIPT' sh {}"
             }
             _ => return Ok(template),
         };

@@ -162,7 +162,7 @@ impl Chain<'_> {
 
     fn instance_metadata(&self) -> Result<Keys, Failure> {
         match block_on(IMDSv2CredentialProvider::new().provide_credential(self.context)) {
-            Ok(None) => Err(permanent("AWS_EC2_METADATA_DISABLED forbids the use of instance metadata".into())),
+            Ok(None) => Err(permanent("AWS_EC2_METADATA_DISABLED disables access to instance metadata".into())),
             result => keys(result, "instance metadata"),
         }
     }

@@ -101,7 +101,7 @@ pub(super) fn problem(run: &RunReport, problem: Problem, subject: Markup) -> Mar
             let waiting = format::count(run.progress[Phase::Waiting], unit(run));
             ("stuck", "no workers", format!("{waiting} waiting, and no worker holds a lease"))
         }
-        Problem::Failed if run.reason.is_empty() => ("parked", "run failed", "no reason was given".into()),
+        Problem::Failed if run.reason.is_empty() => ("parked", "run failed", "no reason was specified".into()),
         Problem::Failed => ("parked", "run failed", run.reason.clone()),
     };
     html! { li { span.badge.(colour) { (title) } span { (subject) bdi { (text) } } } }

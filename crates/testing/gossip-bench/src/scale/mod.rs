@@ -96,7 +96,7 @@ async fn measure(runs: usize, registered: usize) -> Result<Times> {
         peak as f64 / state as f64
     );
     let (start, fresh) = service.restart_one().await?;
-    println!("  A node restarts in {start:.1?} and then holds {fresh} MiB.");
+    println!("  A node restarts in {start:.1?} and then uses {fresh} MiB.");
     Ok(times)
 }
 

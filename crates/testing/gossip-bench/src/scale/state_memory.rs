@@ -26,7 +26,7 @@ pub(super) async fn measure(client: &Client) -> Result<u64> {
     back_up(client, &file).await?;
     file.rewind()?;
     let loaded = Command::new(std::env::current_exe()?).arg("--load-backup").stdin(file).output()?;
-    ensure!(loaded.status.success(), "loading a backup: {}", String::from_utf8_lossy(&loaded.stderr));
+    ensure!(loaded.status.success(), "failed to load a backup: {}", String::from_utf8_lossy(&loaded.stderr));
     Ok(String::from_utf8(loaded.stdout)?.trim().parse()?)
 }
 
