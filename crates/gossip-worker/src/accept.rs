@@ -213,7 +213,8 @@ pub(crate) fn connections(listener: TcpListener, files: usize, auth: Auth) -> mp
     let (connections, incoming) = mpsc::channel(64);
     let open_count = Arc::new(OpenCount::default());
     let callers = for_callers(files);
-    let (mut last_warning, mut on_probation) = (None::<Instant>, VecDeque::new());
+    let mut last_warning = None::<Instant>;
+    let mut on_probation = VecDeque::new();
     for tls in ["no", "yes"] {
         // Export the gauge even while it is zero.
         metrics::gauge!("gossip_connections", "tls" => tls).set(0.0);

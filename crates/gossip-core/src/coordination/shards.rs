@@ -144,7 +144,8 @@ impl Serialize for Shards {
 impl<'de> Deserialize<'de> for Shards {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let records = PagedVec::<Shard>::deserialize(from)?;
-        let (mut names, mut highest) = (BTreeMap::<_, Vec<_>>::new(), Highest::default());
+        let mut names = BTreeMap::<_, Vec<_>>::new();
+        let mut highest = Highest::default();
         for (slot, shard) in (0..).zip(records.iter()) {
             names.entry(shard.status).or_default().push((shard.name.clone(), slot));
             highest.insert(shard);

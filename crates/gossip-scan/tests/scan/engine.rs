@@ -132,7 +132,8 @@ proptest! {
         r"\w{0,4}key[ =]{0,3}(\w{1,6})\b", r"(?i)\bkey.{1,5}$", r"(?:a|b)?key[^a]{2}", r"(?i)[^k]key", r"key\s*\w+", r"(?s)key.+c",
     ])) {
         let rule = |more: &str| engine(&format!("[[rules]]\nid = 'a'\nregex = '''{regex}'''\n{more}"));
-        let (windows, everywhere) = (rule("keywords = ['key']"), rule(""));
+        let windows = rule("keywords = ['key']");
+        let everywhere = rule("");
         let part = Part::whole(&text);
         prop_assert_eq!(windows.scanner().scan(FileContext::default(), &part), everywhere.scanner().scan(FileContext::default(), &part));
     }

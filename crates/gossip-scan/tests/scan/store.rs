@@ -124,7 +124,8 @@ impl Request {
             lines.push(line.trim().to_owned());
         }
         let mut parts = lines[0].split(' ').map(str::to_owned);
-        let (method, target) = (parts.next().expect("a method"), parts.next().expect("a target"));
+        let method = parts.next().expect("a method");
+        let target = parts.next().expect("a target");
         let (path, query) = target.split_once('?').unwrap_or((&target, ""));
         let (bucket, key) = path[1..].split_once('/').unwrap_or((&path[1..], ""));
         let pair = |pair: &str| pair.split_once('=').map(|(name, value)| (decode(name), decode(value)));
@@ -263,7 +264,8 @@ fn list(objects: &BTreeMap<String, Vec<u8>>, bucket: &str, query: &BTreeMap<Stri
     for (name, content) in found.by_ref().take(max_keys) {
         // AWS encodes a space as a plus sign.
         let key = utf8_percent_encode(&name[bucket.len() + 1..], NON_ALPHANUMERIC).to_string().replace("%20", "+");
-        let (tag, size) = (tag(content).replace('"', "&quot;"), content.len());
+        let tag = tag(content).replace('"', "&quot;");
+        let size = content.len();
         write!(xml, "<Contents><Key>{key}</Key><ETag>{tag}</ETag><Size>{size}</Size></Contents>").expect("memory");
     }
     write!(xml, "<IsTruncated>{}</IsTruncated></ListBucketResult>", found.next().is_some()).expect("memory");

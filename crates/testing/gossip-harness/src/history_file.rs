@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn what_was_recorded_is_in_the_file_before_the_end() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, recorder) = (folder.path().join("history.edn"), Recorder::start());
+        let path = folder.path().join("history.edn");
+        let recorder = Recorder::start();
         let file = HistoryFile::start(recorder.clone(), path.clone());
         recorder.nemesis("kill", Value::from(vec!["n1"]), None);
         // The file must be written without a call to `finish`, because a killed harness never calls it.
@@ -98,7 +99,8 @@ mod tests {
     #[test]
     fn a_failed_write_is_retried_and_reported() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, recorder) = (folder.path().join("later/history.edn"), Recorder::start());
+        let path = folder.path().join("later/history.edn");
+        let recorder = Recorder::start();
         recorder.nemesis("kill", Value::Nil, None);
         let error = HistoryFile::start(recorder.clone(), path.clone()).finish().unwrap_err();
         assert!(format!("{error:#}").contains("later/history.edn"), "{error:#}");

@@ -98,7 +98,8 @@ impl Folder {
     /// # Errors
     /// The file cannot be written.
     pub fn write(&self, name: &str, text: &str) -> Result<()> {
-        let (path, fresh) = (self.file(name), self.file(&format!(".{name}.new")));
+        let path = self.file(name);
+        let fresh = self.file(&format!(".{name}.new"));
         let written = fs::write(&fresh, text).and_then(|()| fs::rename(&fresh, &path));
         if written.is_err() {
             // The file does not exist if creating it failed.

@@ -58,7 +58,8 @@ fn stub_node(folder: &Path, script: &str) -> String {
 
 #[test]
 fn a_bug_cannot_be_planted_in_a_build_without_mutants() {
-    let (store, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let store = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a folder");
     let worker = &stub_node(folder.path(), "echo 'error: unexpected argument' >&2; exit 2");
     for arguments in [&["test", "--mutant", "stale-read", "--worker", worker][..], &["mutants", "--worker", worker]] {
         let output = verify(arguments, store.path());
@@ -104,7 +105,8 @@ fn a_full_machine_is_not_blamed_on_the_service() {
 #[test]
 fn a_closed_terminal_ends_a_run_in_order() {
     use nix::sys::signal::{Signal, kill};
-    let (store, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let store = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a folder");
     let worker = stub_node(folder.path(), "exec sleep 60");
     let mut run = Command::new(env!("CARGO_BIN_EXE_gossip-verify"))
         .args(["test", "--worker", &worker, "--nemesis", "none"])
@@ -173,7 +175,8 @@ fn the_printed_command_quotes_the_history_file() {
 
 #[test]
 fn a_node_that_dies_at_its_start_fails_the_run_with_a_report() {
-    let (store, folder) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
+    let store = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a folder");
     let worker = &stub_node(folder.path(), "echo \"thread 'main' panicked at nowhere\" >&2; exit 101");
     let arguments = ["test", "--worker", worker, "--nodes", "1", "--nemesis", "none", "--time-limit", "1"];
     let output = verify(&arguments, store.path());

@@ -141,7 +141,8 @@ async fn two_scripts_never_hold_one_shard_while_leaders_are_paused_and_workers_k
     until("a holder", || !file("holders").is_empty());
     for fault in [Signal::SIGKILL, Signal::SIGSTOP, Signal::SIGKILL, Signal::SIGSTOP] {
         workers.push(start(workers.len()));
-        let (leader, holders) = (&cluster.nodes[cluster.leader().await], file("holders"));
+        let leader = &cluster.nodes[cluster.leader().await];
+        let holders = file("holders");
         let holder: usize = holders.split_whitespace().last().unwrap().parse().unwrap();
         leader.signal(Signal::SIGSTOP);
         kill(Pid::from_raw(workers[holder].id().unwrap().cast_signed()), fault).unwrap();

@@ -111,7 +111,8 @@ mod tests {
         }
         drop(watchdog);
         assert!(!data.exists() && folder.path().exists());
-        let (other_folder, watchdog) = (folder.path().join("kept"), Watchdog::start().unwrap());
+        let other_folder = folder.path().join("kept");
+        let watchdog = Watchdog::start().unwrap();
         std::fs::create_dir(&other_folder).unwrap();
         watchdog.remove_with_us(&folder.path().join("kept\nand more"));
         drop(watchdog);

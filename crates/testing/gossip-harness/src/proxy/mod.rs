@@ -162,7 +162,8 @@ async fn connection(near: TcpStream, target: SocketAddr, mut rule: watch::Receiv
     let dialled = tokio::time::timeout(Duration::from_secs(2), TcpStream::connect(target)).await;
     let Ok(Ok(far)) = dialled else { return };
     // Disables Nagle's algorithm, which would delay small messages.
-    let (_, _) = (near.set_nodelay(true), far.set_nodelay(true));
+    let _ = near.set_nodelay(true);
+    let _ = far.set_nodelay(true);
     let (near_in, near_out) = near.into_split();
     let (far_in, far_out) = far.into_split();
     let data_loss = DataLoss::default();

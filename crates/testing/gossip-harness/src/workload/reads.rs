@@ -79,7 +79,8 @@ impl Caller {
 /// first, because the history checker expects the shards of an ended run to be terminal.
 async fn everything(client: &Client, run: &str, last: bool) -> Result<(Read<RunInfo>, u64, Vec<ShardInfo>), Error> {
     let whole = client.get_run(run, Consistency::Linearizable).await?;
-    let (mut shards, mut after) = (Vec::new(), None::<String>);
+    let mut shards = Vec::new();
+    let mut after = None::<String>;
     loop {
         let read = client.list_shards(run, None, after.as_deref(), 1000, Consistency::Linearizable).await?;
         shards.extend(read.value.items);

@@ -265,7 +265,8 @@ mod tests {
 
     #[test]
     fn reads_find_children_and_a_parked_shard_is_returned_once() {
-        let (rotation, mut dice) = (Rotation::new(&Kind::SplitCorrectness.mix()), Stream::new(1, "dice"));
+        let rotation = Rotation::new(&Kind::SplitCorrectness.mix());
+        let mut dice = Stream::new(1, "dice");
         assert_eq!(rotation.any("main-0", &mut dice), None);
         for shard in ["main-0-1", "main-0-1~1", "main-1-1"] {
             rotation.saw(shard);
