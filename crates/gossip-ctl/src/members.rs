@@ -22,7 +22,7 @@ pub(super) async fn change(client: &Client, op: OpId, command: ClusterCommand) -
             let text = if changed {
                 format!("{name} is a learner (node id {id}); start it with --join")
             } else {
-                format!("{name} is already a member (number {id}); if it lost its data, run gossipctl replace {name}")
+                format!("{name} is already a member (node id {id}); if it lost its data, run gossipctl replace {name}")
             };
             show::done(text, json!({ "node": name, "node_id": id, "changed": changed }))
         }

@@ -91,8 +91,14 @@ async fn join_as_voter(cluster: &Cluster, address: &str) -> Node {
     node
 }
 
-/// The minimum number of kill points. Fewer would mean that the proxy did not see the command's requests.
+/// On a busy machine, chunks merge and the leader may change, so a command can finish early. These steps are always tried.
 const MIN_STEPS: usize = 4;
+
+/// Whether `step` was the last one. The first step always kills, because no response has been forwarded by then.
+fn is_last(step: usize, was_interrupted: bool) -> bool {
+    assert!(was_interrupted || step > 1, "the proxy did not see the command's requests");
+    !was_interrupted && step > MIN_STEPS
+}
 
 #[tokio::test]
 async fn add_and_remove_can_be_repeated_after_a_kill_at_each_step() {
@@ -105,8 +111,7 @@ async fn add_and_remove_can_be_repeated_after_a_kill_at_each_step() {
             was_interrupted |= interrupt(&mut cluster, &["remove", "n4"], victim, step).await;
             succeed(&cluster, &["remove", "n4"]);
             assert_eq!(names(&cluster).await, ["n1", "n2", "n3"], "{victim:?} at step {step}");
-            if !was_interrupted {
-                assert!(step > MIN_STEPS);
+            if is_last(step, was_interrupted) {
                 break;
             }
         }
@@ -124,8 +129,7 @@ async fn replace_can_be_repeated_after_a_kill_at_each_step() {
             let was_interrupted = interrupt(&mut cluster, &["replace", "n4"], victim, step).await;
             assert!(succeed(&cluster, &["replace", "n4"]).contains(&address));
             assert_eq!(names(&cluster).await, ["n1", "n2", "n3", "n4"], "{victim:?} at step {step}");
-            if !was_interrupted {
-                assert!(step > MIN_STEPS);
+            if is_last(step, was_interrupted) {
                 break;
             }
         }
@@ -153,8 +157,7 @@ async fn backup_can_be_repeated_after_a_kill_at_each_step_and_leaves_no_other_fi
             succeed(&cluster, &args);
             assert_complete();
             assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "{victim:?} at step {step}");
-            if !was_interrupted {
-                assert!(step > MIN_STEPS);
+            if is_last(step, was_interrupted) {
                 break;
             }
         }
@@ -165,7 +168,7 @@ async fn backup_can_be_repeated_after_a_kill_at_each_step_and_leaves_no_other_fi
 async fn a_finished_add_or_remove_succeeds_again_but_a_mistake_is_an_error() {
     let (mut cluster, address) = start().await;
     assert!(succeed(&cluster, &["add", "n4", &address, "--json"]).contains("\"changed\":true"));
-    assert!(succeed(&cluster, &["add", "n4", &address]).contains("n4 is already a member (number 4)"));
+    assert!(succeed(&cluster, &["add", "n4", &address]).contains("n4 is already a member (node id 4)"));
     let mut n4 = join_as_voter(&cluster, &address).await;
     assert!(succeed(&cluster, &["add", "n4", &address, "--json"]).contains("\"changed\":false"));
     for mistake in [&["add", "n4", "127.0.0.2:1"][..], &["add", "n5", &address], &["remove", "n44"], &["remove", "4"]] {
