@@ -11,7 +11,8 @@ fn example(id: &str) -> String {
 #[test]
 fn gitleaks_rule_ids_work_in_every_file() {
     let sandbox = Sandbox::new();
-    sandbox.write("src/a.env", example("github-personal-access-token"));
+    // Without its name, the token is not found by `generic-secret` when its own rule is off.
+    sandbox.write("src/a.env", example("github-personal-access-token").replace("GITHUB_TOKEN=", ""));
     let code = |file: &str, content: &str, args: &str| {
         sandbox.write(file, content);
         let outcome = sandbox.scan_with_own_rules("src", args);
