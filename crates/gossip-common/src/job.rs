@@ -212,6 +212,6 @@ mod tests {
     fn a_newer_format_is_not_mistaken_for_a_plain_run() {
         assert_eq!(Job::decode(&job(5).encode()), Ok(Some(job(5))));
         assert_eq!(Job::decode(br#"{"kind":"ids"}"#), Ok(None));
-        assert!(Job::decode(&Job { gossip_job: 2, ..job(5) }.encode()).unwrap_err().contains("upgrade"));
+        assert!(Job::decode(&Job { gossip_job: 2, ..job(5) }.encode()).unwrap_err().contains("newer version"));
     }
 }
