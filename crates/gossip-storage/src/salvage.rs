@@ -258,9 +258,14 @@ impl Reader<'_> {
         }
     }
 
+    /// Only the witness shows whether writes are missing at the end of the log.
     fn check_witness(&mut self, log: &Path) {
-        if let Some((durable, _)) = self.ok(witness::read(self.dir)).flatten() {
-            self.missing(self.last_write.map_or(1, |last| last + 1), durable + 1, log);
+        match self.ok(witness::read(self.dir)).flatten() {
+            Some((durable, _)) => self.missing(self.last_write.map_or(1, |last| last + 1), durable + 1, log),
+            None => {
+                let witness = self.dir.join(witness::FILE);
+                self.gap(format!("{} is missing or corrupt, so the log may be truncated", witness.display()));
+            }
         }
     }
 }

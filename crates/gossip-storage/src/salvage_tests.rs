@@ -142,3 +142,18 @@ fn snapshot_is_salvaged_without_identity_and_journal() {
     fs::remove_dir_all(folder.path().join("db")).unwrap();
     assert!(salvage(folder.path()).is_err());
 }
+
+#[test]
+fn without_a_valid_witness_the_end_of_the_log_is_unknown() {
+    for (empties_journal, expected) in [(false, loss(12, 12, true)), (true, loss(6, 6, true))] {
+        let folder = tempfile::tempdir().unwrap();
+        drop(store(folder.path()));
+        fs::write(folder.path().join("witness"), "junk").unwrap();
+        for segment in fs::read_dir(folder.path().join("journal")).unwrap().filter(|_| empties_journal) {
+            fs::write(segment.unwrap().path(), "").unwrap();
+        }
+        let found = salvage(folder.path()).unwrap();
+        assert_eq!(found.loss, expected);
+        assert!(found.damage.iter().any(|line| line.contains("witness is missing or corrupt")), "{:?}", found.damage);
+    }
+}

@@ -11,7 +11,7 @@ use crate::backend::{File, OpenMode};
 use crate::dir::DataDir;
 use crate::error::{StoreError, cannot};
 
-const FILE: &str = "witness";
+pub(crate) const FILE: &str = "witness";
 
 /// The size of a slot: a write number and its checksum. Two slots are written alternately, so that a torn write leaves one valid.
 const SLOT: usize = 12;

@@ -8,7 +8,7 @@ use gossip_common::data_folder::check_not_node_file;
 use gossip_core::mutants::Planted;
 use gossip_storage::{Disk, Identity, check_room, clear, look};
 
-use crate::backup::{Backup, newest, summary};
+use crate::backup::{Backup, UNKNOWN_CLUSTER, newest, summary};
 use crate::config::{Restore, check_node_name, founders};
 use crate::exit::Exit;
 use crate::founding::Founding;
@@ -76,6 +76,10 @@ fn choose(files: &[PathBuf]) -> Result<&Path, String> {
         return Err("stdin cannot be compared with other backups: save it to a file first".into());
     }
     let heads: Vec<_> = files.iter().map(|file| Ok(Backup::read(file)?.head)).collect::<Result<_, String>>()?;
+    for (file, _) in files.iter().zip(&heads).filter(|(_, head)| head.cluster == UNKNOWN_CLUSTER) {
+        let warning = format!("{} has no cluster id; check that it is from the same cluster", file.display());
+        let _ = writeln!(std::io::stderr(), "gossip-worker: warning: {warning}");
+    }
     Ok(&files[newest(&heads)?])
 }
 
