@@ -3,9 +3,9 @@
 //! ```text
 //! LOCK       held by the process that uses the folder
 //! identity   the node and its cluster
-//! starts     the process starts of this node and its peers
-//! db/        snapshots, and at level 0 also the log
-//! journal/   the log, from level 1 on
+//! starts     a record of each process start, for this node and its peers
+//! db/        snapshots, and at cluster level (format version) 0 also the log
+//! journal/   the log, at cluster level 1 and later
 //! witness    the number of the last durable write
 //! failed     exists after a failed sync
 //! ```

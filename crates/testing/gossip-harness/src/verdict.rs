@@ -151,7 +151,7 @@ impl Criteria<'_> {
     /// The events that must occur for a run to be valid.
     fn must_happen(&self) -> Vec<RequiredEvent> {
         if self.conditions.rules == 0 {
-            // The first Jepsen suite checked its own coverage, and the caller forwards its findings.
+            // Rules version 0 is the legacy Jepsen suite, which checks fault coverage itself.
             return Vec::new();
         }
         let mut wanted: Vec<RequiredEvent> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();

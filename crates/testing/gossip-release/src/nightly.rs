@@ -29,7 +29,7 @@ pub(crate) fn run(settings: &Settings) -> Result<Status> {
     let long_limit = long_limit.unwrap_or(0);
     facts.add(
         "sizes",
-        format!("simulation {simulation_seconds} s, runs {time_limit} s, long runs of Jepsen {long_limit} s"),
+        format!("simulation {simulation_seconds} s, each run {time_limit} s, each long Jepsen run {long_limit} s"),
     );
     facts.add("begun", environment::now());
     let mut record = Record::create(settings, facts)?;

@@ -96,7 +96,7 @@ async fn consistent_backup(client: &Client) -> Result<(Contents, Vec<u8>)> {
         }
         before = after;
     }
-    anyhow::bail!("the runs keep changing after the load has ended")
+    anyhow::bail!("the runs' state did not stabilize after the workload stopped")
 }
 
 /// Collects all pages of a listing. It is a macro because the future of an async closure is not known to be `Send`.

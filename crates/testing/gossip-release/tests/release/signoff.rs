@@ -111,7 +111,7 @@ fn a_sign_off_runs_every_tier_and_names_those_that_were_skipped() {
     assert_line(&document, "- tier jepsen: skipped, Docker is not available");
     assert_line(&document, "- tier jepsen-mutants: skipped, *");
     assert_line(&document, "- tier maelstrom: skipped, *");
-    assert_line(&document, "| sizes | * long runs of Jepsen 300 s |");
+    assert_line(&document, "| sizes | * each long Jepsen run 300 s |");
 }
 
 #[test]

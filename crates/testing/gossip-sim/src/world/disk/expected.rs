@@ -83,7 +83,7 @@ fn without_covered_entries(state: &Recovered) -> Recovered {
 fn difference(written: &Recovered, found: &Recovered) -> Option<String> {
     if written.snapshot != found.snapshot {
         let [written, found] = [written, found].map(snapshot_index);
-        return Some(format!("its snapshot at {found} differs from the one that it wrote or sends at {written}"));
+        return Some(format!("its snapshot (index {found}) differs from the written one (index {written})"));
     }
     if written.hard_state != found.hard_state {
         return Some(format!("it recovered {{{:?}}}, but wrote {{{:?}}}", found.hard_state, written.hard_state));
