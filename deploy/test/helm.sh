@@ -65,6 +65,11 @@ check_values() {
     done
     expect 1 replicas helm template other "$chart" --set replicas=2
     expect 1 secretname helm template other "$chart" --set tls.secretname=node
+    expect 1 GOSSIP_DATA helm template other "$chart" --set env.GOSSIP_DATA=/tmp/data
+    expect 1 repository helm template other "$chart" --set image.repository=gossip-rs:0.2.0
+    expect 1 size helm template other "$chart" --set storage.size=10GB
+    expect 1 schedule helm template other "$chart" --set backup.schedule=daily
+    expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
     expect 1 tls.secretName helm template other "$chart" --set tokens.keys=x
     expect 1 tls.clientSecretName helm template other "$chart" --set tls.secretName=node
 }

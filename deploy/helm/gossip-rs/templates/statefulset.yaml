@@ -6,6 +6,23 @@
 {{- if gt (len .Release.Name) 40 }}
 {{- fail "the release name may have at most 40 characters" }}
 {{- end }}
+{{- $reserved := list "GOSSIP_ID" "GOSSIP_PEERS" "GOSSIP_JOIN" "GOSSIP_DATA" }}
+{{- if .Values.tls.secretName }}
+{{- $reserved = concat $reserved (list "GOSSIP_TLS_CA" "GOSSIP_TLS_CERT" "GOSSIP_TLS_KEY") }}
+{{- end }}
+{{- if .Values.tokens.keys }}
+{{- $reserved = concat $reserved (list "GOSSIP_TOKEN_KEYS" "GOSSIP_TOKEN_AUDIENCE" "GOSSIP_GRANTS") }}
+{{- end }}
+{{- range $reserved }}
+{{- if hasKey $.Values.env . }}
+{{- fail (printf "env.%s is set by the chart, and cannot be overridden" .) }}
+{{- end }}
+{{- end }}
+{{- /* Kubernetes accepts only strings as annotations. */}}
+{{- $annotations := dict }}
+{{- range $name, $value := .Values.podAnnotations }}
+{{- $_ := set $annotations $name (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -24,7 +41,7 @@ spec:
   template:
     metadata:
       labels: {{- include "gossip.selector" . | nindent 8 }}
-      annotations: {{ toJson .Values.podAnnotations }}
+      annotations: {{ toJson $annotations }}
     spec:
       {{- include "gossip.pod" . | nindent 6 }}
       affinity:
