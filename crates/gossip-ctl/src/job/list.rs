@@ -121,7 +121,10 @@ fn from_utf16(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
     let (pairs, rest) = bytes[2..].as_chunks();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
     // A leading NUL means UTF-32.
-    let is_utf16 = rest.is_empty() && pairs.first() != Some(&[0, 0]) && !has_8_bit_line(pairs, unit);
+    let is_utf32 = pairs.first() == Some(&[0, 0]);
+    // A final 8-bit CRLF also reveals text that was appended in the middle of a line.
+    let is_mixed = bytes.ends_with(b"\r\n") || has_8_bit_line(pairs, unit);
+    let is_utf16 = rest.is_empty() && !is_utf32 && !is_mixed;
     let text = text.ok().filter(|_| is_utf16);
     text.map(String::into_bytes).ok_or_else(|| "the file is not valid UTF-16; save it as UTF-8".into())
 }
@@ -177,6 +180,7 @@ mod tests {
             (b"\xff\xfea\0\n\0bb\r\n", "UTF-16"),
             (b"\xff\xfea\0\n\0bbb\nc\n", "UTF-16"),
             (b"\xff\xfea\0\n\0bbb\nc\0\n\0", "UTF-16"),
+            (b"\xff\xfea\0bb\r\n", "UTF-16"),
             (b"a\nb\nc\0", "both"),
             (b"\x1f\x8b\x08\0", "compressed"),
             (b"BZh91AY&SY\x5f\n", "compressed"),
