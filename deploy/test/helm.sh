@@ -56,22 +56,47 @@ create_secrets() {
     kubectl get --raw /openid/v1/jwks >"$scratch/keys.json"
 }
 
+# reject TEXT ARGUMENT...: rendering and linting both fail, and print TEXT.
+reject() {
+    local text=$1
+    shift
+    expect 1 "$text" helm template other "$chart" "$@"
+    expect 1 "$text" helm lint "$chart" "$@"
+}
+
 check_values() {
-    local values
+    local values keys tokens=(--set-file "tokens.keys=$scratch/keys.json")
     helm lint --strict "$chart"
     for values in replicas=3 replicas=1,backup.enabled=false replicas=5,antiAffinity=preferred,storage.className=fast \
-        tls.secretName=node,tls.clientSecretName=operator,example.enabled=true maintenance=true,backup.claimName=mine; do
+        tls.secretName=node,tls.clientSecretName=operator,example.enabled=true tls.secretName=node,backup.enabled=false \
+        maintenance=true,backup.claimName=mine; do
         helm template other "$chart" --set "$values" | kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f - >/dev/null
     done
-    expect 1 replicas helm template other "$chart" --set replicas=2
-    expect 1 secretname helm template other "$chart" --set tls.secretname=node
-    expect 1 GOSSIP_DATA helm template other "$chart" --set env.GOSSIP_DATA=/tmp/data
-    expect 1 repository helm template other "$chart" --set image.repository=gossip-rs:0.2.0
-    expect 1 size helm template other "$chart" --set storage.size=10GB
-    expect 1 schedule helm template other "$chart" --set backup.schedule=daily
     expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
-    expect 1 tls.secretName helm template other "$chart" --set tokens.keys=x
-    expect 1 tls.clientSecretName helm template other "$chart" --set tls.secretName=node
+    reject replicas --set replicas=2
+    reject secretname --set tls.secretname=node
+    reject repository --set image.repository=gossip-rs:0.2.0
+    reject size --set storage.size=10GB
+    reject schedule --set backup.schedule=daily
+
+    reject GOSSIP_DATA --set env.GOSSIP_DATA=/tmp/data
+    reject GOSSIP_TLS_KEY --set tls.secretName=node,tls.clientSecretName=operator,env.GOSSIP_TLS_KEY=key
+    reject GOSSIP_GRANTS "${tokens[@]}" --set tls.secretName=node,env.GOSSIP_GRANTS=grants
+
+    reject tls/secretName "${tokens[@]}"
+    reject secretName "${tokens[@]}" --set tls.secretName=null
+    reject tls/secretName --set tls.clientSecretName=operator
+    reject tls/clientSecretName --set tls.secretName=node
+    reject tls/clientSecretName --set tls.secretName=node,backup.enabled=false,example.enabled=true
+    reject tokens/keys --set 'tokens.grants.crawler={worker/search}'
+    reject tokens/audience "${tokens[@]}" --set tls.secretName=node,tokens.audience=
+
+    for keys in keys.json ' ' null '[]' '{}' '{"keys": []}' '{"keys": "text"}' '{"keys": [{"kty": "RSA"'; do
+        reject 'tokens.keys must be a JSON Web Key Set' --set tls.secretName=node --set-literal "tokens.keys=$keys"
+    done
+    helm lint --strict "$chart" --set tls.secretName=node "${tokens[@]}"
+    printf '\xef\xbb\xbf%s\r\n' "$(cat "$scratch/keys.json")" >"$scratch/keys-with-bom.json"
+    expect 0 'keys.json: "{' helm template other "$chart" --set tls.secretName=node --set-file "tokens.keys=$scratch/keys-with-bom.json"
 }
 
 check_founding() {

@@ -23,7 +23,7 @@ nodeSelector: {}
 tolerations: []
 podAnnotations: {}
 
-# More variables for the nodes, such as GOSSIP_ELECTION_TIMEOUT_MS.
+# More variables for the nodes, such as GOSSIP_ELECTION_TIMEOUT_MS. Those that the chart sets are rejected, except the listen addresses.
 env: {}
 
 # Keeps the pods and their volumes without running the nodes, for `gossip-worker export` and `restore`.
@@ -32,14 +32,14 @@ maintenance: false
 tls:
   # A Secret with ca.crt, tls.crt and tls.key, for the role node/*. Without it, every caller has full access.
   secretName: ""
-  # Without tokens, the chart's jobs need a Secret with the same keys, for the role operator.
+  # Without tokens, the chart's jobs need a Secret with the same keys, for the role operator. Needs secretName.
   clientSecretName: ""
 
 tokens:
   # The output of `kubectl get --raw /openid/v1/jwks`. With it, nodes accept service account tokens. Needs TLS.
   keys: ""
   audience: gossip
-  # Roles by subject, such as "system:serviceaccount:search:crawler": [worker/search]. The chart adds its own jobs.
+  # Roles by subject, such as "system:serviceaccount:search:crawler": [worker/search]. The chart adds its own jobs. Needs keys.
   grants: {}
 
 backup:

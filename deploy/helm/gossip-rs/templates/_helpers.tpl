@@ -82,7 +82,7 @@ securityContext:
       - secret: { name: {{ .Values.tls.secretName | quote }}, items: [{ key: ca.crt, path: ca.crt }] }
       - serviceAccountToken: { audience: {{ .Values.tokens.audience | quote }}, expirationSeconds: 3600, path: token }
       {{- else }}
-      - secret: { name: {{ required "with TLS, the backup and example jobs need tokens.keys or tls.clientSecretName" .Values.tls.clientSecretName | quote }} }
+      - secret: { name: {{ .Values.tls.clientSecretName | quote }} }
       {{- end }}
 {{- end }}
 {{- end }}

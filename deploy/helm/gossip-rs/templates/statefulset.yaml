@@ -6,18 +6,6 @@
 {{- if gt (len .Release.Name) 40 }}
 {{- fail "the release name may have at most 40 characters" }}
 {{- end }}
-{{- $reserved := list "GOSSIP_ID" "GOSSIP_PEERS" "GOSSIP_JOIN" "GOSSIP_DATA" }}
-{{- if .Values.tls.secretName }}
-{{- $reserved = concat $reserved (list "GOSSIP_TLS_CA" "GOSSIP_TLS_CERT" "GOSSIP_TLS_KEY") }}
-{{- end }}
-{{- if .Values.tokens.keys }}
-{{- $reserved = concat $reserved (list "GOSSIP_TOKEN_KEYS" "GOSSIP_TOKEN_AUDIENCE" "GOSSIP_GRANTS") }}
-{{- end }}
-{{- range $reserved }}
-{{- if hasKey $.Values.env . }}
-{{- fail (printf "env.%s is set by the chart, and cannot be overridden" .) }}
-{{- end }}
-{{- end }}
 {{- /* Kubernetes accepts only strings as annotations. */}}
 {{- $annotations := dict }}
 {{- range $name, $value := .Values.podAnnotations }}

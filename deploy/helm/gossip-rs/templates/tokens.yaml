@@ -1,10 +1,11 @@
-{{- if and .Values.tokens.keys (not .Values.tls.secretName) }}
-{{- fail "tokens.keys needs tls.secretName" }}
-{{- else if and .Values.tls.clientSecretName (not .Values.tls.secretName) }}
-{{- fail "tls.clientSecretName needs tls.secretName" }}
-{{- else if and .Values.tokens.grants (not .Values.tokens.keys) }}
-{{- fail "tokens.grants needs tokens.keys" }}
-{{- else if .Values.tokens.keys }}
+{{- if .Values.tokens.keys }}
+{{- $json := trimPrefix "\ufeff" .Values.tokens.keys }}
+{{- $keys := get (fromJson $json) "keys" }}
+{{- if not (and (kindIs "slice" $keys) $keys) }}
+{{- fail "tokens.keys must be a JSON Web Key Set in UTF-8, with at least one key. To pass a file, use --set-file tokens.keys=FILE" }}
+{{- /* `helm lint` only logs the message above. An error makes it fail too. */}}
+{{- mustFirst "invalid tokens.keys" }}
+{{- end }}
 {{- $account := printf "system:serviceaccount:%s:%s" .Release.Namespace .Release.Name }}
 apiVersion: v1
 kind: ConfigMap
@@ -12,7 +13,7 @@ metadata:
   name: {{ .Release.Name }}-tokens
   labels: {{- include "gossip.labels" . | nindent 4 }}
 data:
-  keys.json: {{ toJson .Values.tokens.keys }}
+  keys.json: {{ toJson $json }}
   grants: |
     {{- if .Values.backup.enabled }}
     {{ $account }}-backup operator
