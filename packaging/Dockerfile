@@ -18,5 +18,6 @@ USER 10001:10001
 WORKDIR /home/gossip
 EXPOSE 7001
 # tini reaps the orphans that a job's commands leave.
-ENTRYPOINT ["tini", "-s", "--"]
+# Arguments that start with a flag go to gossip-worker. This uses bash, because dash drops variables with names such as a.b.
+ENTRYPOINT ["tini", "-s", "--", "bash", "--norc", "-c", "[[ $1 != -* ]] || set -- gossip-worker \"$@\"; exec \"$@\"", "entrypoint"]
 CMD ["gossip-worker"]
