@@ -11,9 +11,10 @@ pack_archive() {
 
 # pack_deb TREE ARCHITECTURE
 pack_deb() {
-    local root=$work/deb-$2 architecture=amd64
+    local root=$work/deb-$2 architecture=amd64 maintainer
     local doc=$root/usr/share/doc/gossip-rs
     [[ $2 == x86_64 ]] || architecture=arm64
+    maintainer=$(packaging/deb/maintainer)
     mkdir -p "$root/DEBIAN"
     cp -r "$1" "$root/usr"
     mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
@@ -30,7 +31,7 @@ pack_deb() {
 Package: gossip-rs
 Version: $version
 Architecture: $architecture
-Maintainer: ${DEB_MAINTAINER:-gossip-rs maintainers <root@localhost>}
+Maintainer: $maintainer
 Installed-Size: $(du -sk --apparent-size "$root" | cut -f 1)
 Depends: libc6 (>= $glibc), passwd
 Recommends: ca-certificates, git
