@@ -19,6 +19,8 @@ jobs:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2
       - run: make check
+      # Only `make dist` enables this feature, so `make test` does not cover it.
+      - run: cargo test --locked --package gossip-flags --features manual
 
   lint:
     runs-on: ubuntu-24.04
