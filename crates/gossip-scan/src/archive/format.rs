@@ -65,7 +65,11 @@ impl Format {
             }
             // Recognize a tar file even if its first header is damaged.
             _ if head.get(257..262) == Some(b"ustar") && is_binary() => Self::Tar,
-            _ => Self::Unsupported(UNSUPPORTED.iter().find(|(magic, _)| head.starts_with(magic) && is_binary())?.1),
+            _ => {
+                // This runs for every long identifier that may be base64, so the first byte is compared without a call.
+                let has = |magic: &[u8]| head.first() == magic.first() && head.starts_with(magic);
+                Self::Unsupported(UNSUPPORTED.iter().find(|(magic, _)| has(magic) && is_binary())?.1)
+            }
         })
     }
 }

@@ -14,7 +14,7 @@ pub(super) const SHORTEST: usize = 16;
 /// The narrowest width at which a run counts as wrapped.
 const MIN_WIDTH: usize = 32;
 
-/// The characters of both base64 alphabets. A lookup table, because most bytes are tested.
+/// The characters of both base64 alphabets.
 const BASE64: [bool; 256] = {
     let mut letters = [false; 256];
     let mut byte = 0;
@@ -29,33 +29,41 @@ fn is_base64(byte: u8) -> bool {
     BASE64[usize::from(byte)]
 }
 
-/// Whether eight bytes may all be base64: only bytes from `+` to `9` and from `A` upwards can be. Tests them in parallel.
-fn may_be_base64(eight: &[u8]) -> bool {
+/// Tests eight bytes in parallel. The highest bit of each byte of the result is set if that byte is not base64.
+fn not_base64(eight: [u8; 8]) -> u64 {
     const EACH: u64 = 0x0101_0101_0101_0101;
-    let Ok(bytes) = eight.try_into().map(u64::from_le_bytes) else { return false };
-    let high = 0x80 * EACH;
-    let low = bytes & !high;
-    // The highest bit of each byte is set if the byte is at least this value.
-    let at_least = |least: u64| low + (0x80 - least) * EACH;
-    let letter = (low | (0x20 * EACH)) + (0x80 - 0x61) * EACH;
-    (letter | (at_least(0x2b) & !at_least(0x3a))) & !bytes & high == high
+    const HIGH: u64 = 0x80 * EACH;
+    let bytes = u64::from_le_bytes(eight);
+    let low = bytes & !HIGH;
+    let within = |bytes: u64, first: u8, last: u8| {
+        (bytes + u64::from(0x80 - first) * EACH) & !(bytes + u64::from(0x7f - last) * EACH)
+    };
+    let is = |byte: u8| within(low, byte, byte);
+    let allowed = within(low | (0x20 * EACH), b'a', b'z') | within(low, b'/', b'9') | is(b'+') | is(b'-') | is(b'_');
+    (!allowed | bytes) & HIGH
+}
+
+/// The start of the first run that is long enough. The loop does not branch on short words, which are most of a text.
+fn first_run(text: &[u8]) -> Option<usize> {
+    let (chunks, rest) = text.as_chunks::<8>();
+    let mut length = 0;
+    for (index, chunk) in chunks.iter().enumerate() {
+        let others = not_base64(*chunk);
+        if length + others.trailing_zeros() as usize / 8 >= SHORTEST {
+            return Some(index * 8 - length);
+        }
+        length = usize::from(others == 0) * length + others.leading_zeros() as usize / 8;
+    }
+    (length + rest.iter().take_while(|byte| is_base64(**byte)).count() >= SHORTEST).then(|| chunks.len() * 8 - length)
 }
 
 /// The runs of base64 letters that are long enough, including their padding.
 fn candidates(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
     let mut at = 0;
     std::iter::from_fn(move || {
-        loop {
-            // A run that is long enough fully contains one of these eight-byte chunks.
-            let inside = at + 8 * text.get(at..)?.chunks_exact(8).position(may_be_base64)?;
-            let ahead = text[inside..].iter().take_while(|byte| is_base64(**byte)).count();
-            let behind = text[at..inside].iter().rev().take_while(|byte| is_base64(**byte)).count();
-            if ahead + behind >= SHORTEST {
-                at = run_end(text, inside + ahead);
-                return Some(inside - behind..at);
-            }
-            at = inside + 8.max(ahead);
-        }
+        let start = at + first_run(&text[at..])?;
+        at = run_end(text, start);
+        Some(start..at)
     })
 }
 
@@ -216,9 +224,19 @@ mod tests {
                 assert_eq!(found, [start.len(), start.len() + run.len() + 6], "{text}");
             }
         }
+    }
+
+    #[test]
+    fn a_run_starts_after_any_byte_that_is_not_base64() {
         for byte in 0..=255u8 {
-            assert!(!is_base64(byte) || may_be_base64(&[byte; 8]), "{byte}");
-            assert!(!may_be_base64(&[b'a', b'a', b'a', b' ', b'a', b'a', byte, b'a']));
+            for before in 0..SHORTEST {
+                for length in [SHORTEST - 1, SHORTEST, SHORTEST + 5] {
+                    let text = [vec![b'a'; before], vec![byte], vec![b'b'; length]].concat();
+                    let start = if is_base64(byte) { 0 } else { before + 1 };
+                    let expected = (text.len() - start >= SHORTEST).then_some(start..text.len());
+                    assert_eq!(candidates(&text).next(), expected, "byte {byte} after {before} letters");
+                }
+            }
         }
     }
 }

@@ -55,6 +55,17 @@ fn each_encoding_is_decoded() {
 }
 
 #[test]
+fn base64_is_decoded_directly_after_a_word_and_punctuation() {
+    let encoded = BASE64_STANDARD.encode(token(1));
+    let prefixes = ["data:text/plain;base64,", "version2.", "arguments[", "replace|", "values{"];
+    let texts: Vec<_> = prefixes
+        .iter()
+        .flat_map(|prefix| (0..8).map(|indent| format!("{:indent$}{prefix}{encoded}\n", "")).collect::<Vec<_>>())
+        .collect();
+    assert_eq!(scan(&texts), (0..texts.len()).map(|index| (index, 1)).collect::<Vec<_>>());
+}
+
+#[test]
 fn wrapped_base64_is_decoded_wherever_the_lines_break() {
     let mut texts = Vec::new();
     let mut expected = Vec::new();
