@@ -197,6 +197,9 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     // In `"password=" + value`, the quote ends the string that contains the name.
     let is_in_string = |quote: u8| before.iter().filter(|byte| **byte == quote).count() % 2 == 1;
     let is_name_quoted = Cursor::new(cursor.text, name.end).closing_quote();
+    if is_empty_variable(cursor, name) {
+        return None;
+    }
     let quote = cursor.blanks().peek().filter(|byte| b"\"'".contains(byte));
     let is_last = cursor.text.get(cursor.at + 1).is_none_or(|byte| b" +,.);\r\n".contains(byte));
     if !is_name_quoted && is_last && quote.is_some_and(is_in_string) {
@@ -235,6 +238,16 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     Some((syntax, cursor.bare(is_statement)?))
 }
 
+/// Recognizes `NAME= OTHER=value` in a command line.
+fn is_empty_variable(mut cursor: Cursor<'_>, name: &Range<usize>) -> bool {
+    let is_variable_byte = |byte: u8| byte.is_ascii_uppercase() || byte == b'_';
+    &cursor.text[name.end..cursor.at] == b"="
+        && cursor.take(" ")
+        && cursor.peek().is_some_and(is_variable_byte)
+        && cursor.skip(MAX_NAME, is_variable_byte).take("=")
+        && cursor.peek().is_some_and(|byte| byte > b' ' && byte != b'=')
+}
+
 /// Parses a value that starts on the line after its name: a literal, the first item of a list, or a field of a mapping.
 fn on_next_line(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Option<(Syntax, Value)> {
     let text = cursor.text;
@@ -266,6 +279,11 @@ fn after_space(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, V
         return flag_value(cursor);
     }
     let before = line_before(cursor.text, name.start).trim_ascii();
+    // In SQL, ``KEY `name` (column)`` declares an index.
+    let mut index = cursor;
+    if index.peek() == Some(b'`') && index.quoted().is_some() && index.blanks().take("(") {
+        return None;
+    }
     let is_directive = matches!(before, b"" | b"ENV" | b"set" | b"setx" | b"\\set" | b"setenv" | b"SetEnv");
     let bare = |mut cursor: Cursor<'_>| cursor.bare(true).filter(|value| value.is_alone_on_line(cursor.text));
     Some((Syntax::Space, cursor.quoted().or_else(|| is_directive.then(|| bare(cursor)).flatten())?))

@@ -37,7 +37,8 @@ const MAX_SPACES: usize = 4;
 const TEMPLATES: [&str; 9] = ["${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
 /// Values that start like this are encrypted, or identify something that is stored elsewhere.
 const PROTECTED: [&str; 8] = ["ENC(", "ENC[", "{cipher}", "$ANSIBLE_VAULT", "vault:", "op://", "arn:aws", "urn:"];
-const CONSTANTS: [&str; 9] = ["true", "false", "null", "none", "undefined", "string", "required", "function", "self"];
+const CONSTANTS: [&str; 10] =
+    ["true", "false", "null", "none", "undefined", "string", "string!", "required", "function", "self"];
 
 /// Whether a path has the extension of a language in which string literals need quotes.
 pub(crate) fn is_source_code(path: &str) -> bool {
@@ -70,6 +71,8 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
         && !value.contains(char::is_control)
         && value.bytes().filter(|byte| *byte == b' ').count() <= MAX_SPACES
         && !(is_source_code(path) && found.is_expression(text))
+        // `go test` prints `--- PASS: TestName`.
+        && !text[..found.name.end].ends_with("--- PASS")
         // Manifests map file names, such as `token.js`, to checksums.
         && !is_source_code(&text[found.name.clone()]);
     is_candidate.then_some(found)

@@ -80,6 +80,8 @@ impl Features {
         this.flag("script", has_extension(path, vocabulary::SCRIPTS));
         this.flag("document", has_extension(path, vocabulary::DOCUMENTS));
         this.flag("json", has_extension(path, "json"));
+        this.flag("yaml", has_extension(path, "yml yaml"));
+        this.flag("web_page", has_extension(path, "html htm"));
         this.words(&vocabulary::PATH, &normalize(path.as_bytes()));
         this
     }
@@ -136,6 +138,7 @@ impl Features {
         let periodic = value.windows(3).filter(|triple| triple[0] == triple[2]).count();
         self.number("period_two", periodic as f32 / length);
         self.count("longest_repeat", value.chunk_by(|a, b| a == b).map(<[u8]>::len).max().unwrap_or(0));
+        self.number("most_frequent", f32::from(counts.iter().copied().max().unwrap_or(0)) / length);
         let longest_word = value.split(|byte| !byte.is_ascii_alphanumeric()).map(<[u8]>::len).max();
         self.count("longest_word", longest_word.unwrap_or(0));
         let count = |set: &[u8]| set.iter().map(|byte| usize::from(counts[usize::from(*byte)])).sum();
@@ -186,6 +189,12 @@ impl Features {
             ["MII", "MIG", "MFk", "AAAA", "LS0t"].iter().any(|start| value.starts_with(start)),
         );
         self.flag("non_ascii", !value.is_ascii());
+        let has_hump = value.as_bytes().windows(2).any(|pair| class(pair[0]) == 0 && class(pair[1]) == 1);
+        self.flag("camel_case", has_hump && value.bytes().all(|byte| byte.is_ascii_alphabetic()));
+        self.flag("constant_name", value.contains('_') && value.bytes().all(|byte| class(byte) == 1 || byte == b'_'));
+        let letters: Vec<u8> = value.bytes().take(CONTEXT).map(substituted_letter).collect();
+        let gained = count_triples(&letters).0.saturating_sub(count_triples(&value.as_bytes()[..letters.len()]).0);
+        self.number("substituted_letters", gained as f32 / letters.len() as f32);
     }
 
     fn add_name(&mut self, name: &[u8], value_words: &[u8]) {
@@ -226,6 +235,12 @@ impl Features {
         self.flag("concatenated", next.first().is_some_and(|byte| b"+.%".contains(byte)));
         self.flag("before_word", next.first().is_some_and(u8::is_ascii_alphabetic));
         self.flag("before_key", next.first().is_some_and(|byte| b":=".contains(byte)));
+        self.flag("before_semicolon", next.starts_with(b";"));
+        self.flag("before_comma", next.first().is_some_and(|byte| b",)}]".contains(byte)));
+        self.flag("name_in_path", line_before.ends_with(b"/"));
+        self.flag("name_first", line_before.is_empty());
+        self.flag("backticks", between.ends_with(b"`"));
+        self.flag("spaced", between.starts_with(b" "));
         self.flag("value_on_next_line", between.contains(&b'\n'));
         let host = line_after.strip_prefix(b"@").unwrap_or_default().split(|byte| b":/\"' ".contains(byte)).next();
         self.words(&vocabulary::HOST, &normalize(host.unwrap_or_default()));
@@ -241,6 +256,7 @@ impl Features {
         let value = &text[candidate.value.clone()];
         self.flag("value_in_context", memchr::memmem::find(&context, &value[..value.len().min(16)]).is_some());
         self.words(&vocabulary::CONTEXT, &normalize(&context));
+        self.words(&vocabulary::LINE, &normalize(&[line_before, b" ", line_after].concat()));
     }
 }
 
@@ -282,6 +298,11 @@ fn is_password_hash(value: &str) -> bool {
         value.strip_prefix('{').and_then(|rest| rest.split_once('}')).is_some_and(|(name, _)| is_scheme(name));
     let is_encoded = value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"$./+=,_-:{}".contains(&byte));
     is_encoded && (has_scheme || value.len() >= 24 && value.matches('$').count() >= 2)
+}
+
+/// The letter that people replace with a digit or symbol, as in `p@ssw0rd`.
+fn substituted_letter(byte: u8) -> u8 {
+    b"4@310$5".iter().position(|other| *other == byte).map_or(byte, |index| b"aaeioss"[index])
 }
 
 /// 0 for lower case, 1 for upper case, 2 for a digit, and 3 for anything else.

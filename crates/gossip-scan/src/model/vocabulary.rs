@@ -75,7 +75,7 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
         ),
         (
             "name_lookup",
-            "cache primary foreign partition sort object row_ map_ index routing idempot _next_ continuation _page_ _sync_ storage_key",
+            "cache primary foreign partition sort object row_ map_ index routing idempot _next_ continuation _page_ _sync_ storage_key resourcekey",
         ),
         ("name_hash", "hash digest crypted _sha _md_5 checksum salt nonce"),
         ("name_test", "test fake mock dummy example sample wrong _bad_ expected"),
@@ -98,6 +98,7 @@ pub(super) static VALUE: LazyLock<Vocabulary> = LazyLock::new(|| {
         ("value_token", "token key auth credential"),
         ("value_placeholder", "example your placeholder redacted replace insert _here_ _todo _enter_ xxxx"),
         ("value_fake", "dummy fake sample invalid wrong _some _bad mock incorrect _not_"),
+        ("value_change", "_new _old change"),
         ("value_test", "test _foo _bar _baz hello"),
         ("value_possessive", "^_my change super"),
         ("value_account", "admin root guest user postgres mysql default"),
@@ -115,6 +116,7 @@ pub(super) static OPERATOR: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
         ("through_lookup", "env get fetch read load find param query select require"),
         ("through_conversion", "byte decode string from hex buffer encode"),
+        ("through_optional", "_some_ option _just_"),
         ("through_basic", "basic"),
     ])
 });
@@ -158,10 +160,23 @@ pub(super) static CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
     ])
 });
 
+/// For the rest of the line.
+pub(super) static LINE: LazyLock<Vocabulary> = LazyLock::new(|| {
+    Vocabulary::new(&[
+        ("line_account", "user login email"),
+        ("line_assertion", "assert expect should _want"),
+        ("line_link", "http"),
+        ("line_parser", "parse"),
+    ])
+});
+
 pub(super) static PATH: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
         ("path_test", "test _spec fixture mock"),
         ("path_example", "example sample demo _doc"),
+        ("path_readme", "readme"),
+        ("path_deployment", "docker workflow travis deploy helm chart"),
+        ("path_cryptography", "crypt cipher _tls_ _ssl_ _ssh_"),
         ("path_translation", "locale _i_18_n_ _lang translation messages"),
         ("path_configuration", "config settings _env_ compose application secret credential"),
         ("path_generated", "_min_ bundle _map_$ _lock_ vendor"),

@@ -139,6 +139,23 @@ fn placeholders_and_references_are_not_found_in_any_syntax() {
 }
 
 #[test]
+fn text_that_only_looks_like_an_assignment_is_not_found() {
+    let value = random_text(&mut ChaCha8Rng::seed_from_u64(10), ALPHANUMERIC, 24);
+    for (path, template) in [
+        ("dump.sql", "  KEY `FK¤` (`app_id`) USING BTREE,"),
+        ("README.md", "DB_PASSWORD= RUN_ID=¤ npm test"),
+        ("test.log", "--- PASS: Test¤ (0.00s)"),
+        ("schema.graphql", "  password: String!"),
+    ] {
+        assert_eq!(find(path, &template.replace('¤', &value)), [], "{template}");
+    }
+    // Base64 padding does not make a value the name of another variable.
+    for value in [format!("{}==", value.to_uppercase().replace(char::is_numeric, "Q")), format!("Q{value}")] {
+        assert_eq!(find(".env", &format!("DB_PASSWORD= {value}\n")), [("generic-password", value)]);
+    }
+}
+
+#[test]
 fn credentials_are_found_by_their_position() {
     let value = random_text(&mut ChaCha8Rng::seed_from_u64(3), ALPHANUMERIC, 24);
     for (path, template) in [
