@@ -78,7 +78,35 @@ async fn the_data_of_version_0_1_0_is_complete() {
         let other = ["crawl active \"\" \"\"", "  s1 active 201 \"\" \"last\" \"\"", "  s2 active 0 \"\" \"\" \"\""];
         assert_eq!(all_of(&client.for_tenant("other")).await, other);
     }
-    // An old op id returns its original response.
+    assert_old_op_id_returns_its_response(&cluster).await;
+}
+
+#[tokio::test]
+async fn the_data_of_commit_2a850b7_is_complete() {
+    let cluster = opened("0.1.0-2a850b7").await;
+    for node in 0..3 {
+        assert_eq!(
+            all_of(&cluster.at(node)).await,
+            [
+                "crawl active \"\" \"since=2026-12\"",
+                "  a active 1 \"cat\" \"host-a/1\" \"\"",
+                "  b split 1 \"\" \"\" \"\"",
+                "  b~0 active 0 \"\" \"\" \"\"",
+                "  b~1 active 0 \"\" \"\" \"\"",
+                "  b~2 active 0 \"\" \"\" \"\"",
+                "  c parked 195 \"\" \"\" \"\"",
+                "  d done 1 \"zebra\" \"\" \"\"",
+                "old-cancelled cancelled \"not needed\" \"\"",
+                "  x cancelled 1 \"\" \"\" \"\"",
+                "old-failed failed \"disk on fire\" \"\"",
+                "  x cancelled 1 \"\" \"\" \"\"",
+            ]
+        );
+    }
+    assert_old_op_id_returns_its_response(&cluster).await;
+}
+
+async fn assert_old_op_id_returns_its_response(cluster: &Cluster) {
     let op = OpId::again(0x0001_0203_0405_0607_0809_0a0b_0c0d_0e0f);
     let lease = LeaseRef { shard: "a".into(), worker: "host-a/1".into(), fence: 1 };
     let again = cluster.client.checkpoint(op, "crawl", &lease, Cursor::at("cat")).await;
