@@ -12,6 +12,7 @@ use crate::guard::LeaseGuard;
 /// Numbered items that a holder has not started yet. Take batches from the front with [`Backlog::take`], while
 /// [`Backlog::share`] gives the back half to idle workers. [`Shard::for_each`](crate::Shard::for_each) does both for a list of keys.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Backlog {
     first: u64,
     batch: u64,
