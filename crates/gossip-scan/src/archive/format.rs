@@ -42,6 +42,17 @@ const UNSUPPORTED: &[(&[u8], &str)] = &[
     (b"PACK\0\0\0\x02", "git pack-objects"),
 ];
 
+/// The first bytes of [`UNSUPPORTED`]. Detection also runs for every identifier that is long enough to be base64.
+const STARTS_UNSUPPORTED: [bool; 256] = {
+    let mut starts = [false; 256];
+    let mut index = 0;
+    while index < UNSUPPORTED.len() {
+        starts[UNSUPPORTED[index].0[0] as usize] = true;
+        index += 1;
+    }
+    starts
+};
+
 impl Format {
     pub(super) fn detect(head: &[u8]) -> Option<Self> {
         let is_binary = || {
@@ -65,11 +76,10 @@ impl Format {
             }
             // Recognize a tar file even if its first header is damaged.
             _ if head.get(257..262) == Some(b"ustar") && is_binary() => Self::Tar,
-            _ => {
-                // This runs for every long identifier that may be base64, so the first byte is compared without a call.
-                let has = |magic: &[u8]| head.first() == magic.first() && head.starts_with(magic);
-                Self::Unsupported(UNSUPPORTED.iter().find(|(magic, _)| has(magic) && is_binary())?.1)
+            [first, ..] if STARTS_UNSUPPORTED[usize::from(*first)] => {
+                Self::Unsupported(UNSUPPORTED.iter().find(|(magic, _)| head.starts_with(magic) && is_binary())?.1)
             }
+            _ => return None,
         })
     }
 }

@@ -11,22 +11,30 @@ use std::ops::Range;
 
 /// The minimum length of a run. Shorter ones cannot hold a secret, and are too common.
 pub(super) const SHORTEST: usize = 16;
+/// The minimum length of a part of a run. It is longer, because many identifiers and paths have parts.
+const SHORTEST_PART: usize = 24;
+/// How far into a run a part may start.
+const MAX_PREFIX: usize = 128;
 /// The narrowest width at which a run counts as wrapped.
 const MIN_WIDTH: usize = 32;
 
-/// The characters of both base64 alphabets.
-const BASE64: [bool; 256] = {
-    let mut letters = [false; 256];
-    let mut byte = 0;
-    while byte < 128 {
-        letters[byte] = (byte as u8).is_ascii_alphanumeric() || matches!(byte as u8, b'+' | b'/' | b'-' | b'_');
-        byte += 1;
+/// The value of each character of both base64 alphabets, or `NOT_BASE64`.
+const VALUES: [u8; 256] = {
+    let letters = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    let mut values = [NOT_BASE64; 256];
+    let mut value = 0;
+    while value < letters.len() {
+        values[letters[value] as usize] = value as u8;
+        value += 1;
     }
-    letters
+    values[b'-' as usize] = 62;
+    values[b'_' as usize] = 63;
+    values
 };
+const NOT_BASE64: u8 = u8::MAX;
 
 fn is_base64(byte: u8) -> bool {
-    BASE64[usize::from(byte)]
+    VALUES[usize::from(byte)] != NOT_BASE64
 }
 
 /// Tests eight bytes in parallel. The highest bit of each byte of the result is set if that byte is not base64.
@@ -36,7 +44,7 @@ fn not_base64(eight: [u8; 8]) -> u64 {
     let bytes = u64::from_le_bytes(eight);
     let low = bytes & !HIGH;
     let within = |bytes: u64, first: u8, last: u8| {
-        (bytes + u64::from(0x80 - first) * EACH) & !(bytes + u64::from(0x7f - last) * EACH)
+        bytes.wrapping_add(u64::from(0x80 - first) * EACH) & !bytes.wrapping_add(u64::from(0x7f - last) * EACH)
     };
     let is = |byte: u8| within(low, byte, byte);
     let allowed = within(low | (0x20 * EACH), b'a', b'z') | within(low, b'/', b'9') | is(b'+') | is(b'-') | is(b'_');
@@ -80,7 +88,11 @@ pub(super) fn pieces(text: &[u8]) -> (Vec<Piece>, Vec<Piece>) {
     let mut single = Vec::new();
     let mut wrapped = Vec::new();
     let mut block_end = 0;
-    for run in candidates(text).filter(|run| starts_like_text(&text[run.clone()])) {
+    for run in candidates(text) {
+        if !starts_like_text(&text[run.clone()]) {
+            single.extend(parts(text, run));
+            continue;
+        }
         if run.start >= block_end {
             let lines = wrapped_lines(text, run.clone());
             // The last line can be an unrelated word.
@@ -91,9 +103,40 @@ pub(super) fn pieces(text: &[u8]) -> (Vec<Piece>, Vec<Piece>) {
             block_end = block_end.max(if lines.len() > 8 { lines[lines.len() - 2].start } else { 0 });
             wrapped.extend(block.into_iter().flatten());
         }
-        single.extend(decode(&text[run.clone()]).map(|plain| Piece::new(run, plain)));
+        match decode(&text[run.clone()]) {
+            Some(plain) => single.push(Piece::new(run, plain)),
+            None => single.extend(parts(text, run)),
+        }
     }
     (single, wrapped)
+}
+
+/// Decodes the parts of a run that is not encoded as a whole. `/`, `_` and `-` are base64 letters, but also join encoded text to
+/// other words, as in `/reset/TEXT/confirm` and `id_TEXT`.
+fn parts(text: &[u8], run: Range<usize>) -> Vec<Piece> {
+    let mut pieces: Vec<Piece> = Vec::new();
+    let prefix = &text[run.start..run.end.saturating_sub(SHORTEST_PART).clamp(run.start, run.start + MAX_PREFIX)];
+    let starts = memchr::memchr3_iter(b'/', b'_', b'-', prefix).map(|at| run.start + at + 1);
+    for start in std::iter::once(run.start).filter(|_| !prefix.is_empty()).chain(starts) {
+        let rest = &text[start..run.end];
+        if pieces.last().is_some_and(|last| start < last.source.end) || !starts_like_text(rest) {
+            continue;
+        }
+        let word = memchr::memchr3(b'/', b'_', b'-', rest).filter(|length| *length >= SHORTEST_PART);
+        let mut lengths = (start > run.start).then_some(rest.len()).into_iter().chain(word);
+        let Some((length, mut plain)) = lengths.find_map(|length| Some((length, decode(&rest[..length])?))) else {
+            continue;
+        };
+        // Rules require a word boundary around a token, and `_` is not one.
+        if text[..start].ends_with(b"_") {
+            plain.insert(0, ' ');
+        }
+        if rest[length..].starts_with(b"_") {
+            plain.push(' ');
+        }
+        pieces.push(Piece::new(start..start + length, plain));
+    }
+    pieces
 }
 
 /// Whether these lines may contain encoded text. A line within a wrapped block need not decode to text on its own.
@@ -104,7 +147,9 @@ pub(super) fn may_have_piece(lines: &[u8]) -> bool {
             before.is_none_or(|byte| *byte == b'\n') || run.end == lines.len() || next_line(lines, run.end).is_some()
         };
         let text = &lines[run.clone()];
-        (run.len() >= MIN_WIDTH && is_at_break()) || (starts_like_text(text) && decode(text).is_some())
+        (run.len() >= MIN_WIDTH && is_at_break())
+            || (starts_like_text(text) && decode(text).is_some())
+            || !parts(lines, run).is_empty()
     })
 }
 
@@ -155,18 +200,40 @@ const CONFIG: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_padding_mode(DecodePaddingMode::Indifferent);
 static ENGINES: [GeneralPurpose; 2] = [GeneralPurpose::new(&STANDARD, CONFIG), GeneralPurpose::new(&URL_SAFE, CONFIG)];
 
+/// Removes `0x`, or the `x` of PostgreSQL's `\x`.
+fn without_hex_prefix(run: &[u8]) -> &[u8] {
+    run.strip_prefix(b"0x").or_else(|| run.strip_prefix(b"x")).unwrap_or(run)
+}
+
 fn hex_digits(run: &[u8]) -> Option<&str> {
-    let digits = run.strip_prefix(b"0x").unwrap_or(run);
+    let digits = without_hex_prefix(run);
     std::str::from_utf8(digits).ok().filter(|_| digits.iter().all(u8::is_ascii_hexdigit))
 }
 
-/// A quick test that rejects most identifiers.
+/// A quick test of the first decoded bytes, which rejects most identifiers and hashes.
 fn starts_like_text(run: &[u8]) -> bool {
+    let bits = run[..SHORTEST].iter().fold(0u128, |bits, letter| bits << 6 | u128::from(VALUES[usize::from(*letter)]));
+    let digits = without_hex_prefix(run);
     let mut bytes = [0; SHORTEST];
-    let start = &run[..SHORTEST];
-    let length = ENGINES.iter().find_map(|engine| engine.decode_slice(start, &mut bytes).ok());
-    length.is_some_and(|length| [is_text, is_utf16, archive::is_packed].iter().any(|test| test(&bytes[..length])))
-        || hex_digits(start).is_some()
+    let bytes = &mut bytes[..SHORTEST.min(digits.len() / 2)];
+    may_start_text(&bits.to_be_bytes()[4..])
+        || (hex::decode_to_slice(&digits[..2 * bytes.len()], bytes).is_ok() && may_start_text(bytes))
+}
+
+fn may_start_text(bytes: &[u8]) -> bool {
+    // A tar file starts with a name that is padded with zeros.
+    let name = &bytes[..bytes.iter().rposition(|byte| *byte != 0).map_or(bytes.len(), |last| last + 1)];
+    (may_be_text(name) && is_text(name)) || is_utf16(bytes) || archive::is_packed(bytes)
+}
+
+/// A condition of [`is_text`] that needs no branch per byte: few bytes are outside ASCII, or they follow each other as in UTF-8.
+fn may_be_text(bytes: &[u8]) -> bool {
+    let (high, second) = bytes.iter().fold((0u32, 0u32), |(high, second), byte| {
+        (high << 1 | u32::from(byte >> 7), second << 1 | u32::from(byte >> 6 & 1))
+    });
+    let continuations = high & !second;
+    let misplaced = (high & second) >> 1 & !continuations | continuations & !(high >> 1);
+    misplaced == 0 || high.count_ones() as usize * 6 <= bytes.len()
 }
 
 fn decode(run: &[u8]) -> Option<String> {
@@ -224,6 +291,16 @@ mod tests {
                 assert_eq!(found, [start.len(), start.len() + run.len() + 6], "{text}");
             }
         }
+    }
+
+    #[test]
+    fn the_quick_test_accepts_all_text() {
+        let letters = [b'a', b'1', 0x80, 0xa9, 0xc3, 0xe2, 0xf0, 0x9f];
+        for number in 0..letters.len().pow(6) {
+            let bytes: [u8; 6] = std::array::from_fn(|place| letters[number >> (3 * place) & 7]);
+            assert!(!is_text(&bytes) || may_be_text(&bytes), "{bytes:x?}");
+        }
+        assert!(!may_be_text(b"a\xc3a\xc3aa"));
     }
 
     #[test]

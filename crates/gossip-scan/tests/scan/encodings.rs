@@ -38,6 +38,7 @@ fn each_encoding_is_decoded() {
         format!("?state={}", base64(format!("a?>>> {secret}").as_bytes()).replace('+', "%2B").replace('=', "%3D")),
         escape(&secret, |byte| format!("{byte:02x}")),
         format!("0x{}", escape(&secret, |byte| format!("{byte:02X}"))),
+        format!("'\\x{}'", escape(&secret, |byte| format!("{byte:02x}"))),
         escape(&secret, |byte| format!("%{byte:02X}")),
         escape(&secret, |byte| format!("\\x{byte:02x}")),
         escape(&secret, |byte| format!("\\u{byte:04x}")),
@@ -55,13 +56,23 @@ fn each_encoding_is_decoded() {
 }
 
 #[test]
-fn base64_is_decoded_directly_after_a_word_and_punctuation() {
-    let encoded = BASE64_STANDARD.encode(token(1));
-    let prefixes = ["data:text/plain;base64,", "version2.", "arguments[", "replace|", "values{"];
-    let texts: Vec<_> = prefixes
-        .iter()
-        .flat_map(|prefix| (0..8).map(|indent| format!("{:indent$}{prefix}{encoded}\n", "")).collect::<Vec<_>>())
-        .collect();
+fn encoded_text_is_decoded_directly_next_to_other_words() {
+    let line = format!("{} ", token(1));
+    let encodings = [BASE64_STANDARD.encode(&line), escape(&line, |byte| format!("{byte:02x}"))];
+    let mut texts = Vec::new();
+    for template in [
+        "data:text/plain;base64,¤",
+        "version2.¤",
+        "arguments[¤]",
+        "https://a.io/¤",
+        "GET /cb/¤/confirm",
+        "id_¤",
+        "a-b-¤",
+    ] {
+        for encoded in &encodings {
+            texts.extend((0..8).map(|indent| " ".repeat(indent) + &template.replace('¤', encoded)));
+        }
+    }
     assert_eq!(scan(&texts), (0..texts.len()).map(|index| (index, 1)).collect::<Vec<_>>());
 }
 
