@@ -147,11 +147,13 @@ impl Keywords {
             before.iter().fold(0, |state, byte| self.step(state, *byte))
         });
         for at in 0..length {
-            for ((state, lane), (number, ends)) in states.iter_mut().zip(lanes).zip(ends.iter_mut().enumerate()) {
+            let mut combined = 0;
+            for (state, lane) in states.iter_mut().zip(lanes) {
                 *state = self.step(*state, lane[at]);
-                if *state & MATCH != 0 {
-                    record(ends, number * length + at + 1, *state);
-                }
+                combined |= *state;
+            }
+            if combined & MATCH != 0 {
+                record(ends, states, length, at);
             }
         }
         states[LANES - 1]
@@ -161,8 +163,10 @@ impl Keywords {
 /// Not inlined, so that the search loop keeps its states in registers.
 #[cold]
 #[inline(never)]
-fn record(ends: &mut Vec<(usize, u32)>, end: usize, state: u32) {
-    ends.push((end, state));
+fn record(ends: &mut [Vec<(usize, u32)>; LANES], states: [u32; LANES], length: usize, at: usize) {
+    for (lane, state) in states.into_iter().enumerate().filter(|(_, state)| state & MATCH != 0) {
+        ends[lane].push((lane * length + at + 1, state));
+    }
 }
 
 #[cfg(test)]

@@ -103,8 +103,8 @@ impl Pattern {
         Ok(Self { expression: Expression::new(go, validation)?, reach: OnceLock::new(), core: OnceLock::new() })
     }
 
-    /// The expression without its optional prefix, if it has one. It matches the same texts, and is much faster: most
-    /// gitleaks rules begin with up to fifty arbitrary letters.
+    /// A suffix of the expression that rejects most texts much faster. It omits an optional prefix, because most gitleaks rules
+    /// begin with up to fifty arbitrary letters, or else the context before a long token.
     pub(crate) fn core(&self) -> Option<&Regex> {
         let build = || {
             let config = Regex::config().utf8_empty(false).onepass(false).nfa_size_limit(None);
@@ -128,7 +128,11 @@ impl Pattern {
 fn core(hir: Hir) -> Option<Hir> {
     let HirKind::Concat(mut parts) = hir.into_kind() else { return None };
     let is_optional = |part: &Hir| matches!(part.kind(), HirKind::Repetition(repetition) if repetition.min == 0);
-    let first = parts.iter().position(|part| !is_optional(part)).filter(|first| *first > 0)?;
+    let is_long_token = |part: &Hir| {
+        matches!(part.kind(), HirKind::Capture(_)) && part.properties().minimum_len().is_some_and(|length| length >= 50)
+    };
+    let after_prefix = parts.iter().position(|part| !is_optional(part)).filter(|first| *first > 0);
+    let first = after_prefix.or_else(|| parts.iter().position(is_long_token).filter(|first| *first > 1))?;
     Some(Hir::concat(parts.split_off(first)))
 }
 
