@@ -348,7 +348,8 @@ impl Rule {
 
 /// Ignores unknown confidence values, so that files written for other scanners still load.
 fn known_confidence<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<Confidence>, D::Error> {
-    Ok(toml::Value::deserialize(deserializer)?.try_into().ok())
+    let value = toml::Value::deserialize(deserializer)?;
+    Ok(value.as_str().and_then(|name| clap::ValueEnum::from_str(name, true).ok()))
 }
 
 /// Formats a parse error as one line, with its line number if that is known.
@@ -357,5 +358,6 @@ fn describe(error: &toml::de::Error, source: &str) -> String {
     let line = before.map_or(String::new(), |before| format!("line {}: ", before.matches('\n').count() + 1));
     // For an error without a position, the full message includes the key.
     let what = if line.is_empty() { error.to_string() } else { error.message().to_owned() };
-    format!("{line}{}", what.trim().replace('\n', ", "))
+    let key = error.span().and_then(|span| source.get(span)).filter(|_| what == "duplicate key");
+    format!("{line}{}{}", what.trim().replace('\n', ", "), key.map_or(String::new(), |key| format!(" `{key}`")))
 }
