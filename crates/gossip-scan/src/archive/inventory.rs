@@ -84,7 +84,7 @@ impl Walker<'_> {
         let key = inventory.hasher.hash_one(&path);
         let digest = path.rsplit_once("blobs/sha256/").and_then(|(_, digest)| from_hex(digest));
         let mut content = Hashing { content, hash: digest.is_some().then(Sha256::new) };
-        self.keep_manifest(&mut content, archive, name, size, inventory);
+        self.keep_manifest(&mut content, archive, name, &path, size, inventory);
         // A read error was either already reported, or causes a digest mismatch.
         let is_corrupt = digest.is_some_and(|digest| {
             _ = io::copy(&mut content, &mut io::sink());
@@ -99,12 +99,12 @@ impl Walker<'_> {
         content: &mut dyn Read,
         archive: Position<'_>,
         name: &[u8],
+        path: &str,
         size: u64,
         inventory: &mut Inventory,
     ) {
-        let path = image::normalize(&readable(name));
         let is_top = image::is_top_manifest(path.as_bytes());
-        inventory.top_manifests.extend(is_top.then(|| path.clone()));
+        inventory.top_manifests.extend(is_top.then(|| path.to_owned()));
         if size > MAX_MANIFEST || !(is_top || path.ends_with(".manifest.json") || path.contains("blobs/")) {
             return self.member(content, archive, name);
         }
@@ -115,7 +115,7 @@ impl Walker<'_> {
         let has = |key: &[u8]| memchr::memmem::find(&bytes, key).is_some();
         if (has(b"\"schemaVersion\"") || has(b"\"Layers\"")) && inventory.kept + bytes.len() <= MAX_KEPT {
             inventory.kept += bytes.len();
-            inventory.manifests.insert(path, bytes);
+            inventory.manifests.insert(path.to_owned(), bytes);
         }
     }
 

@@ -16,7 +16,8 @@ pub(super) fn stop_signal() -> anyhow::Result<watch::Receiver<bool>> {
     let (stop, stopped) = watch::channel(false);
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut hangup = if ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
+    let is_under_nohup = gossip_common::signals::is_ignored(SignalKind::hangup().as_raw_value());
+    let mut hangup = if is_under_nohup { None } else { Some(signal(SignalKind::hangup())?) };
     tokio::spawn(async move {
         let mut first: Option<Instant> = None;
         loop {
@@ -45,12 +46,4 @@ async fn hung_up(hangup: &mut Option<Signal>) {
         Some(hangup) => drop(hangup.recv().await),
         None => std::future::pending().await,
     }
-}
-
-/// Whether SIGHUP is ignored, as under `nohup`.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // The lowest bit of the mask is SIGHUP, signal 1.
-    ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }
