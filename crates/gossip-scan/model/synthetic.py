@@ -10,9 +10,10 @@ from collections import defaultdict
 from functools import cache
 from pathlib import Path
 
-FILES = 3000
+FILES = 5000
 ALPHANUMERIC = string.ascii_letters + string.digits
 SYMBOLS = "!@#$%^&*()-_=+[]{}<>:?"
+RARE_SYMBOLS = ",./;|~"
 
 # A file name, and how an assignment is written there.
 # `v` is the value, `b` is a list of bytes, and the other fields spell the name.
@@ -33,7 +34,9 @@ SYNTAXES = [
     ("settings.xml", "  <{c}>{v}</{c}>"),
     ("web.config", '  <add key="{c}" value="{v}" />'),
     ("main.tf", 'variable "{n}" {{\n  default = "{v}"\n}}'),
+    ("ssm.tf", 'resource "parameter" "a" {{\n  name = "/prod/db/{n}"\n  value = "{v}"\n}}'),
     ("app.py", '{N} = "{v}"'),
+    ("settings.py", '{N} = os.environ.get("{N}", "{v}")'),
     ("main.py", '{n}: str = os.getenv("{N}", "{v}")'),
     ("src/client.ts", "  {c}: '{v}',"),
     ("main.go", '\t{c} := "{v}"'),
@@ -66,7 +69,7 @@ SYNTAXES = [
     ("setup.bat", "setx {N} {v}"),
     ("server.conf", "{n} {v}"),
     ("strings.xml", '<string name="{n}">{v}</string>'),
-    ("Pool.java", '    source.set_{n}("{v}");'),
+    ("Pool.java", '    source.set{C}("{v}");'),
     ("cipher.c", "static const uint8_t {n}[] = {{{b}}};"),
     ("Cipher.java", "    private static final byte[] {N} = {{{b}}};"),
 ]
@@ -90,9 +93,19 @@ POSITIONS = [
     ("mail.py", 'server.login("alerts@corp.net", "{v}")'),
     ("Mail.cs", '    client.Credentials = new NetworkCredential("alerts", "{v}");'),
     ("Store.java", '    return DriverManager.getConnection(url, "app", "{v}");'),
+    ("db.php", '$link = mysqli_connect("db.internal", "shop", "{v}", "shop");'),
+    ("index.php", "$db = new PDO($dsn, 'shop', '{v}');"),
+    ("query.sh", "sqlcmd -S db -U sa -P '{v}'"),
+    ("users.sh", "ldapsearch -x -D cn=admin -w {v}"),
+    ("history", "mysql -h db -u root -p{v} shop"),
+    ("db.properties", "url=jdbc:oracle:thin:shop/{v}@db.internal:1521:shop"),
     ("session.js", "  return jwt.sign(claims, '{v}');"),
 ]
-PREFIXES = ["", "", "", "db", "smtp", "admin", "billing", "service", "prod", "jwt", "app", "backup", "github", "redis"]
+PREFIXES = [
+    *["", "", "", "", "db", "smtp", "admin", "billing", "service", "prod", "jwt", "app", "backup", "github", "redis"],
+    # These words suggest a harmless value only at the end of a name.
+    *["email host", "cache", "search index", "message queue", "default user"],
+]
 PASSWORD_NAMES = ["password", "password", "passwd", "pass", "pwd", "passphrase"]
 SECRET_NAMES = [
     *["secret", "token", "api key", "api key", "api token", "api secret", "secret key", "access token", "auth token"],
@@ -107,11 +120,15 @@ OTHER_NAMES = [
     "password hash",
     "next page token",
     "public key token",
+    "recv keys",
+    "token address",
 ]
 SETTINGS = [("host", "db.internal"), ("port", "5432"), ("user", "app"), ("region", "eu-west-1"), ("debug", "false")]
 PLACEHOLDERS = [
     *["your-{k}-here", "<{n}>", "YOUR_{N}", "${N}", "%{N}%", "{n}", "x" * 24, "*" * 8, "0" * 32, "REPLACE_ME"],
     *["/run/secrets/{n}", "settings.{n}", "example-{k}", "REDACTED", "{{{n}}}", "__{N}__", "{k}-name"],
+    *["name-of-the-{k}", "my-app-prod-{k}", "put-a-long-random-{k}-here", "not-a-real-{k}"],
+    *["required|min:8", "nullable|string|max:64", "input[name={n}]", "//form/input[2]"],
     *["changeme", "CHANGE_ME", "change-me-in-production", "[{n}]", "@{n}@", ":{n}", "$env:{N}", "#{N}#"],
 ]
 
@@ -139,10 +156,10 @@ def chosen_password(generator: random.Random) -> str:
     words = [random_word(generator) for _ in range(generator.choice([1, 2, 2, 3]))]
     if generator.random() < 0.25:
         words = [word.translate(str.maketrans("aeio", "4310")) for word in words]
-    if generator.random() < 0.8:
+    if generator.random() < 0.55:
         words = [word.capitalize() for word in words]
     number = str(generator.choice([generator.randint(1, 999), generator.randint(1970, 2030)]))
-    symbol = generator.choice(["", "!", "!", "@", "#", "$", "*", "_", "-"])
+    symbol = generator.choice(["", "", "", "", "!", "!", "@", "#", "$", "*", "_", "-"])
     return generator.choice(
         [symbol.join(words) + number, "".join(words) + number + symbol, "".join(words) + symbol + number]
     )
@@ -153,11 +170,14 @@ def random_password(generator: random.Random, template: str) -> str:
     is_quoted = "'{v}'" in template or '"{v}"' in template
     if kind < 0.3:
         return chosen_password(generator)
-    if kind < 0.35 and is_quoted:
+    if kind < 0.37:
+        return "-".join(random_word(generator) for _ in range(generator.randint(4, 6)))
+    if kind < 0.4 and is_quoted:
         return " ".join("".join(generator.choices(string.ascii_lowercase, k=4)) for _ in range(4))
-    if kind < 0.65 and (is_quoted or template in {"{N}={v}", "{n} = {v}", "app.{d}={v}"}):
-        value = "".join(generator.choices(ALPHANUMERIC + SYMBOLS, k=generator.randint(11, 32)))
-        return generator.choice([generator.choice(SYMBOLS), generator.choice(ALPHANUMERIC)]) + value
+    if kind < 0.7 and (is_quoted or template in {"{N}={v}", "{n} = {v}", "app.{d}={v}"}):
+        symbols = SYMBOLS + generator.choice(["", RARE_SYMBOLS])
+        value = "".join(generator.choices(ALPHANUMERIC + symbols, k=generator.randint(11, 32)))
+        return generator.choice([generator.choice(symbols), generator.choice(ALPHANUMERIC)]) + value
     if kind < 0.88:
         alphabet = ALPHANUMERIC + generator.choice(["", "", "!%^*-_+"])
         return generator.choice(ALPHANUMERIC) + "".join(generator.choices(alphabet, k=generator.randint(11, 32)))
@@ -180,7 +200,7 @@ def random_key(generator: random.Random) -> str:
 
 
 def assignment(generator: random.Random, template: str, is_secret: bool) -> str:
-    has_name = any(f"{{{spelling}}}" in template for spelling in "nNkdc")
+    has_name = any(f"{{{spelling}}}" in template for spelling in "nNkdcC")
     is_password = generator.random() < (0.5 if has_name else 0.8) and "{b}" not in template
     name = generator.choice(PASSWORD_NAMES if is_password else SECRET_NAMES)
     # People choose the secrets of their own applications as they choose passwords.
@@ -196,6 +216,7 @@ def assignment(generator: random.Random, template: str, is_secret: bool) -> str:
         "N": "_".join(words).upper(),
         "k": "-".join(words),
         "d": ".".join(words),
+        "C": "".join(word.title() for word in words),
         "c": words[0] + "".join(word.title() for word in words[1:]),
     }
     size = generator.choice([16, 32])
@@ -217,7 +238,7 @@ def main() -> None:
             lines = [assignment(generator, template, kind == "secrets") for _ in range(count)]
             for _ in range(generator.choice([0, 0, 1, 3]) if (path, template) in SYNTAXES else 0):
                 name, value = generator.choice(SETTINGS)
-                setting = template.format(v=value, b="0", **dict.fromkeys("nNkdc", name))
+                setting = template.format(v=value, b="0", **dict.fromkeys("nNkdcC", name))
                 lines.insert(generator.randint(0, len(lines)), setting)
             file = folder / kind / str(number) / path
             file.parent.mkdir(parents=True, exist_ok=True)

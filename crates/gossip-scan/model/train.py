@@ -29,12 +29,14 @@ TYPICAL_PROJECT = 60
 # Samples that agree in this many leading features are taken to have the same value.
 VALUE_STATISTICS = 25
 CLEAN_WEIGHT = 0.4
-SYNTHETIC_WEIGHT = 0.08
+SYNTHETIC_WEIGHT = 0.16
+# Relative to synthetic secrets. Synthetic placeholders resemble weak passwords that are labelled true.
+PLACEHOLDER_WEIGHT = 0.25
 FOLDS = 5
-TREES = 400
+TREES = 600
 PARAMETERS: dict[str, Any] = {
     "objective": "binary",
-    "learning_rate": 0.09,
+    "learning_rate": 0.06,
     "num_leaves": 24,
     "max_depth": 9,
     "min_data_in_leaf": 20,
@@ -182,6 +184,8 @@ def main() -> None:
         labelled = balance(list(read_samples(args.labelled, lambda row: label(args.meta, row), 1.0)))
         clean = balance(list(read_samples(args.clean, lambda _: False, CLEAN_WEIGHT)))
         synthetic = list(read_samples(args.synthetic, lambda row: Path(row[0]).name == "secrets", SYNTHETIC_WEIGHT))
+        for sample in synthetic:
+            sample.weight *= 1 if sample.is_secret else PLACEHOLDER_WEIGHT
         if args.cross_validate:
             cross_validate(labelled, clean, synthetic, names)
         write_trees(labelled + clean + synthetic, names)

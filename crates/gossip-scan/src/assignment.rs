@@ -97,6 +97,9 @@ pub(crate) fn find(text: &str, part: Range<usize>) -> Option<Assignment> {
     if bytes[part.clone()].eq_ignore_ascii_case(b"@tcp") {
         return command::data_source_password(bytes, part);
     }
+    if bytes[part.clone()].eq_ignore_ascii_case(b":thin:") {
+        return command::oracle_password(bytes, part);
+    }
     let name = whole_name(bytes, part)?;
     let cursor = Cursor::new(bytes, name.end);
     let (syntax, value) = command::credential(bytes, &name)

@@ -10,7 +10,7 @@ use std::ops::Range;
 pub use features::Features;
 
 /// The parts of a name that suggest a password, and the words that precede one in URLs, SQL and commands.
-pub(crate) const PASSWORD_KEYWORDS: [&str; 13] = [
+pub(crate) const PASSWORD_KEYWORDS: [&str; 20] = [
     "pass",
     "pw",
     "psk",
@@ -24,17 +24,37 @@ pub(crate) const PASSWORD_KEYWORDS: [&str; 13] = [
     "redis-cli ",
     "securestring ",
     "getconnection(",
+    "pdo(",
+    "sqlcmd ",
+    "ldapsearch ",
+    "ldapadd ",
+    "ldapmodify ",
+    ":thin:",
+    "erlang_cookie",
 ];
 /// The parts of a name that suggest a key or token.
 pub(crate) const SECRET_KEYWORDS: [&str; 10] =
     ["otp", "secret", "token", "key", "auth", "cred", "bearer", "basic ", "ticket", "jwt."];
 /// The keywords that name a program or a function. A value that is merely assigned to them is not a candidate.
-const CALLEES: [&str; 7] = ["mysql", "curl", "login", "redis-cli", "securestring", "getconnection", "jwt."];
+const CALLEES: [&str; 12] = [
+    "mysql",
+    "curl",
+    "login",
+    "redis-cli",
+    "securestring",
+    "getconnection",
+    "jwt.",
+    "pdo",
+    "sqlcmd",
+    "ldapsearch",
+    "ldapadd",
+    "ldapmodify",
+];
 
 const LENGTHS: Range<usize> = 4..2048;
 const MAX_SPACES: usize = 4;
 /// Values that start like this are templates.
-const TEMPLATES: [&str; 9] = ["${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
+const TEMPLATES: [&str; 10] = ["%1$", "${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
 /// Values that start like this are encrypted, or identify something that is stored elsewhere.
 const PROTECTED: [&str; 8] = ["ENC(", "ENC[", "{cipher}", "$ANSIBLE_VAULT", "vault:", "op://", "arn:aws", "urn:"];
 const CONSTANTS: [&str; 10] =
@@ -57,7 +77,7 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
     let has_digit = value.bytes().any(|byte| byte.is_ascii_digit());
     let is_plausible = if is(&CALLEES) {
         matches!(found.syntax, Syntax::Command | Syntax::Positional)
-    } else if is(&["pass", "pw", "secret", "://", "@tcp", "identified"]) {
+    } else if is(&["pass", "pw", "secret", "://", "@tcp", ":thin:", "identified", "erlang_cookie"]) {
         true
     } else {
         // These keywords have many other meanings, so the value must look randomly generated.
@@ -68,14 +88,28 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
         && !TEMPLATES.iter().chain(&PROTECTED).any(|start| value.starts_with(start))
         && !CONSTANTS.iter().any(|constant| value.eq_ignore_ascii_case(constant))
         && !is_masked(value)
+        && !is_sealed(value)
+        // Helm charts annotate pods with the checksum of a Secret.
+        && !text[..found.name.start].ends_with("checksum/")
         && !value.contains(char::is_control)
         && value.bytes().filter(|byte| *byte == b' ').count() <= MAX_SPACES
         && !(is_source_code(path) && found.is_expression(text))
+        && !is_in_arn(&text[..found.name.start])
         // `go test` prints `--- PASS: TestName`.
         && !text[..found.name.end].ends_with("--- PASS")
         // Manifests map file names, such as `token.js`, to checksums.
         && !is_source_code(&text[found.name.clone()]);
     is_candidate.then_some(found)
+}
+
+/// Whether a value is from a SealedSecret. It starts with the length of its encrypted session key, 512.
+fn is_sealed(value: &str) -> bool {
+    value.len() > 300 && value.starts_with("Ag")
+}
+
+/// Whether a name follows an AWS account number, as in `arn:aws:secretsmanager:REGION:ACCOUNT:secret:NAME`.
+fn is_in_arn(before: &str) -> bool {
+    matches!(before.as_bytes().last_chunk::<14>(), Some([b':', account @ .., b':']) if account.iter().all(u8::is_ascii_digit))
 }
 
 /// Whether most of a value is a mask such as `xxxx`.

@@ -4,13 +4,18 @@ use super::cursor::{Cursor, Value, is_name_byte};
 use std::ops::{Range, RangeInclusive};
 
 /// The end of a function's name, and the number of arguments before the credential.
-const FUNCTIONS: [(&str, usize); 10] = [
+const FUNCTIONS: [(&str, usize); 15] = [
     ("login", 1),
     ("auth", 1),
     ("authenticate", 1),
     ("credential", 1),
     ("credentials", 1),
     ("getconnection", 2),
+    ("mysql_connect", 2),
+    ("mysqli_connect", 2),
+    ("mysqli", 2),
+    ("pdo", 2),
+    ("mysqldb.connect", 2),
     ("jwt.sign", 1),
     ("jwt.verify", 1),
     ("jwt.encode", 1),
@@ -38,7 +43,7 @@ pub(super) fn argument(text: &[u8], name: &Range<usize>) -> Option<Value> {
     }
     let value = cursor.whitespace().quoted()?;
     // In `auth("token", "type")`, the credential is the first argument, which is much longer.
-    token.is_none_or(|token| token.range.len() <= 2 * value.range.len()).then_some(value)
+    (*position > 1 || token.is_none_or(|token| token.range.len() <= 2 * value.range.len())).then_some(value)
 }
 
 /// Consumes an argument and the comma after it.

@@ -1,11 +1,19 @@
 //! Credentials that are identified by their position: in URLs, headers, SQL statements and command lines.
 
-use super::cursor::{Cursor, Value, line_before};
+use super::cursor::{Cursor, Value, is_name_byte, line_before};
 use super::{Assignment, Syntax};
 use std::ops::Range;
 
 /// How far an option may be from the name of its program.
 const MAX_COMMAND: usize = 300;
+/// Programs, and the option that takes their password.
+const PASSWORD_FLAGS: [(&[&str], &str); 5] = [
+    (&["sshpass"], " -p"),
+    (&["login"], " -p "),
+    (&["redis-cli"], " -a "),
+    (&["sqlcmd"], " -P"),
+    (&["ldapsearch", "ldapadd", "ldapmodify"], " -w "),
+];
 
 /// Parses `user:password@` after the `://` of a URL.
 pub(super) fn url_password(text: &[u8], separator: Range<usize>) -> Option<Assignment> {
@@ -30,6 +38,19 @@ pub(super) fn data_source_password(text: &[u8], protocol: Range<usize>) -> Optio
     (length > 0).then_some(Assignment { name: protocol, value, syntax: Syntax::Url, is_quoted: false })
 }
 
+/// Parses `user/password@` after the `:thin:` of Oracle's JDBC URL.
+pub(super) fn oracle_password(text: &[u8], driver: Range<usize>) -> Option<Assignment> {
+    let mut cursor = Cursor::new(text, driver.end);
+    let start = cursor.skip(100, is_name_byte).take("/").then_some(cursor.at)?;
+    let end = cursor.skip(200, |byte| byte > b' ' && byte != b'@').at;
+    (end > start && cursor.take("@")).then_some(Assignment {
+        name: driver,
+        value: start..end,
+        syntax: Syntax::Url,
+        is_quoted: false,
+    })
+}
+
 /// Parses the credential that belongs to a keyword or to the name of a program.
 pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Value)> {
     let word = &text[name.clone()];
@@ -42,6 +63,10 @@ pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Va
         return Some((Syntax::Command, value));
     }
     let mut cursor = Cursor::new(text, name.end);
+    if is(&["mysql", "mysqldump", "mysqladmin"]) && cursor.take("\",") {
+        // The arguments are a JSON array, as in a container's health check.
+        return Some((Syntax::Command, option(cursor, &["\"-p"])?.bare(false)?));
+    }
     if !cursor.take(" ") {
         return None;
     }
@@ -57,12 +82,8 @@ pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Va
     } else if is(&["mysql", "mysqldump", "mysqladmin"]) {
         // A word after a space is the database name, not the password.
         argument(option(Cursor::new(text, name.end), &[" -p"])?)
-    } else if is(&["sshpass"]) {
-        argument(*option(Cursor::new(text, name.end), &[" -p"])?.blanks())
-    } else if is(&["login"]) {
-        argument(*option(Cursor::new(text, name.end), &[" -p "])?.blanks())
-    } else if is(&["redis-cli"]) {
-        argument(*option(Cursor::new(text, name.end), &[" -a "])?.blanks())
+    } else if let Some((_, flag)) = PASSWORD_FLAGS.iter().find(|(programs, _)| is(programs)) {
+        argument(*option(Cursor::new(text, name.end), &[flag])?.blanks())
     } else if is(&["ConvertTo-SecureString"]) {
         while cursor.take_any(&["-String ", "-AsPlainText ", "-Force "]).is_some() {}
         Some((Syntax::Command, cursor.quoted()?))

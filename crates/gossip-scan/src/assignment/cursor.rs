@@ -68,7 +68,10 @@ impl<'a> Cursor<'a> {
     }
 
     pub(super) fn take_any(&mut self, choices: &[&'static str]) -> Option<&'static str> {
-        choices.iter().copied().find(|choice| self.take(choice))
+        let next = self.peek()?;
+        let may_be_next =
+            |choice: &str| choice.as_bytes().first().is_some_and(|first| first.eq_ignore_ascii_case(&next));
+        choices.iter().copied().find(|choice| may_be_next(choice) && self.take(choice))
     }
 
     pub(super) fn skip(&mut self, limit: usize, is_skipped: impl Fn(u8) -> bool) -> &mut Self {

@@ -32,6 +32,8 @@ fn name_field(text: &[u8], value: usize) -> Option<usize> {
     let count_back = |end: usize, is_counted: &dyn Fn(u8) -> bool| {
         end - text[..end].iter().rev().take(60).take_while(|byte| is_counted(**byte)).count()
     };
+    // The name may be the last part of a path, such as `/production/db/password`.
+    let value = count_back(value, &|byte| byte == b'/' || is_name_byte(byte));
     let end = count_back(value, &|byte| b" \t\"'\\:=>".contains(&byte));
     let start = count_back(end, &|byte| byte.is_ascii_alphanumeric());
     let is_name_field = NAME_FIELDS.iter().any(|field| text[start..end].eq_ignore_ascii_case(field.as_bytes()));

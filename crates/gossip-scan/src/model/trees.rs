@@ -9,6 +9,11 @@ use std::sync::LazyLock;
 
 const SOURCE: &str = include_str!("../../model/trees.txt");
 
+/// Most candidates are clearly not secrets. Evaluation stops when the log-odds are below `CUTOFF` (under 1 %) after a multiple of
+/// `STAGE` trees.
+const STAGE: usize = 40;
+const CUTOFF: i32 = -5000;
+
 static TREES: LazyLock<Vec<Vec<Node>>> = LazyLock::new(|| SOURCE.lines().skip(1).map(parse).collect());
 
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +63,13 @@ fn evaluate(tree: &[Node], features: &[f32]) -> i32 {
 
 /// The probability in percent, rounded down.
 pub(super) fn score(features: &Features) -> u8 {
-    let thousandths: i32 = TREES.iter().map(|tree| evaluate(tree, &features.values)).sum();
+    let mut thousandths = 0;
+    for stage in TREES.chunks(STAGE) {
+        thousandths += stage.iter().map(|tree| evaluate(tree, &features.values)).sum::<i32>();
+        if thousandths < CUTOFF {
+            break;
+        }
+    }
     (100.0 / (1.0 + (-f64::from(thousandths) / 1000.0).exp())) as u8
 }
 

@@ -25,7 +25,7 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
         (
             "name_ends_password",
             "password_$ passwd_$ passphrase_$ pass_phrase_$ pass_word_$ _pass_$ pwd_$ _pw_$ storepass_$ keypass_$ \
-            requirepass_$ password_prod password_dev password_staging password_confirm",
+            requirepass_$ erlang_cookie_$ password_prod password_dev password_staging password_confirm",
         ),
         ("name_ends_pass", "pass_$ pwd_$ _pw_$"),
         ("name_password", "password passwd passphrase _pass_ pwd_ _pw_"),
@@ -42,7 +42,8 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
         (
             "name_for_secret",
             "password_$ passwd_$ passphrase_$ _pass_$ pwd_$ secret_$ secret_key_$ secretkey_$ api_key_$ apikey_$ api_keys_$ \
-            api_token_$ access_token_$ auth_token_$ signing_key_$ encryption_key_$ requirepass_$ storepass_$ keypass_$",
+            api_token_$ access_token_$ auth_token_$ signing_key_$ encryption_key_$ requirepass_$ storepass_$ keypass_$ \
+            erlang_cookie_$",
         ),
         ("name_only_key", "^_key_$ ^_keys_$"),
         ("name_only_keyword", "^_password_$ ^_token_$ ^_secret_$ ^_auth_$ ^_pass_$"),
@@ -58,9 +59,9 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
             "name_database",
             "_db_ database sql postgres _pg mongo redis rabbit smtp mail ldap datasource jdbc _root_ admin",
         ),
-        ("name_public", "_pub site_key host_key fingerprint _cert thumbprint gpg_key"),
+        ("name_public", "_pub site_key host_key fingerprint _cert thumbprint gpg_key recv_key"),
         ("name_identifier", "_id_$ _ids_$ name_$ _arn_$ _ref_$ _sid_$ _user_$ alias_$ _uid_$"),
-        ("name_location", "_url _uri path _file_$ _dir_$ endpoint _host location _page_$ route _link"),
+        ("name_location", "_url _uri path _file_$ _dir_$ endpoint _host location _page_$ route _link address_$"),
         (
             "name_metadata",
             "type field label length header_$ method prefix param _at_$ expir time size _mode format policy algo version regex pattern",

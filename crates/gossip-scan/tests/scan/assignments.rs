@@ -47,6 +47,7 @@ const SYNTAXES: &[(&str, &str)] = &[
     ("web.config", "<add value=«¤« ~key=«§« />"),
     ("site.xml", "<property><name>§</name>\n~<value>¤</value></property>"),
     ("main.tf", "variable \"§\" {\n  type = string\n  default~=~\"¤\"\n}\n"),
+    ("main.tf", "resource \"parameter\" \"a\" {\n  name~=~\"/prod/db/§\"\n  value~=~\"¤\"\n}\n"),
     ("db.txt", "Server=db;§=¤;Timeout=3"),
     ("access.log", "GET /items?§=¤&page=2 200\n"),
     ("app.py", "§: str~ = ~«¤«\n"),
@@ -145,6 +146,9 @@ fn text_that_only_looks_like_an_assignment_is_not_found() {
         ("dump.sql", "  KEY `FK¤` (`app_id`) USING BTREE,"),
         ("README.md", "DB_PASSWORD= RUN_ID=¤ npm test"),
         ("test.log", "--- PASS: Test¤ (0.00s)"),
+        (".env", "DB_PASSWORD=arn:aws:secretsmanager:eu-west-1:123456789012:secret:¤"),
+        ("pod.yaml", "checksum/secret: ¤"),
+        ("sealed.yaml", &format!("password: Ag{}", "¤".repeat(30))),
         ("schema.graphql", "  password: String!"),
     ] {
         assert_eq!(find(path, &template.replace('¤', &value)), [], "{template}");
@@ -177,6 +181,16 @@ fn credentials_are_found_by_their_position() {
         ("app.py", "smtp.login(sender(a, b), \"¤\")"),
         ("app.js", "jwt.sign({ id: 1, role: 'a' }, '¤');"),
         ("App.java", "DriverManager.getConnection(url, \"app\", \"¤\");"),
+        (
+            "db.php",
+            "mysqli_connect(\"db.production.eu-west-1.internal.shop.walrus.piano.test\", \"shop\", \"¤\", \"shop\");",
+        ),
+        ("db.php", "new PDO($dsn, 'shop', '¤');"),
+        ("query.sh", "sqlcmd -S db -U sa -P '¤'"),
+        ("users.sh", "ldapsearch -x -D cn=admin -w ¤"),
+        ("db.properties", "url=jdbc:oracle:thin:shop/¤@db.internal:1521:shop"),
+        ("compose.yaml", "test: [\"CMD\", \"mysqladmin\", \"ping\", \"-uroot\", \"-p¤\"]"),
+        ("rabbit.env", "RABBITMQ_ERLANG_COOKIE=¤"),
         ("redis.conf", "requirepass ¤\n"),
         (".netrc", "machine git.internal login app password ¤\n"),
         (".netrc", "machine git.internal\n            password ¤\n            login app\n"),
@@ -215,6 +229,43 @@ fn generated_passwords_are_found_whatever_symbol_they_start_with() {
         for (path, template) in [(".env", "DB_PASSWORD='¤'\n"), ("app.json", "{\"password\": \"¤\"}")] {
             let value = format!("{symbol}7q{}", random_text(&mut random, &alphabet, 17));
             assert_eq!(find(path, &template.replace('¤', &value)), [("generic-password", value.clone())], "{value}");
+        }
+    }
+}
+
+/// The model misses some of these, so this guards against a retraining that loses a whole kind.
+#[test]
+fn most_passwords_of_each_kind_are_found() {
+    const WORDS: [&str; 12] = [
+        "gravel", "pelican", "anvil", "walnut", "harbor", "maple", "falcon", "winter", "cedar", "otter", "lantern",
+        "pepper",
+    ];
+    let mut random = ChaCha8Rng::seed_from_u64(11);
+    let alphabet = [ALPHANUMERIC, b"!#$%&()*+,-./:;<=>?@[]^_{|}~"].concat();
+    for (kind, templates) in [
+        ("symbols", [(".env", "DB_PASSWORD=¤\n"), ("settings.py", "password = \"¤\"\n")]),
+        ("words and digits", [("Db.java", "source.setPassword(\"¤\");\n"), (".env", "DB_PASSWORD=¤\n")]),
+        (
+            "symbols",
+            [
+                ("settings.py", "EMAIL_HOST_PASSWORD = os.environ.get(\"EMAIL_HOST_PASSWORD\", \"¤\")\n"),
+                ("app.yaml", "cache_password: '¤'\n"),
+            ],
+        ),
+        ("passphrase", [(".env", "DB_PASSWORD=¤\n"), ("compose.yaml", "      POSTGRES_PASSWORD: ¤\n")]),
+    ] {
+        for (path, template) in templates {
+            let is_found = |_: &u32| {
+                let words: Vec<_> = WORDS.sample(&mut random, 4).copied().collect();
+                let value = match kind {
+                    "symbols" => random_text(&mut random, &alphabet, 24),
+                    "passphrase" => words.join("-"),
+                    _ => format!("{}{}", words[..2].concat(), random.random_range(10..100)),
+                };
+                !find(path, &template.replace('¤', &value)).is_empty()
+            };
+            let found = (0..100).filter(is_found).count();
+            assert!(found >= 85, "{kind} in {path}: {found} of 100");
         }
     }
 }
@@ -297,6 +348,7 @@ fn invalid_assignment_rules_are_rejected() {
         ("assigned_to = 'a'\nregex = 'b)(c'", "regex: unopened group"),
         ("regex = 'a'\nalso = 'b'", "sets `also` without `assigned_to`"),
         ("extractor = 'password'\nmin_score = 100", "needs a min_score from 0 to 99"),
+        ("id = 'b'", "line 3: duplicate key `id`"),
         ("extractor = 'other'", "unknown variant"),
     ] {
         let error = Rules::parse("my.toml", &format!("[[rules]]\nid = 'a'\n{keys}")).expect_err(keys).to_string();
