@@ -53,8 +53,9 @@ const CALLEES: [&str; 12] = [
 
 const LENGTHS: Range<usize> = 4..2048;
 const MAX_SPACES: usize = 4;
+const MAX_ARN_PREFIX: usize = 80;
 /// Values that start like this are templates.
-const TEMPLATES: [&str; 10] = ["%1$", "${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
+const TEMPLATES: [&str; 11] = ["%1$", "%env(", "${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
 /// Values that start like this are encrypted, or identify something that is stored elsewhere.
 const PROTECTED: [&str; 8] = ["ENC(", "ENC[", "{cipher}", "$ANSIBLE_VAULT", "vault:", "op://", "arn:aws", "urn:"];
 const CONSTANTS: [&str; 10] =
@@ -107,9 +108,11 @@ fn is_sealed(value: &str) -> bool {
     value.len() > 300 && value.starts_with("Ag")
 }
 
-/// Whether a name follows an AWS account number, as in `arn:aws:secretsmanager:REGION:ACCOUNT:secret:NAME`.
+/// Whether the text before a name starts an ARN, as in `arn:aws:secretsmanager:REGION:ACCOUNT:secret:NAME`.
 fn is_in_arn(before: &str) -> bool {
-    matches!(before.as_bytes().last_chunk::<14>(), Some([b':', account @ .., b':']) if account.iter().all(u8::is_ascii_digit))
+    let is_arn_byte = |byte: &u8| byte.is_ascii_alphanumeric() || b":-".contains(byte);
+    let length = before.bytes().rev().take(MAX_ARN_PREFIX).take_while(is_arn_byte).count();
+    before[before.len() - length..].starts_with("arn:aws")
 }
 
 /// Whether most of a value is a mask such as `xxxx`.
