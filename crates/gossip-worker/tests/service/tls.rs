@@ -71,7 +71,7 @@ async fn with_certificates_all_traffic_uses_tls_and_rejections_name_the_cause() 
     let refused = worker.claim(claim("other")).await.unwrap_err();
     let words = "ShardService/Claim requires gossip:worker/other, but the caller has gossip:worker/default";
     assert_eq!(refused.message(), words);
-    assert!(cluster.nodes[leader].log().contains(words), "the leader has decided it");
+    until("the leader's log of the refusal", async || cluster.nodes[leader].log().contains(words)).await;
 
     // A node cannot impersonate another node.
     let channel = connect(&certs, "n2", &cluster.nodes[0].address).await;
