@@ -12,10 +12,15 @@ macro_rules! reasons {
             $(
                 #[doc = concat!("`", $name, "`:")]
                 $(#[$doc])*
-                $reason,
+                $reason = discriminant(Position::$reason),
             )*
             /// A reason that this build of the client does not recognize.
-            Unknown,
+            Unknown = 42,
+        }
+
+        /// A reason's position in the list below.
+        enum Position {
+            $($reason,)*
         }
 
         impl Reason {
@@ -31,6 +36,17 @@ macro_rules! reasons {
         #[cfg(test)]
         const NAMES: &[&str] = &[$($name),*];
     };
+}
+
+/// Keeps the numeric values of version 0.1.0: the server's newer reasons come after the client's own reasons and `Unknown`.
+const fn discriminant(position: Position) -> isize {
+    const FIRST_NEW: isize = Position::LevelTooLow as isize;
+    const FIRST_OWN: isize = Position::Unreachable as isize;
+    match position as isize {
+        position if position < FIRST_NEW => position,
+        position if position >= FIRST_OWN => position - FIRST_OWN + FIRST_NEW,
+        position => position - FIRST_NEW + 43,
+    }
 }
 
 reasons! {
@@ -138,5 +154,12 @@ mod tests {
         assert_eq!(NAMES, all);
         assert_eq!(Reason::of("LEASE_HELD"), Reason::LeaseHeld);
         assert_eq!(Reason::of("FROM_A_LATER_BUILD"), Reason::Unknown);
+    }
+
+    #[test]
+    fn reasons_keep_their_released_numeric_values() {
+        use super::Reason::{Forbidden, LeaseLost, LevelTooLow, Unknown, Unreachable};
+        let values = [Forbidden, Unreachable, LeaseLost, Unknown, LevelTooLow].map(|reason| reason as isize);
+        assert_eq!(values, [37, 38, 41, 42, 43]);
     }
 }
