@@ -54,6 +54,7 @@ const CALLEES: [&str; 12] = [
 const LENGTHS: Range<usize> = 4..2048;
 const MAX_SPACES: usize = 4;
 const MAX_ARN_PREFIX: usize = 80;
+const MAX_SEALED_DISTANCE: usize = 1_200;
 /// Values that start like this are templates.
 const TEMPLATES: [&str; 11] = ["%1$", "%env(", "${", "{{", "$(", "<%", "%(", "#{", "<?", "{%", "%{"];
 /// Values that start like this are encrypted, or identify something that is stored elsewhere.
@@ -89,7 +90,7 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
         && !TEMPLATES.iter().chain(&PROTECTED).any(|start| value.starts_with(start))
         && !CONSTANTS.iter().any(|constant| value.eq_ignore_ascii_case(constant))
         && !is_masked(value)
-        && !is_sealed(value)
+        && !is_sealed(&text.as_bytes()[..found.name.start], value)
         // Helm charts annotate pods with the checksum of a Secret.
         && !text[..found.name.start].ends_with("checksum/")
         && !value.contains(char::is_control)
@@ -104,8 +105,10 @@ pub(crate) fn candidate(path: &str, text: &str, keyword: Range<usize>) -> Option
 }
 
 /// Whether a value is from a SealedSecret. It starts with the length of its encrypted session key, 512.
-fn is_sealed(value: &str) -> bool {
-    value.len() > 300 && value.starts_with("Ag")
+/// Real tokens can start like that too, so `encryptedData` must precede the name.
+fn is_sealed(before: &[u8], value: &str) -> bool {
+    let near = &before[before.len().saturating_sub(MAX_SEALED_DISTANCE)..];
+    value.len() > 300 && value.starts_with("Ag") && memchr::memmem::find(near, b"encryptedData").is_some()
 }
 
 /// Whether the text before a name starts an ARN, as in `arn:aws:secretsmanager:REGION:ACCOUNT:secret:NAME`.

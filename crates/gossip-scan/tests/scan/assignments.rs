@@ -148,11 +148,13 @@ fn text_that_only_looks_like_an_assignment_is_not_found() {
         ("test.log", "--- PASS: Test¤ (0.00s)"),
         (".env", "DB_PASSWORD=arn:aws:secretsmanager:eu-west-1:123456789012:secret:¤"),
         ("pod.yaml", "checksum/secret: ¤"),
-        ("sealed.yaml", &format!("password: Ag{}", "¤".repeat(30))),
+        ("sealed.yaml", &format!("encryptedData:\n  password: Ag{}", "¤".repeat(30))),
         ("schema.graphql", "  password: String!"),
     ] {
         assert_eq!(find(path, &template.replace('¤', &value)), [], "{template}");
     }
+    let token = format!("Ag{}", random_text(&mut ChaCha8Rng::seed_from_u64(12), ALPHANUMERIC, 500));
+    assert_eq!(find(".env", &format!("API_TOKEN={token}\n")), [("generic-secret", token)]);
     // Base64 padding does not make a value the name of another variable.
     for value in [format!("{}==", value.to_uppercase().replace(char::is_numeric, "Q")), format!("Q{value}")] {
         assert_eq!(find(".env", &format!("DB_PASSWORD= {value}\n")), [("generic-password", value)]);
