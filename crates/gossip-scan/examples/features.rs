@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 fn main() -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
-    writeln!(out, "project\tpath\tline\tstart\tend\tscore\t{}", model::Features::names().join("\t"))?;
+    writeln!(out, "project\tpath\tline\tstart\tend\t{}", model::Features::names().join("\t"))?;
     for project in std::env::args_os().skip(1).map(PathBuf::from) {
         write_folder(&mut out, &project, &project)?;
     }
@@ -37,7 +37,7 @@ fn write_file(out: &mut impl Write, project: &Path, file: &Path) -> io::Result<(
         let line_start = line.checked_sub(1).map_or(0, |previous| line_ends[previous] + 1);
         let start = text[line_start..sample.value.start].chars().count();
         let end = start + text[sample.value.clone()].chars().count();
-        write!(out, "{}\t{path}\t{}\t{start}\t{end}\t{}", project.display(), line + 1, sample.score())?;
+        write!(out, "{}\t{path}\t{}\t{start}\t{end}", project.display(), line + 1)?;
         sample.features.values.iter().try_for_each(|value| write!(out, "\t{value}"))?;
         writeln!(out)?;
     }

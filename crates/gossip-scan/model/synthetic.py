@@ -10,97 +10,13 @@ from collections import defaultdict
 from functools import cache
 from pathlib import Path
 
-FILES = 5000
+from syntaxes import POSITIONS, SYNTAXES
+
+FILES = 8000
 ALPHANUMERIC = string.ascii_letters + string.digits
 SYMBOLS = "!@#$%^&*()-_=+[]{}<>:?"
 RARE_SYMBOLS = ",./;|~"
 
-# A file name, and how an assignment is written there.
-# `v` is the value, `b` is a list of bytes, and the other fields spell the name.
-SYNTAXES = [
-    (".env", "{N}={v}"),
-    ("deploy/prod.env", '{N}="{v}"'),
-    ("run.sh", "export {N}='{v}'"),
-    ("start.sh", "./server --{k} {v} --verbose"),
-    ("Dockerfile", "ENV {N} {v}"),
-    ("Dockerfile", "ENV {N}={v}"),
-    ("values.yaml", "  {n}: {v}"),
-    ("pod.yml", "  - name: {N}\n    value: {v}"),
-    ("app.json", '  "{c}": "{v}",'),
-    ("task.json", '{{"name": "{N}", "value": "{v}"}},'),
-    ("app.toml", '{n} = "{v}"'),
-    ("app.ini", "{n} = {v}"),
-    ("app.properties", "app.{d}={v}"),
-    ("settings.xml", "  <{c}>{v}</{c}>"),
-    ("web.config", '  <add key="{c}" value="{v}" />'),
-    ("main.tf", 'variable "{n}" {{\n  default = "{v}"\n}}'),
-    ("ssm.tf", 'resource "parameter" "a" {{\n  name = "/prod/db/{n}"\n  value = "{v}"\n}}'),
-    ("app.py", '{N} = "{v}"'),
-    ("settings.py", '{N} = os.environ.get("{N}", "{v}")'),
-    ("main.py", '{n}: str = os.getenv("{N}", "{v}")'),
-    ("src/client.ts", "  {c}: '{v}',"),
-    ("main.go", '\t{c} := "{v}"'),
-    ("src/main.rs", 'const {N}: &str = "{v}";'),
-    ("Main.java", '    properties.put("{d}", "{v}");'),
-    ("Source.java", 'settings.put("{c}", "{v}");'),
-    ("Program.cs", '    var {c} = "{v}";'),
-    ("index.php", "define('{N}', '{v}');"),
-    ("Client.java", '    builder.{c}("{v}").build();'),
-    ("main.c", '#define {N} "{v}"'),
-    ("client.py", '{n} = (\n    "{v}"\n)'),
-    ("client.rb", "  value = ENV.fetch('{N}', '{v}')"),
-    ("server.js", "const value = process.env.{N} || '{v}';"),
-    ("client.go", '\t{c} := []byte("{v}")'),
-    ("env.json", '[{{"name": "HOME", "value": "/"}}, {{"value": "{v}",\n "name": "{n}"}}]'),
-    ("site.xml", "<property><name>{d}</name>\n<value>{v}</value></property>"),
-    ("pom.xml", "<{n}>\n  {v}\n</{n}>"),
-    ("stack.yml", "{c}: >-\n  {v}"),
-    ("db.txt", "Server=db;{c}={v};Timeout=3"),
-    ("notes", "{n}: {v}"),
-    ("out.log", "GET /v1/items?{n}={v}&page=2"),
-    ("call.sh", 'curl -H "X-{k}: {v}" https://api.internal/'),
-    ("Info.plist", "<key>{c}</key>\n<string>{v}</string>"),
-    ("beans.xml", '<property name="{c}"><value>{v}</value></property>'),
-    ("terraform.tfstate", '"{n}": {{\n  "value": "{v}"\n}},'),
-    ("settings.yml", "{n}:\n  value: {v}"),
-    ("keys.yml", "{n}s:\n  - {v}"),
-    ("job.yml", "  - --{k}\n  - {v}"),
-    ("Options.cs", '    public string {c} {{ get; set; }} = "{v}";'),
-    ("setup.bat", "setx {N} {v}"),
-    ("server.conf", "{n} {v}"),
-    ("strings.xml", '<string name="{n}">{v}</string>'),
-    ("Pool.java", '    source.set{C}("{v}");'),
-    ("cipher.c", "static const uint8_t {n}[] = {{{b}}};"),
-    ("Cipher.java", "    private static final byte[] {N} = {{{b}}};"),
-]
-# Syntaxes in which the position identifies a credential.
-POSITIONS = [
-    (".env", "DATABASE_URL=postgres://app:{v}@db.internal:5432/shop"),
-    ("queue.py", 'broker = connect("amqp://worker:{v}@mq.corp.net/jobs")'),
-    ("store.go", '\tsource := "app:{v}@tcp(db.internal:3306)/shop"'),
-    ("Dockerfile", "RUN echo 'root:{v}' | chpasswd"),
-    ("push.sh", "docker login -u ci -p '{v}' registry.internal"),
-    ("push.sh", "echo '{v}' | docker login -u ci --password-stdin"),
-    ("flush.sh", "redis-cli -h cache -a '{v}' flushall"),
-    ("dump.sh", "mysqldump -u root -p'{v}' shop"),
-    ("copy.sh", "sshpass -p '{v}' scp a host:b"),
-    ("setup.ps1", '$value = ConvertTo-SecureString "{v}" -AsPlainText -Force'),
-    ("users.sql", "CREATE USER app IDENTIFIED BY '{v}';"),
-    ("users.sql", "CREATE USER app WITH PASSWORD '{v}';"),
-    ("redis.conf", "requirepass {v}"),
-    ("wireless.conf", '  psk="{v}"'),
-    ("fetch.py", 'response = requests.get(url, auth=("deploy", "{v}"))'),
-    ("mail.py", 'server.login("alerts@corp.net", "{v}")'),
-    ("Mail.cs", '    client.Credentials = new NetworkCredential("alerts", "{v}");'),
-    ("Store.java", '    return DriverManager.getConnection(url, "app", "{v}");'),
-    ("db.php", '$link = mysqli_connect("db.internal", "shop", "{v}", "shop");'),
-    ("index.php", "$db = new PDO($dsn, 'shop', '{v}');"),
-    ("query.sh", "sqlcmd -S db -U sa -P '{v}'"),
-    ("users.sh", "ldapsearch -x -D cn=admin -w {v}"),
-    ("history", "mysql -h db -u root -p{v} shop"),
-    ("db.properties", "url=jdbc:oracle:thin:shop/{v}@db.internal:1521:shop"),
-    ("session.js", "  return jwt.sign(claims, '{v}');"),
-]
 PREFIXES = [
     *["", "", "", "", "db", "smtp", "admin", "billing", "service", "prod", "jwt", "app", "backup", "github", "redis"],
     # These words suggest a harmless value only at the end of a name.
@@ -122,6 +38,9 @@ OTHER_NAMES = [
     "public key token",
     "recv keys",
     "token address",
+    "key ref",
+    "idempotency key",
+    "secret id",
 ]
 SETTINGS = [("host", "db.internal"), ("port", "5432"), ("user", "app"), ("region", "eu-west-1"), ("debug", "false")]
 PLACEHOLDERS = [
@@ -130,24 +49,32 @@ PLACEHOLDERS = [
     *["name-of-the-{k}", "my-app-prod-{k}", "put-a-long-random-{k}-here", "not-a-real-{k}"],
     *["required|min:8", "nullable|string|max:64", "input[name={n}]", "//form/input[2]"],
     *["changeme", "CHANGE_ME", "change-me-in-production", "[{n}]", "@{n}@", ":{n}", "$env:{N}", "#{N}#"],
+    *["[C@1b6d3586", "java.lang.String@4554617c", "${{{N}}}", "$PASS", "$1", '" + {c} + "', "dXNlcm5hbWU6cGFzc3dvcmQ="],
 ]
 
 
 @cache
-def triples_by_start() -> dict[str, list[str]]:
-    triples = defaultdict(list)
-    for triple in Path(__file__).with_name("triples.txt").read_text().split():
-        triples[triple[:2]].append(triple)
-    return dict(triples)
+def dictionary() -> list[str]:
+    return [word for word in Path(__file__).with_name("words.txt").read_text().split() if len(word) <= 8]
+
+
+@cache
+def letters_after() -> dict[str, list[str]]:
+    letters = defaultdict(list)
+    for word in dictionary():
+        for at in range(len(word) - 2):
+            letters[word[at : at + 2]].append(word[at + 2])
+    return dict(letters)
 
 
 def random_word(generator: random.Random) -> str:
-    """A made-up word that consists of common letter triples."""
-    triples = triples_by_start()
-    word = generator.choice(list(triples))
+    """A word of the dictionary, or a made-up one that stands for the names and words that it lacks."""
+    word = generator.choice(dictionary())
+    if generator.random() < 0.3:
+        return word
+    word = word[:2]
     for _ in range(generator.randint(2, 6)):
-        if word[-2:] in triples:
-            word += generator.choice(triples[word[-2:]])[2]
+        word += generator.choice(letters_after().get(word[-2:], [""]))
     return word
 
 
@@ -199,8 +126,14 @@ def random_key(generator: random.Random) -> str:
     )
 
 
-def assignment(generator: random.Random, template: str, is_secret: bool) -> str:
-    has_name = any(f"{{{spelling}}}" in template for spelling in "nNkdcC")
+def password_hash(generator: random.Random) -> str:
+    salt, digest = ("".join(generator.choices(ALPHANUMERIC, k=size)) for size in (22, 31))
+    return generator.choice([f"$2b$12${salt}{digest}", f"pbkdf2_sha256$600000${salt}${digest}=", f"{{SSHA}}{digest}="])
+
+
+def assignment(generator: random.Random, path: str, template: str, is_secret: bool) -> tuple[str, str]:
+    """The file's name, and the text."""
+    has_name = any(f"{{{spelling}}}" in path + template for spelling in "nNkdcC")
     is_password = generator.random() < (0.5 if has_name else 0.8) and "{b}" not in template
     name = generator.choice(PASSWORD_NAMES if is_password else SECRET_NAMES)
     # People choose the secrets of their own applications as they choose passwords.
@@ -208,8 +141,9 @@ def assignment(generator: random.Random, template: str, is_secret: bool) -> str:
     value = random_password(generator, template) if is_like_password else random_key(generator)
     is_placeholder = not is_secret and (generator.random() < 0.7 or not has_name)
     if not is_secret and not is_placeholder:
-        name = generator.choice(OTHER_NAMES)
-        value = random_key(generator)
+        is_hash = generator.random() < 0.2
+        name = "password" if is_hash else generator.choice(OTHER_NAMES)
+        value = password_hash(generator) if is_hash else random_key(generator)
     words = f"{generator.choice(PREFIXES)} {name}".split()
     spellings = {
         "n": "_".join(words),
@@ -223,7 +157,8 @@ def assignment(generator: random.Random, template: str, is_secret: bool) -> str:
     data = bytes(range(size)) if is_placeholder else generator.randbytes(size)
     if is_placeholder:
         value = generator.choice(PLACEHOLDERS).format(**spellings)
-    return template.format(v=value, b=", ".join(f"{byte:#04x}" for byte in data), **spellings)
+    listed = ", ".join(f"{byte:#04x}" for byte in data)
+    return path.format(**spellings), template.format(v=value, b=listed, **spellings)
 
 
 def main() -> None:
@@ -231,16 +166,20 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     folder = parser.parse_args().folder
     generator = random.Random(0)
-    for kind in ("secrets", "placeholders"):
+    for kind in ("secret", "harmless"):
         for number in range(FILES):
             path, template = generator.choice(SYNTAXES + POSITIONS + SYNTAXES[:2] * 3)
-            count = generator.choice([1, 1, 1, 3])
-            lines = [assignment(generator, template, kind == "secrets") for _ in range(count)]
-            for _ in range(generator.choice([0, 0, 1, 3]) if (path, template) in SYNTAXES else 0):
+            # A table has one header, and a file that is named after its secret has one line.
+            is_alone = template == "{v}" or path.endswith(".csv")
+            count = 1 if is_alone else generator.choice([1, 1, 1, 3])
+            made = [assignment(generator, path, template, kind == "secret") for _ in range(count)]
+            lines = [line for _, line in made]
+            has_settings = (path, template) in SYNTAXES and not is_alone
+            for _ in range(generator.choice([0, 0, 1, 3]) if has_settings else 0):
                 name, value = generator.choice(SETTINGS)
                 setting = template.format(v=value, b="0", **dict.fromkeys("nNkdcC", name))
                 lines.insert(generator.randint(0, len(lines)), setting)
-            file = folder / kind / str(number) / path
+            file = folder / kind / str(number) / made[0][0]
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("\n".join(lines) + "\n")
 

@@ -5,9 +5,12 @@
 
 mod call;
 mod command;
+mod connection;
 mod cursor;
 mod kubernetes;
 mod record;
+mod spaced;
+pub(crate) mod table;
 
 pub(crate) use call::bytes_of;
 pub(crate) use kubernetes::secret_values;
@@ -17,11 +20,14 @@ use std::ops::Range;
 
 /// The maximum length of a name. A longer word is encoded data.
 const MAX_NAME: usize = 120;
+const MAX_USER: usize = 40;
 /// Operators that give a name a value or a default. Each is listed before any operator that is a prefix of it.
 const OPERATORS: [&str; 13] = ["=>", ":=", ":-", "?=", "+=", "||=", "||", "??", "?:", "<-", "=", ":", "："];
 const COMPARISONS: [&str; 4] = ["===", "!==", "==", "!="];
 /// The words that precede a credential in an `Authorization` header.
-const SCHEMES: [&str; 6] = ["bearer ", "basic ", "token ", "oauth ", "apikey ", "bot "];
+const SCHEMES: [&str; 8] = ["bearer ", "basic ", "token ", "oauth ", "apikey ", "bot ", "ntlm ", "ssws "];
+/// Prefixes that state how the rest of a value is encoded.
+const ENCODINGS: [&str; 3] = ["{noop}", "{plain}", "pass:"];
 
 /// How a value is attached to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,6 +64,14 @@ pub(crate) enum Syntax {
     Url,
     /// `IDENTIFIED BY 'value'`
     Sql,
+    /// `name = "user:value"`
+    Pair,
+    /// `the name is value`
+    Prose,
+    /// A cell in a column of that name.
+    Table,
+    /// The whole content of a file of that name. The range of the name is empty.
+    File,
 }
 
 /// A name and its value, as byte ranges of the text. The value excludes its quotes.
@@ -70,12 +84,35 @@ pub(crate) struct Assignment {
 }
 
 impl Assignment {
+    fn new(name: Range<usize>, syntax: Syntax, value: Value) -> Self {
+        Self { name, value: value.range, syntax, is_quoted: value.is_quoted }
+    }
+
+    /// The range from the name to the value. The name of a column is too far away to be included.
+    pub(crate) fn extent(&self) -> Range<usize> {
+        match self.syntax {
+            Syntax::Table => self.value.clone(),
+            _ => self.name.start.min(self.value.start)..self.name.end.max(self.value.end),
+        }
+    }
+
+    /// Reduces a value of the form `user:password` to the password.
+    pub(crate) fn without_user(self, text: &str) -> Self {
+        let mut cursor = Cursor::new(&text.as_bytes()[..self.value.end], self.value.start);
+        let is_pair = cursor.take("neo4j/")
+            || cursor.peek().is_some_and(|first| first.is_ascii_alphabetic())
+                && cursor.skip(MAX_USER, |byte| is_name_byte(byte) || byte == b'@').take(":")
+                && !matches!(cursor.peek(), None | Some(b':' | b' '))
+                && !cursor.rest().starts_with(b"//");
+        if is_pair { Self { value: cursor.at..self.value.end, syntax: Syntax::Pair, ..self } } else { self }
+    }
+
     /// Whether the value is an expression, given that the text is source code.
     ///
     /// An unquoted value can still be a literal in a string or comment. A multi-line string or comment cannot be recognized from
     /// here, so a value with a digit is treated as a literal.
     pub(crate) fn is_expression(&self, text: &str) -> bool {
-        if self.is_quoted || !matches!(self.syntax, Syntax::Equals | Syntax::Colon | Syntax::Space) {
+        if self.is_quoted || !matches!(self.syntax, Syntax::Equals | Syntax::Colon | Syntax::Space | Syntax::Prose) {
             return false;
         }
         let value = &text.as_bytes()[self.value.clone()];
@@ -91,28 +128,58 @@ impl Assignment {
 /// Parses the assignment to the name that contains `part`.
 pub(crate) fn find(text: &str, part: Range<usize>) -> Option<Assignment> {
     let bytes = text.as_bytes();
-    if &bytes[part.clone()] == b"://" {
-        return command::url_password(bytes, part);
-    }
-    if bytes[part.clone()].eq_ignore_ascii_case(b"@tcp") {
-        return command::data_source_password(bytes, part);
-    }
-    if bytes[part.clone()].eq_ignore_ascii_case(b":thin:") {
-        return command::oracle_password(bytes, part);
-    }
     let name = whole_name(bytes, part)?;
     let cursor = Cursor::new(bytes, name.end);
-    let (syntax, value) = command::credential(bytes, &name)
-        .or_else(|| call::argument(bytes, &name).map(|value| (Syntax::Positional, value)))
-        .or_else(|| record::value(bytes, &name).map(|value| (Syntax::Record, value)))
+    let (syntax, value) = record::value(bytes, &name)
+        .map(|value| (Syntax::Record, value))
+        .or_else(|| call::in_tuple(cursor, &name).map(|value| (Syntax::Equals, value)))
         .or_else(|| value_after(cursor, &name))?;
-    let mut assignment = Assignment { name, value: value.range, syntax, is_quoted: value.is_quoted };
-    let mut credential = Cursor::new(bytes, assignment.value.start);
-    if credential.take_any(&SCHEMES).is_some() {
-        assignment.value = credential.blanks().bare(false)?.range;
-        assignment.syntax = Syntax::Header;
+    unwrapped(text, Assignment::new(name, syntax, value))
+}
+
+/// The words that identify a credential by its position: the names of programs and functions, and parts of URLs.
+pub(crate) fn position_keywords() -> impl Iterator<Item = &'static str> {
+    connection::KEYWORDS.into_iter().chain(command::keywords()).chain(call::keywords())
+}
+
+/// Parses the credential that belongs to one of [`position_keywords`].
+pub(crate) fn find_by_position(text: &str, keyword: Range<usize>) -> Option<Assignment> {
+    let bytes = text.as_bytes();
+    let (syntax, value) = match bytes[keyword.clone()] {
+        [b':' | b'@', ..] => return connection::password(bytes, keyword),
+        [.., b'(' | b'='] => (Syntax::Positional, call::credential(bytes, keyword.clone())?),
+        _ => (Syntax::Command, command::password(bytes, keyword.clone())?),
+    };
+    let before = bytes[..keyword.start].iter().rev().take(MAX_NAME).take_while(|byte| is_name_byte(**byte)).count();
+    let start = if is_name_byte(bytes[keyword.start]) { keyword.start - before } else { keyword.start };
+    unwrapped(text, Assignment::new(start..keyword.end - 1, syntax, value))
+}
+
+/// The last word of a text of one line, such as `value` or `host user:value`.
+pub(crate) fn only_value(text: &str) -> Option<Assignment> {
+    let line = text.trim_end();
+    let start = line.find(' ').map_or(0, |space| space + 1);
+    let value = &line[start..];
+    let is_word = !line.contains('\n') && !value.contains(' ') && !line.trim_end_matches('=').contains('=');
+    let found = Assignment { name: 0..0, value: start..line.len(), syntax: Syntax::File, is_quoted: false };
+    let found = is_word.then(|| found.without_user(text))?;
+    (start == 0 || found.syntax == Syntax::Pair).then_some(Assignment { syntax: Syntax::File, ..found })
+}
+
+/// Removes what surrounds the credential within a value.
+fn unwrapped(text: &str, mut found: Assignment) -> Option<Assignment> {
+    let mut cursor = Cursor::new(text.as_bytes(), found.value.start);
+    if cursor.take_any(&SCHEMES).is_some() {
+        found.value = cursor.blanks().bare(false)?.range;
+        found.syntax = Syntax::Header;
+    } else if cursor.take_any(&ENCODINGS).is_some() {
+        found.value.start = cursor.at;
+    } else if cursor.peek() == Some(b'\\')
+        && let Some(inner) = cursor.quoted().filter(|_| cursor.at == found.value.end)
+    {
+        found.value = inner.range;
     }
-    text.get(assignment.value.clone()).is_some_and(|value| !value.is_empty()).then_some(assignment)
+    text.get(found.value.clone()).is_some_and(|value| !value.is_empty()).then_some(found)
 }
 
 fn whole_name(text: &[u8], part: Range<usize>) -> Option<Range<usize>> {
@@ -123,7 +190,7 @@ fn whole_name(text: &[u8], part: Range<usize>) -> Option<Range<usize>> {
 
 /// Parses what follows a name.
 fn value_after(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
-    let is_name_quoted = cursor.closing_quote();
+    let is_name_quoted = cursor.quote();
     let mut size = cursor;
     if size.take("[") && size.skip(3, |byte| byte.is_ascii_digit()).take("]") {
         cursor = size;
@@ -140,20 +207,30 @@ fn value_after(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, V
         let setting = || is_setting.then(|| cursor.bare(true)).flatten().map(|value| (Syntax::Equals, value));
         return compared.blanks().quoted().map(|value| (Syntax::Comparison, value)).or_else(setting);
     }
-    if cursor.take("::") {
+    if cursor.take_any(&["::", "://"]).is_some() {
         return None;
     }
     if let Some(operator) = cursor.take_any(&OPERATORS) {
         let syntax = if matches!(operator, ":" | "：") { Syntax::Colon } else { Syntax::Equals };
-        return after_type(cursor).filter(|_| operator.ends_with(':')).or_else(|| assigned(cursor, name, syntax));
+        // Markdown's emphasis may include the colon.
+        if cursor.take("** ") {
+            cursor.blanks();
+        }
+        let typed = operator.ends_with(':').then(|| after_type(cursor, name)).flatten();
+        return typed.or_else(|| assigned(cursor, name, syntax));
     }
     if is_closed && cursor.take_any(&["or ", "{"]).is_some() {
         return Some((Syntax::Equals, cursor.blanks().quoted()?));
     }
     if cursor.text[name.start..].starts_with(b"--") && cursor.is_at_line_end() {
         cursor.whitespace().take("- ").then_some(())?;
-        return flag_value(*cursor.blanks());
+        return spaced::flag_value(*cursor.blanks());
     }
+    if is_name_quoted && cursor.take_any(&["\n\n", "\r\n\r\n"]).is_some() {
+        let is_form_field = cursor.text[..name.start].ends_with(b"; name=\"");
+        return is_form_field.then(|| cursor.bare(true)).flatten().map(|value| (Syntax::Record, value));
+    }
+    let before = &cursor.text[..name.start];
     match cursor.next()? {
         b'>' => {
             cursor.whitespace().take("<value>");
@@ -165,32 +242,51 @@ fn value_after(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, V
             Some((Syntax::Equals, cursor.whitespace().quoted()?))
         }
         b'(' | b'{' if !is_name_quoted => Some((Syntax::Call, cursor.whitespace().quoted()?)),
-        b',' if is_name_quoted || cursor.text[..name.start].ends_with(b":") => {
-            cursor.whitespace().take_any(&["with:", "default=", "default:"]);
+        b',' if is_name_quoted || matches!(before.last(), Some(b':' | b'{')) => {
+            cursor.whitespace().take_any(&["with:", "<<"]);
+            Some((Syntax::Argument, cursor.blanks().quoted().or_else(|| call::default_value(cursor))?))
+        }
+        // A constant names the option in `set(OPTION_PASSWORD, "value")`.
+        b',' if cursor.rest().starts_with(b" \"") && !cursor.text[name.clone()].iter().any(u8::is_ascii_lowercase) => {
             Some((Syntax::Argument, cursor.blanks().quoted()?))
+        }
+        // PHP's `serialize` writes the length of each string before it.
+        b';' if is_name_quoted && cursor.take("s:") => {
+            cursor.skip(4, |byte| byte.is_ascii_digit()).take(":");
+            Some((Syntax::Argument, cursor.quoted()?))
+        }
+        // Robot Framework declares a variable as `${NAME}    value`.
+        b'}' if line_before(cursor.text, name.start) == b"${" && cursor.take("  ") => {
+            Some((Syntax::Equals, cursor.blanks().bare(true)?))
         }
         b',' if line_before(cursor.text, name.start).is_empty() => Some((Syntax::Argument, cursor.bare(false)?)),
         b'.' if is_closed => {
+            let is_default = cursor.take_any(&["unwrap_or", "orElse", "getOrElse"]).is_some();
             cursor.skip(30, |byte| is_name_byte(byte) || byte == b' ').take("(");
-            Some((Syntax::Comparison, cursor.quoted()?))
+            cursor.take_any(&["|_| ", "|| ", "() -> "]);
+            Some((if is_default { Syntax::Equals } else { Syntax::Comparison }, cursor.quoted()?))
         }
         _ if is_spaced => {
             cursor.at -= 1;
-            after_type(cursor).or_else(|| after_space(cursor, name))
+            let tagged = || is_name_quoted.then(|| call::default_value(cursor)).flatten();
+            spaced::after_keyword(cursor, name)
+                .or_else(|| after_type(cursor, name))
+                .or_else(|| tagged().map(|value| (Syntax::Argument, value)))
+                .or_else(|| spaced::value(cursor, name))
         }
         _ => None,
     }
 }
 
 /// Parses the rest of a typed declaration, such as `&'static str = "value"`.
-fn after_type(mut cursor: Cursor<'_>) -> Option<(Syntax, Value)> {
-    cursor.blanks().take("&'static");
+fn after_type(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
+    cursor.blanks().take_any(&["&'static", "As "]);
     let start = cursor.at;
     cursor.skip(40, |byte| byte.is_ascii_alphanumeric() || b" \t&[]<>|?_.".contains(&byte));
     let kind = cursor.text[start..cursor.at].trim_ascii();
     let is_type = !kind.is_empty() && (!kind.contains(&b' ') || kind.contains(&b'|')) && cursor.take("=");
     let is_type = is_type && (cursor.text[cursor.at - 2] == b' ' || cursor.peek().is_some_and(|byte| byte <= b' '));
-    is_type.then(|| cursor.whitespace().quoted()).flatten().map(|value| (Syntax::Equals, value))
+    is_type.then(|| assigned(*cursor.whitespace(), name, Syntax::Equals)).flatten().filter(|(_, value)| value.is_quoted)
 }
 
 /// Parses what follows an assignment operator.
@@ -199,7 +295,7 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     let is_statement = matches!(before, b"" | b"-" | b"#" | b"export" | b"ENV" | b"ARG" | b"set");
     // In `"password=" + value`, the quote ends the string that contains the name.
     let is_in_string = |quote: u8| before.iter().filter(|byte| **byte == quote).count() % 2 == 1;
-    let is_name_quoted = Cursor::new(cursor.text, name.end).closing_quote();
+    let is_name_quoted = Cursor::new(cursor.text, name.end).quote();
     if is_empty_variable(cursor, name) {
         return None;
     }
@@ -230,7 +326,7 @@ fn assigned(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> Opti
     call.skip(60, |byte| is_name_byte(byte) || b":!$>".contains(&byte));
     let is_typed_list = call.at > cursor.at && call.take("{");
     if (is_typed_list || call.take_any(&["(", "["]).is_some())
-        && let Some(first) = call.whitespace().quoted()
+        && let Some(first) = call.whitespace().quoted().or_else(|| call::default_value(call))
     {
         // The second argument of `getenv("NAME", "value")` is a default.
         let is_variable =
@@ -265,29 +361,4 @@ fn on_next_line(mut cursor: Cursor<'_>, name: &Range<usize>, syntax: Syntax) -> 
         return Some((Syntax::Record, field?));
     }
     (value.is_quoted || is_scalar(&value)).then_some((syntax, value))
-}
-
-/// Parses the argument after a command-line option, unless it is another option.
-fn flag_value(mut cursor: Cursor<'_>) -> Option<(Syntax, Value)> {
-    let value = cursor.quoted().or_else(|| cursor.bare(false).filter(|value| cursor.text[value.range.start] != b'-'));
-    Some((Syntax::Flag, value?))
-}
-
-/// Parses a value that is separated from its name only by whitespace.
-fn after_space(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<(Syntax, Value)> {
-    if cursor.text[name.start] == b'-' {
-        if cursor.take("\\") {
-            cursor.whitespace();
-        }
-        return flag_value(cursor);
-    }
-    let before = line_before(cursor.text, name.start).trim_ascii();
-    // In SQL, ``KEY `name` (column)`` declares an index.
-    let mut index = cursor;
-    if index.peek() == Some(b'`') && index.quoted().is_some() && index.blanks().take("(") {
-        return None;
-    }
-    let is_directive = matches!(before, b"" | b"ENV" | b"set" | b"setx" | b"\\set" | b"setenv" | b"SetEnv");
-    let bare = |mut cursor: Cursor<'_>| cursor.bare(true).filter(|value| value.is_alone_on_line(cursor.text));
-    Some((Syntax::Space, cursor.quoted().or_else(|| is_directive.then(|| bare(cursor)).flatten())?))
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The minimum model scores, in percent, for medium and high confidence.
-const MEDIUM_SCORE: u8 = 60;
+pub(crate) const MEDIUM_SCORE: u8 = 60;
 const HIGH_SCORE: u8 = 90;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]

@@ -10,7 +10,8 @@ pub(crate) use overlap::add_decoded;
 
 use crate::confidence::{Evidence, Reason};
 use crate::keywords::{Keyword, Keywords};
-use crate::rules::{Candidate, FileContext, Line, Pattern, Rule, Rules};
+use crate::model::Kind;
+use crate::rules::{Assigned, Candidate, FileContext, Line, Pattern, Rule, Rules};
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
@@ -29,6 +30,8 @@ pub struct Engine {
     rules_of: Vec<Vec<usize>>,
     /// Rules without keywords, which search all text.
     always: Vec<usize>,
+    /// The rules that use the model. A file's name alone can make them apply.
+    scored: Vec<(usize, Kind)>,
     obey_marks: bool,
     /// Identifies the engine that a [`Scratch`] belongs to. Never 0.
     id: u64,
@@ -70,6 +73,7 @@ impl Engine {
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
         let mut words: Vec<(&str, Vec<usize>)> = Vec::new();
         let mut always = Vec::new();
+        let mut scored = Vec::new();
         let mut by_word = std::collections::BTreeMap::<&str, Vec<usize>>::new();
         for (number, rule) in rules.as_slice().iter().enumerate() {
             if rule.silent || rule.is_path_only() {
@@ -77,6 +81,9 @@ impl Engine {
             }
             if rule.keywords.is_empty() {
                 always.push(number);
+            }
+            if let Some(Assigned::Scored { kind, .. }) = rule.assigned {
+                scored.push((number, kind));
             }
             for keyword in &rule.keywords {
                 by_word.entry(keyword).or_default().push(number);
@@ -86,7 +93,7 @@ impl Engine {
         let all: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
         let keywords = (!all.is_empty()).then(|| Keywords::new(&all)).transpose()?;
         let rules_of = words.into_iter().map(|(_, rules)| rules).collect();
-        Ok(Self { keywords, rules_of, always, obey_marks, rules, id: NEXT_ID.fetch_add(1, Ordering::Relaxed) })
+        Ok(Self { keywords, rules_of, always, scored, obey_marks, rules, id: NEXT_ID.fetch_add(1, Ordering::Relaxed) })
     }
 
     pub fn rules(&self) -> &Rules {
@@ -163,8 +170,9 @@ impl Scanner<'_> {
 
     /// All secrets that start in this chunk, excluding the overlap with its neighbours, sorted by position.
     pub fn scan(&mut self, place: FileContext<'_>, part: &Part<'_>) -> Vec<Hit> {
-        let place = Some(place);
         self.find_spans(part.text.as_bytes());
+        self.add_file_spans(place.path, part.text);
+        let place = Some(place);
         let mut lines = Lines::default();
         let mut hits = Vec::new();
         let mut touched = std::mem::take(&mut self.scratch.touched);
@@ -205,6 +213,16 @@ impl Scanner<'_> {
     /// Records the ranges that each rule must search.
     fn find_spans(&mut self, text: &[u8]) {
         self.find_spans_with(text, |keywords, found| keywords.each(text, found));
+    }
+
+    /// Records an empty span for each rule that applies to the file as a whole.
+    fn add_file_spans(&mut self, path: &str, text: &str) {
+        for (rule, _) in self.engine.scored.iter().filter(|(_, kind)| kind.applies_to_file(path, text)) {
+            if self.scratch.spans[*rule].is_empty() {
+                self.scratch.touched.push(*rule);
+            }
+            self.scratch.spans[*rule].push(Span { start: 0, end: 0 });
+        }
     }
 
     /// `search` reports the keywords in the text.

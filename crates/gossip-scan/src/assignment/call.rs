@@ -1,49 +1,77 @@
 //! Credentials in source code that are not a string next to a name: positional arguments and arrays of bytes.
 
-use super::cursor::{Cursor, Value, is_name_byte};
+use super::cursor::{Cursor, Value, is_name_byte, line_before};
 use std::ops::{Range, RangeInclusive};
 
-/// The end of a function's name, and the number of arguments before the credential.
-const FUNCTIONS: [(&str, usize); 15] = [
-    ("login", 1),
-    ("auth", 1),
-    ("authenticate", 1),
-    ("credential", 1),
-    ("credentials", 1),
-    ("getconnection", 2),
-    ("mysql_connect", 2),
-    ("mysqli_connect", 2),
-    ("mysqli", 2),
-    ("pdo", 2),
-    ("mysqldb.connect", 2),
-    ("jwt.sign", 1),
-    ("jwt.verify", 1),
-    ("jwt.encode", 1),
-    ("jwt.decode", 1),
+/// The end of a function's name, and the indexes of the arguments that may be its credential, in order of preference.
+const FUNCTIONS: &[(&[&str], &[usize])] = &[
+    (&["fernet(", "cookieparser(", "hmac.new(", "unsafeplaintext(", "btoa("], &[0]),
+    (&["login(", "authenticate(", "authentication(", "credential(", ".basic(", "auth=", "auth ="], &[1]),
+    (&["jwt.sign(", "jwt.verify(", "jwt.encode(", "jwt.decode(", "createhmac(", "_bind_s(", "wifi.begin("], &[1]),
+    (&["getconnection(", "connect(", "mysqli(", "pdo(", "sequelize(", "hash_hmac(", "ldap_bind("], &[2]),
+    (&["create_user(", "create_superuser("], &[2]),
+    (&["auth("], &[1, 0]),
+    (&["credentials("], &[3, 1]),
 ];
+/// Java's APIs take a password as an array of characters.
+const CONVERSION: &str = "\".tochararray(";
 const MAX_ARGUMENT: usize = 200;
 /// The sizes of keys, in bytes.
 const KEY_SIZES: RangeInclusive<usize> = 16..=64;
 const MAX_ARRAY: usize = 1000;
 
-/// Parses the credential in `login("user", "value")` or `auth=("user", "value")`.
-pub(super) fn argument(text: &[u8], name: &Range<usize>) -> Option<Value> {
-    let mut cursor = Cursor::new(text, name.end);
-    if cursor.blanks().take("=") {
-        cursor.blanks();
+pub(super) fn keywords() -> impl Iterator<Item = &'static str> {
+    FUNCTIONS.iter().flat_map(|(functions, _)| *functions).copied().chain([CONVERSION])
+}
+
+/// Parses the credential at one of [`keywords`], as in `login("user", "value")` or `auth=("user", "value")`.
+pub(super) fn credential(text: &[u8], keyword: Range<usize>) -> Option<Value> {
+    let is_keyword = |function: &&str| text[keyword.clone()].eq_ignore_ascii_case(function.as_bytes());
+    if is_keyword(&CONVERSION) {
+        let length = line_before(text, keyword.start).iter().rev().position(|byte| *byte == b'"')?;
+        return Some(Value { range: keyword.start - length..keyword.start, is_quoted: true });
     }
-    cursor.take("(").then_some(())?;
-    let is_called = |end: &str| name.len() >= end.len() && Cursor::new(text, name.end - end.len()).take(end);
-    let (_, position) = FUNCTIONS.iter().find(|(end, _)| is_called(end))?;
-    let mut first = cursor;
-    let token =
-        first.whitespace().quoted().filter(|first| !text[first.range.clone()].iter().any(|byte| b"@:".contains(byte)));
-    for _ in 0..*position {
+    let (_, indexes) = FUNCTIONS.iter().find(|(functions, _)| functions.iter().any(is_keyword))?;
+    let mut cursor = Cursor::new(text, keyword.end);
+    if text[keyword.end - 1] == b'=' {
+        cursor.blanks().take("(").then_some(())?;
+    }
+    // Go's `PlainAuth` has an identity before the user name, which is usually empty.
+    cursor.take("\"\",");
+    let (index, value) = indexes.iter().find_map(|index| Some((*index, literal_at(cursor, *index)?)))?;
+    // In `auth("token", "type")`, the credential is the first argument, which is much longer.
+    let is_token = |first: &Value| {
+        first.range.len() > 2 * value.range.len() && !text[first.range.clone()].iter().any(|byte| b"@:=".contains(byte))
+    };
+    Some(literal_at(cursor, 0).filter(|first| index == 1 && is_token(first)).unwrap_or(value))
+}
+
+/// The item with this index in a comma-separated list, if it is a string.
+fn literal_at(mut cursor: Cursor<'_>, index: usize) -> Option<Value> {
+    for _ in 0..index {
         skip_argument(&mut cursor)?;
     }
-    let value = cursor.whitespace().quoted()?;
-    // In `auth("token", "type")`, the credential is the first argument, which is much longer.
-    (*position > 1 || token.is_none_or(|token| token.range.len() <= 2 * value.range.len())).then_some(value)
+    cursor.whitespace().quoted()
+}
+
+/// Parses `user, password = "name", "value"`, from the end of one of the names.
+pub(super) fn in_tuple(mut cursor: Cursor<'_>, name: &Range<usize>) -> Option<Value> {
+    let is_list_byte = |byte: u8| is_name_byte(byte) || b", $".contains(&byte);
+    let is_in_list = cursor.peek() == Some(b',') || cursor.text[..name.start].ends_with(b", ");
+    is_in_list.then(|| cursor.skip(MAX_ARGUMENT, is_list_byte).take_any(&["= ", ":= "])).flatten()?;
+    let before = line_before(cursor.text, name.start).trim_ascii_start();
+    before.iter().all(|byte| is_list_byte(*byte)).then_some(())?;
+    cursor.blanks().take("(");
+    literal_at(cursor, before.iter().filter(|byte| **byte == b',').count())
+}
+
+/// Parses `default="value"` in the remaining arguments of a call, or in the tag of a Go field.
+pub(super) fn default_value(mut cursor: Cursor<'_>) -> Option<Value> {
+    let rest = cursor.rest();
+    let end = rest.iter().take(MAX_ARGUMENT).take_while(|byte| !b")}]\n".contains(byte)).count();
+    cursor.at += memchr::memmem::find(&rest[..end], b"efault")? + "efault".len();
+    cursor.take_any(&["Value", "_value"]);
+    cursor.field_value(false).filter(|value| value.is_quoted)
 }
 
 /// Consumes an argument and the comma after it.
@@ -52,7 +80,7 @@ fn skip_argument(cursor: &mut Cursor<'_>) -> Option<()> {
     let mut depth = 0usize;
     while cursor.at < limit {
         if matches!(cursor.peek()?, b'"' | b'\'' | b'`') {
-            cursor.quoted()?;
+            cursor.quoted().map(drop).or_else(|| cursor.take_any(&["\"\"", "''"]).map(drop))?;
             continue;
         }
         match cursor.next()? {

@@ -1,104 +1,111 @@
-//! Credentials that are identified by their position: in URLs, headers, SQL statements and command lines.
+//! Passwords in command lines that are identified by the program, and not by a name.
 
 use super::cursor::{Cursor, Value, is_name_byte, line_before};
-use super::{Assignment, Syntax};
 use std::ops::Range;
 
 /// How far an option may be from the name of its program.
 const MAX_COMMAND: usize = 300;
-/// Programs, and the option that takes their password.
-const PASSWORD_FLAGS: [(&[&str], &str); 5] = [
-    (&["sshpass"], " -p"),
-    (&["login"], " -p "),
-    (&["redis-cli"], " -a "),
-    (&["sqlcmd"], " -P"),
-    (&["ldapsearch", "ldapadd", "ldapmodify"], " -w "),
+const MAX_WORDS: usize = 12;
+
+/// Where a program takes its password.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    /// After one of these options.
+    Option(&'static [&'static str]),
+    /// After one of these options, a user name and the separator.
+    AfterUser(&'static [&'static str], u8),
+    /// In the argument with this index, not counting options.
+    Argument(usize),
+    /// In the last argument that is not an option, if the command has this option.
+    LastArgument(&'static str),
+    /// In the first argument, as `user/password@database`.
+    Logon,
+    /// On standard input, after a user name if there is a separator.
+    Input(Option<u8>),
+}
+
+/// The start of a command, and where its password is. The name of the program may continue, as in `mysqldump`.
+const PROGRAMS: &[(&[&str], Place)] = &[
+    // A word after `-p ` is the database name. The second form is a JSON array, as in a container's health check.
+    (&["mysql", "mariadb"], Place::Option(&[" -p", "\"-p"])),
+    (&["sshpass", "login ", "cqlsh", "psexec"], Place::Option(&[" -p ", " -p"])),
+    (&["mongo ", "mongosh", "mongodump", "mongorestore", "mongoexport", "mongoimport"], Place::Option(&[" -p "])),
+    (&["7z ", "7za ", "unrar "], Place::Option(&[" -p"])),
+    (&["sqlcmd", "bcp ", "mosquitto_", "ipmitool", "zip "], Place::Option(&[" -P ", " -P"])),
+    (&["redis-cli", "valkey-cli"], Place::Option(&[" -a "])),
+    (&["ldapsearch", "ldapadd", "ldapmodify", "ldapdelete", "ldapwhoami"], Place::Option(&[" -w "])),
+    (&["signtool", "xfreerdp"], Place::Option(&[" /p ", " /p:"])),
+    (&["curl "], Place::AfterUser(&[" -u ", " --user ", " --user=", " --proxy-user ", " -u"], b':')),
+    (&["smbclient", "rpcclient"], Place::AfterUser(&[" -U ", " --user="], b'%')),
+    (&["lftp "], Place::AfterUser(&[" -u "], b',')),
+    (&["convertto-securestring ", "wandb login ", "snmp-server community "], Place::Argument(0)),
+    (&["net user ", "ctl add_user ", "ctl change_password "], Place::Argument(1)),
+    (&["mc alias set ", "mc config host add "], Place::Argument(3)),
+    (&["htpasswd "], Place::LastArgument("b")),
+    (&["net use "], Place::LastArgument("user:")),
+    (&["sqlplus ", "expdp ", "impdp "], Place::Logon),
+    (&["chpasswd"], Place::Input(Some(b':'))),
+    (&["--password-stdin", "sudo -s", "passwd --stdin", "kinit "], Place::Input(None)),
 ];
 
-/// Parses `user:password@` after the `://` of a URL.
-pub(super) fn url_password(text: &[u8], separator: Range<usize>) -> Option<Assignment> {
-    let is_userinfo = |byte: u8| byte > b' ' && !b"/\"'`<>\\".contains(&byte);
-    let mut cursor = Cursor::new(text, separator.end);
-    if !cursor.skip(100, |byte| is_userinfo(byte) && byte != b':').take(":") {
-        return None;
-    }
-    let start = cursor.at;
-    let end = start + memchr::memrchr(b'@', &text[start..cursor.skip(400, is_userinfo).at])?;
-    let scheme = text[..separator.start].iter().rev().take(20).take_while(|byte| byte.is_ascii_alphanumeric()).count();
-    let name = separator.start - scheme..separator.end;
-    (end > start).then_some(Assignment { name, value: start..end, syntax: Syntax::Url, is_quoted: false })
+pub(super) fn keywords() -> impl Iterator<Item = &'static str> {
+    PROGRAMS.iter().flat_map(|(programs, _)| *programs).copied()
 }
 
-/// Parses `user:password` before the `@tcp` of a data source name of Go's MySQL driver.
-pub(super) fn data_source_password(text: &[u8], protocol: Range<usize>) -> Option<Assignment> {
-    let word = line_before(text, protocol.start).rsplit(|byte| *byte <= b' ' || b"\"'`".contains(byte)).next()?;
-    let after_scheme = memchr::memmem::find(word, b"://").map_or(word, |at| &word[at + 3..]);
-    let length = after_scheme.len() - memchr::memchr(b':', after_scheme)? - 1;
-    let value = protocol.start - length..protocol.start;
-    (length > 0).then_some(Assignment { name: protocol, value, syntax: Syntax::Url, is_quoted: false })
-}
-
-/// Parses `user/password@` after the `:thin:` of Oracle's JDBC URL.
-pub(super) fn oracle_password(text: &[u8], driver: Range<usize>) -> Option<Assignment> {
-    let mut cursor = Cursor::new(text, driver.end);
-    let start = cursor.skip(100, is_name_byte).take("/").then_some(cursor.at)?;
-    let end = cursor.skip(200, |byte| byte > b' ' && byte != b'@').at;
-    (end > start && cursor.take("@")).then_some(Assignment {
-        name: driver,
-        value: start..end,
-        syntax: Syntax::Url,
-        is_quoted: false,
-    })
-}
-
-/// Parses the credential that belongs to a keyword or to the name of a program.
-pub(super) fn credential(text: &[u8], name: &Range<usize>) -> Option<(Syntax, Value)> {
-    let word = &text[name.clone()];
-    let is = |words: &[&str]| words.iter().any(|other| word.eq_ignore_ascii_case(other.as_bytes()));
-    if is(&["chpasswd", "--password-stdin"]) {
-        let mut value = piped(text, name.start)?;
-        if is(&["chpasswd"]) {
-            value.range.start += memchr::memchr(b':', &text[value.range.clone()])? + 1;
+/// Parses the password of the command that starts with one of [`keywords`].
+pub(super) fn password(text: &[u8], keyword: Range<usize>) -> Option<Value> {
+    let is_keyword = |program: &&str| text[keyword.clone()].eq_ignore_ascii_case(program.as_bytes());
+    let (_, place) = PROGRAMS.iter().find(|(programs, _)| programs.iter().any(is_keyword))?;
+    let mut cursor = Cursor::new(text, keyword.start + text[keyword.clone()].trim_ascii_end().len());
+    cursor.skip(20, is_name_byte);
+    let has_arguments = cursor.peek() == Some(b' ') || cursor.rest().starts_with(b"\",");
+    match *place {
+        Place::Input(None) => piped(text, keyword.start),
+        Place::Input(Some(separator)) => piped(text, keyword.start)?.after(text, separator),
+        _ if !has_arguments => None,
+        Place::Option(options) => option(cursor, options)?.word(),
+        Place::AfterUser(options, separator) => option(cursor, options)?.blanks().word()?.after(text, separator),
+        Place::Argument(index) => words(cursor).filter(|word| !is_option(text, word)).nth(index),
+        Place::LastArgument(letters) => {
+            let has_letters = |word: &Value| memchr::memmem::find(&text[word.range.clone()], letters.as_bytes());
+            words(cursor).find(|word| is_option(text, word) && has_letters(word).is_some())?;
+            words(cursor).filter(|word| !is_option(text, word)).skip(1).last()
         }
-        return Some((Syntax::Command, value));
-    }
-    let mut cursor = Cursor::new(text, name.end);
-    if is(&["mysql", "mysqldump", "mysqladmin"]) && cursor.take("\",") {
-        // The arguments are a JSON array, as in a container's health check.
-        return Some((Syntax::Command, option(cursor, &["\"-p"])?.bare(false)?));
-    }
-    if !cursor.take(" ") {
-        return None;
-    }
-    cursor.blanks();
-    if is(&["bearer", "basic"]) {
-        Some((Syntax::Header, cursor.bare(false)?))
-    } else if is(&["identified"]) {
-        if cursor.take("with ") {
-            cursor.skip(40, |byte| byte > b' ').blanks();
+        Place::Logon => {
+            let mut value = words(cursor).find(|word| !is_option(text, word))?.after(text, b'/')?;
+            let database = memchr::memrchr(b'@', &text[value.range.clone()]);
+            value.range.end = database.map_or(value.range.end, |at| value.range.start + at);
+            Some(value)
         }
-        cursor.take("by ").then_some(())?;
-        Some((Syntax::Sql, cursor.blanks().quoted().or_else(|| cursor.bare(false))?))
-    } else if is(&["mysql", "mysqldump", "mysqladmin"]) {
-        // A word after a space is the database name, not the password.
-        argument(option(Cursor::new(text, name.end), &[" -p"])?)
-    } else if let Some((_, flag)) = PASSWORD_FLAGS.iter().find(|(programs, _)| is(programs)) {
-        argument(*option(Cursor::new(text, name.end), &[flag])?.blanks())
-    } else if is(&["ConvertTo-SecureString"]) {
-        while cursor.take_any(&["-String ", "-AsPlainText ", "-Force "]).is_some() {}
-        Some((Syntax::Command, cursor.quoted()?))
-    } else if is(&["curl"]) {
-        let mut option = option(Cursor::new(text, name.end), &[" -u ", " --user "])?;
-        option.blanks().closing_quote();
-        option.skip(100, |byte| byte > b' ' && byte != b':').take(":").then_some(())?;
-        Some((Syntax::Command, option.bare(false)?))
-    } else {
-        None
     }
 }
 
-fn argument(mut cursor: Cursor<'_>) -> Option<(Syntax, Value)> {
-    Some((Syntax::Command, cursor.quoted().or_else(|| cursor.bare(false))?))
+/// The value in `NAME --value text`, as in the commands that store a secret.
+pub(super) fn stored_value(cursor: Cursor<'_>) -> Option<Value> {
+    let mut value = option(cursor, &[" --value", " --body", " --secret-string"])?;
+    value.take_any(&[" ", "="])?;
+    value.blanks().word()
+}
+
+fn is_option(text: &[u8], word: &Value) -> bool {
+    !word.is_quoted && matches!(text[word.range.start], b'-' | b'/')
+}
+
+/// The remaining words of a command.
+fn words(mut cursor: Cursor<'_>) -> impl Iterator<Item = Value> {
+    let next = move || {
+        cursor.take(" ").then_some(())?;
+        if cursor.blanks().take_any(&["\\\n", "\\\r\n"]).is_some() {
+            cursor.blanks();
+        }
+        cursor.peek().filter(|byte| !b"|;&<>#".contains(byte))?;
+        cursor.quoted().or_else(|| {
+            let start = cursor.at;
+            cursor.skip(MAX_COMMAND, |byte| byte > b' ' && !b"\"'`;".contains(&byte));
+            (cursor.at > start).then_some(Value { range: start..cursor.at, is_quoted: false })
+        })
+    };
+    std::iter::from_fn(next).take(MAX_WORDS)
 }
 
 /// Parses `echo value |` before the command that contains a position.
@@ -106,15 +113,18 @@ fn piped(text: &[u8], at: usize) -> Option<Value> {
     let before = line_before(text, at);
     let mut cursor = Cursor::new(&text[..at], at - before.len() + memchr::memmem::rfind(before, b"echo ")?);
     cursor.take_any(&["echo -n ", "echo "]);
-    let value = cursor.blanks().quoted().or_else(|| cursor.bare(false))?;
+    let value = cursor.blanks().word()?;
     cursor.blanks().take("|").then_some(value)
 }
 
 /// The position after the first of `options` in the current command.
 fn option<'a>(mut cursor: Cursor<'a>, options: &[&str]) -> Option<Cursor<'a>> {
     for _ in 0..MAX_COMMAND {
-        if let Some(option) = options.iter().find(|option| cursor.rest().starts_with(option.as_bytes())) {
-            return Some(Cursor::new(cursor.text, cursor.at + option.len()));
+        if matches!(cursor.peek()?, b' ' | b'"')
+            && let Some(option) = options.iter().find(|option| cursor.rest().starts_with(option.as_bytes()))
+        {
+            let mut after = Cursor::new(cursor.text, cursor.at + option.len());
+            return Some(if option.ends_with(' ') { *after.blanks() } else { after });
         }
         if cursor.take_any(&["\\\n", "\\\r\n"]).is_none() {
             cursor.next().filter(|byte| !b"\n|;".contains(byte))?;

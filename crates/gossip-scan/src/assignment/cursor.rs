@@ -7,6 +7,8 @@ const MAX_VALUE: usize = 4 << 10;
 const MAX_BLANKS: usize = 200;
 /// How much of a line before a position is considered.
 const MAX_LINE: usize = 200;
+/// Quotes in HTML and XML.
+const QUOTE_ENTITIES: [&str; 3] = ["&quot;", "&#34;", "&#39;"];
 
 /// A literal, without its quotes.
 #[derive(Clone, Debug)]
@@ -21,6 +23,12 @@ impl Value {
         let mut rest = Cursor::new(text, self.range.end);
         rest.take(";");
         rest.blanks().is_at_line_end() || rest.take("#")
+    }
+
+    /// The part after the first separator, as in `user:password`.
+    pub(super) fn after(mut self, text: &[u8], separator: u8) -> Option<Self> {
+        self.range.start += memchr::memchr(separator, &text[self.range.clone()])? + 1;
+        Some(self)
     }
 }
 
@@ -58,20 +66,20 @@ impl<'a> Cursor<'a> {
     }
 
     /// Consumes `expected`, ignoring case, if it is next.
+    #[inline]
     pub(super) fn take(&mut self, expected: &str) -> bool {
+        let next = self.rest().get(..expected.len());
         let is_next =
-            self.rest().get(..expected.len()).is_some_and(|next| next.eq_ignore_ascii_case(expected.as_bytes()));
+            next.is_some_and(|next| next.iter().zip(expected.as_bytes()).all(|(a, b)| a.eq_ignore_ascii_case(b)));
         if is_next {
             self.at += expected.len();
         }
         is_next
     }
 
+    #[inline]
     pub(super) fn take_any(&mut self, choices: &[&'static str]) -> Option<&'static str> {
-        let next = self.peek()?;
-        let may_be_next =
-            |choice: &str| choice.as_bytes().first().is_some_and(|first| first.eq_ignore_ascii_case(&next));
-        choices.iter().copied().find(|choice| may_be_next(choice) && self.take(choice))
+        choices.iter().copied().find(|choice| self.take(choice))
     }
 
     pub(super) fn skip(&mut self, limit: usize, is_skipped: impl Fn(u8) -> bool) -> &mut Self {
@@ -101,13 +109,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// Consumes a quote, which may be escaped.
-    pub(super) fn closing_quote(&mut self) -> bool {
+    pub(super) fn quote(&mut self) -> bool {
         let mut ahead = *self;
         let is_quote = matches!(ahead.skip(7, |byte| byte == b'\\').next(), Some(b'"' | b'\'' | b'`'));
         if is_quote {
             *self = ahead;
         }
-        is_quote
+        is_quote || self.take_any(&QUOTE_ENTITIES).is_some()
     }
 
     /// Consumes a string literal on one line. Its quotes may be escaped, as in JSON inside JSON.
@@ -118,7 +126,8 @@ impl<'a> Cursor<'a> {
             ahead.take("#");
         }
         let opening = ahead.at;
-        let quote = ahead.skip(7, |byte| byte == b'\\').next().filter(|byte| b"\"'`".contains(byte))?;
+        ahead.quote().then_some(())?;
+        let quote = self.text[ahead.at - 1];
         if ahead.rest().starts_with(&[quote, quote]) {
             ahead.at += 2;
         }
@@ -157,6 +166,11 @@ impl<'a> Cursor<'a> {
         (self.at > start && !is_unclosed).then_some(Value { range: start..self.at, is_quoted: false })
     }
 
+    /// Consumes an argument of a command.
+    pub(super) fn word(&mut self) -> Option<Value> {
+        self.quoted().or_else(|| self.bare(false))
+    }
+
     /// Whether the separator at the cursor ends the line, or precedes `name=`.
     fn is_before_field(&self) -> bool {
         let mut ahead = Self::new(self.text, self.at + 1);
@@ -176,7 +190,7 @@ impl<'a> Cursor<'a> {
 
     /// Consumes `: value` or `= value` after the name of a field.
     pub(super) fn field_value(&mut self, is_statement: bool) -> Option<Value> {
-        self.closing_quote();
+        self.quote();
         self.blanks().take_any(&["=>", "=", ":"])?;
         self.blanks().quoted().or_else(|| self.bare(is_statement))
     }

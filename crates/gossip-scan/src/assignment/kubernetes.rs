@@ -26,9 +26,9 @@ pub(crate) fn secret_values(text: &str, kind: Range<usize>) -> Vec<Assignment> {
     let mut found = Vec::new();
     for key in keys {
         let mut cursor = Cursor::new(text, key);
-        cursor.closing_quote();
+        cursor.quote();
         if cursor.take_any(&["data", "stringData"]).is_some() {
-            cursor.closing_quote();
+            cursor.quote();
             if cursor.blanks().take(":") {
                 entries(cursor, line_before(text, key).len(), &mut found);
             }
@@ -71,7 +71,7 @@ fn entries(mut cursor: Cursor<'_>, column: usize, found: &mut Vec<Assignment>) {
         }
         // Lines that are indented further continue a value.
         if is_flow || (!is_comment && *entry_column.get_or_insert(indentation) == indentation) {
-            cursor.closing_quote();
+            cursor.quote();
             let name = cursor.at..cursor.skip(253, is_name_byte).at;
             if let Some(value) = cursor.field_value(!is_flow) {
                 found.push(Assignment { name, value: value.range, syntax: Syntax::Colon, is_quoted: value.is_quoted });

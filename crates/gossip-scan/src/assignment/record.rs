@@ -11,7 +11,7 @@ const MAX_DISTANCE: usize = 600;
 /// The value of the record whose name field contains `name`.
 pub(super) fn value(text: &[u8], name: &Range<usize>) -> Option<Value> {
     let mut after = Cursor::new(text, name.end);
-    let is_quoted = after.closing_quote();
+    let is_quoted = after.quote();
     if after.take("</") {
         return next_element(after);
     }
@@ -50,7 +50,7 @@ fn next_element(mut cursor: Cursor<'_>) -> Option<Value> {
 /// Parses one of [`VALUE_FIELDS`] at a position.
 fn value_field(text: &[u8], at: usize, is_statement: bool) -> Option<Value> {
     let mut cursor = Cursor::new(text, at);
-    cursor.closing_quote();
+    cursor.quote();
     cursor.take_any(&VALUE_FIELDS)?;
     cursor.field_value(is_statement)
 }

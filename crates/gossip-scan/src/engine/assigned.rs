@@ -36,15 +36,11 @@ pub(super) fn matches(rule: &Rule, path: &str, text: &str, spans: &[Span]) -> Ve
                 }
             }
         }
-        Some(Assigned::Scored { min_score }) => {
-            let mut candidates: Vec<_> =
-                spans.iter().filter_map(|span| model::candidate(path, text, span.range())).collect();
-            candidates.dedup();
-            for found in candidates {
-                let score = model::score(path, text, &found);
-                if score >= *min_score {
+        Some(Assigned::Scored { kind, min_score }) => {
+            for found in kind.candidates(path, text, spans.iter().map(Span::range)) {
+                if let Some(score) = model::score(path, text, &found, *min_score) {
                     let secret = Span::from(found.value.clone());
-                    matches.push(Match::assigned(&found, found.name.start, secret, Evidence::of_score(score)));
+                    matches.push(Match::assigned(&found, found.extent().start, secret, Evidence::of_score(score)));
                 }
             }
         }

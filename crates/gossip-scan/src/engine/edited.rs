@@ -2,6 +2,7 @@
 
 use super::{Lines, Scanner};
 use crate::edits::Edited;
+use crate::model;
 use crate::rules::{Assigned, FileContext};
 use crate::text::Part;
 use regex_automata::Span;
@@ -24,13 +25,16 @@ impl Scanner<'_> {
             ranges.get(next).is_some_and(|range| range.start <= span.end + NAME_CONTEXT)
         };
         self.find_spans_with(part.text.as_bytes(), |keywords, found| keywords.each_in_version(edited, ids, found));
+        self.add_file_spans(place.path, part.text);
+        // A row can be any distance from the start of its table.
+        let is_table = |span: &Span| span.is_empty() || part.text.get(span.range()).is_some_and(model::starts_table);
         let mut lines = Lines::default();
         let mut hits = Vec::new();
         while let Some(number) = self.scratch.touched.pop() {
             let rule = &self.engine.rules.as_slice()[number];
             let mut spans = std::mem::take(&mut self.scratch.spans[number]);
             if rule.required.is_empty() && !matches!(rule.assigned, Some(Assigned::KubernetesSecret { .. })) {
-                spans.retain(is_near);
+                spans.retain(|span| is_near(span) || is_table(span));
             }
             if hits.is_empty() && !spans.is_empty() {
                 self.search(number, Some(place), &part, &spans, &mut lines, &mut hits);

@@ -1,14 +1,21 @@
 //! The inputs of the model. Changing one requires retraining.
 
+use super::candidate::file_name;
 use super::vocabulary::{self, Vocabulary, has_extension, normalize};
+use super::words::{self, class, count_triples};
 use crate::assignment::{self, Assignment, Syntax};
+use base64::Engine as _;
 use std::borrow::Cow;
-use std::sync::LazyLock;
+use std::ops::Range;
 
 /// How much text on each side of an assignment is its context.
 const CONTEXT: usize = 120;
+/// The same for signs of test vectors, which are often several long lines away.
+const WIDE_CONTEXT: usize = 500;
+/// How much of a value is searched for words.
+const MAX_WORDS: usize = 48;
 
-const SYNTAXES: [(&str, Syntax); 16] = [
+const SYNTAXES: [(&str, Syntax); 20] = [
     ("equals", Syntax::Equals),
     ("colon", Syntax::Colon),
     ("comparison", Syntax::Comparison),
@@ -25,20 +32,11 @@ const SYNTAXES: [(&str, Syntax); 16] = [
     ("header", Syntax::Header),
     ("url", Syntax::Url),
     ("sql", Syntax::Sql),
+    ("pair", Syntax::Pair),
+    ("prose", Syntax::Prose),
+    ("table", Syntax::Table),
+    ("file", Syntax::File),
 ];
-
-/// For each sequence of three letters, whether it is common in English and in identifiers.
-static COMMON_TRIPLES: LazyLock<Vec<bool>> = LazyLock::new(|| {
-    let mut common = vec![false; 26 * 26 * 26];
-    for triple in include_str!("../../model/triples.txt").split_ascii_whitespace() {
-        common[triple_index(triple.as_bytes())] = true;
-    }
-    common
-});
-
-fn triple_index(letters: &[u8]) -> usize {
-    letters.iter().fold(0, |index, letter| index * 26 + usize::from(letter.to_ascii_lowercase() - b'a'))
-}
 
 /// The numbers that describe a candidate.
 #[derive(Debug)]
@@ -60,15 +58,16 @@ impl Features {
     }
 
     fn compute(path: &str, text: &str, candidate: &Assignment, names: Option<Vec<&'static str>>) -> Self {
-        let mut this = Self { values: Vec::with_capacity(192), names };
+        let mut this = Self { values: Vec::with_capacity(256), names };
         let value = &*literal(text, candidate);
         let value_words = normalize(&value.as_bytes()[..value.len().min(CONTEXT)]);
-        let name = &text.as_bytes()[candidate.name.clone()];
+        let name = if candidate.syntax == Syntax::File { file_name(path) } else { &text[candidate.name.clone()] };
         this.add_statistics(value.as_bytes());
         this.add_shape(value);
         this.words(&vocabulary::VALUE, &value_words);
-        this.add_name(name, &value_words);
-        this.add_context(text.as_bytes(), candidate);
+        this.add_words(value.as_bytes());
+        this.add_name(name.as_bytes(), &value_words);
+        this.add_context(text.as_bytes(), candidate, &value_words);
         for (feature, syntax) in SYNTAXES {
             this.flag(feature, candidate.syntax == syntax);
         }
@@ -197,6 +196,45 @@ impl Features {
         self.number("substituted_letters", gained as f32 / letters.len() as f32);
     }
 
+    fn share(&mut self, name: &'static str, part: usize, whole: usize) {
+        self.number(name, part as f32 / whole.max(1) as f32);
+    }
+
+    fn add_words(&mut self, value: &[u8]) {
+        let value = &value[..value.len().min(MAX_WORDS)];
+        let lower = value.to_ascii_lowercase();
+        let count_letters = |text: &[u8]| text.iter().filter(|byte| byte.is_ascii_alphabetic()).count();
+        let letters = count_letters(&lower);
+        let (fillers, known) = (words::in_fillers(&lower, 2), words::in_words(&lower, 3));
+        let runs = lower.chunk_by(|a, b| a.wrapping_add(1) == *b).map(<[u8]>::len);
+        let in_runs: usize = runs.clone().filter(|length| *length >= 3).sum();
+        let alphanumeric = lower.iter().filter(|byte| byte.is_ascii_alphanumeric()).count();
+        let substituted: Vec<u8> = lower.iter().copied().map(substituted_letter).collect();
+        let repeated = lower
+            .windows(3)
+            .enumerate()
+            .filter(|(at, triple)| lower.windows(3).take(*at).any(|other| other == *triple));
+        self.share("fillers", fillers, letters);
+        self.count("letters_outside_fillers", letters - fillers);
+        self.count("original_characters", alphanumeric.saturating_sub(fillers + in_runs));
+        self.count("substituted_fillers", words::in_fillers(&substituted, 3).saturating_sub(fillers));
+        self.share("known_words", known, letters);
+        self.share("long_known_words", words::in_words(&lower, 4), letters);
+        self.count("letters_outside_words", letters - known);
+        self.count("longest_sequence", runs.max().unwrap_or(0));
+        self.share("sequences", in_runs, lower.len());
+        self.share("repeated_triples", repeated.count(), lower.len());
+        let is_escape = |bytes: &&[u8]| bytes[0] == b'%' && bytes[1..].iter().all(u8::is_ascii_hexdigit);
+        self.count("percent_escapes", lower.windows(3).filter(is_escape).count());
+        let decoded = base64::prelude::BASE64_STANDARD.decode(&value[..value.len() / 4 * 4]).unwrap_or_default();
+        let is_text =
+            decoded.len() >= 6 && decoded.iter().all(|byte| byte.is_ascii_graphic() || byte.is_ascii_whitespace());
+        let decoded = if is_text { decoded.to_ascii_lowercase() } else { Vec::new() };
+        self.flag("encodes_text", is_text);
+        self.flag("encodes_pair", decoded.contains(&b':'));
+        self.share("encodes_fillers", words::in_fillers(&decoded, 2), count_letters(&decoded));
+    }
+
     fn add_name(&mut self, name: &[u8], value_words: &[u8]) {
         let mut words = normalize(name);
         // `password2` is a password too.
@@ -218,14 +256,13 @@ impl Features {
         );
     }
 
-    fn add_context(&mut self, text: &[u8], candidate: &Assignment) {
-        let start = candidate.name.start.min(candidate.value.start);
-        let end = candidate.name.end.max(candidate.value.end);
+    fn add_context(&mut self, text: &[u8], candidate: &Assignment, value_words: &[u8]) {
+        let Range { start, end } = candidate.extent();
         let before = &text[start.saturating_sub(CONTEXT)..start];
         let after = &text[end..text.len().min(end + CONTEXT)];
         let line_before = before.rsplit(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_start();
         let line_after = after.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_end();
-        let between = text.get(candidate.name.end..candidate.value.start).unwrap_or_default();
+        let between = text.get(candidate.name.end.max(start)..candidate.value.start).unwrap_or_default();
         let next = line_after.get(usize::from(candidate.is_quoted)..).unwrap_or_default().trim_ascii_start();
         self.count("line_before", line_before.len());
         self.count("line_after", line_after.len());
@@ -255,7 +292,18 @@ impl Features {
         self.count("near_hex", context.split(|byte| !byte.is_ascii_hexdigit()).filter(is_long_hex).count());
         let value = &text[candidate.value.clone()];
         self.flag("value_in_context", memchr::memmem::find(&context, &value[..value.len().min(16)]).is_some());
-        self.words(&vocabulary::CONTEXT, &normalize(&context));
+        let context_words = normalize(&context);
+        let own_words = value_words.split(|byte| *byte == b'_').take(8);
+        let own_words = own_words.filter(|word| word.len() > 2 && words::in_fillers(word, 3) < word.len());
+        let shared = own_words.clone().filter(|word| memchr::memmem::find(&context_words, word).is_some());
+        self.share("words_in_context", shared.count(), own_words.count());
+        self.words(&vocabulary::CONTEXT, &context_words);
+        let wide =
+            [&text[start.saturating_sub(WIDE_CONTEXT)..start], b" ", &text[end..text.len().min(end + WIDE_CONTEXT)]]
+                .concat();
+        let is_digest = |word: &&[u8]| word.len() >= 24;
+        self.count("wide_hex", wide.split(|byte| !byte.is_ascii_hexdigit()).filter(is_digest).count());
+        self.words(&vocabulary::WIDE_CONTEXT, &normalize(&wide));
         self.words(&vocabulary::LINE, &normalize(&[line_before, b" ", line_after].concat()));
     }
 }
@@ -303,31 +351,4 @@ fn is_password_hash(value: &str) -> bool {
 /// The letter that people replace with a digit or symbol, as in `p@ssw0rd`.
 fn substituted_letter(byte: u8) -> u8 {
     b"4@310$5".iter().position(|other| *other == byte).map_or(byte, |index| b"aaeioss"[index])
-}
-
-/// 0 for lower case, 1 for upper case, 2 for a digit, and 3 for anything else.
-fn class(byte: u8) -> usize {
-    match byte {
-        b'a'..=b'z' => 0,
-        b'A'..=b'Z' => 1,
-        b'0'..=b'9' => 2,
-        _ => 3,
-    }
-}
-
-/// The numbers of common and of rare letter triples. Those that span two words in camel case do not count.
-fn count_triples(text: &[u8]) -> (usize, usize) {
-    let common_triples = &*COMMON_TRIPLES;
-    let is_in_word = |triple: &&[u8]| {
-        triple.iter().all(u8::is_ascii_alphabetic) && !triple.windows(2).any(|pair| class(pair[0]) < class(pair[1]))
-    };
-    let triples = text.windows(3).filter(is_in_word);
-    let common = triples.clone().filter(|triple| common_triples[triple_index(triple)]).count();
-    (common, triples.count() - common)
-}
-
-/// Whether a value without digits is unlikely to consist of words.
-pub(super) fn looks_random(value: &str) -> bool {
-    let (common, rare) = count_triples(value.as_bytes());
-    value.len() >= 8 && (rare * 3 > common || common * 4 < value.len())
 }

@@ -1,20 +1,50 @@
-//! Evaluates the gradient-boosted decision trees of `model/trees.txt`.
+//! Evaluates the gradient-boosted decision trees in `model/`.
 //!
-//! The file's first line lists the features. Each further line is a tree in preorder: `FEATURE:THRESHOLD` is a split whose
+//! A file's first line lists the features. Each further line is a tree in preorder: `FEATURE:THRESHOLD` is a split whose
 //! first subtree takes the values up to the threshold, and a single number is a leaf. The leaves add up to the log-odds.
 //! All numbers are integers, which are quick to parse: thresholds are in 64ths, and leaves in thousandths.
 
 use super::Features;
 use std::sync::LazyLock;
 
-const SOURCE: &str = include_str!("../../model/trees.txt");
+const STRICT_SOURCE: &str = include_str!("../../model/strict.txt");
+const LENIENT_SOURCE: &str = include_str!("../../model/lenient.txt");
 
-/// Most candidates are clearly not secrets. Evaluation stops when the log-odds are below `CUTOFF` (under 1 %) after a multiple of
+/// Most candidates are clearly not secrets. Evaluation stops when the log-odds are below `CUTOFF` (under 2 %) after a multiple of
 /// `STAGE` trees.
-const STAGE: usize = 40;
-const CUTOFF: i32 = -5000;
+const STAGE: usize = 10;
+pub(super) const CUTOFF: i32 = -4000;
 
-static TREES: LazyLock<Vec<Vec<Node>>> = LazyLock::new(|| SOURCE.lines().skip(1).map(parse).collect());
+/// Accepts values that look like real secrets.
+pub(super) static STRICT: LazyLock<Trees> = LazyLock::new(|| Trees::new(STRICT_SOURCE));
+/// Also accepts weak and made-up values that are used as credentials.
+pub(super) static LENIENT: LazyLock<Trees> = LazyLock::new(|| Trees::new(LENIENT_SOURCE));
+
+#[derive(Debug)]
+pub(super) struct Trees(Vec<Vec<Node>>);
+
+impl Trees {
+    fn new(source: &str) -> Self {
+        Self(source.lines().skip(1).map(parse).collect())
+    }
+
+    /// In thousandths.
+    pub(super) fn log_odds(&self, features: &Features) -> i32 {
+        let mut thousandths = 0;
+        for stage in self.0.chunks(STAGE) {
+            thousandths += stage.iter().map(|tree| evaluate(tree, &features.values)).sum::<i32>();
+            if thousandths < CUTOFF {
+                break;
+            }
+        }
+        thousandths
+    }
+}
+
+/// The probability for log-odds in thousandths, rounded down.
+pub(super) fn percent(log_odds: i32) -> u8 {
+    (100.0 / (1.0 + (-f64::from(log_odds) / 1000.0).exp())) as u8
+}
 
 #[derive(Clone, Copy, Debug)]
 enum Node {
@@ -61,25 +91,15 @@ fn evaluate(tree: &[Node], features: &[f32]) -> i32 {
     }
 }
 
-/// The probability in percent, rounded down.
-pub(super) fn score(features: &Features) -> u8 {
-    let mut thousandths = 0;
-    for stage in TREES.chunks(STAGE) {
-        thousandths += stage.iter().map(|tree| evaluate(tree, &features.values)).sum::<i32>();
-        if thousandths < CUTOFF {
-            break;
-        }
-    }
-    (100.0 / (1.0 + (-f64::from(thousandths) / 1000.0).exp())) as u8
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn the_model_was_trained_on_the_current_features() {
-        assert_eq!(SOURCE.lines().next(), Some(Features::names().join(" ").as_str()), "retrain the model");
+        for source in [STRICT_SOURCE, LENIENT_SOURCE] {
+            assert_eq!(source.lines().next(), Some(Features::names().join(" ").as_str()), "retrain the model");
+        }
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
         (
             "name_ends_password",
             "password_$ passwd_$ passphrase_$ pass_phrase_$ pass_word_$ _pass_$ pwd_$ _pw_$ storepass_$ keypass_$ \
-            requirepass_$ erlang_cookie_$ password_prod password_dev password_staging password_confirm",
+            requirepass_$ erlang_cookie_$ passwort_$ kennwort_$ senha_$ contrasena_$ rootpw_$ bindpw_$ userpwd_$ password_prod password_dev password_staging password_confirm",
         ),
         ("name_ends_pass", "pass_$ pwd_$ _pw_$"),
         ("name_password", "password passwd passphrase _pass_ pwd_ _pw_"),
@@ -43,7 +43,7 @@ pub(super) static NAME: LazyLock<Vocabulary> = LazyLock::new(|| {
             "name_for_secret",
             "password_$ passwd_$ passphrase_$ _pass_$ pwd_$ secret_$ secret_key_$ secretkey_$ api_key_$ apikey_$ api_keys_$ \
             api_token_$ access_token_$ auth_token_$ signing_key_$ encryption_key_$ requirepass_$ storepass_$ keypass_$ \
-            erlang_cookie_$",
+            erlang_cookie_$ passwort_$ kennwort_$ senha_$ contrasena_$ rootpw_$ bindpw_$ jwt_key_$",
         ),
         ("name_only_key", "^_key_$ ^_keys_$"),
         ("name_only_keyword", "^_password_$ ^_token_$ ^_secret_$ ^_auth_$ ^_pass_$"),
@@ -95,7 +95,9 @@ pub(super) static VALUE: LazyLock<Vocabulary> = LazyLock::new(|| {
         ("value_only_password", "^_password_$ ^_pass_$ ^_passwd_$"),
         ("value_secret", "secret"),
         ("value_only_secret", "^_secret_$"),
-        ("value_only_test", "^_test_$ ^_testing_$ ^_admin_$ ^_root_$ ^_guest_$ ^_1234_$ ^_12345_$ ^_123456_$"),
+        ("value_only_pass", "^_pass_$"),
+        ("value_only_test", "^_test_$ ^_testing_$ ^_1234_$ ^_12345_$ ^_123456_$"),
+        ("value_only_administrator", "^_admin_$ ^_root_$"),
         ("value_token", "token key auth credential"),
         ("value_placeholder", "example your placeholder redacted replace insert _here_ _todo _enter_ xxxx"),
         ("value_fake", "dummy fake sample invalid wrong _some _bad mock incorrect _not_"),
@@ -146,6 +148,7 @@ pub(super) static CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
         ("near_local", "localhost _127_0_"),
         ("near_example", "example _e_g_ sample"),
         ("near_client", "client_id app_id appid consumer access_key api_key"),
+        ("near_signing", "jwt issuer signing"),
         ("near_oauth", "oauth bearer expires authorization"),
         (
             "near_cryptography",
@@ -158,6 +161,15 @@ pub(super) static CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
         ("near_badge", "badge shields _svg_ _img_ href"),
         ("near_test", "_test mock fake"),
         ("near_hash", "hash _sha_ crypt checksum"),
+    ])
+});
+
+pub(super) static WIDE_CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
+    Vocabulary::new(&[
+        ("wide_vectors", "plaintext ciphertext plain_text cipher_text vector _rfc_ _nist_ _fips_ _kat_ _aad_ _iv_"),
+        ("wide_algorithm", "_aes_ _gcm_ _cbc_ chacha salsa hkdf hmac 25519 ecdh ecdsa curve blake _prf_ siphash"),
+        ("wide_decoding", "_hex_ unhex fromhex"),
+        ("wide_account", "user login account client_id"),
     ])
 });
 

@@ -2,7 +2,7 @@
 
 use super::file;
 use super::pattern::{Expression, Pattern};
-use crate::model;
+use crate::model::Kind;
 use serde::{Deserialize, Serialize};
 
 /// A source of candidates that is built into the scanner.
@@ -15,11 +15,11 @@ pub(super) enum Extractor {
 }
 
 impl Extractor {
-    pub(super) fn keywords(self) -> &'static [&'static str] {
+    pub(super) fn keywords(self) -> Vec<&'static str> {
         match self {
-            Self::Password => &model::PASSWORD_KEYWORDS,
-            Self::Secret => &model::SECRET_KEYWORDS,
-            Self::KubernetesSecret => &["kind:", "kind :", "kind\"", "kind'", "kind\\"],
+            Self::Password => Kind::Password.keywords().collect(),
+            Self::Secret => Kind::Secret.keywords().collect(),
+            Self::KubernetesSecret => vec!["kind:", "kind :", "kind\"", "kind'", "kind\\"],
         }
     }
 }
@@ -31,7 +31,7 @@ pub(crate) enum Assigned {
     /// A value of this format in a Kubernetes Secret.
     KubernetesSecret { value: Expression },
     /// Any value assigned to a name with one of the rule's keywords, if the model scores it at least this high.
-    Scored { min_score: u8 },
+    Scored { kind: Kind, min_score: u8 },
 }
 
 impl Assigned {
@@ -53,9 +53,10 @@ impl Assigned {
                 Self::Named { name, value: value()? }
             }
             (None, Some(Extractor::KubernetesSecret)) => Self::KubernetesSecret { value: value()? },
-            (None, Some(Extractor::Password | Extractor::Secret)) => {
+            (None, Some(extractor)) => {
                 let min_score = rule.min_score.filter(|score| *score < 100).ok_or("needs a min_score from 0 to 99")?;
-                Self::Scored { min_score }
+                let kind = if extractor == Extractor::Password { Kind::Password } else { Kind::Secret };
+                Self::Scored { kind, min_score }
             }
         }))
     }

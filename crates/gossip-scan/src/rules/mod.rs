@@ -250,7 +250,7 @@ impl Rule {
 
     fn compile(rule: &file::Rule, all: &[file::Rule]) -> Result<Self, String> {
         let mut keywords: Vec<String> = rule.keywords.iter().map(|keyword| keyword.to_lowercase()).collect();
-        keywords.extend(rule.extractor.iter().flat_map(|extractor| extractor.keywords()).map(ToString::to_string));
+        keywords.extend(rule.extractor.iter().flat_map(|extractor| extractor.keywords()).map(str::to_owned));
         let assigned = Assigned::new(rule)?;
         let given = |source: &Option<String>| source.clone().filter(|source| !source.is_empty());
         let (key, regex) = if assigned.is_some() { ("also", &rule.also) } else { ("regex", &rule.regex) };

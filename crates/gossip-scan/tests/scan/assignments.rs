@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 static ENGINE: LazyLock<Engine> =
     LazyLock::new(|| Engine::new(Rules::builtin(false).expect("valid rules"), true).expect("an engine"));
 
-const ALPHANUMERIC: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+pub(crate) const ALPHANUMERIC: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 
 /// A path and a template. `§` is the name, `¤` the value, `~` optional blanks, `«` any quote, and `‹` an optional one.
 const SYNTAXES: &[(&str, &str)] = &[
@@ -75,14 +75,31 @@ const SYNTAXES: &[(&str, &str)] = &[
     ("app.py", "value = os.environ.get(«§«) or ~«¤«\n"),
     ("app.go", "§, err := decode(\"¤\")\n"),
     ("app.c", "char §[65]~=~\"¤\";\n"),
+    ("app.py", "user, §, host = «a«,~«¤«,~«b«\n"),
+    ("app.py", "§: str = Field(min_length=8,~default=«¤«)\n"),
+    ("app.py", "parser.add_argument(«--§«, type=str,~default=«¤«)\n"),
+    ("app.go", "Value string `env:\"§\" ~envDefault:\"¤\"`\n"),
+    ("app.rs", "env::var(\"§\").unwrap_or_else(|_| \"¤\".into())\n"),
+    ("app.vb", "Dim § ~As String =~\"¤\"\n"),
+    ("sys.config", "{§,~<<\"¤\">>}\n"),
+    ("app.robot", "${§}  ~¤\n"),
+    ("dump.sql", "s:8:\"§\";s:16:\"¤\";"),
+    ("request.xml", "<ns:§ ~type=«text«>~¤~</ns:§>"),
+    ("request.http", "Content-Disposition: form-data; name=\"§\"\r\n\r\n¤\r\n--part--"),
+    ("page.html", "{&quot;§&quot;:~&quot;¤&quot;}"),
+    ("build.gradle", "buildConfigField \"String\", \"§\",~\"\\\"¤\\\"\"\n"),
+    ("run.sh", "tool configure set § ~‹¤‹\n"),
+    ("run.sh", "tool put --name /prod/§ --type text --value ~‹¤‹\n"),
+    ("notes.md", "- **§:** ~¤\n"),
+    ("notes.txt", "The § is ¤.\n"),
 ];
 
-fn random_text(random: &mut ChaCha8Rng, alphabet: &[u8], length: usize) -> String {
+pub(crate) fn random_text(random: &mut ChaCha8Rng, alphabet: &[u8], length: usize) -> String {
     (0..length).map(|_| char::from(*alphabet.choose(random).expect("an alphabet"))).collect()
 }
 
 /// The rule and the secret of each finding.
-fn find(path: &str, text: &str) -> Vec<(&'static str, String)> {
+pub(crate) fn find(path: &str, text: &str) -> Vec<(&'static str, String)> {
     let hits = ENGINE.scanner().scan(FileContext::file(path), &Part::whole(text));
     let id = |rule| ENGINE.rules().iter().nth(rule).expect("a rule").id.as_str();
     hits.into_iter().map(|hit| (id(hit.rule), hit.secret)).collect()
@@ -150,6 +167,15 @@ fn text_that_only_looks_like_an_assignment_is_not_found() {
         ("pod.yaml", "checksum/secret: ¤"),
         ("sealed.yaml", &format!("encryptedData:\n  password: Ag{}", "¤".repeat(30))),
         ("schema.graphql", "  password: String!"),
+        ("settings.xml", "<password>{¤¤}</password>"),
+        ("server.log", "password=[C@6d06d69c"),
+        ("vectors.txt", "secret = 0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b"),
+        ("run.sh", "psql --no-password ¤"),
+        ("run.sh", "mysql -u root -p ¤"),
+        ("run.sh", "htpasswd -c users ¤"),
+        ("go.sum", "example.org/oauth2 ¤"),
+        ("CHANGELOG.md", "* fix password reset: ¤"),
+        ("checksum.txt", "¤\n"),
     ] {
         assert_eq!(find(path, &template.replace('¤', &value)), [], "{template}");
     }
@@ -194,6 +220,28 @@ fn credentials_are_found_by_their_position() {
         ("compose.yaml", "test: [\"CMD\", \"mysqladmin\", \"ping\", \"-uroot\", \"-p¤\"]"),
         ("rabbit.env", "RABBITMQ_ERLANG_COOKIE=¤"),
         ("redis.conf", "requirepass ¤\n"),
+        ("run.sh", "echo '¤' | sudo -S true"),
+        ("run.sh", "mongodump -u root -p '¤' --out a"),
+        ("run.sh", "zip -P ¤ a.zip b"),
+        ("run.sh", "sqlplus -s shop/¤@sales"),
+        ("run.sh", "smbclient //files/share -U 'ops%¤'"),
+        ("run.sh", "htpasswd -bc users ops ¤ && true"),
+        ("run.sh", "rabbitmqctl add_user app \\\n  '¤'"),
+        ("run.sh", "openssl pkcs12 -export -passout pass:¤"),
+        ("run.bat", "net user deploy ¤ /add"),
+        ("run.bat", "net use Z: \\\\files\\share /user:ops ¤"),
+        ("app.env", "BASIC_AUTH=ops:¤"),
+        ("app.env", "NEO4J_AUTH=neo4j/¤"),
+        ("app.php", "curl_setopt($handle, CURLOPT_USERPWD, \"ops:¤\");"),
+        ("app.go", "smtp.PlainAuth(\"\", \"ops@corp.net\", \"¤\", host)"),
+        ("App.java", "store.load(in, \"¤\".toCharArray());"),
+        ("App.java", "user.password(\"{noop}¤\");"),
+        ("build.sbt", "Credentials(\"Nexus\", \"nexus.internal\", \"ci\", \"¤\")"),
+        ("router.cfg", "username admin privilege 15 password 0 ¤"),
+        ("server.log", "A temporary password is generated for root@localhost: ¤\n"),
+        ("secrets/db_password.txt", "¤\r\n"),
+        (".vault-token", "¤"),
+        ("sasl_passwd", "[smtp.internal]:587 ops@corp.net:¤\n"),
         (".netrc", "machine git.internal login app password ¤\n"),
         (".netrc", "machine git.internal\n            password ¤\n            login app\n"),
     ] {
@@ -201,6 +249,15 @@ fn credentials_are_found_by_their_position() {
             find(path, &template.replace('¤', &value)).into_iter().map(|(_, secret)| secret).collect();
         assert_eq!(secrets, [value.as_str()], "{template}");
     }
+}
+
+#[test]
+fn only_all_rules_report_samples_and_they_have_low_confidence() {
+    let sandbox = Sandbox::new();
+    sandbox.write("in/.env", "ACCESS_TOKEN=2YotnFZFEjr1zCsicMWpAA\nOTP_SECRET=JBSWY3DPEHPK3PXP\n");
+    sandbox.expect("in", ". --rules builtin", 0, &[]);
+    let found = sandbox.expect("in", ". --rules all", 1, &[".env:1", ".env:2"]).json_lines();
+    assert_eq!([&found[0]["Confidence"], &found[1]["Confidence"]], ["low", "low"]);
 }
 
 #[test]
@@ -361,7 +418,8 @@ fn invalid_assignment_rules_are_rejected() {
 /// Fragments of all syntaxes.
 fn fragments() -> impl Strategy<Value = String> {
     let words = "password|key|aws_secret|kind: Secret|\"kind\":\"Secret\"|data:|name|value|://|mysql |-p|curl |-u |Bearer |\
-                 identified by |@tcp(|login(|login |echo |chpasswd|--password|&a |{ get;|1,2,3,4,5,6,7,8,|- |</|<![CDATA[|x7Kq9Zr2Lm4Vb8|é|：|\r\n|\n|\n  | |\t|\\|\"|'|=|:|,|;|@|#|(|)|[|]|{|}|<|>";
+                 insert into t (password) values (|(password) from stdin|auth(|\".toCharArray(|htpasswd -b |sqlplus |net user |--value |\
+                 default=|&quot;|is |s:1:|/|, |identified by |@tcp(|login(|login |echo |chpasswd|--password|&a |{ get;|1,2,3,4,5,6,7,8,|- |</|<![CDATA[|x7Kq9Zr2Lm4Vb8|é|：|\r\n|\n|\n  | |\t|\\|\"|'|=|:|,|;|@|#|(|)|[|]|{|}|<|>";
     prop::collection::vec(prop::sample::select(Vec::from_iter(words.split('|'))), 0..30)
         .prop_map(|parts| parts.concat())
 }
@@ -370,8 +428,11 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3000, failure_persistence: None, rng_seed: proptest::test_runner::RngSeed::Fixed(7), ..Default::default() })]
 
     #[test]
-    fn any_text_is_parsed_into_secrets_that_it_contains(text in fragments()) {
-        for (_, secret) in find("a.txt", &text) {
+    fn any_text_is_parsed_into_secrets_that_it_contains(
+        path in prop::sample::select(vec!["a.txt", "a.csv", "password"]),
+        text in fragments(),
+    ) {
+        for (_, secret) in find(path, &text) {
             prop_assert!(!secret.is_empty() && text.contains(&secret));
         }
     }

@@ -38,14 +38,14 @@ fn filler(lines: std::ops::Range<u32>) -> String {
 }
 
 /// Commits the old and then the new version of each file. Returns how many secrets only the new versions have.
-fn compare(versions: &[(String, String)]) -> usize {
+fn compare(extension: &str, versions: &[(String, String)]) -> usize {
     let sandbox = Sandbox::new();
     sandbox.write("rules.toml", DISTANT_RULES);
     let mut scripts = [(); 2].map(|()| "commit refs/heads/main\ncommitter me <me> 1 +0000\ndata 0\n".to_owned());
     for (number, (old, new)) in versions.iter().enumerate() {
         for ((folder, text), script) in [("old", old), ("new", new)].into_iter().zip(&mut scripts) {
-            sandbox.write(&format!("{folder}/{number}"), text);
-            _ = writeln!(script, "M 644 inline {number}\ndata {}\n{text}", text.len());
+            sandbox.write(&format!("{folder}/{number}{extension}"), text);
+            _ = writeln!(script, "M 644 inline {number}{extension}\ndata {}\n{text}", text.len());
         }
     }
     sandbox.init("r");
@@ -79,7 +79,7 @@ fn one_byte_that_completes_any_example_is_noticed() {
         let [old, new] = [broken, secret].map(|text| format!("{}{text}\n{}", filler(0..110), filler(110..130)));
         versions.push((format!("changed\n{old}"), new));
     }
-    assert!(compare(&versions) > versions.len() / 2);
+    assert!(compare("", &versions) > versions.len() / 2);
 }
 
 #[test]
@@ -98,5 +98,20 @@ fn an_edit_far_from_a_match_can_complete_it() {
         ),
         (format!("{}~\n{}", &wrapped[..62 * 100], &wrapped[62 * 100..]), wrapped),
     ];
-    assert_eq!(compare(&versions), versions.len());
+    assert_eq!(compare("", &versions), versions.len());
+}
+
+#[test]
+fn a_row_far_from_the_start_of_its_table_is_noticed() {
+    let value = format!("{}{}", "x8Kq2Vm7Zt", "4Rw9Lc3Hn6");
+    for (extension, start, row) in [
+        (".csv", "id,password\n", "§,¤\n"),
+        (".sql", "INSERT INTO t (id, password) VALUES\n", "(§, '¤'),\n"),
+        (".sql", "COPY t (id, password) FROM stdin;\n", "§\t¤\n"),
+    ] {
+        let rows: String = (0..2000).map(|id| row.replace('§', &id.to_string()).replace('¤', "")).collect();
+        let old = format!("{start}{rows}");
+        let new = format!("{old}{}", row.replace('§', "0").replace('¤', &value));
+        assert_eq!(compare(extension, &[(old, new)]), 1, "{start}");
+    }
 }

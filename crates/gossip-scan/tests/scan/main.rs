@@ -23,3 +23,4 @@ mod reports;
 mod results;
 mod sandbox;
 mod store;
+mod tables;
