@@ -12,7 +12,7 @@ from pathlib import Path
 
 from syntaxes import POSITIONS, SYNTAXES
 
-FILES = 8000
+FILES = 12000
 ALPHANUMERIC = string.ascii_letters + string.digits
 SYMBOLS = "!@#$%^&*()-_=+[]{}<>:?"
 RARE_SYMBOLS = ",./;|~"
@@ -80,32 +80,34 @@ def random_word(generator: random.Random) -> str:
 
 def chosen_password(generator: random.Random) -> str:
     """A password as people choose it: words, a number and often a symbol."""
-    words = [random_word(generator) for _ in range(generator.choice([1, 2, 2, 3]))]
+    words = [random_word(generator) for _ in range(generator.choice([1, 1, 2, 2, 3]))]
     if generator.random() < 0.25:
         words = [word.translate(str.maketrans("aeio", "4310")) for word in words]
     if generator.random() < 0.55:
         words = [word.capitalize() for word in words]
-    number = str(generator.choice([generator.randint(1, 999), generator.randint(1970, 2030)]))
+    number = str(generator.choice([generator.randint(1, 99), generator.randint(1, 999), generator.randint(1970, 2030)]))
     symbol = generator.choice(["", "", "", "", "!", "!", "@", "#", "$", "*", "_", "-"])
-    return generator.choice(
-        [symbol.join(words) + number, "".join(words) + number + symbol, "".join(words) + symbol + number]
-    )
+    joined = "".join(words)
+    forms = [symbol.join(words) + number, joined + number + symbol, joined + symbol + number] * 2
+    forms.append(words[0] + generator.choice("2412") + random_word(generator))
+    forms += [joined] if len(words) > 1 and not joined.isalpha() else []
+    return generator.choice(forms)
 
 
 def random_password(generator: random.Random, template: str) -> str:
     kind = generator.random()
     is_quoted = "'{v}'" in template or '"{v}"' in template
-    if kind < 0.3:
+    if kind < 0.42:
         return chosen_password(generator)
-    if kind < 0.37:
+    if kind < 0.48:
         return "-".join(random_word(generator) for _ in range(generator.randint(4, 6)))
-    if kind < 0.4 and is_quoted:
+    if kind < 0.51 and is_quoted:
         return " ".join("".join(generator.choices(string.ascii_lowercase, k=4)) for _ in range(4))
-    if kind < 0.7 and (is_quoted or template in {"{N}={v}", "{n} = {v}", "app.{d}={v}"}):
+    if kind < 0.74 and (is_quoted or template in {"{N}={v}", "{n} = {v}", "app.{d}={v}"}):
         symbols = SYMBOLS + generator.choice(["", RARE_SYMBOLS])
         value = "".join(generator.choices(ALPHANUMERIC + symbols, k=generator.randint(11, 32)))
         return generator.choice([generator.choice(symbols), generator.choice(ALPHANUMERIC)]) + value
-    if kind < 0.88:
+    if kind < 0.9:
         alphabet = ALPHANUMERIC + generator.choice(["", "", "!%^*-_+"])
         return generator.choice(ALPHANUMERIC) + "".join(generator.choices(alphabet, k=generator.randint(11, 32)))
     return random_key(generator)

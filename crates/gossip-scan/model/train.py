@@ -25,8 +25,8 @@ WEIGHTS = {
     "vector": (1.0, 0.04),
     "other": (0.6, 0.2),
     "unlabelled": (0.1, 0.015),
-    "synthetic secret": (0.15, 0.02),
-    "synthetic harmless": (0.08, 0.02),
+    "synthetic secret": (0.14, 0.015),
+    "synthetic harmless": (0.06, 0.015),
 }
 MODELS = ["strict", "lenient"]
 # Monotonic constraints: a higher value of these features must not lower (INCREASING) or raise (DECREASING) the score.

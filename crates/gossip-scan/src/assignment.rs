@@ -160,7 +160,7 @@ pub(crate) fn only_value(text: &str) -> Option<Assignment> {
     let line = text.trim_end();
     let start = line.find(' ').map_or(0, |space| space + 1);
     let value = &line[start..];
-    let is_word = !line.contains('\n') && !value.contains(' ') && !line.trim_end_matches('=').contains('=');
+    let is_word = !value.contains(' ') && !line.trim_end_matches('=').contains('=');
     let found = Assignment { name: 0..0, value: start..line.len(), syntax: Syntax::File, is_quoted: false };
     let found = is_word.then(|| found.without_user(text))?;
     (start == 0 || found.syntax == Syntax::Pair).then_some(Assignment { syntax: Syntax::File, ..found })

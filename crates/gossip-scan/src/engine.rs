@@ -4,10 +4,12 @@ mod assigned;
 mod edited;
 mod lines;
 mod overlap;
+mod tables;
 
 pub(crate) use lines::Lines;
 pub(crate) use overlap::add_decoded;
 
+use crate::assignment::table::OpenTable;
 use crate::confidence::{Evidence, Reason};
 use crate::keywords::{Keyword, Keywords};
 use crate::model::Kind;
@@ -15,6 +17,7 @@ use crate::rules::{Assigned, Candidate, FileContext, Line, Pattern, Rule, Rules}
 use crate::text::{self, Part};
 use regex_automata::meta::Cache;
 use regex_automata::{Input, Span, util::captures::Captures};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -74,7 +77,7 @@ impl Engine {
         let mut words: Vec<(&str, Vec<usize>)> = Vec::new();
         let mut always = Vec::new();
         let mut scored = Vec::new();
-        let mut by_word = std::collections::BTreeMap::<&str, Vec<usize>>::new();
+        let mut by_word = BTreeMap::<&str, Vec<usize>>::new();
         for (number, rule) in rules.as_slice().iter().enumerate() {
             if rule.silent || rule.is_path_only() {
                 continue;
@@ -117,7 +120,7 @@ impl Engine {
                 touched: Vec::new(),
             };
         }
-        Scanner { engine: self, scratch }
+        Scanner { engine: self, scratch, open_tables: BTreeMap::new() }
     }
 }
 
@@ -136,6 +139,8 @@ pub struct Scratch {
 pub struct Scanner<'e> {
     engine: &'e Engine,
     scratch: Scratch,
+    /// For each rule, the table that the previous part ended in.
+    open_tables: BTreeMap<usize, OpenTable>,
 }
 
 impl Scanner<'_> {
@@ -171,10 +176,12 @@ impl Scanner<'_> {
     /// All secrets that start in this chunk, excluding the overlap with its neighbours, sorted by position.
     pub fn scan(&mut self, place: FileContext<'_>, part: &Part<'_>) -> Vec<Hit> {
         self.find_spans(part.text.as_bytes());
-        self.add_file_spans(place.path, part.text);
-        let place = Some(place);
+        if part.own.start == 0 {
+            self.add_file_spans(place.path, part.text);
+        }
         let mut lines = Lines::default();
-        let mut hits = Vec::new();
+        let mut hits = self.continue_tables(place, part, &mut lines);
+        let place = Some(place);
         let mut touched = std::mem::take(&mut self.scratch.touched);
         touched.sort_unstable();
         for number in touched.drain(..) {
@@ -268,11 +275,7 @@ impl Scanner<'_> {
         hits: &mut Vec<Hit>,
     ) {
         let rule = &self.engine.rules.as_slice()[number];
-        let is_excluded = |place: FileContext<'_>| {
-            rule.path.as_ref().is_some_and(|regex| !place.matches(regex))
-                || rule.allowlists.iter().any(|list| list.allows_file(place))
-        };
-        if place.is_some_and(is_excluded) {
+        if place.is_some_and(|place| rule.skips_file(place)) {
             return;
         }
         for found in assigned::matches(rule, place.unwrap_or_default().path, part.text, spans) {
@@ -437,7 +440,7 @@ fn secret_in(rule: &Rule, pattern: &Pattern, matched: &str, cache: &mut Cache, c
 /// Shannon entropy in bits. As in gitleaks, characters are counted but the length is in bytes.
 fn entropy(text: &str) -> f64 {
     let mut ascii = [0u32; 128];
-    let mut others = std::collections::BTreeMap::<char, u32>::new();
+    let mut others = BTreeMap::<char, u32>::new();
     for character in text.chars() {
         match ascii.get_mut(character as usize) {
             Some(count) => *count += 1,

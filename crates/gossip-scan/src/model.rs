@@ -49,7 +49,8 @@ pub fn samples(path: &str, text: &str) -> Vec<Sample> {
     let lower = text.to_ascii_lowercase();
     let of_kind = |kind: Kind| {
         let keywords = kind.keywords().flat_map(|word| lower.match_indices(word));
-        kind.candidates(path, text, keywords.map(|(at, word)| at..at + word.len()))
+        let file = kind.applies_to_file(path, text).then_some(0..0);
+        kind.candidates(path, text, keywords.map(|(at, word)| at..at + word.len()).chain(file))
     };
     let mut found = [Kind::Password, Kind::Secret].map(of_kind).concat();
     found.sort_by_key(|found| (found.value.start, found.name.start));

@@ -8,8 +8,9 @@ const FUNCTIONS: &[(&[&str], &[usize])] = &[
     (&["fernet(", "cookieparser(", "hmac.new(", "unsafeplaintext(", "btoa("], &[0]),
     (&["login(", "authenticate(", "authentication(", "credential(", ".basic(", "auth=", "auth ="], &[1]),
     (&["jwt.sign(", "jwt.verify(", "jwt.encode(", "jwt.decode(", "createhmac(", "_bind_s(", "wifi.begin("], &[1]),
+    (&["oauthhandler(", "oauth1userhandler(", "set_access_token("], &[1]),
     (&["getconnection(", "connect(", "mysqli(", "pdo(", "sequelize(", "hash_hmac(", "ldap_bind("], &[2]),
-    (&["create_user(", "create_superuser("], &[2]),
+    (&["create_user(", "create_superuser(", "ftp(", "ftp_tls("], &[2]),
     (&["auth("], &[1, 0]),
     (&["credentials("], &[3, 1]),
 ];

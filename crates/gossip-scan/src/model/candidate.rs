@@ -2,7 +2,9 @@
 
 use super::vocabulary::{has_extension, normalize};
 use super::{is_source_code, words};
-use crate::assignment::{self, Assignment, Syntax, table};
+use crate::assignment::table::{self, Table};
+use crate::assignment::{self, Assignment, Syntax};
+use std::cell::LazyCell;
 use std::ops::Range;
 
 /// The parts of a name that suggest a password, also in German, Portuguese and Spanish.
@@ -11,10 +13,11 @@ const PASSWORD_NAMES: [&str; 8] =
 /// The parts of a name that suggest a key or token.
 const SECRET_NAMES: [&str; 9] = ["key", "token", "auth", "secret", "cred", "otp", "bearer", "basic ", "ticket"];
 /// A column or file is named by one of these words, and not merely by a word that contains a keyword.
-const PASSWORD_WORDS: [&str; 6] = ["_password", "_passwd_", "_passphrase_", "_pass_$", "_pwd_", "_pw_$"];
-const SECRET_WORDS: [&str; 4] = ["_secret_", "_token_", "_key_$", "_apikey_"];
+const PASSWORD_WORDS: &str =
+    "_passwor _passwd_ _passphrase_ ^_pass_$ _user_pass_$ _vault_pass_$ _db_pass_$ _pwd_ _pw_$ _kennwort_ _senha_";
+const SECRET_WORDS: &str = "_secret_ _token_ _apikey_ _api_key_ _access_key_$ _private_key_$ _auth_key_$ _master_key_$ _encryption_key_$ _signing_key_$ _license_key_$";
 /// Values under these names may be `user:password`.
-const PAIR_NAMES: [&str; 6] = ["_auth_$", "_auth_ident_$", "_userpwd_", "_credentials_$", "_creds_$", "_btoa_"];
+const PAIR_NAMES: &str = "_auth_$ _auth_ident_$ _userpwd_ _credentials_$ _creds_$ _btoa_";
 /// The maximum size of a file that holds nothing but a secret.
 const MAX_SECRET_FILE: usize = 2048;
 
@@ -51,44 +54,52 @@ impl Kind {
 
     fn is_named_by(self, name: &str) -> bool {
         match self {
-            Self::Password => has_word(name, &PASSWORD_WORDS),
-            Self::Secret => has_word(name, &SECRET_WORDS),
+            Self::Password => has_word(name, PASSWORD_WORDS),
+            Self::Secret => has_word(name, SECRET_WORDS),
         }
     }
 
-    /// The candidates at the given occurrences of [`Self::keywords`], and those that the file's name implies.
+    /// The candidates at the given occurrences of [`Self::keywords`]. An empty range stands for the file as a whole.
     pub(crate) fn candidates(
         self,
         path: &str,
         text: &str,
         keywords: impl Iterator<Item = Range<usize>>,
     ) -> Vec<Assignment> {
-        let is_wanted = |name: &str| self.is_named_by(name);
-        let is_code = is_source_code(path);
+        let is_code = LazyCell::new(|| is_source_code(path));
         let mut found = Vec::new();
-        if is_csv(path) {
-            found = table::in_csv(text, is_wanted);
-        } else if self.is_secret_file(path, text) {
-            found.extend(assignment::only_value(text));
-        }
         for keyword in keywords {
             let word = text.get(keyword.clone()).unwrap_or_default();
-            if self.names().iter().any(|name| word.eq_ignore_ascii_case(name)) {
-                let named = assignment::find(text, keyword.start..keyword.start + word.trim_end().len());
-                found.extend(named.filter(|named| !(is_code && named.is_expression(text))));
-            } else if starts_table(word) {
-                found.extend(table::in_sql(text, keyword, is_wanted));
-            } else if !word.is_empty() {
+            let is_word = |other: &str| word.eq_ignore_ascii_case(other);
+            if word.is_empty() && !is_csv(path) {
+                found.extend(assignment::only_value(text).filter(|_| self.is_secret_file(path, text)));
+            } else if word.is_empty() || starts_table(word) {
+                found.extend(self.table(path, text, keyword).into_iter().flat_map(|table| table.cells));
+            } else if !self.names().iter().copied().any(is_word) && assignment::position_keywords().any(is_word) {
                 found.extend(assignment::find_by_position(text, keyword));
+            } else {
+                // A rule may add names of its own.
+                let named = assignment::find(text, keyword.start..keyword.start + word.trim_end().len());
+                found.extend(named.filter(|named| !(*is_code && named.is_expression(text))));
             }
         }
         found.dedup();
         let narrowed = found.into_iter().map(|found| {
             let is_pair =
-                text[found.value.clone()].contains([':', '/']) && has_word(&text[found.name.clone()], &PAIR_NAMES);
+                text[found.value.clone()].contains([':', '/']) && has_word(&text[found.name.clone()], PAIR_NAMES);
             if is_pair { found.without_user(text) } else { found }
         });
         narrowed.filter(|found| self.is_plausible(text, found) && !is_excluded(text, found)).collect()
+    }
+
+    /// The table that starts at a keyword, if it has a column of this kind.
+    pub(crate) fn table(self, path: &str, text: &str, keyword: Range<usize>) -> Option<Table> {
+        let is_wanted = |name: &str| self.is_named_by(name);
+        if keyword.is_empty() {
+            is_csv(path).then(|| Table::of_csv(text, is_wanted))?
+        } else {
+            starts_table(text.get(keyword.clone())?).then(|| Table::of_sql(text, keyword, is_wanted))?
+        }
     }
 
     /// Whether a file has candidates that no keyword in its text leads to.
@@ -97,7 +108,9 @@ impl Kind {
     }
 
     fn is_secret_file(self, path: &str, text: &str) -> bool {
-        text.len() <= MAX_SECRET_FILE && !is_source_code(path) && self.is_named_by(file_name(path))
+        let is_named = || self.is_named_by(file_name(path)) || (self == Self::Secret && has_extension(path, "key"));
+        let is_one_line = || !text.trim_end().contains('\n');
+        text.len() <= MAX_SECRET_FILE && is_one_line() && is_named() && !is_source_code(path)
     }
 
     /// Most names of keys and tokens have other meanings too, so their values must look randomly generated.
@@ -123,13 +136,15 @@ pub(super) fn file_name(path: &str) -> &str {
     path.rsplit(['/', '!']).next().unwrap_or_default().trim_end_matches(".txt")
 }
 
+/// Another extension may follow, as in `users.csv.gz`.
 fn is_csv(path: &str) -> bool {
-    has_extension(path, "csv tsv psv")
+    let stem = path.rsplit_once('.').map_or("", |(stem, _)| stem);
+    [path, stem].iter().any(|path| has_extension(path, "csv tsv psv"))
 }
 
-fn has_word(name: &str, words: &[&str]) -> bool {
+fn has_word(name: &str, words: &str) -> bool {
     let name = normalize(name.as_bytes());
-    words.iter().any(|word| name.windows(word.len()).any(|part| part == word.as_bytes()))
+    words.split_ascii_whitespace().any(|word| name.windows(word.len()).any(|part| part == word.as_bytes()))
 }
 
 /// Whether a value is obviously not a secret. An allowlist for the line would also hide the other secrets on it.
@@ -146,6 +161,8 @@ fn is_excluded(text: &str, found: &Assignment) -> bool {
             || value.contains(char::is_control)
             || value.bytes().filter(|byte| *byte == b' ').count() > MAX_SPACES
             || is_in_arn(before)
+            // An Ethereum address.
+            || (value.len() == 42 && value.starts_with("0x"))
             // Java prints an array of characters as its address.
             || value.starts_with("[C@")
             // Helm charts annotate pods with the checksum of a Secret.

@@ -105,8 +105,8 @@ impl Features {
         self.count(name, usize::from(is_set));
     }
 
-    fn words(&mut self, vocabulary: &Vocabulary, normalized: &[u8]) {
-        vocabulary.search(normalized).for_each(|(name, is_present)| self.flag(name, is_present));
+    fn words(&mut self, vocabulary: &Vocabulary, text: &[u8]) {
+        vocabulary.search(text).for_each(|(name, is_present)| self.flag(name, is_present));
     }
 
     fn add_statistics(&mut self, value: &[u8]) {
@@ -303,7 +303,7 @@ impl Features {
                 .concat();
         let is_digest = |word: &&[u8]| word.len() >= 24;
         self.count("wide_hex", wide.split(|byte| !byte.is_ascii_hexdigit()).filter(is_digest).count());
-        self.words(&vocabulary::WIDE_CONTEXT, &normalize(&wide));
+        self.words(&vocabulary::WIDE_CONTEXT, &wide);
         self.words(&vocabulary::LINE, &normalize(&[line_before, b" ", line_after].concat()));
     }
 }

@@ -13,8 +13,9 @@ pub(super) const SCRIPTS: &str = "sh bash zsh bat cmd ps1 sql";
 pub(super) const DOCUMENTS: &str = "md mdx markdown rst txt html htm adoc asciidoc";
 
 pub(super) fn has_extension(path: &str, extensions: &str) -> bool {
-    let extension = path.rsplit_once('.').map_or("", |(_, extension)| extension);
-    extensions.split(' ').any(|other| other.eq_ignore_ascii_case(extension))
+    let Some(dot) = memchr::memrchr(b'.', path.as_bytes()) else { return false };
+    let extension = &path.as_bytes()[dot + 1..];
+    extensions.as_bytes().split(|byte| *byte == b' ').any(|other| other.eq_ignore_ascii_case(extension))
 }
 
 /// A feature's name, and its words.
@@ -164,12 +165,16 @@ pub(super) static CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
     ])
 });
 
+/// For a longer text around the assignment. It is not normalized, to save time.
 pub(super) static WIDE_CONTEXT: LazyLock<Vocabulary> = LazyLock::new(|| {
     Vocabulary::new(&[
-        ("wide_vectors", "plaintext ciphertext plain_text cipher_text vector _rfc_ _nist_ _fips_ _kat_ _aad_ _iv_"),
-        ("wide_algorithm", "_aes_ _gcm_ _cbc_ chacha salsa hkdf hmac 25519 ecdh ecdsa curve blake _prf_ siphash"),
-        ("wide_decoding", "_hex_ unhex fromhex"),
-        ("wide_account", "user login account client_id"),
+        (
+            "wide_vectors",
+            "plaintext ciphertext plain_text cipher_text vector rfc nist.gov fips nonce iv: iv= iv\" _iv iv_",
+        ),
+        ("wide_algorithm", "aes gcm cbc chacha salsa hkdf hmac 25519 ecdh ecdsa curve blake prf siphash"),
+        ("wide_decoding", "hex"),
+        ("wide_account", "user login account client_id clientid"),
     ])
 });
 
@@ -213,10 +218,10 @@ impl Vocabulary {
         Self { names, words: Keywords::new(&words).expect("the vocabulary is small"), groups: indexes }
     }
 
-    /// Each group's name, and whether one of its words occurs in a normalized text.
-    pub(super) fn search(&self, normalized: &[u8]) -> impl Iterator<Item = (&'static str, bool)> {
+    /// Each group's name, and whether one of its words occurs in a text.
+    pub(super) fn search(&self, text: &[u8]) -> impl Iterator<Item = (&'static str, bool)> {
         let mut present = 0u64;
-        self.words.each(normalized, |word| present |= 1 << self.groups[word.number]);
+        self.words.each(text, |word| present |= 1 << self.groups[word.number]);
         self.names.iter().enumerate().map(move |(index, name)| (*name, present >> index & 1 == 1))
     }
 }

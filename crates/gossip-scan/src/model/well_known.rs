@@ -35,12 +35,13 @@ const PREFIXES: [&str; 22] = [
 const PARTS: [&str; 2] = ["EXAMPLE", ".eyJzdWIiOiIxMjM0NTY3ODkwI"];
 /// The sample password of database manuals, and the usual request to choose one.
 const PASSWORDS: [&str; 2] = ["tiger", "changeme"];
-const IN_URLS: [&str; 8] = ["pass", "p@ss", "passwd", "password", "passw0rd", "p@ssword", "p@ssw0rd", "secret"];
+/// Placeholders in URLs and commands.
+const PLACEHOLDERS: [&str; 8] = ["pass", "p@ss", "passwd", "password", "passw0rd", "p@ssword", "p@ssw0rd", "secret"];
 
 pub(super) fn is_sample(value: &str, syntax: Syntax) -> bool {
     let is_one_of = |words: &[&str]| words.iter().any(|word| value.eq_ignore_ascii_case(word));
     PREFIXES.iter().any(|prefix| value.starts_with(prefix))
         || PARTS.iter().any(|part| value.contains(part))
         || is_one_of(&PASSWORDS)
-        || (syntax == Syntax::Url && is_one_of(&IN_URLS))
+        || (matches!(syntax, Syntax::Url | Syntax::Command | Syntax::Pair) && is_one_of(&PLACEHOLDERS))
 }

@@ -1,5 +1,6 @@
 //! Measures how much of a text consists of words.
 
+use foldhash::fast::FixedState;
 use std::collections::HashSet;
 use std::sync::LazyLock;
 
@@ -29,7 +30,7 @@ fn triple_index(letters: &[u8]) -> usize {
     letters.iter().fold(0, |index, letter| index * 26 + usize::from(letter.to_ascii_lowercase() - b'a'))
 }
 
-struct WordSet(HashSet<&'static [u8]>);
+struct WordSet(HashSet<&'static [u8], FixedState>);
 
 impl WordSet {
     fn new(words: &'static str) -> Self {

@@ -234,6 +234,12 @@ impl Rule {
         self.pattern.is_none() && self.assigned.is_none()
     }
 
+    /// Whether the rule's path condition or one of its allowlists excludes a whole file.
+    pub(crate) fn skips_file(&self, place: FileContext<'_>) -> bool {
+        self.path.as_ref().is_some_and(|regex| !place.matches(regex))
+            || self.allowlists.iter().any(|list| list.allows_file(place))
+    }
+
     /// Whether the rule starts at each keyword, instead of searching around it.
     pub(crate) fn has_extractor(&self) -> bool {
         matches!(self.assigned, Some(Assigned::Scored { .. } | Assigned::KubernetesSecret { .. }))

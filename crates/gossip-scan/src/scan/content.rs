@@ -113,16 +113,41 @@ fn is_separator(character: char) -> bool {
     character.is_whitespace() || "=:,;\"'`()[]{}<>&?".contains(character)
 }
 
-/// Masks words that could be secrets which no rule detected: assigned values, and words with digits.
+/// Masks every word that could be a secret which no rule detected. It keeps names, options, and the command or keyword that
+/// starts the line.
 fn mask_values(line: &str) -> String {
     let mut masked = String::new();
     let mut is_value = false;
+    let mut end = 0;
     for piece in line.split_inclusive(is_separator) {
         let word = piece.trim_end_matches(is_separator);
+        let after = line[end + word.len()..].trim_start_matches([' ', '"', '\'', ']']);
+        let is_name = after.starts_with(['=', ':', '(', '[', '>']) || (end == 0 && piece.ends_with(' '));
+        let is_option = word.starts_with("--") || (word.starts_with('-') && word.len() == 2);
         let has_digit = word.len() >= 6 && word.contains(|character: char| character.is_ascii_digit());
-        masked.push_str(if !word.is_empty() && (is_value || has_digit) { "…" } else { word });
+        let is_kept = word.is_empty() || ((is_name || is_option) && !is_value && !has_digit);
+        masked.push_str(if is_kept { word } else { "…" });
         masked.push_str(&piece[word.len()..]);
         is_value = piece.ends_with(['=', ':']) || (is_value && !piece.ends_with([',', ';', '&']));
+        end += piece.len();
     }
     masked
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_and_options_stay_readable() {
+        for (line, expected) in [
+            ("export DB_PASSWORD=", "export DB_PASSWORD="),
+            ("{\"user\": \"sunshine\", \"key\": \"", "{\"user\": \"…\", \"key\": \""),
+            ("mysql -uroot -psunshine; mysql --user app -p", "mysql … …; … --user … -p"),
+            ("sunshine,sunshine\tsunshine,", "…,…\t…,"),
+            ("login('sunshine', '", "login('…', '"),
+        ] {
+            assert_eq!(mask_values(line), expected);
+        }
+    }
 }

@@ -400,6 +400,14 @@ fn an_encoded_secret_is_one_finding() {
 }
 
 #[test]
+fn a_rule_can_give_the_model_more_names() {
+    let sandbox = Sandbox::new();
+    sandbox.write("rules.toml", "[[rules]]\nid = 'a'\nextractor = 'password'\nmin_score = 0\nkeywords = ['walrus']\n");
+    sandbox.write("in/.env", "OTTER=Gravy9Biscuit\nWALRUS=Gravy9Biscuit\n");
+    sandbox.expect("in", ".", 1, &[".env:2"]);
+}
+
+#[test]
 fn invalid_assignment_rules_are_rejected() {
     for (keys, expected) in [
         ("assigned_to = 'a'", "needs a regex for the value"),

@@ -17,6 +17,10 @@ fn each_cell_of_a_secret_column_is_found_and_no_other() {
         ("a.csv", "id,§\n°,¹\n°,²\n"),
         ("a.CSV", "\"§\";\"note\"\r\n\"¹\";\"a \"\"b\"\";\r\n°\"\r\n\r\n²;°"),
         ("a.csv", "sep=;\rnote;§\r1,5;¹\r;\r°\r°; ² \r"),
+        ("a.csv.gz", "Passwords of the shop,\n# exported\nid,§\n°,¹\n°,²\n"),
+        ("a.csv", "§\n¹\n²\n"),
+        ("a.sql", "INSERT [dbo].[t] ([id], [§]) VALUES (1, N'¹'), ('°', N'²')"),
+        ("a.sql", "INSERT INTO t (id, §) OVERRIDING SYSTEM VALUE VALUES ('C:\\', '¹'), ('it\\'s', '²');"),
         ("a.tsv", "id\t§\tnote\n°\t¹\té\n\t²\t°\n"),
         ("a.sql", "INSERT INTO t (id, §) VALUES ('°', '¹'), ('a''),', '²');"),
         ("a.sql", "insert into `t`\n(`id`,\n `§`) values\n(f(1, '°'), '¹'),\n(2, NULL),\n('\\'', \"²\");"),
@@ -40,9 +44,23 @@ fn hashes_and_other_columns_are_not_found() {
 }
 
 #[test]
-fn a_cell_is_reported_at_its_own_line() {
+fn rows_are_found_at_their_own_lines_in_every_part_of_a_large_file() {
     let [value] = values();
     let sandbox = Sandbox::new();
-    sandbox.write("in/a.csv", format!("\u{feff}password,name\n{}{value},ops\n", ",nobody\n".repeat(5000)));
-    sandbox.expect("in", ". --rules builtin", 1, &["a.csv:5002"]);
+    let note = "é, a note ".repeat(200);
+    let tables = [
+        ("a.csv", "\u{feff}password,note\n", "¤,\"§\"\n"),
+        ("b.sql", "INSERT INTO t (password, note) VALUES\n", "('¤', '§'),\n"),
+        ("c.sql", "COPY t (password, note) FROM stdin;\n", "¤\t§\n"),
+    ];
+    // The file has three parts. Every row near a boundary has a secret.
+    let has_secret = |row: &usize| row.is_multiple_of(500) || (1850..1940).contains(row);
+    let mut expected = Vec::new();
+    for (name, header, template) in tables {
+        let template = template.replace('§', &note);
+        let rows = (0..=4000).map(|row| template.replace('¤', if has_secret(&row) { &value } else { "" }));
+        sandbox.write(&format!("in/{name}"), header.to_owned() + &rows.collect::<String>());
+        expected.extend((0..=4000).filter(has_secret).map(|row| format!("{name}:{}", row + 2)));
+    }
+    sandbox.expect("in", ". --rules builtin", 1, &Vec::from_iter(expected.iter().map(String::as_str)));
 }
