@@ -340,6 +340,10 @@ impl Scanner<'_> {
                 let within = |at: usize| at.saturating_sub(offset).min(matched.len());
                 Span { start: within(secret.start), end: within(secret.end) }
             }
+            // Finding the groups of a long match is slow.
+            None if matched == whole && rule.pattern.as_ref()?.expression.is_one_group() => {
+                Span { start: 0, end: matched.len() }
+            }
             None => {
                 let (cache, captures) = self.scratch.caches[number].as_mut()?;
                 secret_in(rule, rule.pattern.as_ref()?, matched, cache, captures)

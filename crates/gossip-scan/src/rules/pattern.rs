@@ -16,6 +16,7 @@ pub(crate) struct Expression {
     /// The limit in bytes on each thread's cache of automaton states.
     cache_size: usize,
     groups: OnceLock<usize>,
+    is_one_group: OnceLock<bool>,
     regex: OnceLock<Regex>,
 }
 
@@ -39,12 +40,26 @@ impl Expression {
         }
         // The built-in expressions are known to need a smaller cache than gitleaks' expressions.
         let cache_size = if validation == Validation::InTests { 2 << 20 } else { 8 << 20 };
-        Ok(Self { source: go.to_owned(), cache_size, groups: OnceLock::new(), regex: OnceLock::new() })
+        Ok(Self {
+            source: go.to_owned(),
+            cache_size,
+            groups: OnceLock::new(),
+            is_one_group: OnceLock::new(),
+            regex: OnceLock::new(),
+        })
     }
 
     /// The number of explicit capture groups.
     pub(crate) fn groups(&self) -> usize {
         *self.groups.get_or_init(|| self.hir().properties().explicit_captures_len())
+    }
+
+    /// Whether the expression is a single group without assertions. That group is then the whole match, in any context.
+    pub(crate) fn is_one_group(&self) -> bool {
+        *self.is_one_group.get_or_init(|| {
+            let hir = self.hir();
+            matches!(hir.kind(), HirKind::Capture(_)) && self.groups() == 1 && hir.properties().look_set().is_empty()
+        })
     }
 
     fn hir(&self) -> Hir {
