@@ -21,6 +21,7 @@ use std::ops::Range;
 /// The maximum length of a name. A longer word is encoded data.
 const MAX_NAME: usize = 120;
 const MAX_USER: usize = 40;
+const MAX_SHORT_USER: usize = 16;
 /// Operators that give a name a value or a default. Each is listed before any operator that is a prefix of it.
 const OPERATORS: [&str; 13] = ["=>", ":=", ":-", "?=", "+=", "||=", "||", "??", "?:", "<-", "=", ":", "："];
 const COMPARISONS: [&str; 4] = ["===", "!==", "==", "!="];
@@ -104,6 +105,9 @@ impl Assignment {
                 && cursor.skip(MAX_USER, |byte| is_name_byte(byte) || byte == b'@').take(":")
                 && !matches!(cursor.peek(), None | Some(b':' | b' '))
                 && !cursor.rest().starts_with(b"//");
+        // Some services take a token in place of the user, and any password.
+        let (user, password) = (&cursor.text[self.value.start..cursor.at], cursor.rest());
+        let is_pair = is_pair && (user.len() <= MAX_SHORT_USER.max(password.len()) || user.contains(&b'@'));
         if is_pair { Self { value: cursor.at..self.value.end, syntax: Syntax::Pair, ..self } } else { self }
     }
 

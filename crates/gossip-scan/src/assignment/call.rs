@@ -42,7 +42,9 @@ pub(super) fn credential(text: &[u8], keyword: Range<usize>) -> Option<Value> {
     let (index, value) = indexes.iter().find_map(|index| Some((*index, literal_at(cursor, *index)?)))?;
     // In `auth("token", "type")`, the credential is the first argument, which is much longer.
     let is_token = |first: &Value| {
-        first.range.len() > 2 * value.range.len() && !text[first.range.clone()].iter().any(|byte| b"@:=".contains(byte))
+        let first = &text[first.range.clone()];
+        let is_name = !first.iter().any(u8::is_ascii_digit) || first.iter().any(|byte| b"@:=".contains(byte));
+        first.len() > 2 * value.range.len() && !is_name
     };
     Some(literal_at(cursor, 0).filter(|first| index == 1 && is_token(first)).unwrap_or(value))
 }

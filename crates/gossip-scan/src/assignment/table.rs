@@ -11,6 +11,9 @@ pub(crate) const KEYWORDS: [&str; 3] = ["insert ", "replace into", "from stdin"]
 /// How many lines, such as a title, may precede the header of a CSV file.
 const MAX_PREAMBLE: usize = 8;
 const MAX_HEADER: usize = 8 << 10;
+const MAX_COLUMNS: usize = 4096;
+/// Shorter cells cannot be secrets, and would only take memory.
+const MIN_CELL: usize = 4;
 const MAX_TABLE_NAME: usize = 200;
 /// How deeply calls may be nested in a cell. The limit keeps unclosed rows from being read once per statement.
 const MAX_DEPTH: usize = 8;
@@ -50,7 +53,7 @@ impl Table {
             let count = |delimiter: &u8| memchr::memchr_iter(*delimiter, &lines.text[start..lines.at]).count();
             let delimiter = DELIMITERS.iter().copied().max_by_key(count).unwrap_or(b',');
             let mut cursor = Cursor::new(lines.text, start);
-            (start, delimiter, delimited_row(&mut cursor, delimiter), cursor)
+            (start, delimiter, delimited_row(&mut cursor, delimiter, true), cursor)
         };
         let mut lines: Vec<_> = std::iter::repeat_with(next_line).take(MAX_PREAMBLE + 1).collect();
         let has_names = |row: &[Value]| row.iter().filter(|cell| !cell.range.is_empty()).count() > 1;
@@ -63,7 +66,7 @@ impl Table {
         let columns = wanted(text, names.into_iter().map(|name| name.range), is_wanted)?;
         let delimiter = if columns.len() == 1 { 0 } else { delimiter };
         Some(Self::read(start, start..start, &columns, cursor, |cursor| {
-            cursor.peek().map(|_| delimited_row(cursor, delimiter))
+            cursor.peek().map(|_| delimited_row(cursor, delimiter, true))
         }))
     }
 
@@ -95,7 +98,7 @@ impl Table {
         let mut cursor = Cursor::new(bytes, line_end(bytes, keyword.end));
         cursor.take_any(&["\r\n", "\n", "\r"]);
         Some(Self::read(start, keyword, &columns, cursor, |cursor| {
-            let row = cursor.peek().map(|_| delimited_row(cursor, b'\t'));
+            let row = cursor.peek().map(|_| delimited_row(cursor, b'\t', false));
             row.filter(|row| row.len() == columns.len() && !row.iter().any(ends_rows))
         }))
     }
@@ -111,7 +114,8 @@ impl Table {
         let mut row_starts = vec![cursor.at];
         let mut cells = Vec::new();
         while let Some(row) = next_row(&mut cursor) {
-            let named = columns.iter().zip(row).filter_map(|(name, value)| Some((name.clone()?, value)));
+            let filled = columns.iter().zip(row).filter(|(_, value)| value.range.len() >= MIN_CELL);
+            let named = filled.filter_map(|(name, value)| Some((name.clone()?, value)));
             cells.extend(named.map(|(name, value)| Assignment::new(name, Syntax::Table, value)));
             row_starts.push(cursor.at);
         }
@@ -175,14 +179,20 @@ fn quoted_cell(cursor: &mut Cursor<'_>, quote: u8, quoting: Quoting) -> Option<V
 }
 
 /// Consumes a row and its line ending.
-fn delimited_row(cursor: &mut Cursor<'_>, delimiter: u8) -> Vec<Value> {
+fn delimited_row(cursor: &mut Cursor<'_>, delimiter: u8, has_quotes: bool) -> Vec<Value> {
+    let is_in_cell = |byte: u8| !matches!(byte, b'\r' | b'\n') && byte != delimiter;
     let mut row = Vec::new();
     loop {
         let start = cursor.skip(usize::MAX, |byte| byte == b' ').at;
-        let quoted = quoted_cell(cursor, b'"', Quoting::Doubled);
-        cursor.skip(usize::MAX, |byte| !matches!(byte, b'\r' | b'\n') && byte != delimiter);
+        let mut ahead = *cursor;
+        let quoted = has_quotes.then(|| quoted_cell(&mut ahead, b'"', Quoting::Doubled)).flatten();
+        // A stray quote must not hide the rows up to the next one.
+        let quoted = quoted.filter(|_| !ahead.skip(usize::MAX, |byte| byte == b' ').peek().is_some_and(is_in_cell));
+        cursor.at = if quoted.is_some() { ahead.at } else { cursor.skip(usize::MAX, is_in_cell).at };
         let range = start..start + cursor.text[start..cursor.at].trim_ascii_end().len();
-        row.push(quoted.unwrap_or(Value { range, is_quoted: false }));
+        if row.len() < MAX_COLUMNS {
+            row.push(quoted.unwrap_or(Value { range, is_quoted: false }));
+        }
         if cursor.next() != Some(delimiter) {
             cursor.skip(usize::MAX, |byte| matches!(byte, b'\r' | b'\n'));
             return row;
@@ -190,15 +200,16 @@ fn delimited_row(cursor: &mut Cursor<'_>, delimiter: u8) -> Vec<Value> {
     }
 }
 
-/// Consumes `a, "b", [c])`.
+/// Consumes `a, "b", [c d])`.
 fn column_names(cursor: &mut Cursor<'_>) -> Option<Vec<Range<usize>>> {
     let is_padding = |byte: u8| byte.is_ascii_whitespace() || b"\"`[]\\".contains(&byte);
     let limit = cursor.at + MAX_HEADER;
     let mut names = Vec::new();
     while cursor.at < limit {
         let start = cursor.skip(MAX_TABLE_NAME, is_padding).at;
-        names.push(start..cursor.skip(MAX_TABLE_NAME, is_name_byte).at);
-        match cursor.skip(MAX_TABLE_NAME, is_padding).next()? {
+        let name = &cursor.text[start..cursor.skip(MAX_TABLE_NAME, |byte| !b",()';".contains(&byte)).at];
+        names.push(start..cursor.at - name.iter().rev().take_while(|byte| is_padding(**byte)).count());
+        match cursor.next()? {
             b',' => {}
             b')' => return Some(names),
             _ => return None,

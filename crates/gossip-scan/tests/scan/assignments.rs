@@ -207,6 +207,7 @@ fn credentials_are_found_by_their_position() {
         ("app.py", "requests.get(url, auth=('admin', '¤'))"),
         ("app.py", "requests.get(url, auth=('¤', 'api_token'))"),
         ("app.py", "smtp.login(sender(a, b), \"¤\")"),
+        ("app.py", "smtp.login('the-account-that-sends-the-nightly-reports-of-the-shop', '¤')"),
         ("app.js", "jwt.sign({ id: 1, role: 'a' }, '¤');"),
         ("App.java", "DriverManager.getConnection(url, \"app\", \"¤\");"),
         (
@@ -249,6 +250,12 @@ fn credentials_are_found_by_their_position() {
             find(path, &template.replace('¤', &value)).into_iter().map(|(_, secret)| secret).collect();
         assert_eq!(secrets, [value.as_str()], "{template}");
     }
+}
+
+#[test]
+fn a_token_in_place_of_the_user_is_found() {
+    let value = format!("q{}:X", random_text(&mut ChaCha8Rng::seed_from_u64(13), ALPHANUMERIC, 31));
+    assert_eq!(find(".env", &format!("API_AUTH={value}\n")), [("generic-secret", value)]);
 }
 
 #[test]
