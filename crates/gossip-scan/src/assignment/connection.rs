@@ -11,8 +11,7 @@ pub(super) fn password(text: &[u8], keyword: Range<usize>) -> Option<Assignment>
     match text[keyword.clone()] {
         [b':', b'/', b'/'] => url_password(text, keyword),
         [b'@', ..] => data_source_password(text, keyword),
-        [b':', ..] => oracle_password(text, keyword),
-        _ => None,
+        _ => oracle_password(text, keyword),
     }
 }
 

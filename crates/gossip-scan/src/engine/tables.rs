@@ -23,8 +23,10 @@ impl Scanner<'_> {
             let resumed = previous.and_then(|table| table.resume(part.text, part.own.start));
             let open_at = |text, keyword| kind.table(place.path, text, keyword)?.open_at(text, part.own.end);
             let started = || self.scratch.spans[number].iter().rev().find_map(|span| open_at(part.text, span.range()));
-            let open = resumed.as_ref().and_then(|(text, keyword)| open_at(text, keyword.clone())).or_else(started);
-            self.open_tables.extend(open.map(|table| (number, table)));
+            if part.own.end < part.text.len() {
+                let open = resumed.as_ref().and_then(|(text, keyword)| open_at(text, keyword.clone())).or_else(started);
+                self.open_tables.extend(open.map(|table| (number, table)));
+            }
             if let Some((text, keyword)) = &resumed {
                 for found in assigned::matches(rule, place.path, text, &[Span::from(keyword.clone())]) {
                     hits.extend(self.filter(number, Some(place), part, found, lines));

@@ -97,6 +97,10 @@ impl Features {
         self.push(name, (value * 64.0).round() / 64.0);
     }
 
+    fn share(&mut self, name: &'static str, part: usize, whole: usize) {
+        self.number(name, part as f32 / whole.max(1) as f32);
+    }
+
     fn count(&mut self, name: &'static str, count: usize) {
         self.push(name, count as f32);
     }
@@ -121,7 +125,7 @@ impl Features {
         self.number("relative_entropy", entropy / length.min(alphabet).log2());
         let (common, rare) = count_triples(value);
         self.number("common_triples", common as f32 / length);
-        self.number("rare_triples", rare as f32 / (common + rare).max(1) as f32);
+        self.share("rare_triples", rare, common + rare);
         let mut classes = 0;
         for (index, name) in ["lower_case", "upper_case", "digits", "punctuation"].into_iter().enumerate() {
             let count = value.iter().filter(|byte| class(**byte) == index).count();
@@ -196,10 +200,6 @@ impl Features {
         self.number("substituted_letters", gained as f32 / letters.len() as f32);
     }
 
-    fn share(&mut self, name: &'static str, part: usize, whole: usize) {
-        self.number(name, part as f32 / whole.max(1) as f32);
-    }
-
     fn add_words(&mut self, value: &[u8]) {
         let value = &value[..value.len().min(MAX_WORDS)];
         let lower = value.to_ascii_lowercase();
@@ -247,19 +247,18 @@ impl Features {
         self.flag("name_upper_case", !name.iter().any(u8::is_ascii_lowercase));
         self.flag("name_dotted", name.contains(&b'.'));
         let (common, rare) = count_triples(name);
-        self.number("name_rare_triples", rare as f32 / (common + rare).max(1) as f32);
+        self.share("name_rare_triples", rare, common + rare);
         let parts = value_words.split(|byte| *byte == b'_').filter(|word| word.len() > 2);
         let is_in_name = |word: &&[u8]| words.windows(word.len()).any(|part| part == *word);
-        self.number(
-            "value_repeats_name",
-            parts.clone().filter(is_in_name).count() as f32 / parts.count().max(1) as f32,
-        );
+        self.share("value_repeats_name", parts.clone().filter(is_in_name).count(), parts.count());
     }
 
     fn add_context(&mut self, text: &[u8], candidate: &Assignment, value_words: &[u8]) {
         let Range { start, end } = candidate.extent();
-        let before = &text[start.saturating_sub(CONTEXT)..start];
-        let after = &text[end..text.len().min(end + CONTEXT)];
+        let around = |distance: usize| {
+            [&text[start.saturating_sub(distance)..start], &text[end..text.len().min(end + distance)]]
+        };
+        let [before, after] = around(CONTEXT);
         let line_before = before.rsplit(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_start();
         let line_after = after.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii_end();
         let between = text.get(candidate.name.end.max(start)..candidate.value.start).unwrap_or_default();
@@ -298,9 +297,7 @@ impl Features {
         let shared = own_words.clone().filter(|word| memchr::memmem::find(&context_words, word).is_some());
         self.share("words_in_context", shared.count(), own_words.count());
         self.words(&vocabulary::CONTEXT, &context_words);
-        let wide =
-            [&text[start.saturating_sub(WIDE_CONTEXT)..start], b" ", &text[end..text.len().min(end + WIDE_CONTEXT)]]
-                .concat();
+        let wide = around(WIDE_CONTEXT).join(&b' ');
         let is_digest = |word: &&[u8]| word.len() >= 24;
         self.count("wide_hex", wide.split(|byte| !byte.is_ascii_hexdigit()).filter(is_digest).count());
         self.words(&vocabulary::WIDE_CONTEXT, &wide);
