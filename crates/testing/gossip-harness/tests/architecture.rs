@@ -87,7 +87,7 @@ fn modules(crate_folder: &Path) -> BTreeMap<String, BTreeSet<String>> {
         {
             continue;
         }
-        let depth = parts.len() - usize::from(parts.last() == Some(&"mod.rs"));
+        let depth = parts.len();
         let text = fs::read_to_string(&file).expect("source is text");
         let code: String = text.lines().map(|line| line.split("//").next().unwrap_or_default()).collect();
         let names = modules.entry(name.to_owned()).or_default();
@@ -149,7 +149,7 @@ fn no_source_file_is_longer_than_500_lines() {
     sources(&root(), &[".rs", ".clj", ".proto", ".sh", ".c"], &mut files);
     assert!(files.len() > 50, "found only {} sources", files.len());
     assert!(
-        files.iter().any(|file| file.ends_with("gossip-worker/src/store/mod.rs")),
+        files.iter().any(|file| file.ends_with("gossip-worker/src/store/thread.rs")),
         "the storage engine was skipped"
     );
     let long: Vec<_> = files

@@ -1,7 +1,7 @@
 // Records what a process has synced below $POWER_LOSS_ROOT, in the directory $POWER_LOSS_ROOT.synced.
 //
 // A synced file is copied there. A synced directory is stored as a list of its entries. Both are named by the
-// identity of their inode, so a rename changes only a list. mod.rs rebuilds the tree from these records.
+// identity of their inode, so a rename changes only a list. power_loss.rs rebuilds the tree from these records.
 //
 // Only fsync and fdatasync make data durable. sync_file_range does not, and O_SYNC is not supported.
 #define _GNU_SOURCE

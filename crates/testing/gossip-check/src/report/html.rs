@@ -82,7 +82,7 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
         "<!doctype html>\n<html lang=en>\n<head>\n<meta charset=utf-8>\n\
          <meta name=viewport content=\"width=device-width\">\n<title>{word}: {title}</title>\n<style>\n{}</style>\n\
          </head>\n<body>\n<h1>{title}</h1>\n<p class={word}>{word}</p>\n<table>\n",
-        include_str!("page.css")
+        include_str!("html/page.css")
     );
     for (name, value) in rows {
         let _ = writeln!(out, "<tr><th>{name}<td>{}", escape(&value));
