@@ -238,7 +238,7 @@ pub enum Damage {
         at: u64,
     },
     /// The file is truncated.
-    PartitionShape {
+    Truncate {
         /// The new length, in thousandths of the written bytes.
         at: u64,
     },

@@ -57,7 +57,7 @@ pub(super) fn run(command: DiskCommand) -> Result<Value> {
         DiskCommand::LosePower { root } => Disk::at(root).lose_power().map(|()| Value::Nil)?,
         DiskCommand::Damage { data, at, cut } => {
             let Damaged { what, is_live } =
-                damage(&data, if cut { Damage::PartitionShape { at } } else { Damage::Flip { at } })?;
+                damage(&data, if cut { Damage::Truncate { at } } else { Damage::Flip { at } })?;
             Value::map([("what", what)]).with("live?", is_live)
         }
     })

@@ -24,7 +24,7 @@ pub struct Damaged {
 /// # Errors
 /// There is no file, or it cannot be written.
 pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
-    let (Damage::Flip { at } | Damage::PartitionShape { at }) = damage;
+    let (Damage::Flip { at } | Damage::Truncate { at }) = damage;
     let candidates = candidates(folder)?;
     let chosen = candidates.iter().cycle().nth(at as usize);
     let (kind, (written, path)) = chosen.ok_or_else(|| io::Error::other("the folder contains no file"))?;
@@ -38,7 +38,7 @@ pub fn damage(folder: &Path, damage: Damage) -> io::Result<Damaged> {
             file.write_all_at(&[byte[0] ^ 1], offset)?;
             format!("a bit was flipped in byte {offset} of {name}")
         }
-        Damage::PartitionShape { .. } => {
+        Damage::Truncate { .. } => {
             file.set_len(offset)?;
             format!("{name} was truncated from {written} to {offset} bytes")
         }
@@ -125,7 +125,7 @@ mod tests {
             flipped[at] = 6;
             let cut = whole()[..at].to_vec();
             for (how, expected) in
-                [(Damage::Flip { at: at as u64 }, flipped), (Damage::PartitionShape { at: at as u64 }, cut)]
+                [(Damage::Flip { at: at as u64 }, flipped), (Damage::Truncate { at: at as u64 }, cut)]
             {
                 let (Damaged { what, is_live }, mut contents) = damaged(how);
                 assert!(what.contains(name), "{what}");
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn a_folder_without_files_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
-        assert!(damage(folder.path(), Damage::PartitionShape { at: 1 }).is_err());
-        assert!(damage(&folder.path().join("nothing"), Damage::PartitionShape { at: 1 }).is_err());
+        assert!(damage(folder.path(), Damage::Truncate { at: 1 }).is_err());
+        assert!(damage(&folder.path().join("nothing"), Damage::Truncate { at: 1 }).is_err());
     }
 }

@@ -265,8 +265,7 @@ impl Plan {
         let who = self.who();
         let length = self.length(1_000);
         let place = self.rng.between(50, 900);
-        let damage =
-            if self.rng.chance(50) { Damage::Flip { at: place } } else { Damage::PartitionShape { at: place } };
+        let damage = if self.rng.chance(50) { Damage::Flip { at: place } } else { Damage::Truncate { at: place } };
         self.during(at, length, Action::DamageDisk(who, damage), Action::Grow)
     }
 

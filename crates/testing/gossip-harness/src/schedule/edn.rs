@@ -147,7 +147,7 @@ impl Damage {
     pub fn edn(self) -> String {
         match self {
             Damage::Flip { at } => format!("[:flip {at}]"),
-            Damage::PartitionShape { at } => format!("[:cut {at}]"),
+            Damage::Truncate { at } => format!("[:cut {at}]"),
         }
     }
 }

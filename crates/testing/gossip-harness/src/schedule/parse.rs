@@ -178,7 +178,7 @@ fn how(value: &Value) -> Result<LinkFault> {
 fn damage(value: &Value) -> Result<Damage> {
     Ok(match tagged(value)? {
         ("flip", at) => Damage::Flip { at: unsigned(at, 0, 999)? },
-        ("cut", at) => Damage::PartitionShape { at: unsigned(at, 0, 999)? },
+        ("cut", at) => Damage::Truncate { at: unsigned(at, 0, 999)? },
         _ => bail!("unknown damage {value}"),
     })
 }
