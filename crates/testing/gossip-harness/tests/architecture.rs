@@ -149,7 +149,7 @@ fn no_source_file_is_longer_than_500_lines() {
     sources(&root(), &[".rs", ".clj", ".proto", ".sh", ".c"], &mut files);
     assert!(files.len() > 50, "found only {} sources", files.len());
     assert!(
-        files.iter().any(|file| file.ends_with("gossip-worker/src/store/thread.rs")),
+        files.iter().any(|file| file.ends_with("gossip-server/src/store/thread.rs")),
         "the storage engine was skipped"
     );
     let long: Vec<_> = files
