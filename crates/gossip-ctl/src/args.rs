@@ -1,6 +1,8 @@
 //! The command line of `gossipctl`.
 
 mod job;
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,18 +15,18 @@ use super::parse::{self, Key, Limit, ShardArg};
 use job::WORK_HELP;
 pub use job::{JobInput, Selection, Work};
 
+// clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 const AFTER_HELP: &str = "\
-Keys are given as text, or as hexadecimal digits after 0x. They are compared as bytes, so 9 is after 10.
-A range START..END excludes END; both are optional.
-Times are written as 500ms, 30s, 5m, 1h.
+Keys are given as text, or as hexadecimal digits after 0x. They are compared as bytes, so 9 is after 10. \
+A range START..END excludes END; both are optional. Times are written as 500ms, 30s, 5m, 1h.
 
 Exit codes:
   0    done
   1    refused: nothing was changed (docs/reference.md explains the reasons)
-  2    unknown: it may have taken effect; repeat the command with the printed --op-id
+  2    unknown: it may have taken effect; repeat it with the printed --op-id
   3    no response from any node; for `status` and `members`, from at least one
   4    `check` found the machines too slow
-  5    `wait` or `work`: the run failed or was cancelled, or only failed items remain
+  5    `wait`, `work`: the run failed or was cancelled, or failed items remain
   6    `work`: too many items in a row failed on this machine
   254  the command line or the input is invalid
   255  gossipctl itself failed, or cannot read or write a file
@@ -55,6 +57,7 @@ pub struct Cli {
 }
 
 #[derive(Args, Debug)]
+#[command(next_help_heading = "Global options")]
 pub struct Global {
     /// Nodes to contact; one reachable node is enough
     #[arg(

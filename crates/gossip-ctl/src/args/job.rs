@@ -8,30 +8,34 @@ use clap::{Args, value_parser};
 
 use crate::parse;
 
+// clap wraps this text to the terminal. So a paragraph is one line, and an indented line must fit in 80 columns.
 pub(super) const WORK_HELP: &str = "\
 In a job (`run create --lines`, `--ids`, `--dates` or `--uuids`), the command runs once per item or batch:
-  {}            the item; with --batch, one argument per item. It is appended if there is no placeholder
+  {}            the item; with --batch, one argument per item
   {from} {to}   the batch's range of ids, dates or UUIDs, excluding {to}
 
   gossipctl work thumbs -j 8 -- convert {} {}.png
   gossipctl work users -j 8 --batch 5000 -- ./fill.py {from} {to}
 
-No shell is involved. Every item runs at least once, and again if its worker dies before the next checkpoint.
-The command gets GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER and GOSSIP_FENCE, and GOSSIP_ITEM, GOSSIP_FROM and
-GOSSIP_TO where they apply. `work` exits with 0 only if every item of the job is done or skipped.
+Without a placeholder, the item is appended. No shell is involved. Every item runs at least once, and again if its \
+worker dies before the next checkpoint. `work` exits with 0 only if every item of the job is done or skipped.
+
+The command gets GOSSIP_RUN, GOSSIP_SHARD, GOSSIP_WORKER and GOSSIP_FENCE. It gets GOSSIP_ITEM, GOSSIP_FROM and \
+GOSSIP_TO where they apply.
 
 In a run with shards from `shard register`, the command runs once per shard, and {} is not replaced. It also gets:
   GOSSIP_START, GOSSIP_END   the shard's range, excluding END; empty: no bound
   GOSSIP_CURSOR              the last processed key; empty: none
+
 These keys are in hexadecimal. GOSSIP_START_TEXT, GOSSIP_END_TEXT and GOSSIP_CURSOR_TEXT have them as text, if possible.
 
-It saves progress by writing keys to file descriptor 3, in ascending byte order:
+The command saves progress by writing keys to file descriptor 3, in ascending byte order:
   echo \"checkpoint KEY\" >&3           KEY is text
   echo \"checkpoint-hex DIGITS\" >&3    DIGITS are hexadecimal, as in GOSSIP_START
 
 Exit code 0 completes the shard. 75 releases it. Anything else parks it, with the last line of stderr as the reason.
 
-In both cases, the command and its children are killed before another worker can get the shard.
+In both kinds of run, the command and its children are killed before another worker can get the shard. \
 gossipctl forwards a signal to the command, releases the shard, and exits with 128 plus the signal's number.";
 
 #[derive(Args, Debug)]
