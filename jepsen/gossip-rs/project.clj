@@ -1,39 +1,55 @@
-; Jepsen needs Java 21. Where the usual one is older, one that is installed beside it runs the project.
-(defn- version-of [java]
-  (try (let [process (.start (.redirectErrorStream (ProcessBuilder. [java "-version"]) true))]
-         (some->> (slurp (.getInputStream process)) (re-find #"version \"(\d+)") second Long/parseLong))
-       (catch java.io.IOException _ nil)))
+;; Jepsen needs Java 21. If the default one is older, this finds a newer one.
+(defn- java-version
+  [command]
+  (try
+    (let [process (-> (ProcessBuilder. [command "-version"])
+                      (.redirectErrorStream true)
+                      (.start))]
+      (some->> (slurp (.getInputStream process))
+               (re-find #"version \"(\d+)")
+               second
+               Long/parseLong))
+    (catch java.io.IOException _
+      nil)))
 
 (def ^:private java
-  (->> (concat [(System/getenv "JAVA_CMD")
-                (some-> (System/getenv "JAVA_HOME") (str "/bin/java"))
-                "java"]
-               (map #(str % "/bin/java") (sort (.listFiles (java.io.File. "/usr/lib/jvm")))))
-       (remove nil?)
-       (filter #(<= 21 (or (version-of %) 0)))
-       first))
+  (some #(when (and % (<= 21 (or (java-version %) 0))) %)
+        (concat [(System/getenv "JAVA_CMD")
+                 (some-> (System/getenv "JAVA_HOME") (str "/bin/java"))
+                 "java"]
+                (for [jvm (sort (.listFiles (java.io.File. "/usr/lib/jvm")))]
+                  (str jvm "/bin/java")))))
+
+(def ^:private without-jepsen
+  "The dependencies that Maven Central has."
+  '[[org.clojure/clojure "1.12.5"]
+    [io.grpc/grpc-netty-shaded "1.76.0"]
+    [io.grpc/grpc-stub "1.76.0"]
+    [com.google.protobuf/protobuf-java "3.25.8"]
+    ;; For google.rpc.Status and ErrorInfo.
+    [com.google.api.grpc/proto-google-common-protos "2.59.2"]])
 
 (defproject gossip-rs "0.1.0"
-  :description "The full-Jepsen tier of gossip-rs: real nodes over SSH, real faults, Knossos, Elle and our own judges."
+  :description "Jepsen tests for gossip-rs"
   :license {:name "Apache-2.0"}
-  :dependencies [[org.clojure/clojure "1.12.5"]
-                 [jepsen "0.3.13"]
-                 [io.grpc/grpc-netty-shaded "1.76.0"]
-                 [io.grpc/grpc-stub "1.76.0"]
-                 [com.google.protobuf/protobuf-java "3.25.8"]
-                 ; google.rpc.Status and ErrorInfo, in which errors travel.
-                 [com.google.api.grpc/proto-google-common-protos "2.59.2"]]
+  :dependencies ~(conj without-jepsen '[jepsen "0.3.13"])
   :main gossip-rs.main
-  ; nil is lein's own choice; gossip-rs.main says what is wrong with it.
+  ;; If it is nil, gossip-rs.main explains what is missing.
   :java-cmd ~java
-  :source-paths ["src"]
-  ; test/ mirrors the namespaces that need Clojure alone, test-jepsen/ those that meet Jepsen.
   :test-paths ["test" "test-jepsen"]
-  ; The end-to-end test needs the built programs.
-  :test-selectors {:default (complement :end-to-end), :all (constantly true)}
-  :jvm-opts ["-Xmx4g" "-Djava.awt.headless=true" "-XX:-OmitStackTraceInFastThrow"
-             ; Checkers run side by side and share pools of as many threads as there are processors; two are too few.
+  :jvm-opts ["-Xmx4g"
+             "-Djava.awt.headless=true"
+             "-XX:-OmitStackTraceInFastThrow"
+             ;; Without these, newer JDKs print warnings about Netty.
+             "--enable-native-access=ALL-UNNAMED"
+             "-Dio.grpc.netty.shaded.io.netty.noUnsafe=true"
+             ;; The nodes often share this machine. Further optimization and a
+             ;; concurrent collector would take CPU time from them.
+             "-XX:TieredStopAtLevel=1"
+             "-XX:+UseSerialGC"
+             ;; The checkers share thread pools, which can deadlock with two.
              "-XX:ActiveProcessorCount=8"]
-  :profiles {; `lein with-profile pure test`: everything that can be tested from Maven Central alone.
-             :pure {:dependencies ^:replace [[org.clojure/clojure "1.12.5"]]
+  :aliases {"reflection" ["run" "-m" "gossip-rs.reflection"]}
+  ;; `lein with-profile pure test` runs the tests that do not need Jepsen.
+  :profiles {:pure {:dependencies ~(with-meta without-jepsen {:replace true})
                     :test-paths ^:replace ["test"]}})

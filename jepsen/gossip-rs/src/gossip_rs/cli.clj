@@ -1,159 +1,130 @@
 (ns gossip-rs.cli
-  "Runs a command with the options that `gossip-rs.options` has parsed."
-  (:require [clojure.java.io :as io]
-            [clojure.tools.logging :refer [fatal]]
-            [gossip-rs.certs :as certs]
-            [gossip-rs.checker :as checker]
-            [gossip-rs.client :as client]
-            [gossip-rs.containers :as containers]
-            [gossip-rs.db :as db]
-            [gossip-rs.disk :as disk]
-            [gossip-rs.generator :as generator]
-            [gossip-rs.grpc :as grpc]
-            [gossip-rs.nemesis :as nemesis]
-            [gossip-rs.remote :as remote]
-            [gossip-rs.reproduction :as reproduction]
-            [gossip-rs.scan :as scan]
-            [gossip-rs.verdict :as verdict]
-            [gossip-rs.verify :as verify]
-            [gossip-rs.workload :as workload]
-            [jepsen.cli :as cli]
-            [jepsen.core :as jepsen]
-            [jepsen.net :as net]
-            [jepsen.os :as os]
-            [jepsen.store :as store]
-            [jepsen.tests :as tests]))
+  "Executes a command whose options `gossip-rs.options` has validated."
+  (:require
+   [clojure.tools.logging :refer [fatal]]
+   [gossip-rs.certs :as certs]
+   [gossip-rs.checker.nodes :as nodes]
+   [gossip-rs.core :as core]
+   [gossip-rs.remote :as remote]
+   [gossip-rs.report :as report]
+   [gossip-rs.reproduction :as reproduction]
+   [gossip-rs.stored :as stored]
+   [gossip-rs.verdict :as verdict]
+   [gossip-rs.verify :as verify]
+   [jepsen.cli :as cli]
+   [jepsen.core :as jepsen]
+   [jepsen.store :as store]))
 
-(def ^:private shared
-  "The state that clients, nodes and nemesis share during a run."
-  {:cluster       {}
-   :sent          {}
-   :unanswered    (sorted-map)
-   :stopped       {}
-   :client-faults {}
-   :spoiled       0
-   :partitioned?  false
-   :last-leader   nil
-   :node-died?    false
-   :given-up?     false
-   :scan          {:number 0, :step 0, :read []}})
+(defn- print-report
+  "Returns the verdict."
+  [{:keys [valid? report]}]
+  (println)
+  (println report)
+  valid?)
 
-(defn gossip-test
-  "The test map of a planned run."
-  [{:keys [nodes] :as options} {:keys [workload] :as plan}]
-  (let [addresses (zipmap nodes (map containers/address nodes))
-        load      (merge (workload/by-name workload)
-                         plan
-                         (select-keys options [:nodes :concurrency :rate :time-limit]))]
-    (merge tests/noop-test
-           (dissoc options :plans :nemesis)
-           (update-vals shared atom)
-           (select-keys plan [:workload :digest :schedule :lease-ms :planner :rules :must-overlap?
-                              :records-syncs? :missing-sync? :drift-margin-ppm :ask-elsewhere])
-           {:name         (str workload "-" (:nemesis plan))
-            :nemesis-name (:nemesis plan)
-            :test-seed    (:seed plan)
-            :workers      (:concurrency options)
-            :concurrency  (generator/thread-count load)
-            :binary       (:bin options)
-            :default-bin  verify/worker
-            :old-binary   (:old-bin options)
-            :addresses    addresses
-            :command      (or (System/getenv "GOSSIP_COMMAND") "lein run")
-            :os           os/noop
-            :net          net/iptables
-            :remote       (remote/ssh addresses)
-            :db           (db/->DB)
-            :client       (scan/->Client (client/->Client nil nil))
-            :dir          disk/dir
-            :scans?       (:scans? load)
-            :nemesis      (nemesis/->Nemesis)
-            :generator    (generator/generator load)
-            :checker      (checker/checker)
-            :contract     (delay (grpc/load-contract (verify/contract)))
-            :nonserializable-keys (conj (keys shared) :contract)})))
+(defn- report-crash
+  "Reports a run that ended in an exception. The verdict is false if its nodes or
+  its history show that the service failed, and otherwise :crashed."
+  [test exception]
+  (let [cause   (remote/error-message exception)
+        ;; Once the load has begun, a lost history could have shown anything.
+        intact? (or (not (.isFile (store/path test "starvation.json")))
+                    (.isFile (store/path test "history.edn")))
+        wrong   (:wrong (nodes/check (store/path test) (:nodes test)))
+        {:keys [verdict report]}
+        (report/write! test
+                       {:crash      cause
+                        :retryable? (and intact? (remote/connection-error? exception))
+                        :violations wrong})]
+    (print-report
+      (if (false? (:valid? verdict))
+        {:valid? false, :report report}
+        {:valid? :crashed
+         :report (str "The run crashed: " cause " (see " (store/path test) ")")}))))
 
 (defn- prepare!
   "Prints what a run will do, creates its folder, and returns its test map."
   [options plan]
-  (let [test     (jepsen/prepare-test (gossip-test options plan))
+  (let [test     (jepsen/prepare-test (core/gossip-test (core/settings options plan)))
         schedule (verify/schedule-text (:schedule plan))]
     (println (reproduction/command test))
     (println schedule)
     (spit (store/path! test "schedule.edn") schedule)
     (cond-> test
-      (:tls test) (assoc :certs (certs/make! (store/path! test "certs") (:nodes test))))))
+      (:tls test) (assoc :certs (certs/create! test (store/path! test "certs"))))))
 
-(defn- run-one!
-  "Runs one plan and returns its verdict."
+(defn- run-plan!
+  "Returns the verdict."
   [options plan]
   (let [test (prepare! options plan)]
-    (try (:valid? (:results (jepsen/run! test)))
-         (catch Exception e
-           (checker/crashed! test e)))))
+    (try
+      ;; The report replaces Jepsen's printout of all results, which can be huge.
+      (print-report (:results (with-redefs [jepsen/log-results identity]
+                                (jepsen/run! test))))
+      (catch Exception e
+        (if (:usage-error? (ex-data e))
+          (throw e)
+          (report-crash test e))))))
 
-(defn- with-ssh
-  "Adds the options in Jepsen's form. Containers use the key that the control
-  container made, unless the user names another."
-  [options]
-  (let [container-key (when (and (some containers/container (:nodes options))
-                                 (.canRead (io/file containers/key-file)))
-                        containers/key-file)]
-    (assoc options
-           :ssh               (assoc (select-keys options [:username :password :strict-host-key-checking])
-                                     :private-key-path (or (:ssh-private-key options) container-key))
-           :leave-db-running? (:leave-db-running options)
-           :logging-json?     (:logging-json options))))
+(defn- run-plans!
+  "Runs each plan :repeat times, and returns [plan verdict] for each run. The
+  result file describes the first run that did not pass, or else the last."
+  [options stop-at-failure?]
+  (let [passed?   (partial every? (comp true? second))
+        run-again (fn [runs plan]
+                    (let [options (cond-> options
+                                    (not (passed? runs)) (dissoc :result-file))]
+                      (conj runs [plan (run-plan! options plan)])))]
+    (reduce (fn [runs plan]
+              (let [runs (reduce run-again runs (repeat (:repeat options 1) plan))]
+                (cond-> runs
+                  (and stop-at-failure? (not (passed? runs))) reduced)))
+            []
+            (:plans options))))
+
+(defn- test!
+  [options stop-at-failure?]
+  (let [runs (run-plans! options stop-at-failure?)]
+    (when (next runs)
+      (println (verdict/summary runs)))
+    (verdict/exit-code (verdict/worst (map second runs)))))
+
+(defn- load-stored
+  [which]
+  (let [stored (try
+                 (store/test which)
+                 (catch Exception _ nil))]
+    (if (:workload stored)
+      (stored/for-analysis stored)
+      (throw (ex-info (str "--test " which ": no such run is stored here. Give its"
+                           " folder under store, or a number: -1 is the last run")
+                      {:usage-error? true})))))
 
 (defn- analyze!
-  "Checks a stored run again. Returns the exit code."
   [which]
-  (let [stored (try (store/test which)
-                    (catch Exception _ nil))]
-    (cond (not (:workload stored))
-          (do (println (str "--test " which ": no such run is stored here;"
-                            " give its folder under store, or a number such as -1, the last"))
-              254)
+  (let [test (load-stored which)]
+    (verdict/exit-code
+      (if (.isFile (store/path test "history.edn"))
+        (store/with-handle [test test]
+          (print-report (:results (jepsen/analyze! test))))
+        (report-crash test (ex-info "it stored no history" {}))))))
 
-          (not (.isFile (store/path stored "history.edn")))
-          (verdict/exit-code (checker/crashed! (checker/for-analysis stored)
-                                               (ex-info "it stored no history" {})))
-
-          :else
-          (let [test (checker/for-analysis stored)]
-            (store/with-handle [test test]
-              (verdict/exit-code (:valid? (:results (jepsen/analyze! test)))))))))
+(defn- serve!
+  [options]
+  (let [run (get-in (cli/serve-cmd) ["serve" :run])]
+    (run {:options (assoc options :ip (:host options))})))
 
 (defn execute!
-  "Runs a command and returns its exit code."
-  [command {:keys [plans] :as options}]
-  (case command
-    "test"     (->> plans
-                    (verdict/until-failure (partial run-one! (with-ssh options)))
-                    verdict/exit-code)
-    ; One at a time: a run's folder is named after the time at which it was prepared.
-    "test-all" (->> (apply list plans)
-                    (map (partial prepare! (with-ssh options)))
-                    cli/test-all-run-tests!
-                    cli/test-all-print-summary!
-                    keys
-                    verdict/worst
-                    verdict/exit-code)
-    "analyze"  (analyze! (:test options))
-    "serve"    ((get-in (cli/serve-cmd) ["serve" :run])
-                {:options (assoc options :ip (:host options))})))
-
-(defn run
-  "Runs a command and exits. Each run prints its report instead of Jepsen's whole
-  result map, which is in results.edn."
+  "Returns the exit code, or throws a usage error."
   [command options]
-  (System/exit
-    (try (with-redefs [jepsen/log-results (fn [test]
-                                            (checker/show-report!)
-                                            test)]
-           (execute! command options))
-         (catch Throwable e
-           (fatal e "the run crashed")
-           (verdict/exit-code :crashed))
-         (finally
-           (checker/show-report!)))))
+  (try
+    (case command
+      "test"     (test! options true)
+      "test-all" (test! options false)
+      "analyze"  (analyze! (:test options))
+      "serve"    (serve! options))
+    (catch Throwable e
+      (when (:usage-error? (ex-data e))
+        (throw e))
+      (fatal e "the command crashed")
+      (verdict/exit-code :crashed))))

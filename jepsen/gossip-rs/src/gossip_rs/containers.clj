@@ -1,61 +1,77 @@
 (ns gossip-rs.containers
-  "Where nodes are. Those of docker-compose.yml have static addresses, and the machine that runs their containers has the bridge of their network but
-  does not know their names. In control, which is on the same network, all this holds as well."
-  (:require [clojure.java.io :as io]
-            [clojure.string :as str]
-            [gossip-rs.verify :as verify])
-  (:import (java.net InetAddress InetSocketAddress NetworkInterface Socket UnknownHostException)))
+  "Finds the nodes' addresses. The containers of docker-compose.yml have static
+  ones, which the host can reach although it cannot resolve their names."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.string :as str]
+   [gossip-rs.programs :as programs])
+  (:import
+   (java.io IOException)
+   (java.net InetAddress InetSocketAddress NetworkInterface Socket UnknownHostException)))
 
-(def key-file "Control makes it when it starts for the first time." (str (io/file verify/repo "docker/secret/id_ed25519")))
+(def key-file
+  "The SSH key that the control container creates when it first starts."
+  (str (io/file programs/repo "docker/secret/id_ed25519")))
 
-(defn net-in
-  "GOSSIP_NET as an `.env` file sets it, which compose reads by itself."
+(defn parse-network
+  "The value of GOSSIP_NET in the text of a `.env` file."
   [text]
   (second (re-find #"(?m)^\s*(?:export\s+)?GOSSIP_NET\s*=\s*[\"']?([0-9.]+)" text)))
 
-(defn- net
+(defn- network
+  "The first three numbers of the containers' addresses."
   []
-  (let [file (io/file verify/repo ".env")]
-    (or (not-empty (System/getenv "GOSSIP_NET")) (when (.isFile file) (net-in (slurp file))) "10.57.0")))
+  (let [file (io/file programs/repo ".env")]
+    (or (not-empty (System/getenv "GOSSIP_NET"))
+        (when (.isFile file)
+          (parse-network (slurp file)))
+        "10.57.0")))
 
-(defn- addresses-here
+(defn- local-addresses
   []
-  (for [interface (enumeration-seq (NetworkInterface/getNetworkInterfaces)), address (enumeration-seq (.getInetAddresses ^NetworkInterface interface))]
-    (.getHostAddress ^InetAddress address)))
+  (->> (enumeration-seq (NetworkInterface/getNetworkInterfaces))
+       (mapcat #(enumeration-seq (NetworkInterface/.getInetAddresses %)))
+       (map InetAddress/.getHostAddress)))
 
 (defn container
-  "The address of a container of that name, where their network is on this machine."
-  ([node] (container node (net) (addresses-here)))
-  ([node net here]
+  "The address of the container with this name, if this machine is on the
+  containers' network."
+  ([node]
+   (container node (network) (local-addresses)))
+  ([node network local-addresses]
    (when-let [[_ number] (re-matches #"n([1-5])" node)]
-     (when (some #(str/starts-with? % (str net ".")) here) (str net ".1" number)))))
+     (when (some #(str/starts-with? % (str network ".")) local-addresses)
+       (str network ".1" number)))))
 
 (defn address
-  "A node's, or nil. A container's name means the container, whatever else is called so in this network."
+  "A node's address, or nil. A container takes precedence over DNS."
   [node]
   (or (container node)
-      (try (.getHostAddress (InetAddress/getByName node)) (catch UnknownHostException _ nil))))
+      (try
+        (.getHostAddress (InetAddress/getByName node))
+        (catch UnknownHostException _
+          nil))))
 
-(defn- answers?
+(defn- serves-ssh?
   [node]
-  (try (with-open [socket (Socket.)]
-         (.connect socket (InetSocketAddress. ^String (address node) 22) 500)
-         true)
-       (catch java.io.IOException _ false)
-       ; The name is unknown.
-       (catch IllegalArgumentException _ false)))
+  (when-let [host (address node)]
+    (try
+      (with-open [socket (Socket.)]
+        (.connect socket (InetSocketAddress. ^String host 22) 500)
+        true)
+      (catch IOException _
+        false))))
 
 (defn await-ssh
-  "Waits until all nodes serve SSH, which containers do some time after compose
-  has started them. Returns those that still do not after `seconds`."
+  "Waits until all nodes accept SSH connections. Returns those that still do not
+  after `seconds`."
   [nodes seconds]
-  (let [deadline (+ (System/currentTimeMillis) (* 1000 seconds))]
-    (loop [silent    nodes
-           announce? true]
-      (let [silent (vec (remove answers? silent))]
-        (if (or (empty? silent) (< deadline (System/currentTimeMillis)))
-          silent
-          (do (when announce?
-                (println (str "waiting up to " seconds " s for SSH on " (str/join ", " silent))))
-              (Thread/sleep 300)
-              (recur silent false)))))))
+  (let [deadline (+ (System/currentTimeMillis) (* 1000 seconds))
+        missing  (remove serves-ssh? nodes)]
+    (when (seq missing)
+      (println "waiting up to" seconds "s for SSH on" (str/join ", " missing)))
+    (loop [missing missing]
+      (if (and (seq missing) (< (System/currentTimeMillis) deadline))
+        (do (Thread/sleep 300)
+            (recur (remove serves-ssh? missing)))
+        missing))))

@@ -1,182 +1,251 @@
 (ns gossip-rs.db
-  "Nodes: the uploaded program under start-stop-daemon, and what a nemesis can do to it.
+  "Installs, starts, kills and pauses gossip-worker, together with the workers on
+  the same node.
 
-  The test's `:cluster` says how each node stands: {node {:up? :paused? :out? :removed? :joined? :damaged? :old? :environment}}. One that ought to be up and is not has ended by
-  itself, which fails the run whatever its history says."
-  (:require [clojure.java.io :as io]
-            [clojure.string :as str]
-            [clojure.tools.logging :refer [info]]
-            [gossip-rs.certs :as certs]
-            [gossip-rs.client :as client]
-            [gossip-rs.disk :as disk :refer [data dir]]
-            [gossip-rs.grpc :as grpc]
-            [gossip-rs.scan :as scan]
-            [jepsen.control :as c]
-            [jepsen.control.util :as cu]
-            [jepsen.db :as db]
-            [jepsen.store :as store]
-            [jepsen.util :as util]))
+  The DB tracks each node's intended state:
 
-(def ^:private clock (str dir "/clock"))
-(def ^:private logfile (str dir "/gossip-worker.log"))
+    :up?       it should be running. If it is not, it has died, which fails the run
+    :old?      it runs the older build
+    :out?      its removal was requested, and it has not been started since
+    :removed?  its removal is confirmed, and its data is deleted
+    :joined?   it was added again, so it joins the cluster instead of founding it
+    :damaged?  its disk was damaged
+    :died?     it has died at least once"
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.certs :as certs]
+   [gossip-rs.client.connection :as connection]
+   [gossip-rs.cluster :as cluster]
+   [gossip-rs.disk :as disk]
+   [gossip-rs.node :as node]
+   [gossip-rs.supervisor :as supervisor]
+   [jepsen.control :as c]
+   [jepsen.control.util :as cu]
+   [jepsen.db :as db]
+   [jepsen.store :as store]
+   [jepsen.util :as util]))
 
-(defn is? [test node state] (get-in @(:cluster test) [node state]))
-(defn mark! [test node & states] (apply swap! (:cluster test) update node assoc states))
-(defn which [test state] (filterv #(is? test % state) (:nodes test)))
+(def ^:private logfile
+  (node/path "gossip-worker.log"))
 
-(defn- binary [test node] (str dir (when (is? test node :old?) "/old") "/gossip-worker"))
+;; State
+
+(defn state
+  [test node]
+  (get @(:states (:db test)) node))
+
+(defn set-state!
+  [test node & kvs]
+  (apply swap! (:states (:db test)) update node assoc kvs))
+
+(defn nodes-where
+  "The nodes whose state matches a predicate."
+  [test pred]
+  (filterv #(pred (state test %)) (:nodes test)))
+
+;; The command line
+
+(defn- binary
+  [test node]
+  (node/path (if (:old? (state test node))
+               "old/gossip-worker"
+               "gossip-worker")))
+
+(defn- founders
+  [test]
+  (str/join "," (for [node (:nodes test)]
+                  (str node "=" (connection/endpoint test node)))))
 
 (defn- arguments
-  "A node that was removed and added again joins instead of founding."
+  "Test flags are passed only if a fault or a planted bug needs them."
   [test node]
-  (concat ["--id" node "--listen" (str "0.0.0.0:" client/port) "--advertise" (client/endpoint test node) "--data" data "--log-format" "json"
-           "--snapshot-entries" "500" "--unsafe-testing" "--clock-control" clock]
-          (if (is? test node :joined?)
-            ["--join" (str/join "," (map #(client/endpoint test %) (remove #{node} (:nodes test))))]
-            ["--peers" (str/join "," (for [node (:nodes test)] (str node "=" (client/endpoint test node))))])
-          (certs/flags test dir)
-          (when (and (:mutant test) (not (:missing-sync? test)))
-            ["--mutant" (:mutant test)])))
+  (let [{:keys [joined? data test-flags]} (state test node)
+        test-flags (concat test-flags
+                           (when (and (:mutant test) (not (:missing-sync? test)))
+                             ["--mutant" (:mutant test)]))]
+    (concat ["--id" node
+             "--listen" (str "0.0.0.0:" connection/port)
+             "--advertise" (connection/endpoint test node)
+             "--data" data
+             "--log-format" "json"
+             "--snapshot-entries" 500]
+            (if joined?
+              ["--join" (connection/endpoints test (remove #{node} (:nodes test)))]
+              ["--peers" (founders test)])
+            (certs/server-flags test)
+            (when (seq test-flags)
+              (cons "--unsafe-testing" test-flags)))))
 
-(defn set-clock!
-  "Written aside first, so that the node never reads half a file."
-  [{:keys [wall-ms rate-ppm]}]
-  (cu/write-file! (format "wall_offset_ms=%d\nrate=%.6f\n" wall-ms (/ rate-ppm 1e6)) (str clock ".new"))
-  (c/exec :mv (str clock ".new") clock))
-
-;; Processes
-
-(defn- bash [& words] (c/exec :bash :-c (str/join words)))
-
-(def ^:private if-alive
-  "The function `alive`: whether this node's process is there, stopped or not. A zombie is none."
-  "alive() { for p in $(pgrep -x gossip-worker); do grep -qs '^State:.[^ZX]' /proc/$p/status && return 0; done; return 1; }; ")
-
-(defn running? [] (= "yes" (bash if-alive "alive && echo yes || echo no")))
-
-(defn stopped? "Whether it is stopped by a signal." []
-  (str/includes? (bash "for p in $(pgrep -x gossip-worker); do grep '^State:' /proc/$p/status; done") "T (stopped)"))
-
-(defonce ^:private writing (Object.))
-
-(defn note-death!
-  "Notes in the run's folder that a node ended by itself. The file exists once monitoring has started."
-  [test death]
-  (when death
-    (reset! (:node-died? test) true))
-  (locking writing (spit (store/path! test "deaths.edn") (if death (prn-str death) "") :append true)))
-
-(defn look-for-death!
-  "Notes it if this node should be running and is not."
+(defn- command
+  "Both the disk and the clock may preload a library. `env` sets the variables, so
+  that start-stop-daemon does not load those too."
   [test node]
-  (when (and (is? test node :up?) (not (running?)))
-    (note-death! test {:node node, :time (when util/*relative-time-origin* (util/relative-time-nanos))
-                       :last-line (bash "tail -n 1 " logfile " 2>/dev/null || true")})
-    (mark! test node :up? false)))
+  (let [{:keys [disk-env env]} (state test node)]
+    (concat (when-let [variables (seq (merge-with #(str %1 ":" %2) disk-env env))]
+              (cons "/usr/bin/env" (map (partial str/join "=") variables)))
+            [(binary test node)]
+            (arguments test node))))
 
-(defn end!
-  "Ends this node's process by a signal, and waits until it is gone, for 40 s at most: then its disk hangs."
-  [test node signal]
-  (c/su (look-for-death! test node)
-        (mark! test node :up? false, :paused? false)
-        (c/exec :timeout 40 :bash :-c (str if-alive "pkill -" signal " -x gossip-worker; pkill -CONT -x gossip-worker; while alive; do sleep 0.02; done"))))
+;; Processes. These functions run on the current node.
 
-;; Whether they serve
+(def ^:private define-alive
+  "Defines `alive`, which succeeds if the server exists and is not a zombie."
+  (str "alive() { for pid in $(pgrep -x gossip-worker); do "
+       "grep -qs '^State:.[^ZX]' /proc/$pid/status && return; done; false; }; "))
 
-(defn- status [test channels node]
-  (try (client/call-node test channels node "ClusterService/Status" {} 1000) (catch clojure.lang.ExceptionInfo _ nil)))
+(defn running?
+  []
+  (= "yes" (node/sh define-alive "alive && echo yes || true")))
 
-(defn with-channels
-  "What f gives for channels to all nodes, which are closed then."
-  [test f]
-  (let [channels (client/open-nodes test)] (try (f channels) (finally (client/close-nodes! channels)))))
+(defn stopped?
+  "Whether the server is stopped by a signal."
+  []
+  (str/includes? (node/sh "ps -o stat= -C gossip-worker || true") "T"))
 
-(defn await-serving!
-  "Waits until these nodes serve, and says now and then for whom."
-  [test nodes within-s]
-  (with-channels test
-    (fn [channels]
-      (loop [begun (System/currentTimeMillis), told 0]
-        (when-let [silent (seq (remove #(:ready (status test channels %)) nodes))]
-          (let [waited (quot (- (System/currentTimeMillis) begun) 1000)
-                tell?  (< (+ 9 told) waited)]
-            (when (< within-s waited)
-              (throw (ex-info (str (str/join ", " silent) " did not serve within " within-s " s") {})))
-            (when tell? (info "waiting for" (str/join ", " silent) "for" (- within-s waited) "s more"))
-            (run! #(grpc/reconnect-soon! (channels %)) silent)
-            (Thread/sleep 100)
-            (recur begun (if tell? waited told))))))))
+(defn log-count
+  "The number of lines in the server's log that contain this text."
+  [text]
+  (parse-long (node/sh "grep -cF " (c/escape text) " " logfile " || true")))
 
-(defn leader
-  "The node that leads, as the nodes themselves see it."
-  [test]
-  (with-channels test
-    (fn [channels]
-      (->> (:nodes test) (mapv #(future (status test channels %))) (keep deref)
-           (filter #(and (:ready %) (= (:leader %) (:node %)))) (sort-by :term) last :node))))
+(def ^:private deaths-lock (Object.))
 
-;; Faults
+(defn- append-deaths!
+  [test text]
+  (locking deaths-lock
+    (spit (store/path! test "deaths.edn") text :append true)))
 
-(defn wipe! [test node] (mark! test node :environment (disk/wipe! test)))
-(defn flush-filters! [] (c/exec :iptables :-F :-w))
-(defn clock-readings "How often the log says that the node read its clock control." []
-  (parse-long (bash "cat " logfile " 2>/dev/null | grep -c '\"clock control\"' || true")))
+(defn record-death!
+  "Fails the run because of a node's behaviour. See `gossip-rs.checker.nodes`."
+  [test node last-line]
+  (set-state! test node :up? false, :died? true)
+  (append-deaths! test (prn-str {:node      node
+                                 :time      (when util/*relative-time-origin*
+                                              (util/relative-time-nanos))
+                                 :last-line last-line})))
 
-(defn restart-damaged!
-  "Starts this node on its damaged disk, and kills it again unless it exits.
-  Returns its exit code, :serves, or nil if it did neither within 10 s."
+(defn check-alive!
+  "Records the node's death if it should be running and is not."
   [test node]
-  (let [code-file (str dir "/exit-code")
-        command   (str/join " " (map c/escape (cons (binary test node) (arguments test node))))
-        deadline  (+ (System/currentTimeMillis) 10000)]
-    (c/exec :rm :-f code-file)
-    (bash "setsid bash -c " (c/escape (str command "; echo $? >" code-file)) " >/dev/null 2>&1 </dev/null &")
-    (try (loop []
-           (or (parse-long (bash "cat " code-file " 2>/dev/null || true"))
-               (cond (:ready (with-channels test #(status test % node))) :serves
-                     (< (System/currentTimeMillis) deadline)             (do (Thread/sleep 100) (recur)))))
-         (finally
-           (end! test node "KILL")))))
+  (when (and (:up? (state test node)) (not (running?)))
+    (record-death! test node (node/sh "tail -n 1 " logfile " || true"))))
 
-(defrecord DB []
+(defn- stop-server!
+  "Sends a signal, and waits up to 40 s until the server has exited."
+  [test node signal script]
+  (check-alive! test node)
+  (set-state! test node :up? false)
+  (c/su (c/exec :timeout 40 :bash :-c
+                (str define-alive
+                     "pkill -" signal " -x gossip-worker; " script
+                     "pkill -CONT -x gossip-worker; "
+                     "while alive; do sleep 0.02; done"))))
+
+(defn terminate!
+  "Shuts the server down cleanly. Its workers keep running."
+  [test node]
+  (stop-server! test node "TERM" ""))
+
+(defn wipe!
+  [test node]
+  (set-state! test node :data disk/data, :disk-env (disk/wipe! test)))
+
+(defn start-once!
+  "Starts the server, and kills it again unless it exits. Returns its exit code,
+  :serves, or nil if it does neither within 10 s."
+  [test node]
+  (let [code-file (node/path "exit-code")
+        server    (c/escape (cons (binary test node) (arguments test node)))]
+    (node/sh "cd " node/dir "; rm -f " code-file "; setsid bash -c "
+             (c/escape (str server "; echo $? >" code-file))
+             " >/dev/null 2>&1 </dev/null &")
+    (try
+      (cluster/retry 10
+                     #(or (parse-long (node/sh "cat " code-file " || true"))
+                          (when (cluster/serves? test node) :serves)
+                          (throw (ex-info "still starting" {:starting? true}))))
+      (catch clojure.lang.ExceptionInfo e
+        (when-not (:starting? (ex-data e))
+          (throw e)))
+      (finally
+        (stop-server! test node "KILL" "")))))
+
+(defn- install!
+  [test node]
+  (node/install! (:bin test) "gossip-worker")
+  (some-> (:old-bin test) (node/install! "old/gossip-worker"))
+  (doseq [[file name] (certs/files test node)]
+    (c/su (c/upload file (node/path name))))
+  (supervisor/install!)
+  (disk/install! test))
+
+;; `hooks` come from the workload and the nemesis. Each may have :setup-node and
+;; :teardown-node. The first may return :env and :test-flags for the server.
+(defrecord DB [hooks states]
   db/DB
   (setup! [this test node]
-    (note-death! test nil)
-    (mark! test node :old? (some? (:old-binary test)))
-    (c/su (c/exec :mkdir :-p (str dir "/old"))
-          (doseq [[file there] [[(:binary test) dir] [(:old-binary test) (str dir "/old")]], :when file]
-            (c/upload (.getCanonicalPath (io/file file)) (str there "/gossip-worker"))
-            (c/exec :chmod "+x" (str there "/gossip-worker")))
-          (doseq [[file name] (certs/files test node)] (c/upload file (str dir "/" name)))
-          (scan/install! test node dir)
-          (disk/install! test)
-          (wipe! test node)
-          (set-clock! {:wall-ms 0, :rate-ppm 1000000}))
+    ;; The file's existence shows that deaths were monitored.
+    (append-deaths! test "")
+    (install! test node)
+    (let [options (mapv #(% test node) (keep :setup-node hooks))]
+      (set-state! test node
+                  :old? (some? (:old-bin test))
+                  :env (into {} (map :env) options)
+                  :test-flags (mapcat :test-flags options)))
+    (wipe! test node)
     (db/start! this test node)
-    (await-serving! test [node] 30))
+    (cluster/await-serving! test [node] 30))
 
-  ; Runs before the setup as well: a run that was broken off leaves its packet filters.
+  ;; Also runs before the setup, to clean up after an interrupted run.
   (teardown! [this test node]
-    (c/su (flush-filters!))
+    (supervisor/stop! "")
     (db/kill! this test node)
-    (c/su (scan/end! test) (c/exec :rm :-rf dir)))
+    (run! #(% test node) (keep :teardown-node hooks))
+    (node/sh "rm -rf " node/dir))
 
   db/Kill
   (start! [_ test node]
-    (c/su (when-not (running?)
-            (look-for-death! test node)
-            (apply cu/start-daemon! {:logfile logfile, :pidfile (str dir "/pid"), :chdir dir, :env (is? test node :environment)}
-                   (binary test node) (arguments test node))
-            (mark! test node :up? true))))
-  (kill! [_ test node] (end! test node "KILL"))
+    (when-not (running?)
+      (check-alive! test node)
+      (c/su (apply cu/start-daemon!
+                   {:logfile logfile
+                    :pidfile (node/path "pid")
+                    :chdir   node/dir
+                    :exec    (binary test node)}
+                   (command test node)))
+      (set-state! test node :up? true)
+      (node/sh (supervisor/script :start))
+      :started))
+
+  (kill! [_ test node]
+    (stop-server! test node "KILL" (supervisor/script :kill)))
 
   db/Pause
-  (pause! [_ test node]
-    (mark! test node :paused? true)
-    (c/su (c/exec :pkill :-STOP :-x "gossip-worker")))
-  (resume! [_ test node]
-    (c/su (bash "pkill -CONT -x gossip-worker || true"))
-    (mark! test node :paused? false))
+  (pause! [_ _ _]
+    (node/sh "pkill -STOP -x gossip-worker; " (supervisor/script :pause) "true"))
+
+  (resume! [_ _ _]
+    (node/sh "pkill -CONT -x gossip-worker; " (supervisor/script :resume) "true"))
 
   db/LogFiles
-  (log-files [_ test _] (cond-> {logfile "gossip-worker.log"} (:scans? test) (assoc (str dir "/" scan/log) scan/log))))
+  (log-files [_ _ _]
+    (into {}
+          (for [name ["gossip-worker.log" "gossip-scan.log" "gossipctl.log"]]
+            [(node/path name) name]))))
+
+(defn db
+  [hooks]
+  (->DB hooks (atom {})))
+
+(defn restore!
+  "Replaces the cluster with a new one that starts from a backup file."
+  [test file]
+  (let [data (node/path "restored")]
+    (c/on-nodes test
+                (fn [test node]
+                  (db/kill! (:db test) test node)
+                  (c/su (c/upload (str file) (node/path "backup"))
+                        (c/exec (binary test node) :restore (node/path "backup")
+                                :--data data :--id node :--peers (founders test)))
+                  (set-state! test node :data data, :disk-env {}, :joined? false)))
+    (c/on-nodes test (partial db/start! (:db test)))
+    (cluster/await-serving! test (:nodes test) 30)))

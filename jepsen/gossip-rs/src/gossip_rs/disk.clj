@@ -1,47 +1,37 @@
 (ns gossip-rs.disk
-  "A node's data folder, and the faults of its disk. `gossip-verify` injects them
-  on the node, as it does in the local tier.
-
-  Each function runs on the current node, and needs root."
-  (:require [clojure.edn :as edn]
-            [clojure.java.io :as io]
-            [gossip-rs.verify :as verify]
-            [jepsen.control :as c]))
-
-(def dir
-  "Holds everything that a run puts on a node."
-  "/opt/gossip")
+  "The current node's data folder. `gossip-verify` injects its faults on the node,
+  with the same code as in the local tier."
+  (:require
+   [clojure.edn :as edn]
+   [gossip-rs.node :as node]
+   [gossip-rs.programs :as programs]
+   [jepsen.control :as c]))
 
 (def ^:private root
-  "What loses power. It is above the data folder, whose own entry must be synced too."
-  (str dir "/disk"))
+  "The folder that loses power. The data folder's own entry must be synced too."
+  (node/path "disk"))
 
 (def data
   (str root "/data"))
 
-(def ^:private program
-  (str dir "/disk-faults"))
+(def ^:private program "disk-faults")
 
 (defn- inject!
   [& arguments]
-  (edn/read-string (apply c/exec program :disk (remove nil? (flatten arguments)))))
+  (edn/read-string (c/su (c/exec (node/path program) :disk arguments))))
 
 (defn install!
-  "Uploads `gossip-verify` if the schedule has disk faults. The one next to the
-  node's binary is sure to suit the node's libc."
-  [{:keys [records-syncs? schedule binary]}]
-  (when (or records-syncs? (some (comp #{:damage-disk} :f) schedule))
-    (let [sibling (io/file (.getParentFile (.getAbsoluteFile (io/file binary))) "gossip-verify")
-          local   (if (.isFile sibling) sibling (io/file verify/program))]
-      (c/upload (.getCanonicalPath local) program)
-      (c/exec :chmod "+x" program))))
+  "Uploads the fault injector, if the schedule needs it."
+  [{:keys [bin records-syncs? schedule]}]
+  (when (or records-syncs? (some #(= :damage-disk (:f %)) schedule))
+    (node/install! (programs/beside bin "gossip-verify") program)))
 
 (defn wipe!
-  "Deletes the node's data. Returns the environment in which the node must run."
+  "Deletes the data. Returns the environment that the server needs on this disk."
   [{:keys [records-syncs? mutant]}]
   (if records-syncs?
-    (inject! :create root (when mutant [:--mutant mutant]))
-    (do (c/exec :rm :-rf root)
+    (update-keys (inject! :create root (when mutant [:--mutant mutant])) name)
+    (do (c/su (c/exec :rm :-rf root))
         {})))
 
 (defn delay-syncs!
@@ -49,11 +39,12 @@
   (inject! :delay root ms))
 
 (defn lose-power!
-  "Discards everything that the node has not synced. It must have been killed."
+  "Discards everything that was not synced. The server must have been killed."
   []
   (inject! :lose-power root))
 
 (defn damage!
-  "Flips a bit of one file, or cuts it short. Returns {:what :live?}."
-  [[kind at]]
-  (inject! :damage data at (when (= :cut kind) :--cut)))
+  "Flips a bit of one file, or truncates it. Returns :what was done, and whether
+  it hit :live? data."
+  [[kind position]]
+  (inject! :damage data position (when (= :cut kind) :--cut)))

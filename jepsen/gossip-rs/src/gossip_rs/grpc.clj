@@ -1,167 +1,179 @@
+;; The formatter would put each import on one long line.
+#_:standard-clj/ignore
 (ns gossip-rs.grpc
-  "Unary gRPC calls from data: Clojure maps in and out, over the project's descriptor set. No generated code.
+  "gRPC calls that take and return maps. A failed call throws an ex-info with:
 
-  A message is a map from kebab-case keywords. Bytes are hex strings, enums keywords without their type's prefix (`SHARD_STATUS_ACTIVE` is
-  `:active`), and what is not set is absent."
-  (:require [clojure.java.io :as io]
-            [clojure.string :as str])
-  (:import (com.google.protobuf Any ByteString DescriptorProtos$FileDescriptorProto DescriptorProtos$FileDescriptorSet Descriptors$Descriptor
-                                Descriptors$EnumDescriptor Descriptors$EnumValueDescriptor Descriptors$FieldDescriptor
-                                Descriptors$FieldDescriptor$JavaType Descriptors$FileDescriptor Descriptors$MethodDescriptor
-                                Descriptors$ServiceDescriptor DynamicMessage Message)
-           (com.google.rpc ErrorInfo Status)
-           (io.grpc CallOptions Channel ChannelCredentials InsecureChannelCredentials ManagedChannel Metadata Metadata$Key MethodDescriptor
-                    MethodDescriptor$Marshaller MethodDescriptor$MethodType StatusRuntimeException)
-           (io.grpc.netty.shaded.io.grpc.netty NettyChannelBuilder)
-           (io.grpc.stub ClientCalls)
-           (java.io ByteArrayInputStream InputStream)
-           (java.net ConnectException)
-           (java.util HexFormat)
-           (java.util.concurrent TimeUnit)))
+    :type         ::error
+    :reason       the service's reason, or :transport if it gave none
+    :definite?    whether the request has certainly had no effect
+    :never-sent?  whether no connection could be opened
+    :message      the description
+    :details      the error's metadata"
+  (:require
+   [gossip-rs.grpc.message :as message])
+  (:import
+   (com.google.protobuf Any Descriptors$Descriptor
+    Descriptors$MethodDescriptor DynamicMessage Message)
+   (com.google.rpc ErrorInfo)
+   (io.grpc CallOptions ChannelCredentials ClientCall
+    InsecureChannelCredentials ManagedChannel Metadata Metadata$Key
+    MethodDescriptor MethodDescriptor$Marshaller MethodDescriptor$MethodType
+    Status StatusRuntimeException)
+   (io.grpc.netty.shaded.io.grpc.netty NettyChannelBuilder)
+   (io.grpc.stub ClientCalls StreamObserver)
+   (java.io ByteArrayInputStream Closeable InputStream)
+   (java.net ConnectException)
+   (java.util.concurrent BlockingQueue LinkedBlockingQueue TimeUnit)))
 
-;; Descriptors
+;; Errors
 
-(defn- link
-  "The file descriptors of a set, each after those it imports."
-  [^DescriptorProtos$FileDescriptorSet set]
-  (reduce (fn [files ^DescriptorProtos$FileDescriptorProto proto]
-            (let [imports (map files (.getDependencyList proto))]
-              (assoc files (.getName proto)
-                     (Descriptors$FileDescriptor/buildFrom proto (into-array Descriptors$FileDescriptor imports)))))
-          {}
-          (.getFileList set)))
+(defn error
+  "An error that was detected at the client. The request may have had an effect."
+  [reason message]
+  (ex-info message {:type ::error, :reason reason, :message message}))
 
-(defn load-contract
-  "The methods of a descriptor set: {\"ShardService/Acquire\" method-descriptor}."
-  [file]
-  (with-open [in (io/input-stream file)]
-    (into {} (for [^Descriptors$FileDescriptor file       (vals (link (DescriptorProtos$FileDescriptorSet/parseFrom in)))
-                   ^Descriptors$ServiceDescriptor service (.getServices file)
-                   ^Descriptors$MethodDescriptor method   (.getMethods service)]
-               [(str (.getName service) "/" (.getName method)) method]))))
+(defn error?
+  [e]
+  (= ::error (:type (ex-data e))))
 
-;; Messages
+(defn- error-info
+  ^ErrorInfo [^bytes details]
+  (some (fn [^Any detail]
+          (when (.is detail ErrorInfo)
+            (.unpack detail ErrorInfo)))
+        (.getDetailsList (com.google.rpc.Status/parseFrom details))))
 
-(declare ->message message->)
+(defn- status-error
+  [^Status status details]
+  (let [info        (when details (error-info details))
+        metadata    (if info (into {} (.getMetadataMap info)) {})
+        causes      (take-while some? (iterate ex-cause (.getCause status)))
+        never-sent? (boolean (some #(instance? ConnectException %) causes))
+        message     (if info
+                      (.getDescription status)
+                      (str (.getCode status) " " (.getDescription status)))]
+    (ex-info (str message)
+             {:type        ::error
+              :reason      (if info (message/->keyword (.getReason info)) :transport)
+              :definite?   (or never-sent? (= "true" (metadata "definite")))
+              :never-sent? never-sent?
+              :message     message
+              :details     metadata})))
 
-(defn- kebab [text] (keyword (str/replace (str/lower-case text) "_" "-")))
-(defn- constant [k] (str/upper-case (str/replace (name k) "-" "_")))
+(def ^:private details-key
+  (Metadata$Key/of "grpc-status-details-bin" Metadata/BINARY_BYTE_MARSHALLER))
 
-(defn- prefix
-  "`SHARD_STATUS_` for ShardStatus."
-  [^Descriptors$EnumDescriptor enum]
-  (str (str/upper-case (str/replace (.getName enum) #"(?<=[a-z0-9])(?=[A-Z])" "_")) "_"))
+(defn exception->error
+  [^Throwable e]
+  (status-error (Status/fromThrowable e)
+                (some-> (Status/trailersFromThrowable e) (.get details-key))))
 
-(defn- ->enum
-  [^Descriptors$EnumDescriptor enum k]
-  (or (.findValueByName enum (str (prefix enum) (constant k)))
-      (throw (IllegalArgumentException. (str (.getFullName enum) " has no value " k)))))
+(defn message->error
+  "Converts a status that was sent inside a message."
+  [{:keys [code message details]}]
+  (status-error (.withDescription (Status/fromCodeValue code) message)
+                (message/hex->bytes details)))
 
-(defn- ->value
-  [^Descriptors$FieldDescriptor field x]
-  (condp = (.getJavaType field)
-    Descriptors$FieldDescriptor$JavaType/LONG        (long x)
-    Descriptors$FieldDescriptor$JavaType/INT         (int x)
-    Descriptors$FieldDescriptor$JavaType/BYTE_STRING (ByteString/copyFrom (.parseHex (HexFormat/of) ^String x))
-    Descriptors$FieldDescriptor$JavaType/ENUM        (->enum (.getEnumType field) x)
-    Descriptors$FieldDescriptor$JavaType/MESSAGE     (->message (.getMessageType field) x)
-    x))
+;; Channels
 
-(defn- value->
-  [x]
-  (cond (instance? ByteString x)                      (.formatHex (HexFormat/of) (.toByteArray ^ByteString x))
-        (instance? Descriptors$EnumValueDescriptor x) (let [^Descriptors$EnumValueDescriptor x x]
-                                                        (kebab (str/replace-first (.getName x) (prefix (.getType x)) "")))
-        (instance? Message x)                         (message-> x)
-        :else                                         x))
+(defn open-channel
+  "The channel connects on first use. `tls` has :credentials, and the :authority
+  that the server must prove."
+  ^ManagedChannel [^String host port tls]
+  (let [credentials (or (:credentials tls) (InsecureChannelCredentials/create))]
+    (-> (NettyChannelBuilder/forAddress host (int port) ^ChannelCredentials credentials)
+        (.overrideAuthority (or (:authority tls) (str host ":" port)))
+        (.keepAliveTime 10 TimeUnit/SECONDS)
+        (.keepAliveTimeout 2 TimeUnit/SECONDS)
+        (.directExecutor)
+        (.build))))
 
-(defn ->message
-  "A message of this type from a map. An unknown key is a bug of ours and throws; nil leaves a field out."
-  ^Message [^Descriptors$Descriptor type m]
-  (let [builder (DynamicMessage/newBuilder type)]
-    (doseq [[k v] m
-            :let  [field (or (.findFieldByName type (str/replace (name k) "-" "_"))
-                             (throw (IllegalArgumentException. (str (.getFullName type) " has no field " k))))]
-            :when (some? v)]
-      (if (.isRepeated field)
-        (doseq [x v] (.addRepeatedField builder field (->value field x)))
-        (.setField builder field (->value field v))))
-    (.build builder)))
-
-(defn message->
-  "A map from a message. Fields without presence are always there; others when they are set."
-  [^Message message]
-  (into {} (for [^Descriptors$FieldDescriptor field (.getFields (.getDescriptorForType message))
-                 :when (or (.isRepeated field) (not (.hasPresence field)) (.hasField message field))
-                 :let  [x (.getField message field)]]
-             [(kebab (.getName field))
-              (cond (.isMapField field) (into {} (map (comp (juxt :key :value) message->)) x)
-                    (.isRepeated field) (mapv value-> x)
-                    :else               (value-> x))])))
+(defn close-channel!
+  [^ManagedChannel channel]
+  (.shutdownNow channel))
 
 ;; Calls
 
 (defn- marshaller
+  "Encodes maps as messages of this type, and decodes them."
   [^Descriptors$Descriptor type]
   (reify MethodDescriptor$Marshaller
-    (stream [_ message] (ByteArrayInputStream. (.toByteArray ^Message message)))
-    (parse [_ in] (DynamicMessage/parseFrom type ^InputStream in))))
+    (stream [_ m]
+      (ByteArrayInputStream. (.toByteArray ^Message (message/encode type m))))
+    (parse [_ in]
+      (message/decode (DynamicMessage/parseFrom type ^InputStream in)))))
+
+(defn- method-type
+  [^Descriptors$MethodDescriptor method]
+  (cond
+    (.isClientStreaming method) MethodDescriptor$MethodType/BIDI_STREAMING
+    (.isServerStreaming method) MethodDescriptor$MethodType/SERVER_STREAMING
+    :else                       MethodDescriptor$MethodType/UNARY))
 
 (def ^:private grpc-method
   (memoize
     (fn [^Descriptors$MethodDescriptor method]
-      (-> (MethodDescriptor/newBuilder (marshaller (.getInputType method)) (marshaller (.getOutputType method)))
-          (.setType MethodDescriptor$MethodType/UNARY)
-          (.setFullMethodName (MethodDescriptor/generateFullMethodName (.getFullName (.getService method)) (.getName method)))
-          .build))))
+      (let [service (.getFullName (.getService method))]
+        (-> (MethodDescriptor/newBuilder (marshaller (.getInputType method))
+                                         (marshaller (.getOutputType method)))
+            (.setType (method-type method))
+            (.setFullMethodName (str service "/" (.getName method)))
+            (.build))))))
 
-(def ^:private plain (InsecureChannelCredentials/create))
-
-(defn open-channel
-  "Connects when it is first used, and again by itself. `credentials` and the name that the other side must prove: for TLS."
-  ^ManagedChannel [^String host port {:keys [^ChannelCredentials credentials ^String authority]}]
-  (-> (NettyChannelBuilder/forAddress host (int port) (or credentials plain))
-      (.overrideAuthority (or authority (str host ":" port)))
-      (.keepAliveTime 10 TimeUnit/SECONDS)
-      (.keepAliveTimeout 2 TimeUnit/SECONDS)
-      .directExecutor
-      .build))
-
-(defn close-channel! [^ManagedChannel channel] (.shutdownNow channel))
-
-(defn reconnect-soon!
-  "Forgets the back-off after failed connects: nodes come and go here."
-  [^ManagedChannel channel]
-  (.resetConnectBackoff channel))
-
-(def ^:private details (Metadata$Key/of "grpc-status-details-bin" Metadata/BINARY_BYTE_MARSHALLER))
-
-(defn- error-info
-  "What the service says of its refusal, or nil."
-  ^ErrorInfo [^StatusRuntimeException e]
-  (when-let [bytes (some-> (.getTrailers e) (.get details))]
-    (some (fn [^Any detail] (when (.is detail ErrorInfo) (.unpack detail ErrorInfo))) (.getDetailsList (Status/parseFrom ^bytes bytes)))))
-
-(defn error-data
-  "{:reason :definite :message :never-sent? :details} of a call that failed. An error without details, as of a torn connection, is open: we cannot know how
-  far the request got, unless there was no connection."
-  [^StatusRuntimeException e]
-  (let [info    (error-info e)
-        details (into {} (when info (.getMetadataMap info)))
-        status  (.getStatus e)]
-    {:type        ::error
-     :reason      (if info (kebab (.getReason info)) :transport)
-     :definite    (= "true" (details "definite"))
-     :details     details
-     :message     (str (when-not info (str (.getCode status) " ")) (.getDescription status))
-     :never-sent? (boolean (some #(instance? ConnectException %) (take-while some? (iterate ex-cause e))))}))
+(defn- new-call
+  "Nodes restart often, so a call never waits out the channel's backoff."
+  ^ClientCall [^ManagedChannel channel method options]
+  (.resetConnectBackoff channel)
+  (.newCall channel (grpc-method method) options))
 
 (defn call
-  "Calls a method with a map and gives the answer as a map, or throws ex-info of `error-data`."
-  [{:keys [contract ^Channel channel deadline-ms]} method request]
-  (let [^Descriptors$MethodDescriptor descriptor (or (contract method) (throw (IllegalArgumentException. (str "the contract has no method " method))))
-        options (.withDeadlineAfter CallOptions/DEFAULT (long deadline-ms) TimeUnit/MILLISECONDS)]
-    (try (message-> (ClientCalls/blockingUnaryCall channel (grpc-method descriptor) options (->message (.getInputType descriptor) request)))
-         (catch StatusRuntimeException e
-           (let [{:keys [reason message] :as data} (error-data e)]
-             (throw (ex-info (str method ": " (name reason) " " message) data e)))))))
+  "Calls a unary method, and returns its response."
+  [channel method request timeout-ms]
+  (let [options (.withDeadlineAfter CallOptions/DEFAULT
+                                    (long timeout-ms)
+                                    TimeUnit/MILLISECONDS)]
+    (try
+      (ClientCalls/blockingUnaryCall (new-call channel method options) request)
+      (catch StatusRuntimeException e
+        (throw (exception->error e))))))
+
+(defn- observer
+  "Calls `f` with each message, and finally with :end or an error."
+  [f]
+  (reify StreamObserver
+    (onNext [_ message] (f message))
+    (onError [_ e] (f (exception->error e)))
+    (onCompleted [_] (f :end))))
+
+(defrecord Stream [^ClientCall call queue]
+  Closeable
+  (close [_]
+    (.cancel call "closed by the client" nil)))
+
+(defn stream
+  "Calls a method that streams its responses. See `receive`."
+  ^Closeable [channel method request]
+  (let [call  (new-call channel method CallOptions/DEFAULT)
+        queue (LinkedBlockingQueue.)]
+    (ClientCalls/asyncServerStreamingCall call request (observer #(.add queue %)))
+    (->Stream call queue)))
+
+(defn receive
+  "Returns a stream's next message, :end, or nil after the timeout."
+  [{:keys [^BlockingQueue queue]} timeout-ms]
+  (let [item (.poll queue (long timeout-ms) TimeUnit/MILLISECONDS)]
+    (if (instance? Throwable item)
+      (throw item)
+      item)))
+
+(defn duplex
+  "Opens a stream in both directions. `on-response` gets each message, and finally
+  :end or an error. Returns a function that sends a message, or :end."
+  [channel method on-response]
+  (let [requests (ClientCalls/asyncBidiStreamingCall
+                   (new-call channel method CallOptions/DEFAULT)
+                   (observer on-response))]
+    (fn [request]
+      (if (= :end request)
+        (.onCompleted requests)
+        (.onNext requests request)))))

@@ -1,48 +1,152 @@
 (ns gossip-rs.history
-  "Calls of a history, as all judges of this project see them. Pure.")
+  "Turns a history into calls, for the checkers. A call has:
+
+    :f, :type       its operation, and how it completed
+    :in, :out       the value of its invocation, and that of an :ok completion
+    :error, :log    from its completion
+    :from, :to      positions in the history. A call without a response never ends
+    :began, :ended  times in nanoseconds")
+
+(def ^:private never Long/MAX_VALUE)
+
+(defn- begin
+  [position {:keys [f value time]}]
+  {:f f, :type :info, :in value, :from position, :to never, :began time})
+
+(defn- finish
+  [call position {:keys [type value time], :as op}]
+  (cond-> (-> (merge call (select-keys op [:error :log :duplicated?]))
+              (assoc :type type, :ended time))
+    (= :ok type)      (assoc :out value)
+    (not= :info type) (assoc :to position)))
 
 (defn calls
-  "What clients did, each with its end: {:f :type :in :out :error :from :to :began :ended}. `:from` and `:to` are places in the history, by
-  which one call came before another; one whose outcome is open ends behind all. `:began` and `:ended` are nanoseconds."
-  [ops]
-  (second
-    (reduce (fn [[open calls] [place {:keys [process type f value time error]}]]
-              (cond (= :invoke type) [(assoc open process (count calls))
-                                      (conj calls {:f f, :type :info, :in value, :from place, :to Long/MAX_VALUE, :began time})]
-                    (open process)   [(dissoc open process)
-                                      (update calls (open process) merge {:type type, :ended time, :error error}
-                                              (when (= :ok type) {:out value})
-                                              (when (not= :info type) {:to place}))]
-                    :else            [open calls]))
-            [{} []]
-            (remove #(= :nemesis (:process (peek %))) (map-indexed vector ops)))))
+  "The clients' calls, in the order of their invocations."
+  [history]
+  (->> (map-indexed vector history)
+       (reduce (fn [[calls pending] [position {:keys [process type], :as op}]]
+                 (cond
+                   (= :nemesis process)
+                   [calls pending]
 
-(defn ok? [call] (= :ok (:type call)))
+                   (= :invoke type)
+                   [(conj calls (begin position op))
+                    (assoc pending process (count calls))]
 
-(defn open? "Whether it may have had an effect." [call] (not= :fail (:type call)))
+                   (pending process)
+                   [(update calls (pending process) finish position op)
+                    (dissoc pending process)]
 
-(defn place "Where a call is to be seen in the history." [{:keys [from to]}] (if (= Long/MAX_VALUE to) from to))
+                   :else
+                   [calls pending]))
+               [[] {}])
+       first))
+
+(def grants
+  "The operations that take a lease."
+  #{:acquire :claim})
+
+(def writes
+  "The operations that need a lease."
+  #{:renew :checkpoint :release :complete :park :split-replace :split-residual})
+
+(defn ok?
+  [call]
+  (= :ok (:type call)))
+
+(defn possible?
+  "Whether a call may have had an effect."
+  [call]
+  (not= :fail (:type call)))
+
+(defn grant?
+  "Whether a call was granted a lease."
+  [call]
+  (and (ok? call) (contains? grants (:f call))))
+
+(defn position
+  "A call's completion, or its invocation if it has no response."
+  [{:keys [from to]}]
+  (if (= never to) from to))
 
 (defn request
-  "What the tries of one request have in common: its op id, or else all that was asked for."
+  "Identifies the request of which a call is one try."
   [{:keys [f in]}]
   (or (:op-id in) [f in]))
 
-(defn shard-of [{:keys [in out]}] (or (:shard out) (:shard in)))
+(defn shard
+  [{:keys [in out]}]
+  (or (:shard out) (:shard in)))
 
-(defn merged
-  "The tries of each request as one call, from the first beginning to the first answer. They have one effect."
+(defn fence
+  [{:keys [in out]}]
+  (or (:fence out) (:fence in)))
+
+(defn by-shard
   [calls]
-  (let [[named others] ((juxt filter remove) (comp :op-id :in) calls)]
-    (sort-by :from
-             (concat others
-                     (for [same (vals (group-by request named))
-                           :let [told (or (first (filter ok? same)) (first (filter open? same)) (last same))]]
-                       (assoc told :from (:from (first same))))))))
+  (dissoc (group-by shard calls) nil))
+
+(defn runs-by-shard
+  "Maps each shard to its run, from requests, splits and reads."
+  [calls]
+  (reduce (fn [runs {:keys [in out], :as call}]
+            (if-let [run (or (:run in) (runs (shard call)))]
+              (->> (concat (:shards in) (:shards out) (:children out) [(:residual out)])
+                   (keep :shard)
+                   (cons (shard call))
+                   (remove nil?)
+                   (reduce #(assoc %1 %2 run) runs))
+              runs))
+          {}
+          (filter possible? calls)))
+
+(defn with-first-tries
+  "Adds :since to each call: the position of its request's first try. A retry
+  may get the response of an effect that happened at any time since then."
+  [calls]
+  (let [first-try (into {} (map (juxt request :from)) (reverse calls))]
+    (mapv #(assoc % :since (first-try (request %))) calls)))
+
+(defn merge-retries
+  "Makes one call of each request's tries, from the first try to the first
+  response."
+  [calls]
+  (let [tries  (vals (group-by #(or (:op-id (:in %)) (:from %)) calls))
+        merged (fn [tries]
+                 (-> (or (first (filter ok? tries))
+                         (first (filter possible? tries))
+                         (last tries))
+                     (assoc :from (:from (first tries)))))]
+    (sort-by :from (map merged tries))))
+
+(defn fresh-read?
+  "Whether a call is a successful read, other than one that may show past states."
+  [{:keys [f in out], :as call}]
+  (and (ok? call)
+       (#{:read-shard :read-run} f)
+       (not-any? #(or (:stale %) (:stale? %)) [in out])))
 
 (defn records
-  "Every shard that fresh reads showed: [call record]."
+  "Each shard record that a fresh read returned, as [call record]."
   [calls]
-  (for [{:keys [f out] :as call} (filter ok? calls)
-        record                   (case f :read-shard [out], :read-run (:shards out), nil)]
+  (for [{:keys [f out], :as call} (filter fresh-read? calls)
+        record (case f
+                 :read-shard [(assoc out :shard (shard call))]
+                 :read-run   (:shards out))]
     [call record]))
+
+(defn violation
+  "A violation of the guarantee `id`, which these calls show."
+  [id message & calls]
+  {:id      id
+   :message message
+   :at      (vec (sort (map position calls)))})
+
+(defn verdict
+  "False if there are violations. Otherwise true if the check was `conclusive?`,
+  or else :unknown."
+  [violations conclusive?]
+  (cond
+    (seq violations) false
+    conclusive?      true
+    :else            :unknown))

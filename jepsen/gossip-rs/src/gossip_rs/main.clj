@@ -1,20 +1,44 @@
 (ns gossip-rs.main
-  "The command line: `lein run test --workload lease-exclusivity --nemesis pause-random-node`. See --help."
-  (:require [gossip-rs.options :as options]))
+  "The entry point of `lein run`. It validates the arguments before it loads
+  Jepsen, which takes a while."
+  (:require
+   [gossip-rs.options :as options]
+   [gossip-rs.plan :as plan]))
 
-(defn- end [code text] (println text) (System/exit code))
+(defn- execute!
+  [command options]
+  (let [java (.feature (Runtime/version))]
+    (if (< java 21)
+      (do (println (str "Jepsen needs Java 21 or newer, but this is " java
+                        ". Install one, or set JAVA_CMD=/path/to/java"))
+          255)
+      (do (println "Loading Jepsen")
+          ((requiring-resolve 'gossip-rs.cli/execute!) command options)))))
+
+(defn- run
+  "Returns the exit code."
+  [[command & arguments :as argv]]
+  (if (options/commands command)
+    (let [options (assoc (options/parse command arguments) :argv argv)]
+      (cond
+        (:help options)
+        (do (println (options/help command)) 0)
+
+        (options/test-command? command)
+        (execute! command (plan/prepare command options))
+
+        :else
+        (execute! command options)))
+    (do (println options/overview)
+        (if (#{"help" "--help" "-h"} command) 0 254))))
 
 (defn -main
-  [& [command & arguments :as argv]]
-  (when-not (options/commands command)
-    (end (if (#{"help" "--help" "-h"} command) 0 254) options/overview))
-  (let [options (try (options/understood command arguments)
-                     (catch clojure.lang.ExceptionInfo e
-                       (cond (:help (ex-data e))    (end 0 (ex-message e))
-                             (:refused (ex-data e)) (end 254 (ex-message e))
-                             :else                  (throw e))))
-        java    (.feature (Runtime/version))]
-    (when (< java 21)
-      (end 255 (str "Jepsen needs Java 21 or newer, this is " java ": install one, or name it by JAVA_CMD=/path/to/java")))
-    (println "starting Jepsen, which takes about a minute")
-    ((requiring-resolve 'gossip-rs.cli/run) command (assoc options :argv argv))))
+  [& argv]
+  (System/exit
+    (try
+      (run argv)
+      ;; An uncaught exception would exit with 1, which means a violation.
+      (catch Throwable e
+        (if (:usage-error? (ex-data e))
+          (do (println (ex-message e)) 254)
+          (do (.printStackTrace e) 255))))))

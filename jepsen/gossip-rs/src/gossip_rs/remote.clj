@@ -1,103 +1,111 @@
 (ns gossip-rs.remote
-  "SSH with a bound on every call. Jepsen's own waits for as long as the other side takes: a node that takes the connection and
-  never answers, as a machine that has stopped does, would hold the run for ever.
+  "SSH with a timeout on every call. Without one, a machine that has stopped
+  responding would block the run forever.
 
-  A call that is not answered in time ends in an exception of the type ::no-answer, which says who was asked and for what. Whether
-  it was done nobody knows: a step of the nemesis completes as indefinite, one of the setup ends the run as trouble of ours. Its connection
-  is replaced, so that a node that is back is reached again; and it is not tried again, as Jepsen does after a failure of SSH
-  itself, since what took its time once would take it once more. Only opening a connection is retried, which is always safe."
-  (:require [clojure.string :as str]
-            [jepsen.control.core :as core]
-            [jepsen.control.retry :as retry]
-            [jepsen.control.sshj :as sshj]
-            [jepsen.util :as util]))
+  A command that times out may have run, so it is not retried. Its connection is
+  replaced. Opening a connection is always safe to retry."
+  (:require
+   [clojure.string :as str]
+   [jepsen.control.core :as core]
+   [jepsen.control.retry :as retry]
+   [jepsen.control.sshj :as sshj]
+   [jepsen.util :as util]))
 
-(def limits
-  "Milliseconds. A command may wait for a process that is to go, `db/gone-within-s`; what is carried is the program and the logs."
+(def ^:private default-timeouts
+  "In milliseconds. Each further attempt to connect gets that much more time."
   {:connect 10000, :command 45000, :transfer 300000})
 
-(def ^:private connect-attempts
-  "Each attempt may take longer than the one before: once, twice and three times
-  the :connect limit."
-  3)
+(def ^:private connect-attempts 3)
 
-(def ^:private most-shown
-  "Characters of a command in an error: a file that is written is part of its command."
-  200)
-
-(defn- shown
+(defn- abbreviate
   [text]
   (let [line (str/replace (str text) #"\s+" " ")]
-    (subs line 0 (min most-shown (count line)))))
+    (subs line 0 (min 200 (count line)))))
 
-(defn- one-line
-  "An exception without a stack trace, which would say nothing about a slow node."
-  [message data]
-  (doto ^Throwable (ex-info message data)
+(defn- timeout-error
+  "It has no stack trace, which would say nothing about a slow node."
+  [host message]
+  (doto ^Throwable (ex-info message {:type ::timeout, :node host})
     (.setStackTrace (make-array StackTraceElement 0))))
 
-(defn- within!
-  "What f gives, unless that takes longer than the limit of its kind. Then whoever does it is interrupted."
-  [{:keys [limits host]} kind what f]
-  (let [ms     (kind limits)
-        answer (util/timeout ms ::none (f))]
-    (if (= ::none answer)
-      (throw (one-line (str host " did not answer within " ms " ms: " (shown what))
-                       {:type ::no-answer, :node host, :kind kind}))
-      answer)))
+(defn- with-timeout
+  [host ms description f]
+  (let [result (util/timeout ms ::timed-out (f))]
+    (if (= ::timed-out result)
+      (throw (timeout-error host (str host " did not respond within " ms " ms: "
+                                      (abbreviate description))))
+      result)))
 
-(defn- connect!
-  "Opens a connection, and retries if that fails or times out."
-  [{:keys [remote addresses host] :as bounded} conn-spec]
+(defn- connect
+  [{:keys [remote timeouts addresses]} {:keys [host username], :as spec}]
   (loop [attempt 1]
-    (let [result (try (within! (update-in bounded [:limits :connect] * attempt) :connect "SSH"
-                               #(core/connect remote (assoc conn-spec :host (get addresses host host))))
-                      (catch clojure.lang.ExceptionInfo e
-                        e))]
-      (cond (not (instance? Throwable result))
-            result
+    (let [spec   (assoc spec :host (get addresses host host))
+          result (try
+                   (with-timeout host (* attempt (:connect timeouts)) "SSH"
+                     #(core/connect remote spec))
+                   (catch clojure.lang.ExceptionInfo e e))]
+      (cond
+        (not (instance? Throwable result))
+        result
 
-            (< attempt connect-attempts)
-            (do (Thread/sleep 200)
-                (recur (inc attempt)))
+        (< attempt connect-attempts)
+        (do (Thread/sleep 200)
+            (recur (inc attempt)))
 
-            :else
-            (throw (one-line (str "no SSH connection to " (:username conn-spec) "@" host " in " attempt " attempts: "
-                                  (if (= ::no-answer (:type (ex-data result)))
-                                    "timed out"
-                                    (shown (ex-message (util/ex-root-cause result)))))
-                             {:type ::no-answer, :node host, :kind :connect}))))))
+        :else
+        (throw (timeout-error
+                 host
+                 (str "no SSH connection to " username "@" host
+                      " in " attempt " attempts: "
+                      (if (= ::timeout (:type (ex-data result)))
+                        "timed out"
+                        (abbreviate (ex-message (util/ex-root-cause result)))))))))))
 
-(defrecord Bounded [remote limits addresses host]
+(defrecord TimeoutRemote [remote timeouts addresses host]
   core/Remote
-  (connect [this conn-spec]
-    (let [this (assoc this :host (:host conn-spec))]
-      (assoc this :remote (connect! this conn-spec))))
+  (connect [this spec]
+    (assoc this :host (:host spec), :remote (connect this spec)))
 
-  ; It says goodbye to the other side, which may not be there.
-  (disconnect! [this]
-    (within! this :connect "the end of SSH" #(core/disconnect! remote)))
+  (disconnect! [_]
+    (with-timeout host (:connect timeouts) "closing SSH"
+      #(core/disconnect! remote)))
 
-  (execute! [this context action]
-    (within! this :command (:cmd action) #(core/execute! remote context action)))
+  (execute! [_ context action]
+    (with-timeout host (:command timeouts) (:cmd action)
+      #(core/execute! remote context action)))
 
-  (upload! [this context local-paths remote-path more]
-    (within! this :transfer (str "upload of " remote-path) #(core/upload! remote context local-paths remote-path more)))
+  (upload! [_ context local-paths remote-path more]
+    (with-timeout host (:transfer timeouts) (str "upload of " remote-path)
+      #(core/upload! remote context local-paths remote-path more)))
 
-  (download! [this context remote-paths local-path more]
-    (within! this :transfer (str "download of " remote-paths) #(core/download! remote context remote-paths local-path more))))
+  (download! [_ context remote-paths local-path more]
+    (with-timeout host (:transfer timeouts) (str "download of " remote-paths)
+      #(core/download! remote context remote-paths local-path more))))
 
-(defn in-words
-  "What an exception of a step says. That of Jepsen's retries, when they give up, is a map of all that SSH was told, and that of a command
-  begins with its whole text."
+(defn with-timeouts
+  "Wraps a remote. Jepsen's retries go outside the timeouts, because they replace
+  a failed connection. `addresses` maps node names to addresses."
+  [remote timeouts addresses]
+  (retry/remote (->TimeoutRemote remote timeouts addresses nil)))
+
+(defn ssh
+  [addresses]
+  (with-timeouts (:remote (sshj/remote)) default-timeouts addresses))
+
+(defn error-message
+  "An exception's message in one line. Jepsen's own contain the whole command."
   [e]
   (let [{:keys [type host exit err cmd]} (ex-data e)]
     (case type
-      :jepsen.control/ssh-failed   (str host " is not reached by SSH: " (ex-message (util/ex-root-cause e)))
-      :jepsen.control/nonzero-exit (str host ": " (or (last (remove str/blank? (str/split-lines (str err))))
-                                                  ; Without what Jepsen puts before it.
-                                                  (str/replace (shown cmd) #"^sudo .*? bash -c \"cd [^;]*; *" ""))
-                                        " (exit " exit ")")
+      :jepsen.control/ssh-failed
+      (str "SSH to " host " failed: " (ex-message (util/ex-root-cause e)))
+
+      :jepsen.control/nonzero-exit
+      (str host ": "
+           (or (last (remove str/blank? (str/split-lines (str err))))
+               (str/replace (abbreviate cmd) #"^sudo .*? bash -c \"cd [^;]*; *" ""))
+           " (exit " exit ")")
+
       (or (ex-message e) (str e)))))
 
 (defn connection-error?
@@ -105,17 +113,5 @@
   [e]
   (->> (iterate ex-cause e)
        (take-while some?)
-       (some (comp #{::no-answer :jepsen.control/ssh-failed} :type ex-data))
+       (some (comp #{::timeout :jepsen.control/ssh-failed} :type ex-data))
        boolean))
-
-(defn bounded
-  "A remote whose every call is bound by these limits, with Jepsen's retries and reconnection around it. `addresses` says where a
-  node is that this machine does not know by its name."
-  [remote limits addresses]
-  (retry/remote (->Bounded remote limits addresses nil)))
-
-(defn ssh
-  "As `jepsen.control/ssh`, each call with its bound."
-  [addresses]
-  ; The bound belongs inside of Jepsen's retries, which replace a connection that failed.
-  (bounded (:remote (sshj/remote)) limits addresses))

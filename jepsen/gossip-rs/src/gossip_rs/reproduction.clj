@@ -1,9 +1,10 @@
 (ns gossip-rs.reproduction
   "The command that repeats a run."
-  (:require [clojure.string :as str]
-            [gossip-rs.verify :as verify]))
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.programs :as programs]))
 
-(defn- shell-word
+(defn- shell-quote
   [value]
   (let [text (str value)]
     (if (re-find #"[^\w./,-]" text)
@@ -17,35 +18,41 @@
              (str/includes? (str nemesis-name) "combined"))
     (or planner 1)))
 
-(defn command
-  "The command line for a test map, without the password."
+(defn- unless-default
+  [default value]
+  (when (not= default value)
+    value))
+
+(defn- flags
   [test]
-  (let [unless (fn [default value]
-                 (when-not (= default value)
-                   value))
-        flags  [["--workload"         (:workload test)]
-                ["--nemesis"          (:nemesis-name test)]
-                ["--nodes"            (str/join "," (:nodes test))]
-                ["--time-limit"       (:time-limit test)]
-                ["--concurrency"      (:workers test (:concurrency test))]
-                ["--rate"             (:rate test)]
-                ["--test-seed"        (:test-seed test)]
-                ["--planner"          (planner test)]
-                ["--nemesis-interval" (:nemesis-interval test)]
-                ["--overlap"          (:overlap test)]
-                ["--long-faults"      (:long-faults test)]
-                ["--schedule"         (:schedule-file test)]
-                ["--bin"              (unless (:default-bin test verify/worker) (:bin test))]
-                ["--old-bin"          (:old-bin test)]
-                ["--mutant"           (:mutant test)]
-                ["--shared"           (unless "/shared" (:shared test))]
-                ["--username"         (unless "root" (:username test))]
-                ["--ssh-private-key"  (:ssh-private-key test)]
-                ["--tls"              (:tls test)]]]
-    (->> (for [[flag value] flags
-               :when value]
-           (if (true? value)
-             flag
-             (str flag " " (shell-word value))))
-         (concat [(or (:command test) "lein run") "test"])
-         (str/join " "))))
+  [["--workload" (:workload test)]
+   ["--nemesis" (:nemesis-name test)]
+   ["--nodes" (str/join "," (:nodes test))]
+   ["--time-limit" (:time-limit test)]
+   ["--concurrency" (:workers test (:concurrency test))]
+   ["--rate" (:rate test)]
+   ["--test-seed" (:test-seed test)]
+   ["--planner" (planner test)]
+   ["--nemesis-interval" (:nemesis-interval test)]
+   ["--overlap" (:overlap test)]
+   ["--long-faults" (:long-faults test)]
+   ["--schedule" (:schedule-file test)]
+   ["--bin" (unless-default (:default-bin test programs/worker) (:bin test))]
+   ["--old-bin" (:old-bin test)]
+   ["--mutant" (:mutant test)]
+   ["--shared" (unless-default "/shared" (:shared test))]
+   ["--username" (unless-default "root" (:username test))]
+   ["--ssh-private-key" (:ssh-private-key test)]
+   ["--system-clock" (:system-clock test)]
+   ["--tls" (:tls test)]])
+
+(defn command
+  "The command line for a test map. It omits the password."
+  [test]
+  (->> (for [[flag value] (flags test)
+             :when        value]
+         (if (true? value)
+           flag
+           (str flag " " (shell-quote value))))
+       (concat [(or (:command test) "lein run") "test"])
+       (str/join " ")))

@@ -1,48 +1,47 @@
 (ns gossip-rs.verdict
-  "From the verdicts of runs to the exit code. A verdict is true, false,
-  :unknown or :crashed.
+  "Verdicts and exit codes. A verdict is true, false, :unknown or :crashed.
 
-  The codes are those of jepsen.cli, whose own commands do not serve here: its
-  test-all lets an unknown or crashed run hide a violation, and its analyze
-  always exits with 0. This namespace needs no Jepsen, so it is tested
-  everywhere.")
+  The codes are those of jepsen.cli. Its commands are not used, because its
+  test-all lets an unknown run hide a violation, and its analyze exits with 0."
+  (:require
+   [clojure.string :as str]))
 
-(def ^:private codes
-  {true     0
-   false    1
-   :unknown 2
-   :crashed 255})
+(def ^:private exit-codes
+  {true 0, false 1, :unknown 2, :crashed 255})
+
+(def ^:private labels
+  {true "PASS", false "FAIL", :unknown "UNKNOWN", :crashed "CRASHED"})
 
 (defn- normalize
   "Anything that is not a verdict, such as nil, counts as a crash."
   [verdict]
-  (if (contains? codes verdict)
+  (if (contains? exit-codes verdict)
     verdict
     :crashed))
 
 (defn exit-code
   [verdict]
-  (codes (normalize verdict)))
+  (exit-codes (normalize verdict)))
 
 (defn worst
-  "The verdict of several runs or checkers. A violation outranks everything
-  else. Without any verdict nothing was shown."
+  "The verdict of several runs or checkers. A violation outranks everything else.
+  Without any verdict, nothing was shown."
   [verdicts]
   (let [present (set (map normalize verdicts))]
-    (cond (contains? present false)    false
-          (contains? present :crashed) :crashed
-          (= #{true} present)          true
-          :else                        :unknown)))
+    (cond
+      (contains? present false)    false
+      (contains? present :crashed) :crashed
+      (= #{true} present)          true
+      :else                        :unknown)))
 
-(defn until-failure
-  "Calls `run!` on each plan until one does not pass, and returns the verdict
-  of those that ran."
-  [run! plans]
-  (worst (reduce (fn [verdicts plan]
-                   (let [verdict  (run! plan)
-                         verdicts (conj verdicts verdict)]
-                     (if (true? verdict)
-                       verdicts
-                       (reduced verdicts))))
-                 []
-                 plans)))
+(defn summary
+  "Lists runs, which are given as [plan verdict], and counts their verdicts."
+  [runs]
+  (let [counts (frequencies (map (comp normalize second) runs))]
+    (->> (concat (for [[{:keys [workload nemesis seed]} verdict] runs]
+                   (format "%-8s %s under %s, seed %s"
+                           (labels (normalize verdict)) workload nemesis seed))
+                 [(format "%d of %d runs failed; %d unknown, %d crashed"
+                          (counts false 0) (count runs)
+                          (counts :unknown 0) (counts :crashed 0))])
+         (str/join "\n"))))

@@ -1,116 +1,134 @@
 (ns gossip-rs.verify
-  "What `gossip-verify` is asked for: the faults of a run, and the verdict on what came of it. It does both for the local tier too, so that a seed
-  means the same everywhere."
-  (:require [clojure.edn :as edn]
-            [clojure.java.io :as io]
-            [clojure.java.shell :as shell]
-            [clojure.string :as str]
-            [clojure.walk :as walk]))
+  "Calls `gossip-verify`, which plans the faults, replays the history and writes
+  the report. It does the same for the local tier, so a seed has one meaning."
+  (:require
+   [clojure.edn :as edn]
+   [clojure.java.io :as io]
+   [clojure.java.shell :as shell]
+   [clojure.string :as str]
+   [clojure.walk :as walk]
+   [gossip-rs.programs :as programs])
+  (:import
+   (java.io File IOException)))
 
-(def repo "The checkout: what was built is in its target folder." (.getCanonicalFile (io/file "../..")))
-
-(def bin-dir
-  "The folder of the built programs. GOSSIP_BIN_DIR names another one, relative
-  to the checkout."
-  (-> (.toPath repo)
-      (.resolve ^String (or (not-empty (System/getenv "GOSSIP_BIN_DIR")) "target/release"))
-      .toFile))
-
-(def worker "What nodes run unless the user names something else." (str (io/file bin-dir "gossip-worker")))
-
-(def program (str (io/file bin-dir "gossip-verify")))
-
-(defn scanner "The gossip-scan of the same build as this gossip-worker." [worker] (io/file (.getParentFile (io/file worker)) "gossip-scan"))
-
-(defn contract
-  "The newest descriptor set that a build left, or nil."
-  []
-  (->> (file-seq (io/file bin-dir "build"))
-       (filter #(= "gossip_descriptors.bin" (.getName ^java.io.File %)))
-       (sort-by #(.lastModified ^java.io.File %))
-       last))
-
-(defn- ask
+(defn- run
   [& arguments]
-  (try (apply shell/sh program (map str arguments))
-       (catch java.io.IOException _
-         {:exit 127, :out "", :err (str program " is not there: cargo build --release")})))
+  (try
+    (apply shell/sh programs/verifier (map str arguments))
+    (catch IOException _
+      {:exit 127
+       :out  ""
+       :err  (str programs/verifier " is not there."
+                  " Run `make build`, or set GOSSIP_BIN_DIR")})))
 
-(defn- named
-  "A schedule for these nodes, which it calls n1, n2 and so on."
-  [nodes schedule]
-  (walk/postwalk-replace (into {} (map-indexed (fn [i node] [(str "n" (inc i)) node])) nodes) schedule))
+(defn- error-message
+  [err]
+  (if (re-find #"unexpected argument|unrecognized subcommand" err)
+    (str programs/verifier " is older than this checkout. Run `make build`")
+    (-> (str/trim err)
+        (str/replace #"^gossip-verify: " "")
+        (str/replace "--worker" "--bin"))))
+
+(defn- output
+  [& arguments]
+  (let [{:keys [exit out err]} (apply run arguments)]
+    (if (zero? exit)
+      out
+      (throw (ex-info (error-message err) {:usage-error? true})))))
+
+(def catalog
+  "Returns the :nemeses, :faults and :workloads that `gossip-verify` knows."
+  (memoize #(edn/read-string (output "catalog"))))
+
+(defn with-contract
+  "Calls `f` with a file that contains the service's protobuf descriptors."
+  [f]
+  (let [file (File/createTempFile "gossip-contract" ".bin")]
+    (try
+      (output "contract" file)
+      (f file)
+      (finally
+        (.delete file)))))
+
+(defn criteria
+  "The workload whose pass criteria and lease duration apply. For one that exists
+  only in Clojure, these are the ones that every run must meet."
+  [workload]
+  (if (some #(= workload (:name %)) (:workloads (catalog)))
+    workload
+    "shard-acquisition"))
+
+(defn- plan-flags
+  [{:keys [nodes mutant], :as options}]
+  (for [[flag value]
+        {"--workload"         (criteria (:workload options))
+         "--nemesis"          (:nemesis options)
+         "--nodes"            (count nodes)
+         "--node-names"       (str/join "," nodes)
+         "--time-limit"       (:time-limit options)
+         "--concurrency"      (:concurrency options)
+         "--rate"             (:rate options)
+         "--test-seed"        (:test-seed options)
+         "--planner"          (:planner options)
+         "--nemesis-interval" (:nemesis-interval options)
+         "--overlap"          (:overlap options)
+         "--long-faults"      (:long-faults options)
+         "--schedule"         (:schedule-file options)
+         "--old-bin"          (:old-bin options)
+         "--tls"              (:tls options)
+         "--mutant"           mutant
+         "--worker"           (when mutant
+                                (.getAbsolutePath (io/file (:bin options))))}
+        :when value]
+    (if (true? value)
+      flag
+      (str flag "=" value))))
 
 (defn plan
-  "What a run of these options does, or {:refused why}. The plan has:
+  "Plans a run, or throws a usage error. The plan has:
 
-    :workload :nemesis :seed :lease-ms :digest
-    :schedule         the faults
-    :beginnings       for each step that ends a fault, the index of the one that began it
-    :max-extension-s  how much longer the load may run if the nemesis is late
-    :records-syncs?   whether the nodes must run on disks that can lose power
-    :missing-sync?    whether the mutant is planted in the disk instead of the program
-    :planner :rules :must-overlap?
-    :drift-margin-ppm :lease-lost :ask-elsewhere  the service's margin and error reasons"
-  [{:keys [nodes mutant] :as options}]
-  (let [values {"--workload"         (:workload options)
-                "--nemesis"          (:nemesis options)
-                "--nodes"            (count nodes)
-                "--node-names"       (str/join "," nodes)
-                "--time-limit"       (:time-limit options)
-                "--concurrency"      (:concurrency options)
-                "--rate"             (:rate options)
-                "--test-seed"        (:test-seed options)
-                "--planner"          (:planner options)
-                "--nemesis-interval" (:nemesis-interval options)
-                "--overlap"          (:overlap options)
-                "--long-faults"      (:long-faults options)
-                "--schedule"         (:schedule-file options)
-                "--old-bin"          (:old-bin options)
-                "--tls"              (:tls options)
-                "--mutant"           mutant
-                "--worker"           (when mutant (.getAbsolutePath (io/file (:bin options))))}
-        flags  (for [[flag value] values
-                     :when value]
-                 (if (true? value)
-                   flag
-                   (str flag "=" value)))
-        {:keys [exit out err]} (apply ask "plan" flags)
-        planned (when (zero? exit)
-                  (edn/read-string out))]
-    (cond (:rules planned)
-          (update planned :schedule (partial named nodes))
+    :workload :nemesis :seed :digest :planner :lease-ms
+    :schedule          the nemesis's steps
+    :beginnings        for each step that ends a fault, the step that began it
+    :max-extension-s   how much longer the load may run if the nemesis is late
+    :records-syncs?    whether the nodes need disks that can lose power
+    :missing-sync?     whether the planted bug is in the disk, not the program
+    :rules             the version of the pass criteria
+    :must-overlap?     whether two node faults must overlap
+    :drift-margin-ppm  how early a holder stops relying on its lease
+    :lease-lost        the error reasons that end a lease
+    :ask-elsewhere     the error reasons after which another node may accept"
+  [{:keys [workload nodes], :as options}]
+  ;; The planner calls the nodes n1, n2 and so on.
+  (let [names (zipmap (map #(str "n" (inc %)) (range)) nodes)]
+    (-> (edn/read-string (apply output "plan" (plan-flags options)))
+        (assoc :workload workload)
+        (update :schedule (partial walk/postwalk-replace names)))))
 
-          (or planned (str/includes? err "unexpected argument"))
-          {:refused (str program " is older than this checkout: cargo build --release")}
-
-          :else
-          {:refused (-> (str/trim err)
-                        (str/replace #"^gossip-verify: " "")
-                        (str/replace "--worker" "--bin"))})))
+(defn schedule-text
+  "A schedule as it is stored and printed, with one step on each line."
+  [schedule]
+  (str "[" (str/join "\n " (map pr-str schedule)) "]\n"))
 
 (defn start-monitor!
-  "Starts measuring CPU starvation. Returns a function that stops it. The result
-  goes into the run's folder, where `judge!` finds it."
+  "Starts measuring CPU starvation into a run's folder. Returns a function that
+  stops it."
   [folder]
-  (let [process (.start (ProcessBuilder. ^java.util.List [program "monitor" (str folder)]))]
+  (let [command [programs/verifier "monitor" (str folder)]
+        process (.start (ProcessBuilder. ^java.util.List command))]
     (fn []
       (.close (.getOutputStream process))
       (.waitFor process))))
 
-(defn schedule-text
-  "A schedule as it is stored and printed: one step a line."
-  [schedule]
-  (str "[" (str/join "\n " (map pr-str schedule)) "]\n"))
-
-(defn judge!
-  "Judges the history in a run's folder together with `note`, and writes the reports there. Gives the report and the verdict; without one there is
-  only what was said."
-  [folder note]
-  (spit (io/file folder "run.edn") (prn-str note))
-  (let [verdict (io/file folder "verdict.edn")
-        _       (io/delete-file verdict true)
-        {:keys [out err]} (ask "judge" folder)]
-    (if (.isFile verdict)
-      {:report out, :verdict (edn/read-string (slurp verdict))}
-      {:report (str out err), :verdict {:valid? :unknown, :error (str/trim err)}})))
+(defn check!
+  "Checks the history in a run's folder, adds `findings`, and writes the reports.
+  Returns the :report as text, and the :verdict."
+  [folder findings]
+  (let [verdict (io/file folder "verdict.edn")]
+    (spit (io/file folder "run.edn") (prn-str findings))
+    (io/delete-file verdict true)
+    (let [{:keys [out err]} (run "judge" folder)]
+      (if (.isFile verdict)
+        {:report out, :verdict (edn/read-string (slurp verdict))}
+        {:report  (str out err)
+         :verdict {:valid? :unknown, :error (str/trim err)}}))))

@@ -1,38 +1,128 @@
 (ns gossip-rs.cli-test
-  "The commands' exit codes, with everything real but the run itself."
-  (:require [clojure.java.io :as io]
-            [clojure.test :refer [are deftest]]
-            [gossip-rs.checker :as checker]
-            [gossip-rs.cli :as cli]
-            [jepsen.core :as jepsen]
-            [jepsen.store :as store])
-  (:import (java.nio.file Files)
-           (java.nio.file.attribute FileAttribute)))
+  "The command line, with everything real except the nodes and the run itself."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.string :as str]
+   [clojure.test :refer [are deftest is]]
+   [gossip-rs.cli :as cli]
+   [gossip-rs.containers :as containers]
+   [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.options :as options]
+   [gossip-rs.plan :as plan]
+   [gossip-rs.programs :as programs]
+   [gossip-rs.verify :as verify]
+   [gossip-rs.workload :as workload]
+   [jepsen.core :as jepsen]
+   [jepsen.store :as store]))
 
-(defn- exit-code
-  "The exit code of a command whose runs end with these verdicts."
-  [command verdicts]
-  (let [folder (.toFile (Files/createTempDirectory "store" (make-array FileAttribute 0)))
-        plans  (for [seed (range (count verdicts))]
-                 {:workload "lease-exclusivity", :nemesis "none", :seed seed, :lease-ms 2000, :max-extension-s 1})
-        code   (atom nil)]
-    (with-redefs [store/base-dir   (str folder)
-                  checker/crashed! (constantly :crashed)
-                  jepsen/run!      (fn [test]
-                                     (let [verdict (nth verdicts (:test-seed test))]
-                                       (when (= :crashed verdict)
-                                         (throw (ex-info "planted" {})))
-                                       (assoc test :results {:valid? verdict})))]
-      (with-out-str
-        (reset! code (cli/execute! command {:nodes ["n1"], :concurrency 2, :rate 1.0, :time-limit 1, :plans plans}))))
-    (run! io/delete-file (reverse (file-seq folder)))
-    @code))
+(defn- prepare
+  "The options of a command line, or its usage error. n1 to n5 exist."
+  [line & {:keys [without-ssh]}]
+  (with-redefs [containers/await-ssh (fn [nodes _] (filter (set without-ssh) nodes))
+                containers/address   #(when (re-matches #"n\d" %) "127.0.0.1")]
+    (let [[command & arguments] (str/split line #" ")]
+      (try
+        (plan/prepare command (options/parse command arguments))
+        (catch clojure.lang.ExceptionInfo e
+          (ex-message e))))))
+
+(deftest the-defaults
+  (let [{:keys [nodes concurrency time-limit rate plans]} (prepare "test")]
+    (is (= [["n1" "n2" "n3" "n4" "n5"] 10 60 200.0] [nodes concurrency time-limit rate]))
+    (is (= [["lease-exclusivity" "pause-random-node"]]
+           (map (juxt :workload :nemesis) plans)))))
+
+(deftest nodes-and-seeds-can-be-given-in-several-ways
+  (is (= [["n1" "n2" "n3"] 6]
+         ((juxt :nodes :concurrency) (prepare "test --nodes 3 --concurrency 2n"))))
+  (is (= ["n4" "n1" "n2"] (:nodes (prepare "test -n n4 --node n1 -n n2"))))
+  (doseq [flag ["--seed" "--test-seed"]]
+    (is (= [7] (map :seed (:plans (prepare (str "test " flag " 7")))))))
+  (is (= 3 (count (distinct (map :seed (:plans (prepare "test --test-count 3"))))))))
+
+(deftest a-nodes-file-may-come-from-windows
+  (fixtures/with-folder
+    (fn [folder]
+      (let [file  (io/file folder "nodes")
+            parse #(do (spit file %) (prepare (str "test --nodes-file " file)))]
+        (is (= ["n3" "n1" "n2"] (:nodes (parse "\uFEFFn3\r\n n1 \r\n\r\nn2"))))
+        (is (re-find #"names no node" (parse "\n")))))))
+
+(deftest test-all-covers-every-workload-and-every-nemesis-of-one-build
+  (let [nemeses #(map :nemesis (:plans (prepare (str "test-all -w full-lifecycle --nodes " %))))
+        all     (remove #{"upgrade"} (map :name (:nemeses (verify/catalog))))]
+    (is (= all (nemeses 5)))
+    (is (= (remove #{"partition-ring"} all) (nemeses 3))))
+  (is (= (workload/names) (map :workload (:plans (prepare "test-all --nemesis kill")))))
+  (is (every? (set (workload/names)) (map :name (:workloads (verify/catalog))))
+      "this tier has every workload of the local tier"))
+
+(deftest a-bad-argument-is-named
+  (are [line message] (re-find message (str (prepare line)))
+    "test --workload nonsense"     #"--workload nonsense: no such workload"
+    "test --nemesis nonsense"      #"--nemesis.*nonsense"
+    "test --nodes n1,n1,n2"        #"named more than once"
+    "test --nodes n1,n2,elsewhere" #"no such host: elsewhere"
+    "test --time-limit 0"          #"must be a whole number from 1"
+    "test --repeat 0"              #"must be a whole number from 1"
+    "test --planner 3"             #"must be a whole number from 1 to 2"
+    "test --nemesis-interval 0"    #"must be a number from 0.1"
+    "test --old-bin nowhere"       #"is not an executable file"
+    "test --bin nowhere"           #"is not an executable file"
+    "test more"                    #"more: unexpected argument"))
+
+(deftest a-missing-program-is-named-only-if-it-is-required
+  (with-redefs [programs/beside (constantly "nowhere")]
+    (is (re-find #"needs gossip-scan" (prepare "test --workload scan-exactly-once")))
+    (is (re-find #"needs gossipctl" (prepare "test-all")))
+    (is (re-find #"needs gossipctl" (prepare "test --tls")))
+    (is (map? (prepare "test")))))
+
+(deftest a-run-never-uses-fewer-nodes-than-exist
+  (is (re-find #"^no SSH on n3, n5 within 60 s" (prepare "test" :without-ssh ["n3" "n5"])))
+  (is (map? (prepare "test --nodes 3" :without-ssh ["n5"]))))
+
+(deftest the-help-lists-workloads-and-nemeses
+  (is (re-find #"(?s)lease-exclusivity +Many workers.*partition-ring +\w" (options/help "test"))))
+
+(defn- execute
+  "Runs a command whose runs get these verdicts. Returns its exit :code, its
+  :output, and the :seeds of the runs."
+  [line verdicts]
+  (let [seeds (atom [])
+        code  (atom nil)
+        run!  (fn [test]
+                (let [verdict (nth verdicts (count @seeds))]
+                  (swap! seeds conj (:test-seed test))
+                  (when (= :crashed verdict)
+                    (throw (ex-info "planted" {})))
+                  (assoc test :results {:valid? verdict})))]
+    (fixtures/with-folder
+      #(with-redefs [store/base-dir (str %)
+                     jepsen/run!    run!]
+         (let [options (prepare (str line " -w full-partition --nemesis none"))
+               output  (with-out-str
+                         (reset! code (cli/execute! (re-find #"\S+" line) options)))]
+           {:code @code, :output output, :seeds @seeds})))))
 
 (deftest every-verdict-reaches-the-exit-code
-  (are [verdicts code] (= code (exit-code "test" verdicts) (exit-code "test-all" verdicts))
+  (are [verdicts code] (= code
+                          (:code (execute "test --test-count 2" verdicts))
+                          (:code (execute "test-all --test-count 2" verdicts)))
     [true true]      0
     [true false]     1
     [false :unknown] 1
     [false :crashed] 1
     [true :unknown]  2
     [true :crashed]  255))
+
+(deftest only-test-stops-at-the-first-seed-that-does-not-pass
+  (is (= [1 2] ((juxt (comp count :seeds) :code)
+                (execute "test --test-count 2" [:unknown false]))))
+  (is (= [2 1] ((juxt (comp count :seeds) :code)
+                (execute "test-all --test-count 2" [:unknown false])))))
+
+(deftest repeat-runs-one-seed-and-counts-its-failures
+  (let [{:keys [code output seeds]} (execute "test --seed 7 --repeat 3" [false true false])]
+    (is (= [1 [7 7 7]] [code seeds]))
+    (is (str/includes? output "2 of 3 runs failed"))))

@@ -1,29 +1,37 @@
 (ns gossip-rs.end-to-end-test
-  "A whole run of the real generator, client and checkers against one real node on
-  this machine. It uses no SSH and injects no faults."
-  (:require [clojure.java.io :as io]
-            [clojure.test :refer [deftest is]]
-            [gossip-rs.checker :as checker]
-            [gossip-rs.cli :as cli]
-            [gossip-rs.client :as client]
-            [gossip-rs.db :as gdb]
-            [gossip-rs.verify :as verify]
-            [jepsen.control.core :as control]
-            [jepsen.core :as jepsen]
-            [jepsen.db :as db]
-            [jepsen.nemesis :as nemesis]
-            [jepsen.net :as net]
-            [jepsen.store :as store])
-  (:import (java.net InetAddress ServerSocket)
-           (java.nio.file Files)
-           (java.nio.file.attribute FileAttribute)))
+  "Whole runs of the real generator, client and checkers against one real node on
+  this machine. They use no SSH, so they have no faults and no scan."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.test :refer [deftest is testing]]
+   [gossip-rs.client.connection :as connection]
+   [gossip-rs.cluster :as cluster]
+   [gossip-rs.containers :as containers]
+   [gossip-rs.core :as core]
+   [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.options :as options]
+   [gossip-rs.part.scan :as scan]
+   [gossip-rs.plan :as plan]
+   [gossip-rs.stored :as stored]
+   [jepsen.checker :as checker]
+   [jepsen.control.core :as control]
+   [jepsen.core :as jepsen]
+   [jepsen.db :as db]
+   [jepsen.history :as history]
+   [jepsen.nemesis :as nemesis]
+   [jepsen.os :as os]
+   [jepsen.store :as store])
+  (:import
+   (clojure.lang Compiler DynamicClassLoader RT)
+   (java.net InetAddress ServerSocket)))
 
 (def ^:private no-remote
-  "Jepsen's commands need root and affect the whole host, so none may run here."
+  "Jepsen's commands need root and affect the whole machine, so none may run."
   (reify control/Remote
     (connect [this _] this)
     (disconnect! [_])
-    (execute! [_ _ action] (throw (ex-info "this test runs no remote commands" action)))))
+    (execute! [_ _ action]
+      (throw (ex-info "this test runs no remote commands" action)))))
 
 (def ^:private no-faults
   (reify nemesis/Nemesis
@@ -31,21 +39,23 @@
     (invoke! [_ _ op] (assoc op :value {:unmended []}))
     (teardown! [_ _])))
 
-(defn- local-node
-  "Runs the node as a child process, and stores it in the atom `process`."
-  [process]
-  (reify db/DB
-    (setup! [_ test node]
-      (let [endpoint (client/endpoint test node)
-            command  [verify/worker "--id" node "--listen" endpoint "--peers" (str node "=" endpoint)
-                      "--data" (str (store/path test "data")) "--log-format" "json"]]
-        (gdb/note-death! test nil)
-        (reset! process (-> (ProcessBuilder. ^java.util.List command)
-                            (.redirectErrorStream true)
-                            (.redirectOutput (store/path! test node "gossip-worker.log"))
-                            .start))
-        (gdb/await-serving! test [node] 60)))
-    (teardown! [_ _ _])))
+;; Runs the node as a child process, which it keeps in an atom.
+(defrecord LocalDB [process states]
+  db/DB
+  (setup! [_ test node]
+    (let [endpoint (connection/endpoint test node)
+          command  [(:bin test) "--id" node "--listen" endpoint
+                    "--peers" (str node "=" endpoint)
+                    "--data" (str (store/path test "data"))]]
+      (spit (store/path! test "deaths.edn") "")
+      (reset! process (-> (ProcessBuilder. ^java.util.List command)
+                          (.redirectErrorStream true)
+                          (.redirectOutput (store/path! test node "gossip-worker.log"))
+                          .start))
+      (cluster/await-serving! test [node] 60)))
+
+  (teardown! [_ _ _]
+    (some-> ^Process @process .destroyForcibly .waitFor)))
 
 (defn- free-port
   []
@@ -53,33 +63,72 @@
     (.getLocalPort socket)))
 
 (defn- run-locally
-  "Runs a workload. Returns the results, the history and the report."
-  [workload]
-  (let [folder  (.toFile (Files/createTempDirectory "store" (make-array FileAttribute 0)))
-        process (atom nil)
-        options {:workload workload, :nemesis "none", :nodes ["127.0.0.1"], :bin verify/worker
-                 :test-seed 1, :concurrency 4, :rate 60.0, :time-limit 8}
-        plan    (verify/plan options)]
-    (when (:refused plan)
-      (throw (ex-info (:refused plan) {})))
-    (try (with-redefs [store/base-dir (str folder)
-                       client/port    (free-port)]
-           (let [test (-> (cli/gossip-test options plan)
-                          (assoc :remote no-remote, :net net/noop, :nemesis no-faults, :db (local-node process))
-                          (assoc :logging {:overrides {"jepsen" :warn}})
-                          jepsen/run!)]
-             {:results (:results test)
-              :history (into [] (:history test))
-              :report  (with-out-str (checker/show-report!))}))
-         (finally
-           (some-> ^Process @process .destroyForcibly .waitFor)
-           (run! #(io/delete-file % true) (reverse (file-seq folder)))))))
+  "Runs a workload, and calls `f` with the finished test."
+  [workload f]
+  (fixtures/with-folder
+    (fn [folder]
+      (with-redefs [store/base-dir       (str folder)
+                    connection/port      (free-port)
+                    containers/await-ssh (constantly nil)
+                    scan/part            (constantly nil)]
+        (let [options (->> ["--workload" workload "--nemesis" "none" "--nodes" "127.0.0.1"
+                            "--seed" "1" "--concurrency" "4" "--time-limit" "6"]
+                           (options/parse "test")
+                           (plan/prepare "test"))]
+          (-> (core/gossip-test (core/settings options (first (:plans options))))
+              (assoc :remote no-remote
+                     :os os/noop
+                     :nemesis no-faults
+                     :db (->LocalDB (atom nil) (atom {}))
+                     :logging {:overrides {"jepsen" :warn}})
+              jepsen/run!
+              f))))))
 
-(deftest ^:end-to-end a-correct-node-passes-every-checker
-  (let [{:keys [results history report]} (run-locally "full-lifecycle")
-        succeeded (set (for [op history, :when (= :ok (:type op))] (:f op)))]
-    ; A busy machine may leave a check without work, which is unknown.
-    (is (#{true :unknown} (:valid? results)) report)
-    (is (nil? (get-in results [:verdict :error])) report)
-    (is (= [true true] (map #(get-in results [% :valid?]) [:guarantees :nodes])) report)
-    (is (every? succeeded [:create-run :register :claim :checkpoint :complete :complete-run :read-run]) report)))
+(defn- verdicts
+  [results checkers]
+  (map #(get-in results [% :valid?]) checkers))
+
+(defn- lose-checkpoints
+  "Removes the last checkpoint from every record of a final read."
+  [op]
+  (cond-> op
+    (= [:ok :read-run] [(:type op) (:f op)])
+    (update-in [:value :shards]
+               (partial mapv #(assoc % :cursor nil, :ids (vec (butlast (:ids %))))))))
+
+(deftest a-correct-node-passes-and-a-lost-write-fails
+  (run-locally
+    "full-lifecycle"
+    (fn [{:keys [history], {:keys [report], :as results} :results, :as test}]
+      ;; The restore needs SSH, so the run as a whole is unknown.
+      (is (= :unknown (:valid? results)) report)
+      (is (nil? (get-in results [:verdict :error])) report)
+      (is (every? true? (verdicts results [:linearizable :elle :guarantees :watches :nodes]))
+          report)
+      (is (every? (set (map :f (history/oks history)))
+                  [:create-run :register :claim :checkpoint :complete :complete-run
+                   :read-run :set-run-limit :backup])
+          report)
+      (testing "the stored run can be checked again"
+        (let [test    (stored/for-analysis (store/test (str (store/path test))))
+              results (checker/check (:checker test)
+                                     test
+                                     (history/history (map lose-checkpoints history))
+                                     {})]
+          (is (= [false false true] (verdicts results [:linearizable :elle :watches])))
+          (is (false? (:valid? results))))))))
+
+(deftest the-readmes-example-workload-runs
+  (fixtures/with-folder
+    (fn [folder]
+      (let [[_ source] (re-find #"(?s)```clojure\n(.*?)```" (slurp "README.md"))
+            loader     (doto (DynamicClassLoader. (RT/baseLoader))
+                         (.addURL (io/as-url folder)))]
+        (doto (io/file folder "gossip_rs/workload/parking.clj")
+          io/make-parents
+          (spit source))
+        (with-bindings {Compiler/LOADER loader}
+          (run-locally "parking"
+                       (fn [{{:keys [valid? report]} :results}]
+                         (is (true? valid?) report)
+                         (is (re-find #"unpark +PASS" report) report))))))))

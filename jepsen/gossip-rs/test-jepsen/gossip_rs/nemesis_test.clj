@@ -1,43 +1,150 @@
 (ns gossip-rs.nemesis-test
-  (:require [clojure.test :refer [deftest is]]
-            [gossip-rs.membership :as membership]
-            [gossip-rs.nemesis :as gnemesis]
-            [jepsen.nemesis :as nemesis]))
+  "The real nemesis and DB, on nodes that only record their commands."
+  (:require
+   [clojure.string :as str]
+   [clojure.test :refer [deftest is testing]]
+   [gossip-rs.cluster :as cluster]
+   [gossip-rs.db :as gdb]
+   [gossip-rs.disk :as disk]
+   [gossip-rs.fixtures :as fixtures]
+   [gossip-rs.nemesis :as gnemesis]
+   [gossip-rs.verify :as verify]
+   [jepsen.control :as c]
+   [jepsen.control.core :as control]
+   [jepsen.db :as db]
+   [jepsen.nemesis :as nemesis]
+   [jepsen.store :as store]))
 
-(def ^:private nodes ["n1" "n2" "n3" "n4" "n5"])
+(def ^:private nodes ["n1" "n2" "n3"])
 
-(deftest a-step-that-aims-at-the-leader-meets-whoever-leads
-  (is (= {:cut [:isolate "n3"], :how :drop} (gnemesis/concrete {:cut [:isolate [:leader "n1"]], :how :drop} (constantly "n3"))))
-  (is (= ["n1" "n2"] (gnemesis/concrete [[:leader "n1"] "n2"] (constantly nil))) "nobody leads")
-  (is (= {"n1" {:wall-ms -5}} (gnemesis/concrete {"n1" {:wall-ms -5}} #(throw (ex-info "nobody asked" {}))))))
+(defn- with-nodes
+  "Calls `f` with a test in which n1 leads, and an atom of the commands. `respond`
+  returns the output of a command."
+  [opts respond f]
+  (let [commands (atom [])
+        session  (reify control/Remote
+                   (execute! [_ _ action]
+                     (swap! commands conj (:cmd action))
+                     (assoc action :exit 0, :out (str (respond (:cmd action))), :err ""))
+                   (upload! [_ _ _ _ _]))
+        package  (gnemesis/package opts)
+        test     (merge {:name       "test"
+                         :start-time "0"
+                         :nodes      nodes
+                         :lease-ms   2000
+                         :bin        "project.clj"
+                         :sessions   (zipmap nodes (repeat session))
+                         :nemesis    (:nemesis package)
+                         :db         (gdb/db (:hooks package))}
+                        opts)]
+    (run! #(gdb/set-state! test % :up? true) nodes)
+    (fixtures/with-folder
+      #(with-redefs [store/base-dir         (str %)
+                     cluster/leader         (constantly "n1")
+                     cluster/await-serving! (constantly nil)
+                     cluster/await-voters!  (constantly nil)]
+         (f test commands)))))
 
-(deftest cuts-stop-what-they-say
-  (is (= #{["n1" "n3"] ["n3" "n1"] ["n2" "n3"] ["n3" "n2"]} (set (gnemesis/links [:halves ["n3"]] (take 3 nodes)))))
-  (is (= 8 (count (gnemesis/links [:isolate "n2"] nodes))))
-  (is (= [["n1" "n2"] ["n3" "n2"]] (gnemesis/links [:deaf "n2"] (take 3 nodes))))
-  (is (= [["n2" "n1"] ["n2" "n3"]] (gnemesis/links [:mute "n2"] (take 3 nodes))))
-  (is (= #{["n1" "n3"] ["n3" "n1"]} (set (gnemesis/links [:bridge "n2"] (take 3 nodes)))) "n2 sees both, which do not see each other"))
+(defn- running
+  "Responds like a node whose server runs."
+  [command]
+  (when (str/includes? command "alive && echo yes")
+    "yes"))
 
-(deftest filters-count-what-they-met
-  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-j" "DROP" "-w"] (gnemesis/rule "10.0.0.1" :drop false)))
-  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-p" "tcp" "-j" "REJECT" "--reject-with" "tcp-reset" "-w"] (gnemesis/rule "10.0.0.1" [:tear 300] false)))
-  (is (= ["-A" "INPUT" "-s" "10.0.0.1" "-p" "tcp" "--dport" "7000" "-j" "DROP" "-w"] (gnemesis/rule "10.0.0.1" :drop true))
-      "a one-way cut spares the connections that the receiver opened")
-  (is (= 17 (gnemesis/packets (str "Chain INPUT (policy ACCEPT 900 packets, 80 bytes)\n    pkts      bytes target     prot opt in     out\n"
-                                   "      12     1200 DROP       all  --  *      *\n       5      300 REJECT     tcp  --  *      *\n")))))
+(defn- invoke
+  [test f value]
+  (nemesis/invoke! (:nemesis test) test {:process :nemesis, :type :info, :f f, :value value}))
 
-(deftest a-step-that-met-nothing-says-so
-  (let [test {:client-faults (atom {"n1" :hang}), :spoiled (atom 0), :lease-ms 2000}
-        step #(nemesis/invoke! (gnemesis/->Nemesis) test {:process :nemesis, :type :info, :f :stop-client-fault, :value nil})]
-    (is (= [:no-effect "no client met the fault"] (:error (step))))
-    (is (= {} @(:client-faults test)))
-    (reset! (:spoiled test) 1)
-    (is (nil? (:error (step))))))
+(deftest every-fault-in-the-table-has-a-nemesis-and-a-plot-style
+  (let [{:keys [nemesis perf]} (gnemesis/package {})]
+    (doseq [{:keys [start stop]} (:faults (verify/catalog))]
+      (is (every? (nemesis/fs nemesis) (cons start stop)) (str start))
+      (is (some #(contains? (:start %) start) perf) (str start)))))
+
+(deftest a-step-that-targets-the-leader-hits-the-current-one
+  (is (= {:cut [:isolate "n3"], :how :drop}
+         (gnemesis/resolve-leader {:cut [:isolate [:leader "n1"]], :how :drop}
+                                  (constantly "n3"))))
+  (is (= ["n1" "n2"] (gnemesis/resolve-leader [[:leader "n1"] "n2"] (constantly nil))))
+  (is (= {"n1" {:wall-ms -5}}
+         (gnemesis/resolve-leader {"n1" {:wall-ms -5}} #(throw (ex-info "not needed" {}))))))
+
+(deftest a-step-that-fails-halfway-names-what-it-hit
+  (with-nodes {} #(if (re-find #"pkill|iptables" %) (throw (ex-info "SSH broke" {})) (running %))
+    (fn [test _]
+      (let [result #((juxt :value :error) (invoke test %1 %2))
+            error  [:failed "SSH broke"]]
+        (is (= [["n1"] error] (result :pause [[:leader "n3"]])))
+        (is (= [["n1"] error] (result :kill [[:leader "n3"]])))
+        (is (= [{:shape [:mute "n1"], :how :drop, :cut [["n1" "n2"] ["n1" "n3"]]} error]
+               (result :start-partition {:cut [:mute [:leader "n3"]], :how :drop})))))))
+
+(deftest harmless-damage-still-names-the-node-that-was-killed
+  (with-nodes {} running
+    (fn [test _]
+      (with-redefs [disk/damage!    (constantly {:what "witness was truncated"})
+                    gdb/start-once! (constantly :serves)]
+        (let [op (invoke test :damage-disk {:node [:leader "n3"], :how [:cut 344]})]
+          (is (= ["n1" :no-effect] [(:node (:value op)) (first (:error op))]))
+          (is (= ["n1"] (gdb/nodes-where test :damaged?)))
+          (is (empty? (gdb/nodes-where test :died?))))))))
+
+(deftest serving-on-damaged-live-data-fails-the-run
+  (with-nodes {} running
+    (fn [test _]
+      (with-redefs [disk/damage!    (constantly {:what "a bit was flipped", :live? true})
+                    gdb/start-once! (constantly :serves)]
+        (invoke test :damage-disk {:node "n2", :how [:flip 1]})
+        (is (re-find #"serves although" (slurp (store/path test "deaths.edn"))))))))
 
 (deftest no-data-is-destroyed-until-the-last-replacement-votes
-  (let [test {:nodes nodes, :cluster (atom {}), :partitioned? (atom false), :lease-ms 2000}]
-    (with-redefs [membership/await-voters! (fn [& _] (throw (ex-info "n2 did not vote" {})))]
-      (doseq [op [{:f :damage-disk, :value {:node "n1", :how [:flip 1]}}
-                  {:f :shrink, :value ["n1"]}]]
-        (is (= [:skipped "n2 did not vote"] (:error (nemesis/invoke! (gnemesis/->Nemesis) test op))))))
-    (is (= {} @(:cluster test)))))
+  (with-nodes {} running
+    (fn [test commands]
+      (with-redefs [cluster/await-voters! (fn [& _] (throw (ex-info "n2 did not vote" {})))]
+        (doseq [[f value] {:damage-disk {:node "n1", :how [:flip 1]}, :shrink ["n1"]}]
+          (is (= [:skipped "n2 did not vote"] (:error (invoke test f value))))))
+      (is (= [] @commands)))))
+
+(deftest a-step-without-effect-says-so
+  (with-nodes {} running
+    (fn [test _]
+      (invoke test :kill ["n2"])
+      (doseq [[f value] {:kill ["n2"], :stop-partition nil, :stop-client-fault nil}]
+        (is (= :no-effect (first (:error (invoke test f value)))) (str f)))
+      (is (= [:pause nil] ((juxt :f :error) (invoke test :pause {:workers [0]})))))))
+
+(deftest workers-are-killed-and-paused-with-their-node
+  (with-nodes {} #(if (str/includes? % "ps -o stat") "T" (running %))
+    (fn [test commands]
+      (doseq [[f signal] [[:pause "STOP"] [:kill "KILL"]]]
+        (is (nil? (:error (invoke test f ["n2"]))))
+        (is (some #(re-find (re-pattern (str "gossip-restart.*pkill -" signal)) %) @commands))))))
+
+(deftest test-flags-are-passed-only-for-a-fault-that-needs-them
+  (let [start (fn [f faketime]
+                (with-nodes {:schedule [{:f f}]} #(when (str/includes? % "ls /usr/lib") faketime)
+                  (fn [test commands]
+                    (gdb/set-state! test "n1" :up? false)
+                    (c/with-node test "n1" (db/setup! (:db test) test "n1"))
+                    (first (filter #(str/includes? % "start-stop-daemon") @commands)))))]
+    (is (not (re-find #"unsafe-testing|LD_PRELOAD" (start :kill "/lib.so"))))
+    (is (re-find #"LD_PRELOAD=/lib.so.*--clock-control" (start :skew "/lib.so")))
+    (is (not (re-find #"LD_PRELOAD" (start :skew ""))))))
+
+(deftest a-death-is-recorded-once
+  (with-nodes {} #(when (str/includes? % "start-stop-daemon") (throw (ex-info "no program" {})))
+    (fn [test _]
+      (dotimes [_ 3]
+        (is (thrown-with-msg? Exception #"no program"
+                              (c/with-node test "n1" (db/start! (:db test) test "n1")))))
+      (is (= 1 (count (str/split-lines (slurp (store/path test "deaths.edn")))))))))
+
+(deftest the-teardown-leaves-nothing-on-a-node
+  (with-nodes {} running
+    (fn [test commands]
+      (c/with-node test "n1" (db/teardown! (:db test) test "n1"))
+      (doseq [part ["iptables -w -F" "tc qdisc del" "pkill -KILL -x gossip-worker"
+                    "kill -KILL \\$pid"]]
+        (testing part
+          (is (some #(str/includes? (str/replace % #"\\+" "\\\\") part) @commands))))
+      (is (str/includes? (peek @commands) "rm -rf /opt/gossip")))))

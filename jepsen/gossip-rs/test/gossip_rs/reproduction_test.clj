@@ -1,10 +1,11 @@
 (ns gossip-rs.reproduction-test
-  (:require [clojure.test :refer [deftest is]]
-            [gossip-rs.reproduction :refer [command]]))
+  (:require
+   [clojure.test :refer [deftest is]]
+   [gossip-rs.reproduction :refer [command]]))
 
-(deftest the-printed-command-repeats-the-run
-  (is (= (str "lein run test --workload w --nemesis n --nodes a,b --time-limit 5 --concurrency 3"
-              " --rate 40.0 --test-seed 7 --bin 'my build' --mutant m")
+(deftest the-command-has-every-option-of-the-run
+  (is (= (str "lein run test --workload w --nemesis n --nodes a,b --time-limit 5"
+              " --concurrency 3 --rate 40.0 --test-seed 7 --bin 'my build' --mutant m")
          (command {:workload     "w"
                    :nemesis-name "n"
                    :nodes        ["a" "b"]
@@ -17,12 +18,19 @@
                    :mutant       "m"
                    :username     "root"
                    :shared       "/shared"})))
-  (is (re-find #" --shared /mnt --username admin --ssh-private-key key --tls$"
-               (command {:shared "/mnt", :username "admin", :password "secret", :ssh-private-key "key", :tls true})))
+  (is (re-find #" --shared /mnt --username admin --ssh-private-key key --system-clock --tls$"
+               (command {:shared          "/mnt"
+                         :username        "admin"
+                         :password        "secret"
+                         :ssh-private-key "key"
+                         :system-clock    true
+                         :tls             true})))
   (is (re-find #" --nemesis-interval 2.5 --overlap --long-faults$"
                (command {:nemesis-interval 2.5, :overlap true, :long-faults true}))))
 
 (deftest combined-names-its-planner
   (is (re-find #" --planner 2$" (command {:nemesis-name "combined", :planner 2})))
-  (is (re-find #" --planner 1$" (command {:nemesis-name "combined"})) "stored by an earlier release")
-  (is (not (re-find #"--planner" (command {:nemesis-name "combined", :schedule-file "s.edn"})))))
+  (is (re-find #" --planner 1$" (command {:nemesis-name "combined"}))
+      "stored by an earlier release")
+  (is (not (re-find #"--planner"
+                    (command {:nemesis-name "combined", :schedule-file "s.edn"})))))

@@ -1,27 +1,10 @@
 (ns gossip-rs.verdict-test
-  (:require [clojure.test :refer [are deftest is]]
-            [gossip-rs.verdict :as verdict]))
+  (:require
+   [clojure.string :as str]
+   [clojure.test :refer [are deftest is]]
+   [gossip-rs.verdict :as verdict]))
 
-(deftest test-exits-with-the-code-of-the-first-run-that-did-not-pass
-  (are [verdicts code] (= code (verdict/exit-code (verdict/until-failure identity verdicts)))
-    [true]                0
-    [true true]           0
-    [false]               1
-    [true false :unknown] 1
-    [:unknown false]      2
-    []                    2
-    [true :crashed]       255
-    [nil]                 255))
-
-(deftest no-run-starts-after-a-failure
-  (let [started (atom [])]
-    (verdict/until-failure (fn [number]
-                             (swap! started conj number)
-                             (< number 2))
-                           (range 100))
-    (is (= [0 1 2] @started))))
-
-(deftest test-all-never-hides-a-violation
+(deftest the-worst-verdict-never-hides-a-violation
   (are [verdicts code] (= code (verdict/exit-code (verdict/worst verdicts)))
     [true true]                    0
     [true false]                   1
@@ -30,3 +13,11 @@
     nil                            2
     [:unknown :crashed]            255
     [true nil]                     255))
+
+(deftest the-summary-counts-each-verdict
+  (let [plan {:workload "w", :nemesis "n", :seed 7}]
+    (is (= ["FAIL     w under n, seed 7"
+            "PASS     w under n, seed 7"
+            "CRASHED  w under n, seed 7"
+            "1 of 3 runs failed; 0 unknown, 1 crashed"]
+           (str/split-lines (verdict/summary [[plan false] [plan true] [plan nil]]))))))

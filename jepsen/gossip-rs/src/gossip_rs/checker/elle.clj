@@ -1,70 +1,112 @@
 (ns gossip-rs.checker.elle
-  "Checkpoint histories against strict serializability, with Elle.
+  "Checks with Elle that checkpoints are strictly serializable.
 
-  A checkpoint's token lists the ids of all checkpoints before it. So a shard is a list: a checkpoint appends its own id, and grants and reads
-  show the whole. A child of a split begins with its parent's ids, which are no appends of its own: they are cut off here. An id that no worker
-  appended to the shard or to one that it comes from is a violation by itself."
-  (:require [clojure.string :as str]
-            [elle.list-append :as list-append]
-            [gossip-rs.history :as h :refer [ok?]]
-            [jepsen.checker :as checker]
-            [jepsen.history :as history]
-            [jepsen.store :as store]))
+  A checkpoint's token lists the ids of all checkpoints before it. So a shard is
+  a list: a checkpoint appends its own id, and grants and reads return the whole
+  list. The first child of a split starts with its parent's ids, which are
+  removed here. An id from any other shard is a violation by itself."
+  (:require
+   [clojure.string :as str]
+   [clojure.tools.logging :refer [warn]]
+   [elle.list-append :as list-append]
+   [gossip-rs.checker.subhistory :as subhistory]
+   [gossip-rs.history :as h]
+   [jepsen.checker :as checker]
+   [jepsen.history :as history]
+   [jepsen.store :as store]))
 
-(defn- root "A split names its children after the root." [shard] (first (str/split shard #"~")))
+(defn- root
+  "Children are named ROOT~N."
+  [shard]
+  (first (str/split shard #"~")))
 
-(defn- appends [calls] (filter #(and (= :checkpoint (:f %)) (seq (:ids (:in %)))) calls))
+(defn- appended-id
+  [call]
+  (when (= :checkpoint (:f call))
+    (last (:ids (:in call)))))
 
-(defn- sights
-  "[call {shard ids}] of each answer that shows lists."
+(defn- list-reads
+  "Each call that returned lists, as [call {shard ids}]."
   [calls]
-  (concat (for [{:keys [f out] :as call} calls, :when (and (ok? call) (#{:acquire :claim} f))] [call {(:shard out) (:ids out)}])
-          (for [[call records] (group-by first (h/records calls))]
-            [call (into {} (for [[_ {:keys [shard ids]}] records] [(or shard (h/shard-of call)) ids]))])))
+  (concat (for [call (filter h/grant? calls)]
+            [call {(h/shard call) (:ids (:out call))}])
+          (for [records (partition-by (comp :from first) (h/records calls))]
+            [(ffirst records)
+             (into {} (map (comp (juxt :shard :ids) second)) records)])))
 
-(defn- foreign
-  "Violations: ids in a list that no worker can have appended to it."
-  [owners sights]
-  (for [[call lists] sights, [shard ids] lists
-        :let  [strangers (remove #(= (root shard) (some-> (owners %) root)) ids)]
-        :when (seq strangers)]
-    {:message (str shard ": shows checkpoints that no worker wrote: " (str/join ", " strangers)), :at [(h/place call)]}))
+(defn- foreign-ids
+  [writers reads]
+  (let [roots (update-vals writers root)]
+    (for [[call lists] reads
+          [shard ids]  lists
+          :let         [foreign (remove (comp #{(root shard)} roots) ids)]
+          :when        (seq foreign)]
+      (h/violation "L"
+                   (str shard ": shows checkpoints that no worker wrote to it: "
+                        (str/join ", " foreign))
+                   call))))
 
 (defn- transactions
-  [owners calls sights]
-  (concat (for [call (appends calls)] [call [[:append (h/shard-of call) (peek (:ids (:in call)))]]])
-          (for [[call lists] sights]
-            [call (vec (for [[shard ids] lists] [:r shard (filterv #(= shard (owners %)) ids)]))])))
+  [writers appends reads]
+  (vec (concat
+         (for [call appends]
+           (assoc call :f :txn, :value [[:append (h/shard call) (appended-id call)]]))
+         (for [[call lists] reads]
+           (assoc call
+                  :f :txn
+                  :value (vec (for [[shard ids] lists]
+                                [:r shard (filterv #(= shard (writers %)) ids)])))))))
 
-(defn- as-history
-  [txns]
-  (->> (for [[process [call txn]] (map-indexed vector txns)
-             [place type]         [[(:from call) :invoke] [(:to call) (:type call)]]]
-         [place {:process process, :type type, :f :txn, :value txn, :call (h/place call)}])
-       (sort-by first)
-       (map-indexed (fn [index [_ op]] (assoc op :index index, :time index)))
-       history/history
-       ; Elle asks for the indexes inside of folds. Where there are two processors the pool would wait for itself.
-       history/ensure-pair-index))
+(defn- analyze
+  "Elle throws if it cannot draw a cycle, for example without Graphviz. So the
+  verdict comes from a first pass that writes no files."
+  [txns directory]
+  (let [history (subhistory/history txns)
+        opts    {:consistency-models [:strict-serializable]}
+        ;; Builds the index outside of Elle's folds, as `subhistory/history` does.
+        _       (history/get-index history 0)
+        result  (list-append/check opts history)]
+    (when (and directory (false? (:valid? result)))
+      (try
+        (list-append/check (assoc opts :directory (str directory)) history)
+        (catch Exception e
+          (warn "could not draw Elle's anomalies:" (ex-message e)))))
+    result))
 
-(defn check-ops
-  "`directory`: where anomalies are explained, or nil."
-  [ops directory]
-  (let [calls   (h/merged (h/calls ops))
-        owners  (into {} (for [call (appends calls)] [(peek (:ids (:in call))) (h/shard-of call)]))
-        sights  (sights calls)
-        txns    (as-history (transactions owners calls sights))
-        _       (when (pos? (count txns)) (history/get-index txns 0))
-        result  (if (some ok? (appends calls))
-                  (list-append/check (cond-> {:consistency-models [:strict-serializable]} directory (assoc :directory directory)) txns)
-                  {:valid? :unknown, :cause "no checkpoint was accepted"})
-        foreign (vec (foreign owners sights))
-        places  (->> (vals (:anomalies result)) (tree-seq coll? seq) (keep #(when (map? %) (:call %))) distinct sort (take 8) vec)]
-    (cond-> (assoc result :transactions (quot (count txns) 2), :foreign foreign)
-      (seq foreign)            (assoc :valid? false)
-      (:anomaly-types result)  (assoc :at places))))
+(defn- anomaly-violations
+  "One violation for each type of anomaly, with the calls of its first instance."
+  [txns {:keys [valid? anomalies]}]
+  ;; Elle also lists a search timeout among its anomalies, and is then unknown.
+  (when (false? valid?)
+    (for [[type [anomaly]] anomalies]
+      (->> (tree-seq coll? seq anomaly)
+           (keep #(when (and (map? %) (= :txn (:f %))) (txns (:process %))))
+           distinct
+           (take 8)
+           (apply h/violation "L" (str "checkpoint lists show " (name type)))))))
 
-(defrecord Checker []
-  checker/Checker
-  (check [_ test history opts]
-    (check-ops history (.getCanonicalPath (store/path! test (:subdirectory opts) "elle")))))
+(defn check
+  "Explains anomalies in `directory`, unless that is nil."
+  [history directory]
+  (let [calls   (h/merge-retries (h/calls history))
+        appends (filter appended-id calls)
+        writers (into {} (map (juxt appended-id h/shard)) appends)
+        reads   (list-reads calls)
+        txns    (transactions writers appends reads)
+        result  (if (some h/ok? appends)
+                  (analyze txns directory)
+                  {:valid? :unknown, :cause "no checkpoint succeeded"})
+        foreign (vec (foreign-ids writers reads))]
+    (cond-> (assoc result
+                   :transactions (count txns)
+                   :foreign foreign
+                   :violations (into foreign (anomaly-violations txns result))
+                   :summary (str/join "; " (cons (str (count txns) " transactions")
+                                                 (map name (:anomaly-types result)))))
+      (seq foreign) (assoc :valid? false))))
+
+(defn checker
+  []
+  (reify checker/Checker
+    (check [_ test history _]
+      (check history (.getCanonicalPath (store/path! test "elle"))))))

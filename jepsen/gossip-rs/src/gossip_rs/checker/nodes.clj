@@ -1,34 +1,71 @@
 (ns gossip-rs.checker.nodes
-  "Whether every node ran as it should: none ended by itself, none logged what no node may ever log."
-  (:require [clojure.edn :as edn]
-            [clojure.java.io :as io]
-            [clojure.string :as str]
-            [jepsen.checker :as checker]
-            [jepsen.store :as store]))
+  "Checks that no node died, and that no log has a line from
+  resources/bad-log-lines.txt."
+  (:require
+   [clojure.edn :as edn]
+   [clojure.java.io :as io]
+   [clojure.string :as str]
+   [gossip-rs.history :as h]
+   [jepsen.checker :as checker]
+   [jepsen.store :as store]))
 
-(def ^:private bad-lines
-  "Texts that no node may log, one a line."
-  (delay (remove str/blank? (str/split-lines (slurp (io/resource "bad-log-lines.txt"))))))
+(defn- lines
+  [source]
+  (remove str/blank? (str/split-lines (slurp source))))
 
-(defn- bad-lines-in
-  [log]
-  (with-open [lines (io/reader log)]
-    (into [] (comp (filter (fn [line] (some #(str/includes? line %) @bad-lines))) (take 5)) (line-seq lines))))
+(defn- exists?
+  [file]
+  (.isFile (io/file file)))
 
-(defn- describe-death
-  "A line of deaths.edn in words."
-  [line]
-  (let [{:keys [node last-line]} (edn/read-string {:default (fn [_ value] value)} line)]
-    (str node " ended by itself: " last-line)))
+(defn- deaths
+  [file]
+  (distinct (for [line (lines file)
+                  :let [death (edn/read-string {:default (fn [_ value] value)} line)]]
+              (str (:node death) " exited unexpectedly: " (:last-line death)))))
 
-(defrecord Checker []
-  checker/Checker
-  (check [_ test _ _]
-    (let [deaths (io/file (store/path test "deaths.edn"))
-          logs   (for [node (:nodes test)] [node (io/file (store/path test node "gossip-worker.log"))])
-          {there true, missing false} (group-by #(.isFile ^java.io.File (second %)) logs)
-          wrong  (concat (when (.isFile deaths) (distinct (map describe-death (remove str/blank? (str/split-lines (slurp deaths))))))
-                         (for [[node log] there, line (bad-lines-in log)] (str "log of " node ": " line)))
-          ; Missing evidence could hide a failure.
-          unseen (concat (when-not (.isFile deaths) ["node exits were not monitored"]) (for [[node] missing] (str "there is no log of " node)))]
-      {:valid? (cond (seq wrong) false, (seq unseen) :unknown, :else true), :wrong (vec wrong), :unseen (vec unseen)})))
+(defn- bad-lines
+  "The first few bad lines of a log."
+  [patterns file]
+  (with-open [reader (io/reader file)]
+    (into []
+          (comp (filter (fn [line] (some #(str/includes? line %) patterns)))
+                (take 5))
+          (line-seq reader))))
+
+(defn- log-file
+  [folder node program]
+  (io/file folder node (str program ".log")))
+
+(defn- log-failures
+  [folder node]
+  (let [patterns (lines (io/resource "bad-log-lines.txt"))]
+    (for [program ["gossip-worker" "gossip-scan" "gossipctl"]
+          :let    [file (log-file folder node program)]
+          :when   (exists? file)
+          line    (bad-lines patterns file)]
+      (str "log of " (when-not (= "gossip-worker" program) (str program " on "))
+           node ": " line))))
+
+(defn check
+  "Returns the failures as :wrong. Missing evidence could hide one, so it makes the
+  result unknown, and is listed as :unseen."
+  [folder nodes]
+  (let [deaths-file (io/file folder "deaths.edn")
+        monitored?  (exists? deaths-file)
+        has-log?    #(exists? (log-file folder % "gossip-worker"))
+        wrong       (concat (when monitored?
+                              (deaths deaths-file))
+                            (mapcat (partial log-failures folder) nodes))
+        unseen      (concat (when-not monitored?
+                              ["node exits were not monitored"])
+                            (for [node (remove has-log? nodes)]
+                              (str "there is no log of " node)))]
+    {:valid? (h/verdict wrong (empty? unseen))
+     :wrong  (vec wrong)
+     :unseen (vec unseen)}))
+
+(defn checker
+  []
+  (reify checker/Checker
+    (check [_ test _ _]
+      (check (store/path test) (:nodes test)))))

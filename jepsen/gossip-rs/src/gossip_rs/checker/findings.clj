@@ -1,0 +1,90 @@
+(ns gossip-rs.checker.findings
+  "Collects what the report needs from the checkers' results and the history.
+
+  Any Jepsen checker gets a row in the report. Its result may add a :summary, and
+  :violations as `gossip-rs.history/violation` makes them."
+  (:require
+   [clojure.string :as str]))
+
+(def ^:private titles
+  {:linearizable "Knossos"
+   :elle         "Elle"
+   :guarantees   "Clojure S1-S4"})
+
+(defn- detail
+  "What a checker checked, or why it could not decide."
+  [{:keys [error cause summary]}]
+  (if error
+    (str "it crashed: " (first (str/split-lines (str error))))
+    (str (or cause summary))))
+
+(defn- row
+  [k result]
+  {:name   (titles k (name k))
+   :valid? (if (boolean? (:valid? result)) (:valid? result) :unknown)
+   :detail (if result (detail result) "it did not run")})
+
+(defn- client-exceptions
+  [history]
+  (for [[type n] (frequencies (for [{:keys [exception process]} history
+                                    :when (and exception (not= :nemesis process))]
+                                (or (-> exception :via first :type)
+                                    (class exception))))]
+    (str n " operations ended in " type)))
+
+(defn findings
+  "`ks` are the keys of the checkers that get a row. Returns:
+
+    :checkers    their rows
+    :found       their violations
+    :violations  failures of nodes
+    :doubts      reasons why the run cannot pass
+    :notes       remarks, such as substitutes for faults"
+  [ks {:keys [nodes], :as results} history]
+  (let [heal           (last (filter #(and (= :heal (:f %)) (:error %)) history))
+        [reason cause] (:error heal)]
+    {:checkers   (mapv #(row % (results %)) ks)
+     :found      (cond-> (mapv #(select-keys % [:id :message :at])
+                               (mapcat (comp :violations results) ks))
+                   (= :not-serving reason)
+                   (conj {:id "S6", :message cause, :at [(:index heal)]}))
+     :violations (vec (:wrong nodes))
+     :doubts     (cond-> (into (vec (:unseen nodes)) (client-exceptions history))
+                   (:error nodes)
+                   (conj (str "the nodes' logs were not checked: " (detail nodes)))
+
+                   (= :heal-failed reason)
+                   (conj (str "healing: " cause)))
+     :notes      (vec (distinct (keep :note history)))}))
+
+(defn scan-skipped
+  "Why the run had no scan, or nil if it had one."
+  [history]
+  (some #(when (= :skip-scan (:f %)) (:reason (:value %))) history))
+
+(defn- completed-steps
+  "The completions of the schedule's steps. Jepsen records each step twice."
+  [schedule history]
+  (let [planned (set (map :f schedule))
+        ops     (filter #(= :nemesis (:process %)) history)]
+    (for [[invocation completion] (partition 2 ops)
+          :when (and (planned (:f invocation))
+                     (not= :damaged (:value invocation)))]
+      completion)))
+
+(defn steps
+  "How much of the schedule ran: {:planned :executed :ineffective}."
+  [schedule history]
+  (let [completions (completed-steps schedule history)]
+    {:planned     (count schedule)
+     :executed    (count completions)
+     :ineffective (count (filter #(or (:error %) (:exception %)) completions))}))
+
+(defn executed-schedule
+  "The schedule with the nodes that were really hit in place of the leader."
+  [schedule history]
+  (reduce (fn [schedule {:keys [step resolved]}]
+            (cond-> schedule
+              (and step resolved) (assoc-in [step :value] resolved)))
+          (vec schedule)
+          history))

@@ -1,0 +1,74 @@
+(ns gossip-rs.checker.guarantees.split-coverage
+  "S4: a run's unsplit shards cover its registered ranges, without gaps or
+  overlaps."
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.history :as h]))
+
+(def ^:private violation (partial h/violation "S4"))
+
+(defn- union
+  "Joins adjacent ranges into [[start end] ...]. If two overlap, it returns
+  {:overlap-at key}."
+  [ranges]
+  (reduce (fn [joined {:keys [start end]}]
+            (let [[last-start last-end] (peek joined)]
+              (cond
+                (empty? joined)
+                [[start end]]
+
+                (or (nil? last-end) (nil? start) (neg? (compare start last-end)))
+                (reduced {:overlap-at (or start "")})
+
+                (= start last-end)
+                (conj (pop joined) [last-start end])
+
+                :else
+                (conj joined [start end]))))
+          []
+          (sort-by (comp str :start) ranges)))
+
+(defn- check-split
+  [{:keys [f in out], :as call}]
+  (let [children           (:children out)
+        [requested actual] (if (= :split-residual f)
+                             [[(:at in)] [(:start (:residual out))]]
+                             [(concat (:cuts in) (:cuts in))
+                              (concat (map :start (rest children))
+                                      (map :end (butlast children)))])]
+    (when (not= requested actual)
+      (violation (str (h/shard call)
+                      ": a split at " (str/join ", " (distinct requested))
+                      " created boundaries at " (str/join ", " (distinct actual)))
+                 call))))
+
+(defn- registered-before?
+  "A registration without a response may still take effect at any time."
+  [registrations read]
+  (and (seq registrations)
+       (every? (fn [tries]
+                 (some #(and (h/ok? %) (< (:to %) (:from read))) tries))
+               (vals (group-by h/request registrations)))))
+
+(defn- check-read
+  [registrations {:keys [in out], :as read}]
+  (let [expected (union (distinct (mapcat (comp :shards :in) registrations)))
+        actual   (union (remove #(= :split (:status %)) (:shards out)))]
+    (when (not= expected actual)
+      (violation (str (:run in) ": its shards cover " (pr-str actual)
+                      " instead of " (pr-str expected))
+                 read))))
+
+(defn check
+  [calls]
+  (let [registrations (->> calls
+                           (filter #(and (= :register (:f %)) (h/possible? %)))
+                           (group-by (comp :run :in)))]
+    (concat (->> (filter h/ok? calls)
+                 (filter (comp #{:split-replace :split-residual} :f))
+                 (map check-split))
+            (for [read  (filter h/fresh-read? calls)
+                  :let  [registrations (registrations (:run (:in read)))]
+                  :when (and (= :read-run (:f read))
+                             (registered-before? registrations read))]
+              (check-read registrations read)))))

@@ -1,0 +1,105 @@
+(ns gossip-rs.cluster
+  "Queries and changes the cluster from the control machine. These requests are
+  not in the history."
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.client.connection :as connection]
+   [gossip-rs.grpc :as grpc]))
+
+(defn retry
+  "Calls `f` until it returns. Rethrows its exception after `seconds`."
+  [seconds f]
+  (let [deadline (+ (System/currentTimeMillis) (* 1000 seconds))]
+    (loop []
+      (if-let [[result] (try
+                          [(f)]
+                          (catch clojure.lang.ExceptionInfo e
+                            (when (< deadline (System/currentTimeMillis))
+                              (throw e))))]
+        result
+        (do (Thread/sleep 100)
+            (recur))))))
+
+(defn- statuses
+  "The status of each of these nodes that responds."
+  [conn nodes]
+  (->> nodes
+       (mapv #(future
+                (try
+                  (connection/call conn % "ClusterService/Status" {} 1000)
+                  (catch clojure.lang.ExceptionInfo e
+                    (when-not (grpc/error? e)
+                      (throw e))))))
+       (keep deref)))
+
+(defn- not-serving
+  [conn nodes]
+  (remove (set (map :node (filter :ready (statuses conn nodes)))) nodes))
+
+(defn serves?
+  [test node]
+  (with-open [conn (connection/open test)]
+    (empty? (not-serving conn [node]))))
+
+(defn await-serving!
+  [test nodes seconds]
+  (with-open [conn (connection/open test)]
+    (retry seconds
+           #(when-let [missing (seq (not-serving conn nodes))]
+              (throw (ex-info (str (str/join ", " missing)
+                                   " did not serve within " seconds " s")
+                              {}))))))
+
+(defn- find-leader
+  [conn]
+  (->> (statuses conn (:nodes conn))
+       (filter #(and (:ready %) (= (:node %) (:leader %))))
+       (sort-by :term)
+       last
+       :node))
+
+(defn leader
+  "The node that leads in the highest term, or nil."
+  [test]
+  (with-open [conn (connection/open test)]
+    (find-leader conn)))
+
+(defn- with-members
+  "Retries `(f call members)`, where `call` sends a request to the leader. Only
+  the leader's list of members is up to date."
+  [test seconds f]
+  (with-open [conn (connection/open test)]
+    (retry seconds
+           (fn []
+             (let [leader (or (find-leader conn)
+                              (throw (ex-info "there is no leader"
+                                              {:reason :no-leader})))
+                   call   #(connection/call conn leader %1 %2 3000)]
+               (f call (:members (call "ClusterService/Members" {}))))))))
+
+(defn add-node!
+  [test node seconds]
+  (with-members test seconds
+    (fn [call members]
+      (when (not-any? #(= node (:node %)) members)
+        (call "ClusterService/AddNode"
+              {:node node, :address (connection/endpoint test node)})))))
+
+(defn remove-node!
+  [test node seconds]
+  (with-members test seconds
+    (fn [call members]
+      (when (some #(= node (:node %)) members)
+        (call "ClusterService/RemoveNode" {:node node})))))
+
+(defn await-voters!
+  "Waits until every node votes. Before that, losing another node's data could
+  destroy the majority."
+  [test seconds]
+  (with-members test seconds
+    (fn [_ members]
+      (let [voters (set (map :node (filter :voter members)))]
+        (when-let [missing (seq (remove voters (:nodes test)))]
+          (throw (ex-info (str (str/join ", " missing)
+                               " did not vote within " seconds " s")
+                          {})))))))

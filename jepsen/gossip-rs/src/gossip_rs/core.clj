@@ -1,0 +1,70 @@
+(ns gossip-rs.core
+  "Assembles a Jepsen test from a workload, the nemesis and a plan."
+  (:require
+   [gossip-rs.checker :as checker]
+   [gossip-rs.client :as client]
+   [gossip-rs.db :as db]
+   [gossip-rs.generator :as generator]
+   [gossip-rs.nemesis :as nemesis]
+   [gossip-rs.nemesis.heal :as heal]
+   [gossip-rs.os :as os]
+   [gossip-rs.remote :as remote]
+   [gossip-rs.schedule :as schedule]
+   [gossip-rs.workload :as workload]
+   [jepsen.generator :as gen]
+   [jepsen.tests :as tests]))
+
+(defn- event-ops
+  "The pass criteria look for a workload's events among the nemesis's operations."
+  [workload]
+  (delay (for [[f value] (sort-by key ((:events workload)))]
+           {:type :info, :f f, :value value, :event? true})))
+
+(defn generator
+  "The phases of a run."
+  [opts workload]
+  (->> (gen/phases
+         (gen/clients (:init-generator workload))
+         (schedule/with-faults opts (:generator workload))
+         (gen/log "Ending all faults")
+         (gen/nemesis (heal/op (:nodes opts)))
+         (gen/log "Retrying requests that have no response")
+         (gen/time-limit 60 (gen/on-threads #{0} generator/retry-unanswered))
+         (gen/log "Finishing all work")
+         (gen/clients (:final-generator workload))
+         (gen/nemesis (event-ops workload))
+         (gen/log "Reading the final state")
+         (gen/clients (:read-generator workload))
+         (gen/clients (:views-generator workload))
+         (gen/clients (:last-generator workload)))
+       generator/track-unanswered
+       (generator/until :abort?)))
+
+(defn settings
+  "Merges the command line's options with a plan from `gossip-rs.verify/plan`.
+  Workloads and nemeses get the result, and it is stored with the run."
+  [options plan]
+  (-> (merge (dissoc options :plans) plan)
+      (dissoc :nemesis :seed :concurrency)
+      (assoc :name (str (:workload plan) "-" (:nemesis plan))
+             :nemesis-name (:nemesis plan)
+             :test-seed (:seed plan)
+             :workers (:concurrency options))))
+
+(defn gossip-test
+  "The test map for these `settings`."
+  [opts]
+  (let [workload (workload/build opts)
+        faults   (nemesis/package opts)
+        client   (client/client opts (:handlers workload))]
+    (merge tests/noop-test
+           opts
+           {:concurrency (:threads workload)
+            :scan?       (contains? (:handlers workload) :plant)
+            :remote      (remote/ssh (:addresses opts))
+            :os          os/os
+            :db          (db/db (concat (:hooks faults) (:hooks workload)))
+            :client      ((:wrap-client faults) client)
+            :nemesis     (:nemesis faults)
+            :generator   (generator opts workload)
+            :checker     (checker/checker (:checkers workload) (:perf faults))})))

@@ -1,0 +1,113 @@
+(ns gossip-rs.nemesis.client
+  "Faults of the simulated workers: it pauses them between choosing a request and
+  sending it, and it loses, delays or duplicates the requests of one node's
+  clients. It injects them by wrapping the Jepsen client."
+  (:require
+   [gossip-rs.client.api :as api]
+   [gossip-rs.faults :as faults]
+   [gossip-rs.nemesis.step :as step]
+   [jepsen.client :as client]
+   [jepsen.nemesis :as nemesis]))
+
+(def ^:private no-faults
+  "The state has the time until which each thread is :paused, each node's fault,
+  and the number of operations that were :affected."
+  {:paused {}, :faults {}, :affected 0})
+
+(defn- unanswered
+  [op message]
+  (assoc op
+         :type (if (api/reads (:f op)) :fail :info)
+         :error [:lost message]))
+
+(defn- invoke-twice
+  "Sends a request twice at once, and returns the first one's completion. A
+  mutation has failed only if both copies have."
+  [op invoke]
+  (let [copy       (future (invoke))
+        completion (assoc (invoke) :duplicated? true)]
+    (if (and (not= :fail (:type @copy))
+             (= :fail (:type completion))
+             (api/mutations (:f op)))
+      (-> completion (assoc :type :info) (dissoc :log))
+      completion)))
+
+(defn invoke-with-fault
+  [fault op invoke]
+  (let [[kind ms] (if (sequential? fault) fault [fault])]
+    (case kind
+      :hang          (unanswered op "the request was lost")
+      :lose-answers  (do (invoke)
+                         (unanswered op "the response was lost"))
+      :delay-answers (let [completion (invoke)]
+                       (Thread/sleep (long ms))
+                       completion)
+      :duplicate     (invoke-twice op invoke))))
+
+(defn- await-resume
+  [state thread]
+  (while (< (System/nanoTime) (get-in @state [:paused thread] Long/MIN_VALUE))
+    (Thread/sleep 5)))
+
+(defrecord FaultyClient [state client node]
+  client/Client
+  (open! [this test node]
+    (assoc this :client (client/open! client test node), :node node))
+
+  (setup! [_ test]
+    (client/setup! client test))
+
+  (invoke! [_ test {:keys [process f value], :as op}]
+    (await-resume state (mod process (:concurrency test)))
+    (let [invoke #(client/invoke! client test op)
+          fault  (get-in @state [:faults (:node value node)])]
+      (if (and fault (or (api/reads f) (api/mutations f)))
+        (do (swap! state update :affected inc)
+            (invoke-with-fault fault op invoke))
+        (invoke))))
+
+  (teardown! [_ test]
+    (client/teardown! client test))
+
+  (close! [_ test]
+    (client/close! client test))
+
+  client/Reusable
+  (reusable? [_ test]
+    (client/reusable? client test)))
+
+(defn- pause!
+  "A pause also ends by itself, because the load may end before it is resumed."
+  [state {:keys [lease-ms]} workers]
+  (let [until (+ (System/nanoTime) (* 1000000 (+ 500 (* 2 lease-ms))))]
+    (swap! state update :paused into (zipmap workers (repeat until)))))
+
+(defrecord ClientNemesis [state]
+  nemesis/Reflection
+  (fs [_]
+    #{:pause-workers :resume-workers :start-client-fault :stop-client-fault})
+
+  nemesis/Nemesis
+  (setup! [this _]
+    this)
+
+  (invoke! [_ test {:keys [f value], :as op}]
+    (case f
+      :pause-workers      (pause! state test (:workers value))
+      :resume-workers     (swap! state assoc :paused {})
+      :start-client-fault (swap! state #(-> (assoc % :affected 0)
+                                            (assoc-in [:faults (:node value)]
+                                                      (:how value))))
+      :stop-client-fault  (swap! state assoc :faults {}))
+    (step/attempt op #(when (and (= :stop-client-fault f) (zero? (:affected @state)))
+                        (step/no-effect! "no client met the fault"))))
+
+  (teardown! [_ _]))
+
+(defn package
+  [_]
+  (let [state (atom no-faults)]
+    {:nemesis     (->ClientNemesis state)
+     :wrap-client #(->FaultyClient state % nil)
+     :heal-node   (fn [_ _] (reset! state no-faults))
+     :perf        #{(faults/plot-style :start-client-fault "#E9E1A0")}}))

@@ -1,0 +1,199 @@
+(ns gossip-rs.nemesis.clock
+  "Moves the nodes' wall clocks, and changes the rates of their monotonic clocks.
+  A step's value is {node {:wall-ms offset, :rate-ppm rate}}.
+
+  The wall clock is moved outside the server, by one of these methods:
+
+    :kernel    sets the machine's clock (--system-clock)
+    :faketime  preloads libfaketime, because containers share the host's clock
+    :hook      the server's test hook, where libfaketime is not installed
+
+  Only the hook can change the rate. Nodes get it only if the schedule skews."
+  (:require
+   [clojure.string :as str]
+   [gossip-rs.cluster :as cluster]
+   [gossip-rs.db :as gdb]
+   [gossip-rs.faults :as faults]
+   [gossip-rs.nemesis.step :as step]
+   [gossip-rs.node :as node]
+   [jepsen.control :as c]
+   [jepsen.nemesis :as nemesis])
+  (:import
+   (java.math BigDecimal)
+   (java.nio.file Files Path)))
+
+(def ^:private hook-file (node/path "clock"))
+(def ^:private faketime-file (node/path "faketime"))
+
+(def ^:private no-skew
+  {:wall-ms 0, :rate-ppm 1000000})
+
+;; The kernel's clock
+
+(def ^:private boot-id-file
+  "/proc/sys/kernel/random/boot_id")
+
+(def ^:private container-check
+  (str "[ -e /.dockerenv ] || [ -e /run/.containerenv ]"
+       " || grep -qas container= /proc/1/environ"
+       " || systemd-detect-virt --container --quiet"))
+
+(defn system-clock-problem
+  "Why a node's kernel clock must not be set, or nil. `boot-ids` maps each other
+  machine to its kernel's boot id."
+  [{:keys [container? boot-id]} boot-ids]
+  (cond
+    container?           "it is a container, and shares its host's clock"
+    (str/blank? boot-id) "its kernel cannot be identified"
+    :else                (some (fn [[machine id]]
+                                 (when (= boot-id id)
+                                   (str "it shares its kernel with " machine)))
+                               boot-ids)))
+
+(defn- control-boot-id
+  []
+  (let [path (Path/of boot-id-file (make-array String 0))]
+    (when (.exists (.toFile path))
+      (str/trim (Files/readString path)))))
+
+(defn- require-own-kernel!
+  [clocks node]
+  (let [boot-id (node/sh "cat " boot-id-file " || true")
+        known   (swap! clocks assoc-in [node :boot-id] boot-id)
+        others  (-> (update-vals (dissoc known node) :boot-id)
+                    (assoc "the control machine" (control-boot-id)))
+        facts   {:boot-id    boot-id
+                 :container? (node/succeeds? :bash :-c container-check)}]
+    (when-let [problem (system-clock-problem facts others)]
+      (throw (ex-info (str "--system-clock: refused for " node ": " problem)
+                      {:usage-error? true})))))
+
+;; Setting a node's clocks
+
+(defn- decimal
+  [number scale]
+  (.toPlainString (BigDecimal/valueOf (long number) (int scale))))
+
+(defn- write-atomically
+  "The script for a file that the server reads at any moment."
+  [file text]
+  (str "printf '%b' '" text "' >" file ".new && mv " file ".new " file))
+
+(defn- set-clocks!
+  [method {:keys [wall-ms rate-ppm]}]
+  (let [wall-clock (str "@" (decimal (+ (System/currentTimeMillis) wall-ms) 3))
+        offset     (str (when-not (neg? wall-ms) "+") (decimal wall-ms 3))
+        hook       (str "wall_offset_ms=" (if (= :hook method) wall-ms 0) "\\n"
+                        "rate=" (decimal rate-ppm 6) "\\n")]
+    (node/sh (case method
+               :kernel   (str "date -s " wall-clock)
+               :faketime (write-atomically faketime-file offset)
+               :hook     "true")
+             " && "
+             (write-atomically hook-file hook))))
+
+(defn- find-faketime
+  []
+  (not-empty (node/sh "ls /usr/lib*/{,*/}faketime/libfaketimeMT.so.1 2>/dev/null"
+                      " | head -n 1")))
+
+(defn- setup-node!
+  [clocks test node]
+  (when (:system-clock test)
+    (require-own-kernel! clocks node))
+  (when (some #(= :skew (:f %)) (:schedule test))
+    (let [library (find-faketime)
+          method  (cond
+                    (:system-clock test) :kernel
+                    library              :faketime
+                    :else                :hook)]
+      (swap! clocks assoc-in [node :method] method)
+      (set-clocks! method no-skew)
+      {:test-flags ["--clock-control" hook-file]
+       :env        (when (= :faketime method)
+                     {"LD_PRELOAD"              library
+                      "FAKETIME_TIMESTAMP_FILE" faketime-file
+                      "FAKETIME_NO_CACHE"       "1"
+                      ;; Otherwise, timed waits can hang.
+                      "DONT_FAKE_MONOTONIC"     "1"})})))
+
+(defn- reset-node!
+  [clocks _ node]
+  (when-let [method (:method (@clocks node))]
+    (set-clocks! method no-skew)))
+
+(defn- teardown-node!
+  "A process that is killed leaves libfaketime's shared memory behind."
+  [clocks test node]
+  (when (= :kernel (:method (@clocks node)))
+    (reset-node! clocks test node))
+  (node/sh "rm -f /dev/shm/faketime_shm_* /dev/shm/sem.faketime_sem_*"))
+
+;; Steps
+
+(defn- require-faketime!
+  "A static binary ignores the preloaded library."
+  [node]
+  (when (and (gdb/running?)
+             (not (node/succeeds?
+                    :bash :-c
+                    "grep -q libfaketime /proc/$(pgrep -ox gossip-worker)/maps")))
+    (step/no-effect! (str node " has not loaded libfaketime"))))
+
+(defn- skew!
+  "Waits until some node has logged its new rate. A paused one does so later."
+  [clocks test skews]
+  (let [nodes    (keys skews)
+        method   #(:method (@clocks %))
+        readings (fn []
+                   (->> (c/with-nodes test nodes (gdb/log-count "\"clock control\""))
+                        vals
+                        (reduce +)))
+        before   (readings)]
+    (step/on-nodes! test nodes
+                    (fn [_ node]
+                      (set-clocks! (method node) (skews node))
+                      (when (= :faketime (method node))
+                        (require-faketime! node))))
+    (when (some #(not= 1000000 (:rate-ppm %)) (vals skews))
+      (cluster/retry 2 #(when (= before (readings))
+                          (step/no-effect! "no node logged a new clock rate"))))
+    (when (some #(= :hook (method %)) nodes)
+      {:note "wall clocks were moved by a test hook, for lack of libfaketime"})))
+
+(defn- with-offsets
+  "Adds the offsets in seconds, which Jepsen's clock plot draws."
+  [op test skews]
+  (assoc op :clock-offsets
+         (into {} (for [node (:nodes test)]
+                    [node (/ (get-in skews [node :wall-ms] 0) 1000.0)]))))
+
+;; `clocks` is an atom of {node {:method :boot-id}}.
+(defrecord ClockNemesis [clocks]
+  nemesis/Reflection
+  (fs [_]
+    #{:skew :reset-clock})
+
+  nemesis/Nemesis
+  (setup! [this _]
+    this)
+
+  (invoke! [_ test {:keys [f value], :as op}]
+    (case f
+      :skew        (step/attempt (with-offsets op test value)
+                                 #(skew! clocks test value))
+      :reset-clock (step/attempt (with-offsets op test {})
+                                 #(step/on-nodes! test
+                                                  (:nodes test)
+                                                  (partial reset-node! clocks)))))
+
+  (teardown! [_ _]))
+
+(defn package
+  [_]
+  (let [clocks (atom {})]
+    {:nemesis       (->ClockNemesis clocks)
+     :setup-node    (partial setup-node! clocks)
+     :heal-node     (partial reset-node! clocks)
+     :teardown-node (partial teardown-node! clocks)
+     :perf          #{(faults/plot-style :skew "#C5A0E9")}}))

@@ -1,0 +1,77 @@
+(ns gossip-rs.nemesis.disk
+  "Slows down syncs, and damages files. A node whose disk was damaged is then
+  replaced by the membership nemesis."
+  (:require
+   [gossip-rs.cluster :as cluster]
+   [gossip-rs.db :as gdb]
+   [gossip-rs.disk :as disk]
+   [gossip-rs.faults :as faults]
+   [gossip-rs.nemesis.membership :as membership]
+   [gossip-rs.nemesis.step :as step]
+   [jepsen.control :as c]
+   [jepsen.db :as db]
+   [jepsen.nemesis :as nemesis]))
+
+(def ^:private damaged-exit-code
+  "The exit code of a node that has detected damage."
+  3)
+
+(defn- damage!
+  "Kills a node, damages its disk, and starts it. If live data was damaged, the
+  node must refuse to serve."
+  [test {:keys [node how]}]
+  (c/with-node test node
+    (db/kill! (:db test) test node)
+    (gdb/set-state! test node :damaged? true, :out? true)
+    (let [{:keys [what live?]} (disk/damage! how)
+          outcome              (gdb/start-once! test node)]
+      (cond
+        (and live? (= :serves outcome))
+        (gdb/record-death! test node (str "it serves although " what))
+
+        (not (int? outcome))
+        (step/no-effect! (str what ", and " node " kept running"))
+
+        (not= damaged-exit-code outcome)
+        (gdb/record-death! test node (str what "; it exited with " outcome
+                                          " instead of " damaged-exit-code)))
+      {:value {:node node, :what what}})))
+
+(defn- delay-syncs!
+  [test nodes ms]
+  (step/on-nodes! test nodes (fn [_ _] (disk/delay-syncs! ms))))
+
+(defn- slow-sync
+  [test {{:keys [nodes ms]} :value, :as op}]
+  (let [nodes (case nodes
+                :all       (:nodes test)
+                :followers (filterv (partial not= (cluster/leader test)) (:nodes test))
+                [nodes])]
+    (step/attempt (assoc op :value {:nodes nodes, :ms ms})
+                  #(delay-syncs! test nodes ms))))
+
+(defrecord DiskNemesis []
+  nemesis/Reflection
+  (fs [_]
+    #{:slow-sync :reset-sync :damage-disk})
+
+  nemesis/Nemesis
+  (setup! [this _]
+    this)
+
+  (invoke! [_ test op]
+    (case (:f op)
+      :slow-sync   (slow-sync test op)
+      :reset-sync  (step/attempt op #(delay-syncs! test (:nodes test) 0))
+      :damage-disk (step/attempt op (fn []
+                                      (membership/require-all-members! test op)
+                                      (damage! test (:value op))))))
+
+  (teardown! [_ _]))
+
+(defn package
+  [{:keys [records-syncs?]}]
+  {:nemesis   (->DiskNemesis)
+   :heal-node (when records-syncs?
+                (fn [_ _] (disk/delay-syncs! 0)))
+   :perf      #{(faults/plot-style :slow-sync "#C9C9C9")}})

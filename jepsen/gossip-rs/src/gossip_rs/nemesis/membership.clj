@@ -1,0 +1,84 @@
+(ns gossip-rs.nemesis.membership
+  "Removes nodes from the cluster, and adds them again without data. If another
+  fault interrupts a change, the next :grow finishes it."
+  (:require
+   [gossip-rs.cluster :as cluster]
+   [gossip-rs.db :as gdb]
+   [gossip-rs.faults :as faults]
+   [gossip-rs.nemesis.step :as step]
+   [gossip-rs.remote :as remote]
+   [jepsen.control :as c]
+   [jepsen.db :as db]
+   [jepsen.nemesis :as nemesis]))
+
+(defn- remove!
+  [test node seconds]
+  (c/with-node test node
+    (gdb/check-alive! test node)
+    ;; A node exits by itself once it is removed.
+    (gdb/set-state! test node :out? true, :up? false)
+    (cluster/remove-node! test node seconds)
+    (db/kill! (:db test) test node)
+    (gdb/wipe! test node)
+    (gdb/set-state! test node :removed? true, :damaged? false)))
+
+(defn- add!
+  [test node seconds]
+  (when-not (:removed? (gdb/state test node))
+    (remove! test node seconds))
+  (cluster/add-node! test node seconds)
+  (gdb/set-state! test node :joined? true)
+  (c/with-node test node
+    (db/start! (:db test) test node))
+  (gdb/set-state! test node :out? false, :removed? false))
+
+(defn- restore-members!
+  "Adds every removed node, and waits until all nodes vote."
+  [test seconds]
+  (run! #(add! test % seconds) (gdb/nodes-where test :out?))
+  (cluster/await-voters! test seconds))
+
+(defn require-all-members!
+  "Skips a step unless every node votes. Losing one more node's data could
+  otherwise destroy the majority."
+  [test op]
+  (try
+    (restore-members! test (step/timeout-s op))
+    (catch clojure.lang.ExceptionInfo e
+      (throw (ex-info (remote/error-message e) {:reason :skipped})))))
+
+(defn- change-each
+  [test op nodes change!]
+  (step/attempt (assoc op :value nodes)
+                (fn []
+                  (run! #(change! test % (step/timeout-s op)) nodes))))
+
+(defrecord MembershipNemesis []
+  nemesis/Reflection
+  (fs [_]
+    #{:shrink :grow})
+
+  nemesis/Nemesis
+  (setup! [this _]
+    this)
+
+  (invoke! [_ test {:keys [f value], :as op}]
+    (cond
+      (= :grow f)
+      (change-each test op (gdb/nodes-where test :out?) add!)
+
+      (= :damaged value)
+      (change-each test op (gdb/nodes-where test :damaged?) remove!)
+
+      :else
+      (step/attempt op (fn []
+                         (require-all-members! test op)
+                         (change-each test op value remove!)))))
+
+  (teardown! [_ _]))
+
+(defn package
+  [_]
+  {:nemesis      (->MembershipNemesis)
+   :heal-cluster restore-members!
+   :perf         #{(faults/plot-style :shrink "#A0E9DB")}})

@@ -1,0 +1,84 @@
+(ns gossip-rs.node
+  "Runs commands as root on the current node."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.string :as str]
+   [gossip-rs.certs :as certs]
+   [gossip-rs.remote :as remote]
+   [jepsen.control :as c])
+  (:import
+   (java.io OutputStream)
+   (java.security DigestInputStream MessageDigest)
+   (java.util HexFormat)))
+
+(def dir
+  "The folder for a run's programs, data and logs on a node."
+  "/opt/gossip")
+
+(defn path
+  [name]
+  (str dir "/" name))
+
+(defn sh
+  "Concatenates its arguments into a Bash script, and returns the script's output.
+  It escapes nothing."
+  [& fragments]
+  (c/su (c/exec :bash :-c (str/join fragments))))
+
+(defn succeeds?
+  "Whether a command exits with 0."
+  [& command]
+  (= "yes" (sh (c/escape command) " >/dev/null 2>&1 && echo yes || true")))
+
+(def ^:private cache-dir
+  "Keeps the last upload of each program, because uploads take most of the setup."
+  "/var/cache/gossip-jepsen")
+
+(defn- sha-256
+  [file]
+  (let [digest (MessageDigest/getInstance "SHA-256")]
+    (with-open [in (DigestInputStream. (io/input-stream file) digest)]
+      (.transferTo in (OutputStream/nullOutputStream)))
+    (.formatHex (HexFormat/of) (.digest digest))))
+
+(defn install!
+  "Installs a program in `dir`, by default under its own name."
+  ([file]
+   (install! file (.getName (io/file file))))
+  ([file name]
+   (let [cached (str cache-dir "/" name)
+         found  (sh "mkdir -p $(dirname " cached "); sha256sum " cached " || true")]
+     (when-not (str/starts-with? found (sha-256 file))
+       (c/su (c/upload (.getCanonicalPath (io/file file)) cached)))
+     (sh "install -D " cached " " (path name))
+     nil)))
+
+(defn command-line
+  "The shell command for an installed client program, which must run in `dir`.
+  `command` has its name and its arguments, which may be nested."
+  [test command]
+  (let [[program & arguments] (flatten command)]
+    (c/escape (concat [:env]
+                      (map (partial str/join "=") (certs/client-environment test))
+                      [(str "./" program)]
+                      arguments))))
+
+(defn run-program
+  "Runs an installed client program, and returns its output."
+  [test command]
+  (sh "cd " dir " && " (command-line test command)))
+
+(defn exit-code
+  "Runs an installed client program, and returns its exit code."
+  [test command]
+  (parse-long (sh "cd " dir " && " (command-line test command) " >&2; echo $?")))
+
+(defn handler
+  "A handler for an operation that runs commands on nodes. `(f test value)`
+  returns what it adds to the value. The operation fails if `f` throws."
+  [f]
+  (fn [test op]
+    (try
+      (assoc op :type :ok, :value (merge (:value op) (f test (:value op))))
+      (catch clojure.lang.ExceptionInfo e
+        (assoc op :type :fail, :error [:not-done (remote/error-message e)])))))

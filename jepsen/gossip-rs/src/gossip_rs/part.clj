@@ -1,0 +1,57 @@
+(ns gossip-rs.part
+  "A workload is composed of parts that run at the same time, each on its own
+  threads. A part is a map whose keys are all optional:
+
+    :threads          the number of client threads that it needs (default 1)
+    :init-generator   runs before the load
+    :generator        runs while faults are injected
+    :final-generator  finishes its work after the faults have ended
+    :read-generator   reads the final state, after all parts have finished
+    :views-generator  reads the gossip, after the last write
+    :last-generator   runs last of all, and may destroy the cluster
+    :handlers         {f (fn [test op] completion)}, for operations that are
+                      not plain requests to the service
+    :setup-node       (fn [test node]), called before the node starts
+    :teardown-node    (fn [test node])
+    :events           a function that returns {f value}: scenarios that the
+                      pass criteria require. An empty value means it was missed
+    :checkers         {key checker}"
+  (:require
+   [jepsen.checker :as checker]
+   [jepsen.generator :as gen]))
+
+(defn checker
+  "A Jepsen checker from `(fn [test history] result)`."
+  [check]
+  (reify checker/Checker
+    (check [_ test history _]
+      (check test history))))
+
+(def ^:private phases
+  [:init-generator :generator :final-generator :read-generator
+   :views-generator :last-generator])
+
+(defn- phase-generator
+  "Runs one phase of all parts, each on its own range of threads."
+  [parts phase]
+  (let [starts (reductions + 0 (map #(:threads % 1) parts))]
+    (->> (map (fn [part start end]
+                (gen/on-threads (set (range start end)) (phase part)))
+              parts
+              starts
+              (rest starts))
+         (remove nil?)
+         (apply gen/any))))
+
+(defn compose
+  "Combines parts into a workload, ignoring nil. The result has the keys of a
+  part, except that :hooks lists the parts' node hooks."
+  [& parts]
+  (let [parts (remove nil? parts)]
+    (merge (zipmap phases (map (partial phase-generator parts) phases))
+           {:threads  (reduce + (map #(:threads % 1) parts))
+            :handlers (into {} (map :handlers) parts)
+            :checkers (into {} (map :checkers) parts)
+            :hooks    (map #(select-keys % [:setup-node :teardown-node]) parts)
+            :events   (fn []
+                        (into {} (map #(%)) (keep :events parts)))})))

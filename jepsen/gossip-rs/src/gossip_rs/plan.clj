@@ -1,0 +1,141 @@
+(ns gossip-rs.plan
+  "Turns the options of `test` or `test-all` into plans, one for each run. It
+  checks everything that can be checked without Jepsen."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.string :as str]
+   [gossip-rs.containers :as containers]
+   [gossip-rs.options :refer [usage-error!]]
+   [gossip-rs.programs :as programs]
+   [gossip-rs.random :as random]
+   [gossip-rs.verify :as verify]
+   [gossip-rs.workload :as workload]))
+
+;; Nodes
+
+(def ^:private ssh-wait-s 60)
+
+(defn- default-nodes
+  "The largest cluster among those of n1 to n5 that have an address."
+  []
+  (let [existing (filter containers/address ["n1" "n2" "n3" "n4" "n5"])]
+    (take (first (filter #(<= % (count existing)) [5 3 1 0])) existing)))
+
+(defn- read-nodes
+  [file]
+  (let [nodes (->> (str/split-lines (str/replace (slurp file) "\uFEFF" ""))
+                   (map str/trim)
+                   (remove str/blank?))]
+    (or (seq nodes)
+        (usage-error! "--nodes-file " file ": it names no node"))))
+
+(defn- with-nodes
+  [{:keys [nodes node nodes-file], :as options}]
+  (let [nodes (vec (or (seq (concat (some-> nodes-file read-nodes) nodes node))
+                       (default-nodes)))]
+    (when (empty? nodes)
+      (usage-error! "none of n1 to n5 exists. Start them with docker/up,"
+                    " or name others with --nodes"))
+    (when-not (apply distinct? nodes)
+      (usage-error! "--nodes: a node is named more than once"))
+    (when-let [unknown (seq (remove containers/address nodes))]
+      (usage-error! "--nodes: no such host: " (str/join ", " unknown)
+                    ". docker/up starts n1 to n5"))
+    (-> (dissoc options :node :nodes-file)
+        (assoc :nodes nodes
+               :addresses (zipmap nodes (map containers/address nodes))))))
+
+(defn- await-nodes!
+  "A run never continues with fewer nodes than were asked for."
+  [nodes]
+  (when-let [missing (seq (containers/await-ssh nodes ssh-wait-s))]
+    (usage-error! "no SSH on " (str/join ", " missing) " within " ssh-wait-s
+                  " s. docker/up starts the containers, and --nodes selects fewer")))
+
+(defn- with-jepsen-options
+  [{:keys [nodes concurrency ssh-private-key], :as options}]
+  (let [[_ number per-node] (re-matches #"(\d+)(n)?" concurrency)
+        container-key       (when (and (some containers/container nodes)
+                                       (.canRead (io/file containers/key-file)))
+                              containers/key-file)]
+    (assoc options
+           :concurrency (cond-> (parse-long number) per-node (* (count nodes)))
+           :ssh (-> options
+                    (select-keys [:username :password :strict-host-key-checking])
+                    (assoc :private-key-path (or ssh-private-key container-key)))
+           :leave-db-running? (:leave-db-running options)
+           :logging-json? (:logging-json options))))
+
+;; Files
+
+(defn- clear-result-file!
+  "The result of an earlier run must not pass for this run's."
+  [path]
+  (let [file (.getAbsoluteFile (io/file path))]
+    (io/make-parents file)
+    (io/delete-file file true)
+    (when (or (.exists file) (not (.canWrite (.getParentFile file))))
+      (usage-error! "--result-file " path ": cannot be written"))))
+
+(defn- require-programs!
+  [{:keys [bin tls]} workloads]
+  (when-not (programs/executable? bin)
+    (usage-error! "--bin " bin ": is not an executable file. Run `make build`"))
+  (doseq [[user needed? name]
+          [["--tls" tls "gossipctl"]
+           ["job-with-failures" (some #{"job-with-failures"} workloads) "gossipctl"]
+           ["scan-exactly-once" (some #{"scan-exactly-once"} workloads) "gossip-scan"]]
+          :when (and needed? (not (programs/executable? (programs/beside bin name))))]
+    (usage-error! user " needs " name " beside " bin ". Run `make build`")))
+
+;; Plans
+
+(defn- workloads
+  [{:keys [workload]}]
+  (cond
+    (nil? workload)                     (workload/names)
+    (some #{workload} (workload/names)) [workload]
+    :else (usage-error! "--workload " workload ": no such workload. Choose from: "
+                        (str/join ", " (workload/names)))))
+
+(defn- nemeses
+  [command {:keys [nemesis]}]
+  (if (or nemesis (= "test" command))
+    [nemesis]
+    (map :name (remove :needs-old-bin? (:nemeses (verify/catalog))))))
+
+(defn- try-plan
+  [options]
+  (try
+    (verify/plan options)
+    (catch clojure.lang.ExceptionInfo e
+      e)))
+
+(defn- plans
+  "A lazy sequence. It omits the nemeses that these nodes cannot have, unless that
+  leaves none."
+  [command {:keys [test-seed test-count], :as options}]
+  (let [pairs    (for [workload (workloads options)
+                       nemesis  (nemeses command options)]
+                   {:workload workload, :nemesis nemesis})
+        attempts (map #(try-plan (merge options %1 {:test-seed %2}))
+                      (apply concat (repeat test-count pairs))
+                      (random/seeds (or test-seed (rand-int Integer/MAX_VALUE))))]
+    (or (seq (if (= "test" command)
+               (map #(if (map? %) % (throw %)) attempts)
+               (filter map? attempts)))
+        (throw (first attempts)))))
+
+(defn prepare
+  "Validates the options, adds the :plans, and waits for the nodes."
+  [command options]
+  (some-> (:result-file options) clear-result-file!)
+  (require-programs! options (workloads options))
+  (let [options (-> options
+                    with-nodes
+                    with-jepsen-options
+                    (assoc :default-bin programs/worker
+                           :command (or (System/getenv "GOSSIP_COMMAND") "lein run")))
+        plans   (plans command options)]
+    (await-nodes! (:nodes options))
+    (assoc options :plans plans)))

@@ -1,0 +1,49 @@
+(ns gossip-rs.programs
+  "Finds the gossip-rs programs on the control machine."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.string :as str])
+  (:import
+   (java.io File)))
+
+(def repo
+  "The root of the checkout."
+  (.getCanonicalFile (io/file "../..")))
+
+(defn executable?
+  [path]
+  (let [file (io/file path)]
+    (and (.isFile file) (.canExecute file))))
+
+(defn find-dir
+  "The folder of the programs: `named` if it is given, relative to the checkout.
+  Otherwise it is the release build, or else the installation on `path`."
+  [named path]
+  (let [in-repo #(.toFile (.resolve (.toPath ^File repo) ^String %))
+        release (in-repo "target/release")]
+    (or (some-> named not-empty in-repo)
+        (->> (remove str/blank? (str/split (str path) #":"))
+             (map io/file)
+             (cons release)
+             (filter #(executable? (io/file % "gossip-verify")))
+             first)
+        release)))
+
+(def dir
+  (find-dir (System/getenv "GOSSIP_BIN_DIR") (System/getenv "PATH")))
+
+(def worker
+  "The server, unless --bin names another."
+  (str (io/file dir "gossip-worker")))
+
+(def verifier
+  (str (io/file dir "gossip-verify")))
+
+(defn beside
+  "The program of this name from the same build as `bin`. If that folder has
+  none, it is the one from the default folder."
+  [bin name]
+  (let [sibling (io/file (.getParentFile (.getAbsoluteFile (io/file bin))) name)]
+    (str (if (executable? sibling)
+           sibling
+           (io/file dir name)))))

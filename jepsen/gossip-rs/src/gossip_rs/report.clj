@@ -1,0 +1,33 @@
+(ns gossip-rs.report
+  "Has `gossip-verify` replay the history and write the run's reports."
+  (:require
+   [clojure.java.io :as io]
+   [clojure.tools.logging :refer [warn]]
+   [gossip-rs.reproduction :as reproduction]
+   [gossip-rs.verify :as verify]
+   [jepsen.store :as store]))
+
+(defn- settings
+  [test]
+  {:workload      (:workload test)
+   :criteria      (verify/criteria (:workload test))
+   :nemesis       (:nemesis-name test)
+   :nodes         (vec (:nodes test))
+   :concurrency   (:workers test (:concurrency test))
+   :seed          (:test-seed test)
+   :digest        (str (:digest test))
+   :command       (reproduction/command test)
+   :rules         (:rules test)
+   :replayed?     (some? (:schedule-file test))
+   :must-overlap? (:must-overlap? test)
+   :folder        (str (store/path test))
+   :result-file   (some-> (:result-file test) io/file .getAbsolutePath)})
+
+(defn write!
+  "Returns the :verdict of `gossip-verify`, and the :report as text."
+  [test findings]
+  (let [result (verify/check! (.getCanonicalPath (store/path! test))
+                              (merge (settings test) findings))]
+    (when-let [error (:error (:verdict result))]
+      (warn "gossip-verify gave no verdict:" error))
+    result))

@@ -1,0 +1,112 @@
+(ns gossip-rs.schedule
+  "Runs the fault schedule that `gossip-verify plan` derives from the seed, and
+  keeps the load running for as long as the schedule needs."
+  (:require
+   [gossip-rs.faults :as faults]
+   [jepsen.generator :as gen]))
+
+(defn- ms->ns
+  [ms]
+  (* 1000000 ms))
+
+(defn- during-other-fault?
+  "Whether another kind of fault has nodes down or links cut at this step."
+  [{:keys [schedule beginnings]} index]
+  (let [f-of (comp :f schedule)
+        own  (f-of (or (get beginnings index) index))]
+    (boolean (some (fn [[end start]]
+                     (and start
+                          (< start index end)
+                          (not= own (f-of start))
+                          (faults/reduces-quorum? (f-of start))))
+                   (map-indexed vector beginnings)))))
+
+(defn steps
+  "The nemesis operations of a plan. Each has:
+
+    :at         its planned time, in milliseconds after the load began
+    :step       its index in the schedule
+    :begun-by   the index of the step that began the fault which it ends
+    :degraded?  whether another fault has nodes down or links cut
+
+  A node whose disk was damaged is removed by an additional operation."
+  [{:keys [schedule beginnings], :as plan}]
+  (mapcat (fn [index step]
+            (let [step (assoc step :degraded? (during-other-fault? plan index))]
+              (cond-> [(assoc step :step index, :begun-by (get beginnings index))]
+                (= :damage-disk (:f step))
+                (conj (assoc step :f :shrink, :value :damaged)))))
+          (range)
+          schedule))
+
+;; `lateness` maps a step's index to how late it completed. A step that ends a
+;; fault is delayed by as much, so that a slow nemesis does not shorten faults.
+(defrecord Timed [steps start current lateness]
+  gen/Generator
+  (op [this _ ctx]
+    (when-let [[step & more] (seq steps)]
+      (let [due (+ start (ms->ns (:at step)) (get lateness (:begun-by step) 0))
+            op  (-> (select-keys step [:f :value :step :degraded?])
+                    (assoc :type :info, :time (max (:time ctx) due))
+                    (gen/fill-in-op ctx))]
+        (if (= :pending op)
+          [:pending this]
+          [op (assoc this :steps more, :current step)]))))
+
+  (update [this _ _ event]
+    (if-let [index (:step current)]
+      (assoc-in this [:lateness index]
+                (- (:time event) start (ms->ns (:at current))))
+      this)))
+
+;; The load ends with the first grant after `end`, which shows that the service
+;; survived the last fault. It waits for `grace` nanoseconds at most. Each of the
+;; nemesis's remaining events postpones `end`, but never beyond `deadline`.
+(defrecord Load [gen end remaining-events grace deadline granted?]
+  gen/Generator
+  (op [this test ctx]
+    (let [over? (fn [time]
+                  (or (< deadline time)
+                      (and (zero? remaining-events)
+                           (or granted? (< (+ end grace) time)))))]
+      (when-not (over? (:time ctx))
+        (when-let [[op gen] (gen/op gen test ctx)]
+          (when (or (= :pending op) (not (over? (:time op))))
+            [op (assoc this :gen gen)])))))
+
+  (update [this test ctx {:keys [f type time process], :as event}]
+    (let [this (assoc this :gen (gen/update gen test ctx event))]
+      (cond
+        (= :nemesis process)
+        (assoc this :remaining-events (dec remaining-events), :end (max end time))
+
+        (and (zero? remaining-events)
+             (< end time)
+             (= :ok type)
+             (#{:acquire :claim} f))
+        (assoc this :granted? true)
+
+        :else
+        this))))
+
+(defn with-faults
+  "Runs the clients' generator and the plan's schedule, until the time limit has
+  passed and the schedule has ended."
+  [{:keys [time-limit max-extension-s lease-ms], :as plan} clients]
+  (let [steps (steps plan)]
+    (reify gen/Generator
+      (op [_ test ctx]
+        (let [start (:time ctx)
+              end   (+ start (ms->ns (* 1000 time-limit)))]
+          (gen/op (map->Load
+                    {:gen              (gen/nemesis (->Timed steps start nil {})
+                                                    clients)
+                     :end              end
+                     :remaining-events (* 2 (count steps))
+                     :grace            (ms->ns (* 5 lease-ms))
+                     :deadline         (+ end (ms->ns (* 1000 max-extension-s)))})
+                  test
+                  ctx)))
+
+      (update [this _ _ _]
+        this))))

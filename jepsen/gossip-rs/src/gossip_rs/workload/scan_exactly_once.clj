@@ -1,0 +1,36 @@
+(ns gossip-rs.workload.scan-exactly-once
+  "Real scanners on all nodes share scans, while they are killed and paused.
+
+  Operations: plant, stop-scanners, kill-scanner, read-report. Simulated workers
+  claim, checkpoint and release beside them.
+
+  Violations: a report lacks a file or a secret, or has one twice (S9). A scan
+  does not finish (S6). The run is unknown unless some scanner stored a page after
+  losing its lease, which the report must ignore."
+  (:require
+   [gossip-rs.op :as op]
+   [gossip-rs.part :as part]
+   [gossip-rs.part.coverage :as coverage]
+   [gossip-rs.part.gossip :as gossip]
+   [gossip-rs.part.leases :as leases]
+   [gossip-rs.part.scan :as scan]))
+
+(defn- next-op
+  [worker]
+  (if (:lease worker)
+    (op/one-of worker
+               68 op/checkpoint
+               32 op/release)
+    (op/one-of worker
+               50 op/claim
+               40 op/acquire
+               10 op/read-shard)))
+
+(defn workload
+  [opts]
+  (part/compose
+    (leases/part opts {:next-op   next-op
+                       :contended 4})
+    (coverage/part [:read-report :ok])
+    (gossip/part opts)
+    (scan/part opts :intensive? true)))

@@ -1,0 +1,42 @@
+(ns gossip-rs.checker.elle-test
+  (:require
+   [clojure.test :refer [deftest is]]
+   [elle.list-append :as list-append]
+   [elle.viz :as viz]
+   [gossip-rs.checker.elle :as elle]
+   [gossip-rs.fixtures :as fixtures]))
+
+(defn- history
+  "Two checkpoints, and then a read of each of these lists."
+  [& lists]
+  (apply fixtures/sequential-history
+         {:f :checkpoint, :in {:shard "s", :op-id "a", :ids [1]}}
+         {:f :checkpoint, :in {:shard "s", :op-id "b", :ids [1 2]}}
+         (for [ids lists]
+           {:f :read-shard, :in {:shard "s"}, :out {:ids ids}})))
+
+(deftest reads-must-show-every-earlier-checkpoint
+  (is (true? (:valid? (elle/check (history [1 2]) nil))))
+  (let [{:keys [valid? violations]} (elle/check (history [1] [1 2]) nil)]
+    (is (false? valid?))
+    (is (= [[3 5]] (map :at violations)))))
+
+(deftest an-id-that-no-worker-wrote-is-a-violation
+  (let [{:keys [valid? violations]} (elle/check (history [1 2 9]) nil)]
+    (is (false? valid?))
+    (is (re-find #"no worker wrote to it: 9" (:message (first violations))))))
+
+(deftest the-verdict-does-not-depend-on-graphviz
+  (fixtures/with-folder
+    (fn [folder]
+      (with-redefs [viz/plot-analysis! (fn [& _]
+                                         (throw (java.io.IOException. "no dot")))]
+        (is (false? (:valid? (elle/check (history [1] [1 2]) folder))))))))
+
+(deftest a-search-timeout-is-no-violation
+  (with-redefs [list-append/check (constantly {:valid?    :unknown
+                                               :anomalies {:cycle-search-timeout [{}]}})]
+    (is (= [:unknown []] ((juxt :valid? :violations) (elle/check (history) nil))))))
+
+(deftest a-history-without-checkpoints-is-unknown
+  (is (= :unknown (:valid? (elle/check [] nil)))))

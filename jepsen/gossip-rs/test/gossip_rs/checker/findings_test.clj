@@ -1,0 +1,61 @@
+(ns gossip-rs.checker.findings-test
+  (:require
+   [clojure.test :refer [deftest is testing]]
+   [gossip-rs.checker.findings :as findings]))
+
+(defn- findings
+  [results & history]
+  (findings/findings [:linearizable :elle :own] results history))
+
+(deftest every-violation-is-passed-on
+  (let [violation #(hash-map :id %, :message "m", :at [1])]
+    (is (= [] (:found (findings {:elle {:valid? true, :violations []}}))))
+    (is (= [(violation "L") (violation "S8")]
+           (:found (findings {:linearizable {:violations [(violation "L")]}
+                              :own          {:violations [(violation "S8")]}}))))
+    (is (= [(violation "S6")]
+           (:found (findings {} {:f :heal, :error [:not-serving "m"], :index 1}))))
+    (is (= ["n1 died"] (:violations (findings {:nodes {:wrong ["n1 died"]}}))))))
+
+(deftest harness-problems-are-doubts
+  (is (= ["healing: n1 is unreachable"]
+         (:doubts (findings {} {:f :heal, :error [:heal-failed "n1 is unreachable"]}))))
+  (is (= ["no log of n1" "1 operations ended in java.lang.Exception"]
+         (:doubts (findings {:nodes {:unseen ["no log of n1"]}}
+                            {:process 3, :exception {:via [{:type 'java.lang.Exception}]}}))))
+  (is (= ["the nodes' logs were not checked: it crashed: stack"]
+         (:doubts (findings {:nodes {:valid? :unknown, :error "stack"}})))))
+
+(deftest each-checker-has-its-own-row
+  (let [rows #(map (juxt :name :valid? :detail) (:checkers (findings %)))]
+    (is (= [["Knossos" :unknown "timed out"]
+            ["Elle" :unknown "it crashed: stack"]
+            ["own" false "3 checks"]]
+           (rows {:linearizable {:valid? :unknown, :cause "timed out"}
+                  :elle         {:valid? :unknown, :error "stack\n  at a frame"}
+                  :own          {:valid? false, :summary "3 checks"}})))
+    (testing "a checker that did not run does not pass"
+      (is (= [:unknown :unknown :unknown] (map second (rows {})))))))
+
+(deftest substitutes-and-skipped-scans-are-named
+  (is (= ["no netem"] (:notes (findings {} {:note "no netem"} {:note "no netem"}))))
+  (is (= "why" (findings/scan-skipped [{:f :skip-scan, :value {:reason "why"}}])))
+  (is (nil? (findings/scan-skipped [{:f :plant}]))))
+
+(deftest only-completed-steps-of-the-schedule-count
+  (let [step (fn [f value & [error]]
+               [{:process :nemesis, :f f, :value value}
+                {:process 0, :f :acquire}
+                {:process :nemesis, :f f, :value [], :error error}])]
+    (is (= {:planned 4, :executed 2, :ineffective 1}
+           (findings/steps (for [f [:damage-disk :grow :shrink :grow]] {:f f})
+                           (concat (step :damage-disk {})
+                                   (step :shrink :damaged)
+                                   (step :grow nil [:failed ""])
+                                   (step :heal nil)))))))
+
+(deftest the-executed-schedule-names-the-leader-that-was-hit
+  (let [kill {:at 5, :f :kill, :value [[:leader "n1"]]}]
+    (is (= [(assoc kill :value ["n3"]) kill]
+           (findings/executed-schedule [kill kill]
+                                       [{:step 0} {:step 0, :resolved ["n3"]}])))))
