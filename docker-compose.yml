@@ -1,13 +1,12 @@
-# Five nodes to be tested and the machine that tests them. `docker/up` starts it and waits; `make jepsen` does the rest.
-# Control makes the SSH key at its first start, into docker/secret, where Jepsen finds it that runs outside of control. The node image
-# holds no binary: Jepsen uploads it.
-# Addresses are static, so that a restarted node is still the same peer.
+# Five nodes for the Jepsen suite, and a control container that runs it. Start them with `docker/up`.
+# At its first start, the control container creates an SSH key in docker/secret. Jepsen on the host uses the same key.
+# The node image contains no gossip-rs program, because Jepsen uploads them. Static addresses survive a container's restart.
 
 x-node: &node
   image: gossip-rs-node
-  # n1 has it built, and no registry has it.
+  # Built by the service n1. No registry has it.
   pull_policy: never
-  # An init process, or daemons that were killed would stay zombies.
+  # Without an init process, killed daemons would remain as zombies.
   init: true
   # For iptables and tc. Nothing else: a node must not be able to set the host's clock.
   cap_add:
@@ -15,18 +14,18 @@ x-node: &node
   stop_grace_period: 1s
   volumes:
     - ./docker/secret:/run/gossip:ro
-    # What scanners on all nodes have in common.
+    # The scanners' files and results.
     - shared:/shared
   healthcheck:
     test: ["CMD", "pgrep", "-x", "sshd"]
-    interval: 2s
+    interval: 10s
     timeout: 2s
-    retries: 15
+    retries: 3
 
 services:
   n1:
     <<: *node
-    # Of the image that all five have: docker/up builds before it starts them.
+    # Builds the image for all five nodes.
     build:
       context: docker/node
       args:
@@ -66,19 +65,19 @@ services:
     volumes:
       - .:/gossip-rs
       - ./docker/secret:/run/gossip
-      # Maven's repository. Give a folder (GOSSIP_M2=/home/me/.m2) to share the host's, for instance when the host has no network.
+      # The Maven repository. To work offline, set GOSSIP_M2 to the host's.
       - ${GOSSIP_M2:-m2}:/root/.m2
     environment:
-      # lein's own switch, given on when it is set. (Its option -o is no way: lein then ends with 1 whatever Jepsen's code was.)
+      # Passed on if it is set. The flag `lein -o` would replace Jepsen's exit code with 1.
       LEIN_OFFLINE:
     ports:
       - "127.0.0.1:${GOSSIP_WEB_PORT:-8080}:8080"
     networks: { jepsen: { ipv4_address: "${GOSSIP_NET:-10.57.0}.10" } }
     healthcheck:
       test: ["CMD", "test", "-f", "/root/.ssh/id_ed25519"]
-      interval: 2s
+      interval: 10s
       timeout: 2s
-      retries: 15
+      retries: 3
 
 volumes:
   m2:

@@ -1,4 +1,4 @@
-# The machine that tests: a JDK for Jepsen (21 or newer), Leiningen, what its plots need, SSH.
+# The container that runs Jepsen: a JDK, Leiningen, SSH, and the tools for plots.
 ARG BASE=debian:trixie-slim
 FROM ${BASE}
 
