@@ -2,15 +2,20 @@
   "Histories and folders for tests."
   (:require
    [clojure.edn :as edn]
-   [clojure.java.io :as io])
+   [clojure.java.io :as io]
+   [clojure.string :as str])
   (:import
    (java.io PushbackReader)
    (java.nio.file Files)
-   (java.nio.file.attribute FileAttribute)))
+   (java.nio.file.attribute FileAttribute)
+   (java.util.zip GZIPInputStream)))
 
 (defn read-history
   [file]
-  (with-open [in (PushbackReader. (io/reader file))]
+  (with-open [in (-> (io/input-stream file)
+                     (cond-> (str/ends-with? (str file) ".gz") GZIPInputStream.)
+                     io/reader
+                     PushbackReader.)]
     (into []
           (take-while some?)
           (repeatedly #(edn/read {:eof nil, :default (fn [_ op] op)} in)))))
@@ -19,6 +24,11 @@
   "The histories of a correct service, which no checker may reject."
   []
   (sort (.listFiles (io/file "../../histories/good"))))
+
+(defn released-files
+  "Runs of a correct service that the first release recorded."
+  []
+  (sort (.listFiles (io/file "../../histories/db78c04/valid"))))
 
 (defn bad-history
   [name]

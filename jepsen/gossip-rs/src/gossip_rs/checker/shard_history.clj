@@ -25,17 +25,17 @@
     clock))
 
 (defn- request-effects
-  "The calls that stand for one request's effects, each from its first try. It has
-  several only if the service has forgotten its op id in between."
+  "The calls that stand for one request's effects, each from its first try. A later
+  success is another effect only if the service had forgotten the op id. It then
+  has another fence, or was decided in the log entry of its effect."
   [tries]
-  (let [effect    (fn [{:keys [out log]}]
-                    [(:shard out) (:fence out) (:effect log)])
-        known?    #(not= 0 (:effect (:log %)))
-        succeeded (filter h/ok? tries)
-        ;; A response that names no effect may repeat one that another names.
-        succeeded (or (seq (filter known? succeeded)) succeeded)]
-    (for [call (if (seq succeeded)
-                 (map first (vals (group-by effect succeeded)))
+  (let [[success & later] (filter h/ok? tries)
+        outcome           (juxt h/shard h/fence)
+        repeated          (fn [seen call]
+                            (and (not (effect-clock call))
+                                 (some #(= (outcome %) (outcome call)) seen)))]
+    (for [call (if success
+                 (reduce #(if (repeated %1 %2) %1 (conj %1 %2)) [success] later)
                  (take 1 (filter h/possible? tries)))]
       (assoc call :from (:from (first tries))))))
 

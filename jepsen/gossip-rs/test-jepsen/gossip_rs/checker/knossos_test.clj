@@ -66,7 +66,7 @@
       (is (false? (valid? held unanswered (grant "b" 2 50)))))))
 
 (deftest correct-histories-are-linearizable
-  (doseq [file (fixtures/good-files)]
+  (doseq [file (concat (fixtures/good-files) (fixtures/released-files))]
     (is (empty? (:violations (knossos/check (fixtures/read-history file) 5000 nil)))
         (str file))))
 
