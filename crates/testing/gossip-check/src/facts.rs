@@ -10,6 +10,7 @@ pub(crate) mod leases;
 
 use std::collections::{BTreeMap, HashMap};
 
+use crate::faults::{Effect, starts};
 use crate::findings::Violation;
 use crate::history::{self, Call, HistoryError, Name, OPEN_END, Op, Process, Value, name};
 use healing::Healing;
@@ -129,7 +130,7 @@ pub const DRIFT_MARGIN_PPM: u64 = 100_000;
 /// :rate-ppm 960000}}`), or is one clock (`{:node "n1", :rate-ppm 960000}`), or a list of either. A clock without
 /// `:rate-ppm` is ignored.
 fn sane_rates(ops: &[Op]) -> bool {
-    let mut skews = ops.iter().filter(|op| op.process == Process::Nemesis && op.f == "skew");
+    let mut skews = ops.iter().filter(|op| op.process == Process::Nemesis && starts(&op.f, &[Effect::SkewsClocks]));
     skews.all(|op| is_sane(&op.value))
 }
 

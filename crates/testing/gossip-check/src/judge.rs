@@ -14,6 +14,7 @@ use crate::wgl::Limits;
 
 mod checkers;
 mod diagnostics;
+mod gossip;
 mod reason;
 mod starvation;
 #[cfg(test)]
@@ -56,6 +57,8 @@ pub struct Options {
     pub gossip_bound_ns: Option<i64>,
     /// A longer bound for metadata that propagates while a node is down or a link is cut.
     pub gossip_degraded_bound_ns: Option<i64>,
+    /// Whether invariant G2 also forbids declaring a reachable node dead.
+    pub forbid_false_deaths: bool,
     /// The periods in which the machine was starved of CPU. A deadline that was missed because of that is reported as unknown.
     pub starvation: Starvation,
     /// The time and memory limits of the linearizability search.
@@ -75,6 +78,7 @@ impl Default for Options {
             must_happen: Vec::new(),
             gossip_bound_ns: None,
             gossip_degraded_bound_ns: None,
+            forbid_false_deaths: false,
             starvation: Starvation::default(),
             limits: Limits::default(),
             truncated: false,
@@ -183,7 +187,7 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
         checks.push(check);
     }
     if let Some(healthy) = options.gossip_bound_ns {
-        checks.push(gossip_speed(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
+        checks.push(gossip::check(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
     }
     if !options.must_happen.is_empty() {
         let (tally, missing) = coverage::check(&facts, &options.must_happen);
@@ -264,19 +268,6 @@ fn finish(id: Invariant, tally: Tally, required: bool, note: Option<String>) -> 
         (true, _) => Validity::True,
     };
     Check { id, name: id.title(), validity, count: tally.count, required, violations: tally.violations, note }
-}
-
-fn gossip_speed(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Check {
-    let g2::Outcome { late, backwards } = g2::check(facts, bounds);
-    let late = Tally { count: late.count + backwards.count, ..late };
-    let late = finish(Invariant::G2, late, options.required.contains(&Invariant::G2), None);
-    let mut check = options.starvation.excuse(late, bounds.healthy + bounds.degraded.unwrap_or(bounds.healthy));
-    if !backwards.violations.is_empty() {
-        check.validity = Validity::False;
-        check.violations.extend(backwards.violations);
-        check.violations.sort_by_key(|violation| violation.time);
-    }
-    check
 }
 
 /// If the heal op failed, the progress check may be reported as unknown or invalid, but never as valid.

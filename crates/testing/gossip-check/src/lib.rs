@@ -2,7 +2,7 @@
 //!
 //! [`history`] reads and writes histories in Jepsen's format. [`judge`] replays the log through a model of the
 //! [`service`]. If a history has no log indexes, [`search`] looks for a linearization using the same model. [`invariants`] has
-//! the checks that the model does not cover. [`report`] formats the verdict.
+//! the checks that the model does not cover. [`faults`] defines the faults. [`report`] formats the verdict.
 //!
 //! ```
 //! use gossip_check::history::read_str;
@@ -22,6 +22,7 @@
 //! ```
 
 mod facts;
+pub mod faults;
 mod findings;
 pub mod history;
 pub mod invariants;

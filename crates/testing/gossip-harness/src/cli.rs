@@ -1,5 +1,6 @@
 //! The command line of `gossip-verify`.
 
+mod catalog;
 mod disk;
 mod jepsen;
 mod many;
@@ -112,8 +113,15 @@ pub enum Command {
         #[arg(long, value_delimiter = ',', required = true)]
         cluster: Vec<String>,
     },
-    /// List workloads and nemeses
+    /// List workloads and nemeses; their descriptions go to standard error
     List,
+    /// Print the nemeses, faults and workloads as one EDN map
+    Catalog,
+    /// Write the service's protobuf FileDescriptorSet, with its imports
+    Contract {
+        /// The file to write
+        file: PathBuf,
+    },
 }
 
 /// Runs a command and returns the exit code.
@@ -142,7 +150,9 @@ async fn run(cli: Cli) -> u8 {
         Command::Disk(command) => disk::run(command).map(print),
         Command::Plant { folder, scan, seed } => scan::plant(&folder, &scan, seed).map(print),
         Command::Scanned { results, scan, cluster } => scan::outcome(&cluster, &scan, &results).await.map(print),
-        Command::List => Ok(list()),
+        Command::List => Ok(catalog::list()),
+        Command::Catalog => Ok(print(catalog::catalog())),
+        Command::Contract { file } => Ok(catalog::contract(&file)),
     };
     done.unwrap_or_else(|error| {
         if error.is::<Unwritable>() {
@@ -229,18 +239,4 @@ fn check(file: &Path, gossip_bound: Option<u32>) -> u8 {
 fn repro(file: &Path, gossip_bound: Option<u32>) -> String {
     let bound = gossip_bound.map(|seconds| format!("--gossip-bound {seconds} ")).unwrap_or_default();
     format!("gossip-verify check {bound}{}", quoted(file))
-}
-
-fn list() -> u8 {
-    stdout::line("workloads (default nemesis):");
-    for &kind in crate::workload::Kind::ALL {
-        stdout::line(format_args!("  {:24} ({})", kind.name(), kind.default_nemesis().name()));
-    }
-    stdout::line("nemeses:");
-    for nemesis in crate::schedule::Nemesis::ALL {
-        stdout::line(format_args!("  {}", nemesis.name()));
-    }
-    // Indented, because `test-all` does not include this nemesis.
-    stdout::line("    upgrade (with --old-bin)");
-    0
 }

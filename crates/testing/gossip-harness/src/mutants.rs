@@ -109,6 +109,7 @@ pub const WITHOUT_A_BUG: &[(Nemesis, &str)] = &[
         "the database drops corrupt records before our checksums are verified (`checksum-unchecked`): this nemesis checks that \
          a node detects the loss of acknowledged writes",
     ),
+    (Nemesis::PartitionRing, "simpler partitions expose the known bugs; this nemesis checks overlapping majorities"),
     (Nemesis::Combined, "each of its faults has its own planted bug; this nemesis looks for unknown bugs"),
 ];
 
@@ -126,7 +127,7 @@ mod tests {
         for &kind in Kind::ALL {
             assert!(ALL.iter().any(|row| row.workload == kind), "{}", kind.name());
         }
-        for nemesis in Nemesis::ALL {
+        for nemesis in Nemesis::matrix() {
             let excused = WITHOUT_A_BUG.iter().any(|(without, _)| *without == nemesis);
             assert_ne!(ALL.iter().any(|row| row.nemesis == nemesis), excused, "{}", nemesis.name());
         }

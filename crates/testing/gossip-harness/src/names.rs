@@ -16,7 +16,7 @@ pub fn workload(name: &str) -> Result<Kind, String> {
 /// # Errors
 /// The name is unknown. The message lists the valid names and the closest match.
 pub fn nemesis(name: &str) -> Result<Nemesis, String> {
-    Nemesis::named(name).ok_or_else(|| unknown("--nemesis", name, Nemesis::names().iter().map(|name| &**name)))
+    Nemesis::named(name).ok_or_else(|| unknown("--nemesis", name, Nemesis::names()))
 }
 
 /// Parses a comma-separated list of nemeses, which then alternate.

@@ -352,6 +352,12 @@ impl Nemesis {
                 let side = side.clone();
                 (":halves".into(), Box::new(move |from, to| side.contains(&from) != side.contains(&to)))
             }
+            PartitionShape::Ring(order) => {
+                let next: Vec<(usize, usize)> =
+                    order.iter().copied().zip(order.iter().copied().cycle().skip(1)).collect();
+                let cut = move |from, to| !next.contains(&(from, to)) && !next.contains(&(to, from));
+                (format!("[:ring {}]", names(order)), Box::new(cut))
+            }
             PartitionShape::Isolate(who) => {
                 let node = self.resolve(*who, cluster).await;
                 (format!("[:isolate {:?}]", node_name(node)), Box::new(move |from, to| from == node || to == node))

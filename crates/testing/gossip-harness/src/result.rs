@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use gossip_check::judge::{Validity, Verdict};
+use gossip_check::judge::{Checker, Validity, Verdict};
 use gossip_check::report::RunInfo;
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +49,9 @@ pub struct RunResult {
     pub reproduction: String,
     /// The ids of the violated guarantees, sorted. `L` is linearizability, and `node` a node that crashed or logged an error.
     pub violated: Vec<String>,
+    /// The checkers whose own verdict is FAIL. `nodes` stands for a node that crashed or logged an error.
+    #[serde(default)]
+    pub failed_checkers: Vec<String>,
     /// The number of comparisons that each check made, by id.
     pub checks: BTreeMap<String, u64>,
     /// How often each rare event occurred. Only local runs count them.
@@ -78,6 +81,7 @@ impl RunResult {
             events: BTreeMap::new(),
             reasons: reasons(verdict, &violated),
             violated,
+            failed_checkers: failed_checkers(verdict.own_checker().as_slice(), &verdict.diagnostics.system),
             retryable: false,
             folder: None,
         }
@@ -90,6 +94,16 @@ impl RunResult {
     pub fn to_json(&self) -> serde_json::Result<String> {
         Ok(serde_json::to_string_pretty(self)? + "\n")
     }
+}
+
+/// The value of [`RunResult::failed_checkers`].
+pub fn failed_checkers(checkers: &[Checker], node_failures: &[String]) -> Vec<String> {
+    let failed = checkers.iter().filter(|checker| checker.validity == Validity::False);
+    let mut names: Vec<String> = failed.map(|checker| checker.name.clone()).collect();
+    if !node_failures.is_empty() && names.iter().all(|name| name != "nodes") {
+        names.push("nodes".into());
+    }
+    names
 }
 
 fn violated(verdict: &Verdict) -> Vec<String> {

@@ -6,166 +6,18 @@
 mod build;
 mod edn;
 mod infer;
+mod nemeses;
 mod overlap;
 mod parse;
 mod planner;
 
-use std::borrow::Cow;
-
+use gossip_check::faults::Fault;
 use sha2::{Digest, Sha256};
 
 pub use build::Shape;
 pub use edn::node_name;
+pub use nemeses::{Nemesis, RING_NODES, Row, Set, TABLE};
 pub use planner::Planner;
-
-/// The fault injectors (nemeses). They have the same names in local and Jepsen runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Nemesis {
-    /// No faults: the control run.
-    None,
-    /// A random majority is partitioned from the other nodes.
-    PartitionRandomHalves,
-    /// One node is isolated.
-    PartitionRandomNode,
-    /// Messages pass only one way between two sides, or one node can reach two sides that cannot reach each other.
-    PartitionAsymmetric,
-    /// Kills a node with SIGKILL, and later restarts it on the same data.
-    KillRandomNode,
-    /// Pauses a node with SIGSTOP for longer than a lease. Workers that hold leases are paused too.
-    PauseRandomNode,
-    /// Wall clocks jump, and monotonic clock rates deviate by less than the drift margin.
-    ClockSkew,
-    /// Wall clocks jump, and monotonic rates are off by more than the drift margin: two holders may rely on their leases at once,
-    /// but fencing must still work.
-    ClockSkewStrong,
-    /// Nodes are removed and added again.
-    Membership,
-    /// Responses are lost after the commit, requests arrive twice, and links are slow or cut.
-    FlakyLinks,
-    /// Kills, pauses, partitions, membership changes, clock skew and client faults, each on its own schedule.
-    Combined,
-    /// SIGKILL, then a flipped bit or a truncated file. The node must refuse to start, and is replaced by an empty one.
-    DamageDisk,
-    /// One node, a majority or all nodes lose everything that they have not synced, often while syncs are slow.
-    PowerLoss,
-    /// Nodes are upgraded and rolled back one by one. At the end, all are upgraded.
-    Upgrade,
-    /// Several nemeses that alternate.
-    Turns(Set),
-}
-
-/// A set of nemeses, stored as a bit set over all nemeses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Set(u16);
-
-impl Nemesis {
-    /// All nemeses that do not need a second, older build.
-    pub const ALL: [Nemesis; 13] = [
-        Nemesis::None,
-        Nemesis::PartitionRandomHalves,
-        Nemesis::PartitionRandomNode,
-        Nemesis::PartitionAsymmetric,
-        Nemesis::KillRandomNode,
-        Nemesis::PauseRandomNode,
-        Nemesis::ClockSkew,
-        Nemesis::ClockSkewStrong,
-        Nemesis::Membership,
-        Nemesis::FlakyLinks,
-        Nemesis::Combined,
-        Nemesis::DamageDisk,
-        Nemesis::PowerLoss,
-    ];
-
-    /// The nemeses that can alternate with others.
-    fn single() -> impl Iterator<Item = Nemesis> {
-        Nemesis::ALL.into_iter().chain([Nemesis::Upgrade])
-    }
-
-    /// The short names that Jepsen's own suites use.
-    const SHORT: [(&str, Nemesis); 6] = [
-        ("partition", Nemesis::PartitionRandomHalves),
-        ("kill", Nemesis::KillRandomNode),
-        ("pause", Nemesis::PauseRandomNode),
-        ("clock", Nemesis::ClockSkew),
-        ("member", Nemesis::Membership),
-        ("disk", Nemesis::DamageDisk),
-    ];
-
-    /// The name used on the command line.
-    pub fn name(self) -> Cow<'static, str> {
-        let name = match self {
-            Nemesis::None => "none",
-            Nemesis::PartitionRandomHalves => "partition-random-halves",
-            Nemesis::PartitionRandomNode => "partition-random-node",
-            Nemesis::PartitionAsymmetric => "partition-asymmetric",
-            Nemesis::KillRandomNode => "kill-random-node",
-            Nemesis::PauseRandomNode => "pause-random-node",
-            Nemesis::ClockSkew => "clock-skew",
-            Nemesis::ClockSkewStrong => "clock-skew-strong",
-            Nemesis::Membership => "membership",
-            Nemesis::FlakyLinks => "flaky-links",
-            Nemesis::Combined => "combined",
-            Nemesis::DamageDisk => "damage-disk",
-            Nemesis::PowerLoss => "power-loss",
-            Nemesis::Upgrade => "upgrade",
-            Nemesis::Turns(_) => {
-                return self.parts().iter().map(|part| part.name()).collect::<Vec<_>>().join(",").into();
-            }
-        };
-        name.into()
-    }
-
-    /// The nemesis with this name.
-    pub fn named(name: &str) -> Option<Nemesis> {
-        let short = Nemesis::SHORT.into_iter().find(|(short, _)| *short == name).map(|(_, nemesis)| nemesis);
-        short.or_else(|| Nemesis::single().find(|n| n.name() == name))
-    }
-
-    /// Every name that [`Nemesis::named`] accepts.
-    pub fn names() -> Vec<Cow<'static, str>> {
-        Nemesis::single().map(Nemesis::name).chain(Nemesis::SHORT.map(|(short, _)| short.into())).collect()
-    }
-
-    /// Combines nemeses that alternate, in any order. `none` is ignored, and a single nemesis is returned as it is.
-    pub fn turns(parts: &[Nemesis]) -> Nemesis {
-        let is_wanted = |n: &Nemesis| *n != Nemesis::None && parts.contains(n);
-        let wanted = (0..).zip(Nemesis::single()).filter(|(_, n)| is_wanted(n));
-        let several = Nemesis::Turns(Set(wanted.fold(0_u16, |set, (place, _)| set | 1 << place)));
-        match several.parts()[..] {
-            [] => Nemesis::None,
-            [one] => one,
-            _ => several,
-        }
-    }
-
-    /// The nemeses that this one alternates between, or only itself.
-    pub fn parts(self) -> Vec<Nemesis> {
-        let Nemesis::Turns(Set(places)) = self else { return vec![self] };
-        (0..).zip(Nemesis::single()).filter(|(place, _)| places & (1 << place) != 0).map(|(_, part)| part).collect()
-    }
-
-    /// Whether this nemesis needs more than one node.
-    pub fn needs_peers(self) -> bool {
-        use Nemesis as N;
-        self.parts().into_iter().any(|part| {
-            matches!(
-                part,
-                N::PartitionRandomHalves
-                    | N::PartitionRandomNode
-                    | N::PartitionAsymmetric
-                    | N::Membership
-                    | N::Combined
-                    | N::DamageDisk
-                    | N::Upgrade
-            )
-        })
-    }
-
-    /// Whether monotonic rates stay within the drift margin, so that two holders must never rely on their leases at once.
-    pub fn rates_are_sane(self) -> bool {
-        !self.parts().contains(&Nemesis::ClockSkewStrong)
-    }
-}
 
 /// The target of a fault. Nodes count from 0, and node 0 is called `n1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -189,6 +41,8 @@ pub enum PartitionShape {
     Mute(FaultTarget),
     /// The node can reach both sides, which cannot reach each other.
     Bridge(FaultTarget),
+    /// All nodes in ring order. Each reaches only its two neighbours, in both directions.
+    Ring(Vec<usize>),
 }
 
 /// How a cut link treats traffic.
@@ -330,36 +184,19 @@ pub struct Schedule {
 impl Action {
     /// Whether this action begins a fault. All other actions end one.
     pub fn begins(&self) -> bool {
-        !matches!(
-            self,
-            Action::StopPartition
-                | Action::Start
-                | Action::StartFollowers
-                | Action::ResetSync
-                | Action::Resume
-                | Action::ResumeWorkers
-                | Action::ResetClock
-                | Action::Grow
-                | Action::Downgrade(_)
-                | Action::StopClientFault
-        )
+        Fault::started_by(self.f()).is_some()
     }
 
     /// Whether this action ends the fault that `begin` began.
     fn ends(&self, begin: &Action) -> bool {
         use Action as A;
-        match (begin, self) {
+        let same_targets = match (begin, self) {
             (A::Upgrade(upgraded), A::Downgrade(downgraded)) => upgraded == downgraded,
-            (A::StartPartition(..), A::StopPartition)
-            | (A::Kill(_) | A::PowerLoss(_), A::Start)
-            | (A::SlowSync(..), A::ResetSync)
-            | (A::Pause(_), A::Resume)
-            | (A::PauseWorkers(_), A::ResumeWorkers)
-            | (A::Skew(_), A::ResetClock)
-            | (A::Shrink(_) | A::DamageDisk(..), A::Grow)
-            | (A::StartClientFault(..), A::StopClientFault) => true,
-            _ => false,
-        }
+            // The former leader stays down.
+            (_, A::StartFollowers) => false,
+            _ => matches!(begin, A::PauseWorkers(_)) == matches!(self, A::ResumeWorkers),
+        };
+        same_targets && Fault::started_by(begin.f()).is_some_and(|fault| fault.stop() == self.f())
     }
 }
 

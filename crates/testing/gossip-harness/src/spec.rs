@@ -143,8 +143,10 @@ impl Spec {
         if !matches!(self.nodes, 1 | 3 | 5) {
             return Err(format!("--nodes {}: a cluster has 1, 3 or 5 nodes", self.nodes));
         }
-        if self.nodes == 1 && self.nemesis.needs_peers() {
-            return Err(format!("--nodes 1: {nemesis} needs more than one node; use 3 or 5"));
+        match self.nemesis.min_nodes() {
+            needed if self.nodes >= needed => {}
+            ..=3 => return Err(format!("--nodes 1: {nemesis} needs more than one node; use 3 or 5")),
+            needed => return Err(format!("--nodes {}: {nemesis} needs {needed} nodes", self.nodes)),
         }
         if self.nodes == 1 && self.workload == Kind::GossipConvergence {
             return Err(format!("--nodes 1: {workload} needs more than one node; use 3 or 5"));
@@ -176,7 +178,7 @@ impl Spec {
             let own = replay.schedule.nemesis().name();
             return Err(format!("--nemesis {nemesis}: the faults in --schedule are {own}; omit --nemesis"));
         }
-        if self.nemesis.parts().contains(&Nemesis::Upgrade) != self.old_bin.is_some() {
+        if self.nemesis.rows().any(|row| row.needs_old_bin) != self.old_bin.is_some() {
             return Err(format!("--nemesis {nemesis}: upgrade and --old-bin must be used together"));
         }
         if let Some(old_bin) = self.old_bin.as_ref().filter(|_| self.tls) {

@@ -1,7 +1,6 @@
 //! The pass criteria for a run of a workload under a nemesis.
 
-use std::collections::BTreeSet;
-
+use gossip_check::faults::{Effect, Fault, HEAL};
 use gossip_check::history::{HistoryError, Op, Recording};
 use gossip_check::invariants::Invariant;
 use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Verdict, judge};
@@ -18,7 +17,8 @@ use crate::workload::Kind;
 /// * 0: the first Jepsen suite, which had its own workloads and coverage checks.
 /// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
 /// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
-pub const RULES: u32 = 2;
+/// * 3: also forbids declaring a reachable node dead.
+pub const RULES: u32 = 3;
 
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
@@ -45,6 +45,9 @@ pub struct Conditions {
     pub replayed: bool,
     /// The schedule has two node faults at the same time.
     pub must_overlap: bool,
+    /// A scan ran beside the workload, so invariant S9 is required.
+    #[serde(default)]
+    pub scanned: bool,
     /// When the machine was starved of CPU.
     pub starved: Vec<Period>,
     /// How often each rare event occurred. Empty if they were not counted.
@@ -60,6 +63,7 @@ impl Default for Conditions {
             steps: None,
             replayed: false,
             must_overlap: false,
+            scanned: false,
             starved: Vec::new(),
             events: events::Counts::new(),
         }
@@ -128,8 +132,10 @@ impl Criteria<'_> {
             rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
             must_happen: self.must_happen(),
             starvation: starvation::in_history(&self.conditions.starved, self.zero_ms),
+            forbid_false_deaths: self.conditions.rules >= 3,
             ..Options::default()
         };
+        options.required.extend(self.conditions.scanned.then_some(Invariant::S9));
         if self.conditions.rules < 2 {
             let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
             options.gossip_bound_ns = has_views.then_some(8 * GOSSIP_ROUND_NS);
@@ -154,11 +160,14 @@ impl Criteria<'_> {
             // Rules version 0 is the legacy Jepsen suite, which checks fault coverage itself.
             return Vec::new();
         }
-        let mut wanted: Vec<RequiredEvent> = self.nemesis.parts().into_iter().flat_map(of_faults).collect();
+        let mut wanted: Vec<RequiredEvent> =
+            self.nemesis.rows().flat_map(|row| row.must_take_effect).map(|ops| any(ops)).collect();
         if !wanted.is_empty() {
             // Without a grant after the last fault, the run does not show that fault's effect.
-            let faults = BEGINNINGS.map(str::to_owned).into();
-            wanted.push(RequiredEvent::GrantAfterFaults { faults, before: "heal".into() });
+            // Slow syncs only prepare a power loss.
+            let faults = Fault::scheduled().filter(|fault| !fault.has(&[Effect::SlowsSyncs]));
+            let faults = faults.map(|fault| fault.start().to_owned()).collect();
+            wanted.push(RequiredEvent::GrantAfterFaults { faults, before: HEAL.into() });
         }
         wanted.extend(of_workload(self.workload, self.nemesis));
         wanted
@@ -176,26 +185,7 @@ fn gossip_rounds(nodes: usize) -> (i64, i64) {
 }
 
 fn any(faults: &[&str]) -> RequiredEvent {
-    RequiredEvent::Fault(faults.iter().map(|&f| f.to_owned()).collect::<BTreeSet<_>>())
-}
-
-/// Each kind of fault must have taken effect.
-fn of_faults(nemesis: Nemesis) -> Vec<RequiredEvent> {
-    use Nemesis as N;
-    match nemesis {
-        N::None => Vec::new(),
-        N::PartitionRandomHalves | N::PartitionRandomNode | N::PartitionAsymmetric => vec![any(&["start-partition"])],
-        N::KillRandomNode => vec![any(&["kill"])],
-        N::PauseRandomNode => vec![any(&["pause"])],
-        N::ClockSkew | N::ClockSkewStrong => vec![any(&["skew"])],
-        N::Membership => vec![any(&["shrink"]), any(&["grow"])],
-        N::FlakyLinks => vec![any(&["start-client-fault", "start-partition"])],
-        N::Combined => vec![any(&["kill", "pause", "start-partition", "shrink", "skew", "start-client-fault"])],
-        N::DamageDisk => vec![any(&["damage-disk"]), any(&["grow"])],
-        N::PowerLoss => vec![any(&["power-loss"])],
-        N::Upgrade => vec![any(&["upgrade"]), any(&["downgrade"])],
-        N::Turns(_) => Vec::new(),
-    }
+    RequiredEvent::Fault(faults.iter().map(|&f| f.to_owned()).collect())
 }
 
 /// The events that a workload is designed to exercise.
@@ -217,26 +207,13 @@ fn of_workload(workload: Kind, nemesis: Nemesis) -> Vec<RequiredEvent> {
         let stalls = workload.default_nemesis() == N::PauseRandomNode && nemesis == N::PauseRandomNode;
         wanted.push(if stalls {
             // Workers that deliberately write late let leases expire even without a pause.
-            RequiredEvent::LeaseExpiryDuring { start: "pause".into(), stop: "resume".into() }
+            RequiredEvent::LeaseExpiryDuring { start: Fault::Pause.start().into(), stop: Fault::Pause.stop().into() }
         } else {
             RequiredEvent::LeaseExpiry
         });
     }
     wanted
 }
-
-/// The nemesis operations that begin a fault.
-const BEGINNINGS: [&str; 9] = [
-    "upgrade",
-    "kill",
-    "pause",
-    "start-partition",
-    "shrink",
-    "skew",
-    "start-client-fault",
-    "damage-disk",
-    "power-loss",
-];
 
 #[cfg(test)]
 mod tests {
@@ -294,6 +271,15 @@ mod tests {
             assert_eq!(options.gossip_bound_ns, Some(5_000_000_000));
         }
         assert_eq!(criteria(Kind::FullLifecycle, &conditions).options(&lasting(4, "acquire")).gossip_bound_ns, None);
+    }
+
+    #[test]
+    fn only_the_current_rules_forbid_false_dead_verdicts() {
+        for rules in 0..=RULES {
+            let conditions = Conditions { rules, ..Conditions::default() };
+            let options = criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, "read-view"));
+            assert_eq!(options.forbid_false_deaths, rules >= 3);
+        }
     }
 
     #[test]

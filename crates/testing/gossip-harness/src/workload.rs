@@ -42,6 +42,8 @@ use crate::schedule::Nemesis;
 struct Workload {
     /// The name used on the command line.
     name: &'static str,
+    /// One line for the help.
+    description: &'static str,
     /// The nemesis that runs when none is specified.
     nemesis: Nemesis,
     /// The minimum number of workers.
@@ -60,6 +62,7 @@ struct Workload {
 impl Workload {
     const USUAL: Workload = Workload {
         name: "",
+        description: "",
         nemesis: Nemesis::None,
         least_workers: 2,
         required: &[],
@@ -110,6 +113,11 @@ impl Kind {
     /// The name used on the command line.
     pub fn name(self) -> &'static str {
         self.workload().name
+    }
+
+    /// One line for the help.
+    pub fn description(self) -> &'static str {
+        self.workload().description
     }
 
     /// The workload with this name.

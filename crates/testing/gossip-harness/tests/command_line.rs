@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+use gossip_check::history::Value;
+
 fn verify(arguments: &[&str], store: &Path) -> Output {
     Command::new(env!("CARGO_BIN_EXE_gossip-verify"))
         .args(arguments)
@@ -196,4 +198,38 @@ fn the_plan_gives_jepsen_the_drift_margin_and_the_error_table() {
         let set = value(key);
         assert!(set.starts_with("#{") && set.contains(reason) && !set.contains(":lease-held"), "{plan}");
     }
+}
+
+#[test]
+fn the_catalog_describes_every_name_that_list_prints_and_plan_accepts() {
+    let store = tempfile::tempdir().expect("a folder");
+    let text = String::from_utf8(verify(&["catalog"], store.path()).stdout).expect("text");
+    let catalog: Value = text.parse().expect("EDN");
+    let list = verify(&["list"], store.path());
+    let lines = String::from_utf8_lossy(&list.stdout);
+    let listed: Vec<&str> =
+        lines.lines().filter_map(|line| line.strip_prefix("  ")?.split_whitespace().next()).collect();
+    let mut names = Vec::new();
+    for (key, option) in [("workloads", "--workload"), ("nemeses", "--nemesis")] {
+        for entry in catalog.get(key).and_then(Value::items).expect(key) {
+            let [name, description] =
+                ["name", "description"].map(|key| entry.get(key).and_then(Value::as_str).expect(key));
+            assert!(!description.is_empty() && stderr(&list).contains(description), "{name}");
+            let plan = verify(&["plan", option, name], store.path());
+            assert_eq!(plan.status.success(), !entry.get("needs-old-bin?").is_some_and(Value::is_truthy), "{name}");
+            names.push(name);
+        }
+    }
+    assert_eq!(listed, names);
+    let kill: Value = r#"{:name "kill" :start :kill :stop #{:start} :effects #{:stops-node}}"#.parse().expect("EDN");
+    assert!(catalog.get("faults").and_then(Value::items).expect("faults").contains(&kill), "{text}");
+}
+
+#[test]
+fn the_contract_is_written_to_a_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let write = |file: &Path| verify(&["contract", file.to_str().expect("a name")], folder.path()).status.code();
+    let file = folder.path().join("contract.bin");
+    assert_eq!((write(&file), write(folder.path())), (Some(0), Some(254)));
+    assert_eq!(std::fs::read(file).expect("the contract"), gossip_proto::FILE_DESCRIPTOR_SET);
 }

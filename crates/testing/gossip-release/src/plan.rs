@@ -29,9 +29,10 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// A run on three nodes, without TLS.
+    /// A run without TLS, on three nodes unless the nemesis needs more.
     pub(crate) fn new(workload: &str, nemesis: &str, seconds: u64) -> Run {
-        Run { workload: workload.into(), nemesis: nemesis.into(), nodes: 3, seconds, tls: false }
+        let nodes = Nemesis::named(nemesis).unwrap_or(Nemesis::None).default_nodes();
+        Run { workload: workload.into(), nemesis: nemesis.into(), nodes, seconds, tls: false }
     }
 
     /// Whether the Jepsen tier supports this run's workload. Jobs run only in the local tier.
@@ -70,7 +71,7 @@ pub(crate) fn workloads() -> Vec<String> {
 }
 
 pub(crate) fn nemeses() -> Vec<String> {
-    Nemesis::ALL.iter().map(|nemesis| nemesis.name().into()).collect()
+    Nemesis::matrix().map(|nemesis| nemesis.name().into()).collect()
 }
 
 /// Every combination of these workloads and nemeses. An empty list means all.

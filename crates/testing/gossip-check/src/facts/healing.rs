@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::faults::HEAL;
 use crate::history::{Call, Name, Op, Process, Value, name};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -59,7 +60,7 @@ pub(crate) fn has_failed(heal: &Op) -> bool {
 }
 
 fn last_heal(ops: &[Op]) -> Option<&Op> {
-    ops.iter().rfind(|op| op.process == Process::Nemesis && op.f == "heal")
+    ops.iter().rfind(|op| op.process == Process::Nemesis && op.f == HEAL)
 }
 
 pub(crate) fn of_history<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Healing<'a> {

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use crate::facts::{Facts, is_grant};
+use crate::faults::{Effect, Fault};
 use crate::findings::Tally;
 use crate::history::{Call, Op, Process};
 
@@ -89,11 +90,7 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
 
 /// The stop op, for faults whose effect is only known when they stop.
 fn confirming_stop(f: &str) -> Option<&'static str> {
-    match f {
-        "start-partition" => Some("stop-partition"),
-        "start-client-fault" => Some("stop-client-fault"),
-        _ => None,
-    }
+    Fault::started_by(f).filter(|fault| fault.has(&[Effect::CutsLinks, Effect::DisruptsClients])).map(Fault::stop)
 }
 
 /// Counts the faults whose stop op confirms an effect.

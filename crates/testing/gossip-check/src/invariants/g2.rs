@@ -8,20 +8,26 @@
 //! A version in a node's view must not decrease. The exception is a kill, start or replacement: a restarted node resets its
 //! version counter, and its old entries may still be in transit.
 //!
-//! Jepsen records a nemesis step twice. A fault counts from the first record, and a repair from the last. A failed fault counts
-//! in full, because it may have been applied in part. A failed repair does not count. After a heal op, nodes that it did not
-//! repair still count as down ([`crate::facts::healing`]).
+//! Jepsen records a nemesis step twice. A fault counts from the first record, on the nodes that either record names.
+//! A repair counts from the last record. A failed fault counts in full, because it may have been applied in part. A failed
+//! repair does not count. After a heal op, nodes that it did not repair still count as down ([`crate::facts::healing`]).
+//!
+//! The same views show whether the failure detector declares a reachable node [dead](deaths).
 
+mod deaths;
 mod reach;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
+use self::deaths::Deaths;
+pub(crate) use self::deaths::LONGEST_SUSPICION_NS;
 use self::reach::Reachability;
 use super::g1::{Versions, versions};
 use crate::facts::Facts;
 use crate::facts::healing::has_failed;
+use crate::faults::{Effect, HEAL, completes, starts, stops};
 use crate::findings::Tally;
 use crate::history::{Call, Name, Op, Process, name};
 
@@ -39,13 +45,21 @@ pub(crate) struct Bounds {
     pub(crate) degraded: Option<i64>,
 }
 
-/// The two parts of invariant G2.
+impl Bounds {
+    pub(crate) fn longest(self) -> i64 {
+        self.healthy.max(self.degraded.unwrap_or(0))
+    }
+}
+
+/// The parts of invariant G2.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     /// Metadata entries that did not arrive within the time bound: a liveness property.
     pub(crate) late: Tally,
     /// Versions that decreased: a safety property.
     pub(crate) backwards: Tally,
+    /// Reachable nodes that were declared dead.
+    pub(crate) false_deaths: Tally,
 }
 
 pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
@@ -57,17 +71,23 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
     let mut nemesis = nemesis_ops(facts).peekable();
     let mut last: BTreeMap<Name<'_>, (&Call<'_>, Versions<'_>)> = BTreeMap::new();
     let mut last_restart = None;
+    let mut deaths = Deaths::new(facts);
     for view in facts.calls.iter().filter(|c| c.f() == "read-view" && c.ok()) {
-        while let Some((at, op)) = nemesis.next_if(|(at, _)| *at < view.end()) {
+        while let Some((at, op, completion)) = nemesis.next_if(|(at, ..)| *at < view.end()) {
             if may_restart(op) {
                 last_restart = Some(at);
             }
             // A fault that began during a read also exempts that read from the time bound.
             if may_have_taken_effect(op) {
-                reach.take(op);
+                reach.take(op, op.time);
+            }
+            // Only the second record names the leader, which is hit at some time between the two.
+            if let Some(completion) = completion {
+                reach.take(completion, op.time);
             }
         }
         let Some(reader) = view.input("node").map(name) else { continue };
+        deaths.check(facts, view, &reader, &reach);
         let current = versions(view);
         late(facts, view, &reader, &current, &published, &reach, &mut outcome.late);
         if let Some((before, old)) = last.get(&reader)
@@ -80,7 +100,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
         }
         last.insert(reader, (view, current));
     }
-    outcome
+    Outcome { false_deaths: deaths.tally, ..outcome }
 }
 
 fn published<'a>(facts: &Facts<'a>) -> Published<'a> {
@@ -156,15 +176,18 @@ fn backwards<'a>(
     }
 }
 
-fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
+/// Each nemesis op with its position. The first record of a fault comes with the second.
+fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op, Option<&'a Op>)> {
     let ops = facts.ops.iter().enumerate().filter(|(_, op)| op.process == Process::Nemesis);
     let mut ops = ops.peekable();
     std::iter::from_fn(move || {
         loop {
             let (at, op) = ops.next()?;
-            let repair_failed = ops.peek().is_some_and(|(_, next)| next.f == op.f && leaves_fault_active(next));
+            let next = ops.peek().map(|(_, next)| *next);
+            let repair_failed = next.is_some_and(|next| next.f == op.f && leaves_fault_active(next));
             if !repair_failed {
-                return Some((at, op));
+                let completion = next.filter(|next| starts(&op.f, &Effect::DISCONNECTING) && completes(op, next));
+                return Some((at, op, completion));
             }
         }
     })
@@ -172,20 +195,23 @@ fn nemesis_ops<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (usize, &'a Op)> {
 
 /// A failed fault may have been applied in part. A failed heal op lists the nodes that it did not repair.
 fn may_have_taken_effect(op: &Op) -> bool {
-    matches!(&*op.f, "start-partition" | "kill" | "power-loss" | "pause" | "shrink" | "heal" | "upgrade" | "downgrade")
-        || !op.has_failed()
+    !op.has_failed()
+        || op.f == HEAL
+        || starts(&op.f, &Effect::DISCONNECTING)
+        || starts_or_stops(op, Effect::RestartsNode)
 }
 
 /// Whether the op should have ended a fault, but did not. A heal op that only reports `not-serving` did end the fault.
 fn leaves_fault_active(op: &Op) -> bool {
-    let ends = matches!(&*op.f, "stop-partition" | "heal" | "start" | "resume" | "grow");
+    let ends = op.f == HEAL || stops(&op.f, &Effect::DISCONNECTING);
     ends && has_failed(op) && op.is_failed_repair()
 }
 
 /// Whether the step may have restarted a node, even if it failed.
 fn may_restart(op: &Op) -> bool {
-    matches!(
-        &*op.f,
-        "kill" | "power-loss" | "start" | "shrink" | "grow" | "heal" | "damage-disk" | "upgrade" | "downgrade"
-    )
+    op.f == HEAL || starts_or_stops(op, Effect::StopsNode) || starts_or_stops(op, Effect::RestartsNode)
+}
+
+fn starts_or_stops(op: &Op, effect: Effect) -> bool {
+    starts(&op.f, &[effect]) || stops(&op.f, &[effect])
 }

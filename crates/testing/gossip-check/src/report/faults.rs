@@ -3,24 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::facts::is_of_service;
+use crate::faults::{Effect, Fault as Kind, HEAL, completes, starts};
 use crate::history::{Name, Op, Process, name};
-
-/// The nemesis ops that start and end each fault. `heal` ends all faults.
-const PAIRS: [(&str, &str); 13] = [
-    ("power-loss", "start"),
-    ("slow-sync", "reset-sync"),
-    ("upgrade", "downgrade"),
-    ("start-partition", "stop-partition"),
-    ("kill", "start"),
-    ("pause", "resume"),
-    ("skew", "reset-clock"),
-    ("shrink", "grow"),
-    ("damage-disk", "grow"),
-    ("start-client-fault", "stop-client-fault"),
-    ("kill-scanner", "start-scanner"),
-    ("pause-scanner", "resume-scanner"),
-    ("cut-scanners", "mend-scanners"),
-];
 
 /// A fault that took place.
 pub(super) struct Fault<'a> {
@@ -36,8 +20,8 @@ impl Fault<'_> {
     /// An op that lists no nodes ends the fault on all nodes. Workers are paused and resumed separately from nodes.
     fn is_ended_by(&self, end: &Op) -> bool {
         let named = nodes(end);
-        end.f == "heal"
-            || (PAIRS.contains(&(&*self.op.f, &*end.f))
+        end.f == HEAL
+            || (Kind::started_by(&self.op.f).is_some_and(|kind| kind.stop() == end.f)
                 && !end.is_failed_repair()
                 && is_of_workers(self.op) == is_of_workers(end)
                 && (named.is_empty() || self.nodes.is_subset(&named)))
@@ -49,7 +33,7 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
     let mut faults: Vec<Fault<'a>> = Vec::new();
     let mut before: Option<&Op> = None;
     for op in ops.into_iter().filter(|op| op.process == Process::Nemesis) {
-        if !PAIRS.iter().any(|(begin, _)| op.f == *begin) {
+        if Kind::started_by(&op.f).is_none() {
             for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.is_ended_by(op)) {
                 fault.end = Some(op);
             }
@@ -61,7 +45,7 @@ pub(super) fn faults<'a>(ops: impl IntoIterator<Item = &'a Op>) -> Vec<Fault<'a>
         }
         // Drop these nodes from the other active faults: a later resume op omits killed nodes, and a later start op
         // omits removed nodes.
-        if matches!(&*op.f, "kill" | "power-loss" | "shrink") {
+        if starts(&op.f, &[Effect::StopsNode]) {
             let gone = nodes(op);
             for fault in faults.iter_mut().filter(|fault| fault.end.is_none() && fault.op.f != op.f) {
                 fault.nodes.retain(|node| !gone.contains(node));
@@ -92,7 +76,8 @@ pub struct Overlap {
 /// Counts the overlapping node faults of a history.
 pub fn overlap(ops: &[Op]) -> Overlap {
     let is_node_fault = |fault: &Fault<'_>| {
-        matches!(&*fault.op.f, "kill" | "power-loss" | "pause" | "start-partition" | "shrink")
+        starts(&fault.op.f, &Effect::DISCONNECTING)
+            && !starts(&fault.op.f, &[Effect::CorruptsData])
             && !is_of_workers(fault.op)
     };
     let faults: Vec<Fault<'_>> = faults(ops).into_iter().filter(is_node_fault).collect();
@@ -113,13 +98,6 @@ pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
     let earlier = || ops.iter().filter(|op| op.index < index);
     let open: Vec<&Op> = faults(earlier()).iter().filter(|fault| fault.end.is_none()).map(|fault| fault.op).collect();
     if open.is_empty() { earlier().rfind(|op| op.process == Process::Nemesis).into_iter().collect() } else { open }
-}
-
-/// Jepsen records each fault twice, under one `:step`. In histories without steps the values are equal, or the first targets
-/// `:leader` and the second contains the actual node.
-fn completes(before: &Op, op: &Op) -> bool {
-    let same_step = op.ext.get("step").is_some_and(|step| before.ext.get("step") == Some(step));
-    before.f == op.f && (same_step || before.value == op.value || before.value.to_string().contains(":leader"))
 }
 
 fn is_of_workers(op: &Op) -> bool {

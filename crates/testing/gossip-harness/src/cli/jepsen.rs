@@ -95,6 +95,10 @@ impl RunMetadata {
         Ok(self.get(key)?.as_str().with_context(|| format!("{NOTE}: :{key} must be a string"))?.to_owned())
     }
 
+    fn optional_text(&self, key: &str) -> Result<Option<String>> {
+        self.0.some(key).map(|_| self.text(key)).transpose()
+    }
+
     fn number(&self, key: &str) -> Result<u64> {
         let number = self.get(key)?.as_i64().and_then(|number| number.try_into().ok());
         number.with_context(|| format!("{NOTE}: :{key} must be a positive integer"))
@@ -123,6 +127,7 @@ impl RunMetadata {
             steps: self.0.some("steps").map(steps).transpose()?,
             replayed: self.flag("replayed?"),
             must_overlap: self.flag("must-overlap?"),
+            scanned: self.flag("scan?"),
             starved,
             ..Conditions::default()
         })
@@ -138,7 +143,11 @@ impl RunMetadata {
                 _ => bail!("{NOTE}: {entry} has no verdict"),
             };
             let entry = RunMetadata(entry.clone());
-            Ok(Checker { name: entry.text("name")?, validity, detail: entry.text("detail")? })
+            Ok(Checker {
+                name: history::name(entry.get("name")?).into_owned(),
+                validity,
+                detail: entry.text("detail")?,
+            })
         };
         self.items("checkers").iter().map(checker).collect()
     }
@@ -164,8 +173,10 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     };
     let ops = &recording.ops;
     let nodes = note.texts("nodes");
+    // A workload that exists only in Clojure names another one whose pass criteria apply.
+    let criteria_of = note.optional_text("criteria")?;
     let criteria = Criteria {
-        workload: options::workload(&workload).map_err(anyhow::Error::msg)?,
+        workload: options::workload(criteria_of.as_ref().unwrap_or(&workload)).map_err(anyhow::Error::msg)?,
         nemesis: options::nemeses(&nemesis).map_err(anyhow::Error::msg)?,
         nodes: nodes.len(),
         conditions: &note.conditions(starved(&folder)?)?,
@@ -173,10 +184,14 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     };
     let mut diagnostics =
         Diagnostics { system: note.texts("violations"), harness: note.texts("doubts"), notes: note.texts("notes") };
+    diagnostics.notes.extend(note.optional_text("scan-skipped")?.map(|reason| format!("scan not checked: {reason}")));
     let mut found = criteria.judge(&recording, &mut diagnostics)?;
     let mut checkers = note.checkers()?;
+    // Taken before the other checkers' findings are merged into the verdict.
+    let own = found.own_checker();
+    let failed_checkers = result::failed_checkers(&[&checkers[..], own.as_slice()].concat(), &diagnostics.system);
     if !checkers.is_empty() {
-        checkers.extend(found.own_checker());
+        checkers.extend(own);
     }
     let is_clean = ops.is_empty() || found.validity == Validity::True;
     let starvation = starvation::in_history(&criteria.conditions.starved, criteria.zero_ms);
@@ -202,7 +217,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         stored: true,
     };
     let retryable = note.flag("retryable?") && is_clean && verdict.validity != Validity::False;
-    let result = RunResult { retryable, ..RunResult::new(&info, &verdict) };
+    let result = RunResult { retryable, failed_checkers, ..RunResult::new(&info, &verdict) };
     let zero = UNIX_EPOCH + Duration::from_millis(criteria.zero_ms);
     let log = |node: &String| {
         let lines = logs::timed_lines(&folder.file(node).join("gossip-worker.log"), zero);
@@ -265,8 +280,9 @@ mod tests {
 
     fn judged_with(history: Option<&str>, more: &str) -> (String, String, RunResult) {
         let folder = tempfile::tempdir().unwrap();
+        let workload = if more.contains(":criteria") { "full-lifecycle-in-clojure" } else { "full-lifecycle" };
         let note = format!(
-            "{{:workload \"full-lifecycle\" :nemesis \"kill-random-node\" :nodes [\"a\"] :seed 7 :concurrency 3 :digest \"d\" \
+            "{{:workload {workload:?} :nemesis \"kill-random-node\" :nodes [\"a\"] :seed 7 :concurrency 3 :digest \"d\" \
              :command \"lein run test\" {more}}}"
         );
         history.inspect(|history| fs::write(folder.path().join("history.edn"), history).unwrap());
@@ -302,6 +318,35 @@ mod tests {
             assert!(report.contains(line), "{report}");
         }
         assert!(result.reasons.contains(&"Elle unknown: timed out".to_owned()), "{result:?}");
+    }
+
+    #[test]
+    fn the_result_names_the_checkers_that_failed_on_their_own() {
+        let failed = |more: &str| judged_with(Some(HISTORY), more).2.failed_checkers;
+        let checkers =
+            r#":checkers [{:name :watches :valid? false :detail ""} {:name "Elle" :valid? true :detail ""}]"#;
+        let found = r#":found [{:id "S1" :message "seen" :at [1]}]"#;
+        assert_eq!(failed(""), [""; 0]);
+        assert_eq!(failed(&format!("{checkers} {found}")), ["watches"]);
+        assert_eq!(failed(&format!(r#"{checkers} :violations ["n1 ended by itself"]"#)), ["watches", "nodes"]);
+        let grant = |fence: u32| {
+            let request =
+                format!(r#":process 0 :f :acquire :time 3 :value {{:shard "s" :worker "w{fence}" :op-id "{fence}""#);
+            format!("{{:type :invoke {request}}}}}\n{{:type :ok {request} :fence {fence}}}}}\n")
+        };
+        assert_eq!(judged_with(Some(&(grant(2) + &grant(1))), "").2.failed_checkers, ["wgl"]);
+    }
+
+    #[test]
+    fn run_edn_selects_the_criteria_and_whether_a_scan_is_required() {
+        let reasons = |more: &str| judged_with(Some(HISTORY), more).2.reasons.join("\n");
+        assert!(reasons("").contains("delete-run") && !reasons("").contains("S9"));
+        let light = reasons(r#":criteria "shard-acquisition" :scan? true"#);
+        assert!(
+            light.contains("S9 unknown") && !light.contains("delete-run") && !light.contains("strand-page"),
+            "{light}"
+        );
+        assert!(judged(r#":scan-skipped "no shared folder""#).0.contains("no shared folder"));
     }
 
     #[test]

@@ -114,7 +114,10 @@ fn matrix(args: &AllArgs, master: u64) -> Result<Vec<Spec>, String> {
         ref names => names.iter().map(|name| options::workload(name)).collect::<Result<_, _>>()?,
     };
     let nemeses: Vec<Nemesis> = match args.nemesis[..] {
-        [] => Nemesis::ALL.to_vec(),
+        // With `--nodes 3`, the matrix leaves out the nemeses that need five.
+        [] => {
+            Nemesis::matrix().filter(|n| args.common.nodes.is_none_or(|nodes| n.min_nodes() <= nodes.max(3))).collect()
+        }
         ref names => names.iter().map(|name| options::nemesis(name)).collect::<Result<_, _>>()?,
     };
     if args.jobs == 0 || args.test_count == 0 {

@@ -34,9 +34,9 @@ pub struct RunArgs {
 /// The options that `test` and `test-all` share.
 #[derive(Args, Clone, Debug)]
 pub struct CommonArgs {
-    /// The number of nodes: 1, 3 or 5
-    #[arg(long, default_value_t = 3)]
-    pub nodes: usize,
+    /// The number of nodes: 1, 3 or 5 [default: 3, or 5 if the nemesis needs that many]
+    #[arg(long)]
+    pub nodes: Option<usize>,
     /// Seconds of load, not counting recovery and final reads
     #[arg(long, default_value_t = 45)]
     pub time_limit: u64,
@@ -114,7 +114,7 @@ impl CommonArgs {
         let spec = Spec {
             workload,
             nemesis,
-            nodes: self.nodes,
+            nodes: self.nodes.unwrap_or(nemesis.default_nodes()),
             time_limit: self.time_limit,
             concurrency: self.concurrency,
             rate: self.rate,
@@ -144,7 +144,8 @@ impl CommonArgs {
     fn read_replay(&self) -> Result<Option<Replay>, String> {
         let Some(path) = &self.schedule else { return Ok(None) };
         // `Spec::check` rejects a larger cluster.
-        let names = self.node_names.clone().unwrap_or_else(|| (0..self.nodes.min(5)).map(node_name).collect());
+        let nodes = self.nodes.unwrap_or(Nemesis::None.default_nodes()).min(5);
+        let names = self.node_names.clone().unwrap_or_else(|| (0..nodes).map(node_name).collect());
         let schedule = Schedule::read(path, &names, self.concurrency)
             .map_err(|error| format!("--schedule {}: {error:#}", path.display()))?;
         Ok(Some(Replay { path: path.clone(), schedule }))
@@ -191,6 +192,8 @@ mod tests {
             ("--nodes 1 --nemesis partition-random-halves", "--nodes 1"),
             ("--nodes 1 --nemesis membership", "--nodes 1"),
             ("--nodes 1 --workload gossip-convergence", "--nodes 1"),
+            ("--nodes 3 --nemesis partition-ring", "--nodes 3: partition-ring needs 5 nodes"),
+            ("--nodes 3 --nemesis kill,partition-ring", "needs 5 nodes"),
             ("--concurrency 1", "--concurrency 1"),
             ("--concurrency 5000", "--concurrency 5000"),
             ("--rate 0", "--rate 0"),
@@ -300,7 +303,7 @@ mod tests {
     #[test]
     fn every_sensible_pair_is_accepted_with_the_defaults() {
         for &workload in Kind::ALL {
-            for nemesis in Nemesis::ALL {
+            for nemesis in Nemesis::matrix() {
                 spec(&format!("--workload {} --nemesis {}", workload.name(), nemesis.name())).unwrap();
             }
         }

@@ -96,6 +96,7 @@ impl Plan {
             Nemesis::PartitionRandomHalves => self.halves(at),
             Nemesis::PartitionRandomNode => self.isolate(at),
             Nemesis::PartitionAsymmetric => self.asymmetric(at),
+            Nemesis::PartitionRing => self.ring(at),
             Nemesis::KillRandomNode => self.kill(at),
             Nemesis::PauseRandomNode => self.pause(at),
             Nemesis::ClockSkew => self.skew(at, MILD_SKEW_PPM),
@@ -138,6 +139,12 @@ impl Plan {
         }
         minority.sort_unstable();
         self.partition(at, PartitionShape::Halves(minority))
+    }
+
+    fn ring(&mut self, at: u64) -> u64 {
+        let mut nodes: Vec<usize> = (0..self.shape.nodes).collect();
+        self.rng.shuffle(&mut nodes);
+        self.partition(at, PartitionShape::Ring(nodes))
     }
 
     fn isolate(&mut self, at: u64) -> u64 {

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use gossip_check::faults::Fault;
+
 use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes};
 
 /// `n1` for node 0.
@@ -26,24 +28,24 @@ impl Action {
     /// The `:f` of the nemesis operation.
     pub fn f(&self) -> &'static str {
         match self {
-            Action::StartPartition(..) => "start-partition",
-            Action::StopPartition => "stop-partition",
-            Action::Kill(_) => "kill",
-            Action::Start | Action::StartFollowers => "start",
-            Action::PowerLoss(_) => "power-loss",
-            Action::SlowSync(..) => "slow-sync",
-            Action::ResetSync => "reset-sync",
-            Action::Pause(_) | Action::PauseWorkers(_) => "pause",
-            Action::Resume | Action::ResumeWorkers => "resume",
-            Action::Skew(_) => "skew",
-            Action::ResetClock => "reset-clock",
-            Action::Shrink(_) => "shrink",
-            Action::DamageDisk(..) => "damage-disk",
-            Action::Upgrade(_) => "upgrade",
-            Action::Downgrade(_) => "downgrade",
-            Action::Grow => "grow",
-            Action::StartClientFault(..) => "start-client-fault",
-            Action::StopClientFault => "stop-client-fault",
+            Action::StartPartition(..) => Fault::Partition.start(),
+            Action::StopPartition => Fault::Partition.stop(),
+            Action::Kill(_) => Fault::Kill.start(),
+            Action::Start | Action::StartFollowers => Fault::Kill.stop(),
+            Action::PowerLoss(_) => Fault::PowerLoss.start(),
+            Action::SlowSync(..) => Fault::SlowSync.start(),
+            Action::ResetSync => Fault::SlowSync.stop(),
+            Action::Pause(_) | Action::PauseWorkers(_) => Fault::Pause.start(),
+            Action::Resume | Action::ResumeWorkers => Fault::Pause.stop(),
+            Action::Skew(_) => Fault::Skew.start(),
+            Action::ResetClock => Fault::Skew.stop(),
+            Action::Shrink(_) => Fault::Shrink.start(),
+            Action::DamageDisk(..) => Fault::DamageDisk.start(),
+            Action::Upgrade(_) => Fault::Upgrade.start(),
+            Action::Downgrade(_) => Fault::Upgrade.stop(),
+            Action::Grow => Fault::Shrink.stop(),
+            Action::StartClientFault(..) => Fault::Client.start(),
+            Action::StopClientFault => Fault::Client.stop(),
         }
     }
 
@@ -85,6 +87,10 @@ fn list(items: impl Iterator<Item = String>) -> String {
     format!("[{}]", joined(items))
 }
 
+fn names(nodes: &[usize]) -> String {
+    list(nodes.iter().map(|&node| FaultTarget::Node(node).edn()))
+}
+
 impl FaultTarget {
     fn edn(self) -> String {
         match self {
@@ -107,9 +113,8 @@ impl SlowNodes {
 impl PartitionShape {
     fn edn(&self) -> String {
         match self {
-            PartitionShape::Halves(nodes) => {
-                format!("[:halves {}]", list(nodes.iter().map(|n| format!("{:?}", node_name(*n)))))
-            }
+            PartitionShape::Halves(nodes) => format!("[:halves {}]", names(nodes)),
+            PartitionShape::Ring(nodes) => format!("[:ring {}]", names(nodes)),
             PartitionShape::Isolate(who) => format!("[:isolate {}]", who.edn()),
             PartitionShape::Deaf(who) => format!("[:deaf {}]", who.edn()),
             PartitionShape::Mute(who) => format!("[:mute {}]", who.edn()),

@@ -13,6 +13,7 @@ impl Action {
             | Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }) => N::FlakyLinks,
             Action::StartPartition(PartitionShape::Halves(_), _) => N::PartitionRandomHalves,
             Action::StartPartition(PartitionShape::Isolate(_), _) => N::PartitionRandomNode,
+            Action::StartPartition(PartitionShape::Ring(_), _) => N::PartitionRing,
             Action::StartPartition(..) => N::PartitionAsymmetric,
             Action::Kill(_) => N::KillRandomNode,
             Action::PowerLoss(_) => N::PowerLoss,
@@ -49,10 +50,10 @@ mod tests {
 
     #[test]
     fn a_planned_schedule_matches_only_its_own_nemesis() {
-        let shape = Shape { nodes: 3, workers: 10, time_limit_ms: 30_000, lease_ms: 2_000 };
-        for (nemesis, seed) in Nemesis::ALL.into_iter().zip(0..) {
+        let shape = Shape { nodes: 5, workers: 10, time_limit_ms: 30_000, lease_ms: 2_000 };
+        for (nemesis, seed) in Nemesis::matrix().zip(0..) {
             let schedule = Planner::default().build(nemesis, seed, shape);
-            for other in Nemesis::ALL {
+            for other in Nemesis::matrix() {
                 assert_eq!(schedule.is_of(other), other == nemesis, "{} as {}", nemesis.name(), other.name());
             }
         }

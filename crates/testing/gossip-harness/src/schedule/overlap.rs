@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::build::{LONG_FAULT_MS, Plan, Shape};
+use super::nemeses::Track;
 use super::{Action, Nemesis, PartitionShape, Schedule, Step};
 use crate::rng::Stream;
 
@@ -22,32 +23,7 @@ pub(super) struct Options {
     pub(super) long_faults: bool,
 }
 
-/// A sequence of faults of one kind. Tracks are planned in this order, because membership changes depend on the others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Track {
-    Links,
-    Kills,
-    Pauses,
-    Clocks,
-    Clients,
-    Members,
-}
-
 impl Track {
-    fn of(nemesis: Nemesis) -> Option<Track> {
-        use Nemesis as N;
-        match nemesis {
-            N::PartitionRandomHalves | N::PartitionRandomNode | N::PartitionAsymmetric | N::FlakyLinks => {
-                Some(Track::Links)
-            }
-            N::KillRandomNode | N::PowerLoss => Some(Track::Kills),
-            N::PauseRandomNode => Some(Track::Pauses),
-            N::ClockSkew | N::ClockSkewStrong => Some(Track::Clocks),
-            N::Membership | N::DamageDisk | N::Upgrade => Some(Track::Members),
-            N::None | N::Combined | N::Turns(_) => None,
-        }
-    }
-
     /// The name of the track's random stream. Stored seeds depend on these names.
     fn stream(self, seed: u64) -> Stream {
         let name = match self {
@@ -158,8 +134,8 @@ pub(super) fn list(options: Options, nemesis: Nemesis, seed: u64, shape: Shape, 
 /// The tracks of the specified nemeses. A membership change comes first, while the cluster can commit it.
 fn programs(nemesis: Nemesis, rng: &mut Stream, start: u64) -> BTreeMap<Track, Program> {
     let mut programs: BTreeMap<Track, Program> = BTreeMap::new();
-    for part in nemesis.parts() {
-        let Some(track) = Track::of(part) else { continue };
+    for (part, row) in nemesis.parts().into_iter().zip(nemesis.rows()) {
+        let Some(track) = row.track else { continue };
         let program = programs.entry(track).or_default();
         program.start = if track == Track::Members { start - 100 } else { start + rng.between(100, 400) };
         program.turns.push(Turn::Of(part));
@@ -215,6 +191,7 @@ fn outages(steps: &[Step], nodes: usize) -> Vec<(Range<u64>, usize)> {
             Action::Kill(victims) | Action::PowerLoss(victims) | Action::Pause(victims) => victims.len(),
             Action::StartPartition(PartitionShape::Halves(minority), _) => minority.len(),
             Action::StartPartition(PartitionShape::Bridge(_), _) => nodes / 2,
+            Action::StartPartition(PartitionShape::Ring(_), _) => nodes.saturating_sub(3),
             Action::StartPartition(..) => 1,
             _ => return None,
         };

@@ -7,7 +7,9 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use gossip_check::history::{self, Value};
 
-use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes, Step};
+use super::{
+    Action, ClientFault, Damage, FaultTarget, LinkFault, PartitionShape, RING_NODES, Schedule, Skew, SlowNodes, Step,
+};
 
 /// The size limit for a schedule file, far above that of a week-long run.
 const MAX_BYTES: u64 = 256 << 20;
@@ -115,6 +117,19 @@ impl Parser<'_> {
         position.with_context(|| format!("{value} is not one of this run's nodes ({})", self.nodes.join(", ")))
     }
 
+    fn node_list(&self, value: &Value) -> Result<Vec<usize>> {
+        list(value)?.iter().map(|node| self.node(node)).collect()
+    }
+
+    fn ring(&self, value: &Value) -> Result<Vec<usize>> {
+        let count = self.nodes.len();
+        ensure!(count >= RING_NODES, "a ring needs {RING_NODES} nodes, and this run has {count}");
+        let order = self.node_list(value)?;
+        let is_complete = order.len() == count && (0..count).all(|node| order.contains(&node));
+        ensure!(is_complete, "the ring {value} must list each node exactly once");
+        Ok(order)
+    }
+
     fn worker(&self, value: &Value) -> Result<usize> {
         let worker = value.as_i64().and_then(|number| usize::try_from(number).ok());
         worker.filter(|worker| *worker < self.workers).with_context(|| {
@@ -143,9 +158,8 @@ impl Parser<'_> {
 
     fn cut(&self, value: &Value) -> Result<PartitionShape> {
         Ok(match tagged(value)? {
-            ("halves", side) => {
-                PartitionShape::Halves(list(side)?.iter().map(|node| self.node(node)).collect::<Result<_>>()?)
-            }
+            ("halves", side) => PartitionShape::Halves(self.node_list(side)?),
+            ("ring", order) => PartitionShape::Ring(self.ring(order)?),
             ("isolate", who) => PartitionShape::Isolate(self.who(who)?),
             ("deaf", who) => PartitionShape::Deaf(self.who(who)?),
             ("mute", who) => PartitionShape::Mute(self.who(who)?),
@@ -199,17 +213,17 @@ mod tests {
     use crate::rng::Stream;
     use crate::schedule::{Nemesis, Planner, Shape, node_name};
 
-    const SHAPE: Shape = Shape { nodes: 3, workers: 10, time_limit_ms: 60_000, lease_ms: 2_000 };
+    const SHAPE: Shape = Shape { nodes: 5, workers: 10, time_limit_ms: 60_000, lease_ms: 2_000 };
 
     fn read(bytes: &[u8]) -> Result<Schedule> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), bytes).unwrap();
-        Schedule::read(file.path(), &[0, 1, 2].map(node_name), SHAPE.workers)
+        Schedule::read(file.path(), &[0, 1, 2, 3, 4].map(node_name), SHAPE.workers)
     }
 
     #[test]
     fn every_planned_schedule_is_read_back_however_it_was_saved() {
-        for (nemesis, seed) in Nemesis::ALL.into_iter().chain([Nemesis::Upgrade]).zip(0..) {
+        for (nemesis, seed) in Nemesis::matrix().chain([Nemesis::Upgrade]).zip(0..) {
             let schedule = Planner::default().build(nemesis, seed, SHAPE);
             let text = schedule.to_edn();
             let windows = format!("\u{feff}; edited\n{}", text.replace(" :f", ", :f")).replace('\n', "\r\n");
@@ -223,7 +237,11 @@ mod tests {
     #[test]
     fn an_error_names_the_step_and_the_cause() {
         for (step, cause) in [
-            (r#"{:at 1 :f :kill :value ["n4"]}"#, "not one of this run's nodes"),
+            (r#"{:at 1 :f :kill :value ["n6"]}"#, "not one of this run's nodes"),
+            (
+                r#"{:at 1 :f :start-partition :value {:cut [:ring ["n1" "n2" "n3" "n4" "n1"]] :how :drop}}"#,
+                "exactly once",
+            ),
             ("{:at -1 :f :start}", "-1 is not a whole number"),
             ("{:f :start}", ":at is missing"),
             ("{:at 1 :f :explode}", "unknown action :explode"),
@@ -237,9 +255,17 @@ mod tests {
     }
 
     #[test]
+    fn a_ring_needs_five_nodes() {
+        let parser = Parser { nodes: &[0, 1, 2].map(node_name), workers: 1 };
+        let error =
+            parser.schedule(r#"[{:at 1 :f :start-partition :value {:cut [:ring ["n1" "n2" "n3"]] :how :drop}}]"#);
+        assert!(format!("{:#}", error.unwrap_err()).contains("a ring needs 5 nodes, and this run has 3"));
+    }
+
+    #[test]
     fn mutated_schedules_are_rejected_or_stay_valid() {
         let text = Planner::default().build(Nemesis::Combined, 1, Shape { time_limit_ms: 20_000, ..SHAPE }).to_edn();
-        let nodes = [0, 1, 2].map(node_name);
+        let nodes = [0, 1, 2, 3, 4].map(node_name);
         let parser = Parser { nodes: &nodes, workers: SHAPE.workers };
         let mut rng = Stream::new(1, "mutations");
         for _ in 0..2_000 {

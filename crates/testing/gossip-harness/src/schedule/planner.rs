@@ -101,9 +101,10 @@ impl Planner {
 #[cfg(test)]
 mod tests {
     use gossip_check::DRIFT_MARGIN_PPM;
+    use gossip_check::faults::Fault;
 
     use super::*;
-    use crate::schedule::{Action, FaultTarget};
+    use crate::schedule::{Action, FaultTarget, TABLE};
 
     fn build(nemesis: Nemesis, seed: u64, shape: Shape) -> Schedule {
         Planner::default().build(nemesis, seed, shape)
@@ -124,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_schedule_is_determined_by_its_seed() {
-        for nemesis in Nemesis::ALL {
+        for nemesis in Nemesis::matrix() {
             let of = |seed| build(nemesis, seed, SHAPE).digest("");
             assert_eq!(of(7), of(7), "{}", nemesis.name());
             assert_eq!(of(7) == of(8), nemesis == Nemesis::None, "{}", nemesis.name());
@@ -133,7 +134,7 @@ mod tests {
 
     #[test]
     fn every_fault_ends_within_the_load_and_fits_a_time_limit_of_one_cycle() {
-        for nemesis in Nemesis::ALL.into_iter().filter(|n| *n != Nemesis::None) {
+        for nemesis in Nemesis::matrix().filter(|n| *n != Nemesis::None) {
             for seed in 0..50 {
                 for limit in [cycle_ms(nemesis, SHAPE.lease_ms), 60_000] {
                     let schedule = build(nemesis, seed, Shape { time_limit_ms: limit, ..SHAPE });
@@ -147,6 +148,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_tables_cover_exactly_the_planned_actions() {
+        let mut planned = std::collections::BTreeSet::new();
+        for &(nemesis, row) in TABLE {
+            let steps = build(nemesis, 1, Shape { nodes: 5, ..SHAPE }).steps;
+            let ops: Vec<&str> = steps.iter().map(|step| step.action.f()).collect();
+            assert_eq!(row.must_take_effect.is_empty(), ops.is_empty(), "{} has no pass criteria", row.name);
+            for required in row.must_take_effect.concat() {
+                assert!(ops.contains(&required), "{} never plans {required}", row.name);
+            }
+            planned.extend(ops);
+        }
+        assert_eq!(planned, Fault::scheduled().flat_map(|fault| [fault.start(), fault.stop()]).collect());
     }
 
     #[test]
@@ -220,8 +236,9 @@ mod tests {
             let all: String = nemeses.iter().map(|&nemesis| planner.build(nemesis, 4242, shape).to_edn()).collect();
             Schedule { steps: Vec::new() }.digest(&all)
         };
-        let mut others: Vec<Nemesis> =
-            Nemesis::ALL.into_iter().filter(|n| ![Nemesis::Combined, Nemesis::PowerLoss].contains(n)).collect();
+        let mut others: Vec<Nemesis> = Nemesis::matrix()
+            .filter(|n| ![Nemesis::Combined, Nemesis::PowerLoss, Nemesis::PartitionRing].contains(n))
+            .collect();
         others.extend([Nemesis::Upgrade, Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves])]);
         assert_eq!(hash(Planner::default(), &others), "0503eb6d1b1e8edc");
         assert_eq!(hash(Planner { version: 1, ..Planner::default() }, &[Nemesis::Combined]), "5ef421da126361f4");
@@ -239,7 +256,7 @@ mod tests {
     #[test]
     fn every_option_fits_a_time_limit_of_one_cycle_and_long_faults_occur() {
         let list = Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::Membership, Nemesis::DamageDisk]);
-        for nemesis in Nemesis::ALL.into_iter().skip(1).chain([list]) {
+        for nemesis in Nemesis::matrix().skip(1).chain([list]) {
             for options in 0..16_u32 {
                 let is_on = |bit: u32| options >> bit & 1 == 1;
                 let interval_ms = is_on(0).then_some(7_000);

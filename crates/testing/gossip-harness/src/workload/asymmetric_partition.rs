@@ -13,6 +13,7 @@ use crate::schedule::Nemesis;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "asymmetric-partition",
+    description: "Workers write and retry over one-way links. No request may take effect twice.",
     nemesis: Nemesis::PartitionAsymmetric,
     mix: Mix {
         roots: 12,

@@ -11,6 +11,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "checkpoint-fence",
+    description: "Current and former holders write checkpoints. Only the current holder may succeed.",
     required: &[Invariant::S5],
     leases_run_out: true,
     mix: Mix {

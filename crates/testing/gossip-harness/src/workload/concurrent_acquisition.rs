@@ -7,6 +7,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "concurrent-acquisition",
+    description: "All workers request the same shard at once, with and without queueing.",
     least_workers: 4,
     mix: Mix {
         roots: 1,

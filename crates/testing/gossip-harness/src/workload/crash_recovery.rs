@@ -12,6 +12,7 @@ use crate::schedule::Nemesis;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "crash-recovery",
+    description: "Workers write continuously. Every acknowledged write must survive.",
     nemesis: Nemesis::KillRandomNode,
     least_workers: 1,
     required: &[Invariant::S3],

@@ -13,6 +13,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "full-lifecycle",
+    description: "Uses every operation on shards and runs, from creation to deletion.",
     required: &[Invariant::S3, Invariant::S5],
     restores: true,
     mix: Mix {

@@ -9,6 +9,7 @@ use crate::schedule::Nemesis;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "full-partition",
+    description: "Workers acquire and read on both sides of a partition. The minority must accept no write.",
     nemesis: Nemesis::PartitionRandomHalves,
     leases_run_out: true,
     mix: Mix {

@@ -13,6 +13,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "gossip-convergence",
+    description: "Reads every node's view of the cluster. Updates must spread in time, and the views must converge.",
     least_workers: 1,
     required: &[Invariant::G1, Invariant::G2],
     // Long leases result in long faults, which give metadata time to propagate through a third node.

@@ -11,5 +11,9 @@
 
 use super::{Workload, scan_exactly_once};
 
-pub(super) const WORKLOAD: Workload =
-    Workload { name: "job-with-failures", mix: scan_exactly_once::WORKLOAD.mix, ..Workload::USUAL };
+pub(super) const WORKLOAD: Workload = Workload {
+    name: "job-with-failures",
+    description: "Real job workers process lists with failing and hanging items. Exactly those items must fail.",
+    mix: scan_exactly_once::WORKLOAD.mix,
+    ..Workload::USUAL
+};

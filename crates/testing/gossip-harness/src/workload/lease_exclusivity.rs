@@ -18,6 +18,7 @@ use crate::schedule::Nemesis;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "lease-exclusivity",
+    description: "Many workers compete for a few shards. No two may hold the same shard at once.",
     nemesis: Nemesis::PauseRandomNode,
     required: &[Invariant::S5],
     leases_run_out: true,

@@ -9,6 +9,7 @@ use crate::schedule::Nemesis;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "process-pause",
+    description: "Holders pause past their lease deadline and then write. Those writes must be rejected.",
     nemesis: Nemesis::PauseRandomNode,
     leases_run_out: true,
     mix: Mix {

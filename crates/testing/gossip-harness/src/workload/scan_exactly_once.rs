@@ -18,6 +18,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "scan-exactly-once",
+    description: "Real scanners are killed and paused during scans. Each secret must be reported exactly once.",
     required: &[Invariant::S9],
     mix: Mix {
         roots: 8,

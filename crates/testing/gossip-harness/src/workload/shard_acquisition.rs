@@ -8,6 +8,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "shard-acquisition",
+    description: "Workers acquire free shards, and then release, complete or park them.",
     mix: Mix {
         roots: 40,
         sessions: 110,

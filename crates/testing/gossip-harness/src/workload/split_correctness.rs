@@ -10,6 +10,7 @@ use super::session::{Extra, Finish, Mix};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "split-correctness",
+    description: "Workers split shards that others use. The shards must always cover the key range exactly.",
     required: &[Invariant::S3],
     mix: Mix {
         roots: 16,

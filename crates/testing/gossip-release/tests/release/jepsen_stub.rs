@@ -54,6 +54,7 @@ pub(crate) fn result(verdict: Status) -> RunResult {
         seed: 1,
         reproduction: String::new(),
         violated: Vec::new(),
+        failed_checkers: Vec::new(),
         checks: [("S1".into(), 12), ("G1".into(), 0)].into(),
         reasons: Vec::new(),
         retryable: false,

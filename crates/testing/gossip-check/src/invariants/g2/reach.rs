@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Bounds;
 use crate::facts::healing::Healing;
+use crate::faults::{Effect, HEAL, starts, stops, targets};
 use crate::history::{Name, Op, Value, name};
 
 type Pair<'a> = (Name<'a>, Name<'a>);
@@ -26,6 +27,8 @@ pub(super) struct Reachability<'a> {
     /// Pairs with a working link in both directions.
     direct: BTreeSet<Pair<'a>>,
     since: BTreeMap<Pair<'a>, i64>,
+    /// Since when each pair has had a direct link, or one through a single peer. Probes use no longer path.
+    near_since: BTreeMap<Pair<'a>, i64>,
     /// When the last fault ended. `None` while a fault is active.
     healthy_since: Option<i64>,
 }
@@ -42,58 +45,80 @@ impl<'a> Reachability<'a> {
             started: BTreeMap::new(),
             direct: BTreeSet::new(),
             since: BTreeMap::new(),
+            near_since: BTreeMap::new(),
             healthy_since: None,
         };
         reach.update(0, false);
         reach
     }
 
-    /// Applies a nemesis op.
-    pub(super) fn take(&mut self, op: &'a Op) {
-        if self.healthy_since.is_some_and(|since| op.time - since > self.bounds.healthy) {
+    /// Applies a nemesis op that took effect at `now`.
+    pub(super) fn take(&mut self, op: &'a Op, now: i64) {
+        if self.healthy_since.is_some_and(|since| now - since > self.bounds.healthy) {
             self.joining.clear();
         }
-        let listed = op.value.items().unwrap_or_default().iter().filter(|node| node.name().is_some());
-        let names: Vec<Name<'a>> = listed.map(name).collect();
-        match &*op.f {
-            "start-partition" => {
-                let links = op.value.get("cut").and_then(Value::items).unwrap_or_default();
-                let pair = |link: &'a Value| Some((name(link.items()?.first()?), name(link.items()?.get(1)?)));
-                // A failed stop op may have left earlier links cut.
-                self.cut.extend(links.iter().filter_map(pair));
-            }
-            "stop-partition" => self.cut.clear(),
-            "pause" => self.paused.extend(names),
-            // Without a list of nodes, the op resumes all paused nodes.
-            "resume" if op.value.is_nil() => self.paused.clear(),
-            "resume" => self.paused.retain(|node| !names.contains(node)),
-            "kill" | "power-loss" | "shrink" => self.stopped.extend(names),
-            "damage-disk" => self.stopped.extend(op.value.get("node").filter(|node| node.name().is_some()).map(name)),
-            "start" => self.restart(&names, op.time),
-            "grow" => {
-                self.restart(&names, op.time);
-                self.joining.extend(names);
-            }
-            "upgrade" | "downgrade" => {
-                let running: Vec<Name<'a>> = names.into_iter().filter(|node| !self.stopped.contains(node)).collect();
-                self.restart(&running, op.time);
-            }
-            "heal" => {
-                let stopped: Vec<Name<'a>> = self.stopped.iter().cloned().collect();
-                self.restart(&stopped, op.time);
-                self.paused.clear();
-                self.cut.clear();
-                self.stopped = match Healing::of(op, &self.nodes) {
-                    Healing::Over { still_faulty } => still_faulty,
-                    Healing::Open | Healing::Truncated => self.nodes.clone(),
-                };
-            }
-            "skew" | "reset-clock" | "slow-sync" | "reset-sync" => return,
-            _ => {}
+        let f = &*op.f;
+        let restarts = starts(f, &[Effect::RestartsNode]) || stops(f, &[Effect::RestartsNode]);
+        let is_repair = f == HEAL || restarts || stops(f, &Effect::DISCONNECTING);
+        if f == HEAL {
+            self.heal(op, now);
+        } else if restarts {
+            let running: Vec<Name<'a>> = targets(op).into_iter().filter(|node| !self.stopped.contains(node)).collect();
+            self.restart(&running, now);
+        } else if is_repair {
+            self.stop_fault(op, now);
+        } else if starts(f, &Effect::DISCONNECTING) {
+            self.start_fault(op);
+        } else {
+            return;
         }
-        let is_repair =
-            matches!(&*op.f, "start" | "resume" | "grow" | "heal" | "stop-partition" | "upgrade" | "downgrade");
-        self.update(op.time, is_repair);
+        self.update(now, is_repair);
+    }
+
+    fn start_fault(&mut self, op: &'a Op) {
+        if starts(&op.f, &[Effect::CutsLinks]) {
+            let links = op.value.get("cut").and_then(Value::items).unwrap_or_default();
+            let pair = |link: &'a Value| match link.items()? {
+                [from, to] => Some((name(from), name(to))),
+                _ => None,
+            };
+            // A failed stop op may have left earlier links cut.
+            self.cut.extend(links.iter().filter_map(pair));
+        }
+        if starts(&op.f, &[Effect::PausesNode]) {
+            self.paused.extend(targets(op));
+        }
+        if starts(&op.f, &[Effect::StopsNode]) {
+            self.stopped.extend(targets(op));
+        }
+    }
+
+    fn stop_fault(&mut self, op: &'a Op, now: i64) {
+        let nodes = targets(op);
+        if stops(&op.f, &[Effect::CutsLinks]) {
+            self.cut.clear();
+        }
+        if stops(&op.f, &[Effect::PausesNode]) {
+            // Without a list of nodes, the op resumes all paused nodes.
+            self.paused.retain(|node| !op.value.is_nil() && !nodes.contains(node));
+        }
+        if stops(&op.f, &[Effect::StopsNode]) {
+            self.restart(&nodes, now);
+        }
+        if stops(&op.f, &[Effect::RemovesNode]) {
+            self.joining.extend(nodes);
+        }
+    }
+
+    fn heal(&mut self, op: &'a Op, now: i64) {
+        let stopped: Vec<Name<'a>> = self.stopped.iter().cloned().collect();
+        self.restart(&stopped, now);
+        self.paused.clear();
+        self.cut.clear();
+        self.stopped = match Healing::of(op, &self.nodes) {
+            Healing::Over { still_faulty } => still_faulty,
+            Healing::Open | Healing::Truncated => self.nodes.clone(),
+        };
     }
 
     fn restart(&mut self, nodes: &[Name<'a>], now: i64) {
@@ -128,6 +153,11 @@ impl<'a> Reachability<'a> {
                 self.since.entry(pair).or_insert(now);
             }
         }
+        let linked = |a: &Name<'a>, b: &Name<'a>| self.direct.contains(&(a.clone(), b.clone()));
+        let is_near =
+            |(a, b): &&Pair<'a>| linked(a, b) || self.nodes.iter().any(|via| linked(a, via) && linked(via, b));
+        let since = |pair: &Pair<'a>| (pair.clone(), self.near_since.get(pair).copied().unwrap_or(now));
+        self.near_since = self.since.keys().filter(is_near).map(since).collect();
     }
 
     fn is_down(&self, node: &Name<'a>) -> bool {
@@ -155,6 +185,12 @@ impl<'a> Reachability<'a> {
     /// The time from which `reader` must receive `owner`'s metadata. `None` if the two nodes are partitioned.
     pub(super) fn since(&self, owner: &Name<'a>, reader: &Name<'a>) -> Option<i64> {
         self.since.get(&(owner.clone(), reader.clone())).copied()
+    }
+
+    /// The time by which `reader` must have learned that `node` is alive. `None` if it cannot probe that node.
+    pub(super) fn refuted_by(&self, node: &Name<'a>, reader: &Name<'a>) -> Option<i64> {
+        let near = *self.near_since.get(&(node.clone(), reader.clone()))?;
+        Some(near.max(self.since(node, reader)?).saturating_add(self.bounds.longest()))
     }
 
     /// When the node's process last started.

@@ -1,5 +1,7 @@
 use super::*;
 use crate::history;
+use crate::invariants::Invariant;
+use crate::judge::{Check, Options, Starvation, Validity, judge};
 
 const BOUND: Bounds = Bounds { healthy: 5_000_000_000, degraded: None };
 
@@ -28,7 +30,7 @@ fn violations(text: &str) -> Vec<String> {
 
 fn violations_within(bounds: Bounds, text: &str) -> Vec<String> {
     let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
-    let Outcome { late, backwards } = check(&Facts::new(&ops, None).unwrap(), bounds);
+    let Outcome { late, backwards, .. } = check(&Facts::new(&ops, None).unwrap(), bounds);
     late.violations.into_iter().chain(backwards.violations).map(|v| v.message).collect()
 }
 
@@ -163,4 +165,96 @@ fn a_bridge_soon_after_a_repair_is_still_checked() {
     let bridged = repaired + &cut("[\"n1\" \"n2\"] [\"n2\" \"n1\"]", 12.0) + &publish(7, 12.5);
     assert_eq!(violations_within(bounds, &(bridged.clone() + &view("n2", 3, 20.4))), Vec::<String>::new());
     assert_eq!(violations_within(bounds, &(bridged + &view("n2", 3, 20.6))).len(), 1);
+}
+
+fn nemesis(f: &str, value: &str, at_s: f64) -> String {
+    line(":nemesis", "info", f, value, at_s)
+}
+
+#[test]
+fn a_failed_damage_disk_stops_the_node_that_it_names_from_its_first_record() {
+    let planned = publish(7, 1.0) + &nemesis("damage-disk", r#"{:node [:leader "n3"]}"#, 2.0);
+    for (hit, expected) in [(r#"{:node "n1"}"#, 0), (r#"["n1"]"#, 0), (r#"{:node "n3"}"#, 2)] {
+        for error in ["no-effect", "failed"] {
+            let completion = nemesis("damage-disk", &format!("{hit} :error [:{error} \"\"]"), 11.0);
+            let history = planned.clone() + &view("n2", 3, 10.0) + &completion + &view("n2", 3, 12.0);
+            assert_eq!(violations(&history).len(), expected, "{history}");
+        }
+    }
+}
+
+#[test]
+fn a_planned_ring_is_not_read_as_a_cut_link() {
+    let planned = cut(r#":ring ["n1" "n2" "n3" "n4" "n5"]"#, 0.5);
+    assert_eq!(violations(&(planned + &publish(7, 1.0) + &view("n2", 3, 10.0))).len(), 1);
+}
+
+/// The views of four nodes, in which `n2` shows `n1` with this health.
+fn health(health: &str, at_s: f64) -> String {
+    let view = |reader: &str| {
+        let health = if reader == "n2" { health } else { "alive" };
+        let entries = format!(r#"{{"health" {{:value "{health}"}} "applied" {{:version 7}}}}"#);
+        line("1", "invoke", "read-view", &format!("{{:node {reader:?}}}"), at_s)
+            + &line("1", "ok", "read-view", &format!("{{:node {reader:?} :view {{\"n1\" {entries}}}}}"), at_s)
+    };
+    ["n2", "n1", "n3", "n4"].map(view).concat()
+}
+
+fn with_deaths(text: &str, options: Options) -> Check {
+    let options =
+        Options { gossip_bound_ns: Some(BOUND.healthy), gossip_degraded_bound_ns: Some(6_000_000_000), ..options };
+    let ops = history::read_str(&(publish(7, 0.1) + &health("alive", 0.2) + text)).unwrap();
+    judge(&ops, &options).unwrap().check(Invariant::G2).unwrap().clone()
+}
+
+fn strict() -> Options {
+    Options { forbid_false_deaths: true, ..Options::default() }
+}
+
+/// Cuts these links in both directions.
+fn cut_both_ways(links: &[(u8, u8)]) -> String {
+    cut(&links.iter().map(|(a, b)| format!(r#"["n{a}" "n{b}"] ["n{b}" "n{a}"] "#)).collect::<String>(), 1.0)
+}
+
+#[test]
+fn each_false_dead_verdict_counts_once() {
+    let history =
+        [("dead", 20.0), ("dead", 21.0), ("suspect", 22.0), ("dead", 23.0)].map(|(h, at)| health(h, at)).concat();
+    let check = with_deaths(&history, strict());
+    assert_eq!((check.validity, check.violations.len()), (Validity::False, 2));
+    assert!(check.violations[0].message.starts_with("node n2 declares n1 dead"), "{check:?}");
+    assert!(check.note.unwrap().contains("failure detector: 2 in "));
+    assert_eq!(with_deaths(&history, Options::default()).validity, Validity::True, "earlier rules keep their verdict");
+}
+
+#[test]
+fn a_dead_verdict_is_false_only_if_the_reader_could_probe_the_node_for_long_enough() {
+    let mute = cut(r#"["n1" "n2"] ["n1" "n3"] ["n1" "n4"]"#, 1.0);
+    let healed = mute.clone() + &nemesis("stop-partition", "nil", 40.0);
+    for (faults, at_s, expected) in [
+        (mute, 60.0, Validity::True),
+        (cut(r#"["n1" "n2"] ["n3" "n2"] ["n4" "n2"]"#, 1.0), 60.0, Validity::True),
+        (nemesis("pause", r#"["n1"]"#, 1.0), 60.0, Validity::True),
+        (healed.clone(), 50.0, Validity::True),
+        (healed, 52.0, Validity::False),
+        (cut_both_ways(&[(1, 2)]), 60.0, Validity::False),
+        (cut_both_ways(&[(1, 2), (1, 4), (3, 2)]), 60.0, Validity::True),
+    ] {
+        assert_eq!(with_deaths(&(faults.clone() + &health("dead", at_s)), strict()).validity, expected, "{faults}");
+    }
+}
+
+#[test]
+fn a_node_that_never_responds_again_may_be_declared_dead() {
+    let only_n2: String = health("dead", 20.0).split_inclusive('\n').take(2).collect();
+    assert_eq!(with_deaths(&only_n2, strict()).validity, Validity::True);
+}
+
+#[test]
+fn starvation_before_a_false_dead_verdict_makes_it_unknown() {
+    for (starved_s, expected) in [(70, Validity::Unknown), (10, Validity::False)] {
+        let starvation = Starvation(vec![starved_s * 1_000_000_000..=(starved_s + 1) * 1_000_000_000]);
+        let check = with_deaths(&health("dead", 100.0), Options { starvation, ..strict() });
+        assert_eq!((check.validity, check.required), (expected, expected == Validity::Unknown));
+    }
 }

@@ -1,0 +1,34 @@
+//! Merges the parts of invariant G2 into one check.
+
+use super::{Check, Options, Validity, finish};
+use crate::facts::Facts;
+use crate::findings::Tally;
+use crate::invariants::{Invariant, g2};
+
+pub(super) fn check(facts: &Facts<'_>, bounds: g2::Bounds, options: &Options) -> Check {
+    let g2::Outcome { late, backwards, false_deaths } = g2::check(facts, bounds);
+    let late = Tally { count: late.count + backwards.count, ..late };
+    let late = finish(Invariant::G2, late, options.required.contains(&Invariant::G2), None);
+    let window = bounds.healthy + bounds.degraded.unwrap_or(bounds.healthy);
+    let mut check = options.starvation.excuse(late, window);
+    check.violations.extend(backwards.violations);
+    if options.forbid_false_deaths && false_deaths.count > 0 {
+        let summary = format!(
+            "false \"dead\" verdicts of the failure detector: {} in {} observations of reachable nodes",
+            false_deaths.violations.len(),
+            false_deaths.count
+        );
+        let deaths = finish(Invariant::G2, false_deaths, true, None);
+        let deaths = options.starvation.excuse(deaths, window + g2::LONGEST_SUSPICION_NS);
+        check.validity = Validity::merge([check.validity, deaths.validity]);
+        check.required |= deaths.validity == Validity::Unknown;
+        check.violations.extend(deaths.violations);
+        let notes: Vec<String> = [check.note.take(), deaths.note, Some(summary)].into_iter().flatten().collect();
+        check.note = Some(notes.join("; "));
+    }
+    if !check.violations.is_empty() {
+        check.validity = Validity::False;
+        check.violations.sort_by_key(|violation| violation.time);
+    }
+    check
+}
