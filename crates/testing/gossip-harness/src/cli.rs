@@ -5,6 +5,7 @@ mod disk;
 mod jepsen;
 mod many;
 pub mod options;
+mod repeat;
 mod signals;
 mod stored;
 
@@ -54,7 +55,13 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run one workload under one nemesis and check the history
-    Test(RunArgs),
+    Test {
+        #[command(flatten)]
+        run: RunArgs,
+        /// Run the same seed this many times, and report how many runs failed
+        #[arg(long, value_name = "N", conflicts_with = "test_count", value_parser = clap::value_parser!(u32).range(1..))]
+        repeat: Option<u32>,
+    },
     /// Run the whole matrix of workloads and nemeses, or a part of it
     TestAll(AllArgs),
     /// Check a stored run again and rewrite its reports
@@ -137,7 +144,7 @@ pub fn run_to_end(cli: Cli) -> u8 {
 
 async fn run(cli: Cli) -> u8 {
     let done = match cli.command {
-        Command::Test(args) => test(&args).await,
+        Command::Test { run, repeat } => test(&run, repeat).await,
         Command::TestAll(args) => many::all(&args).await,
         Command::Analyze { folder } => stored::analyze(&folder),
         Command::Shrink(args) => stored::shrink(&args).await,
@@ -173,12 +180,15 @@ fn refuse(line: &str) -> u8 {
     BAD_ARGUMENTS
 }
 
-async fn test(args: &RunArgs) -> anyhow::Result<u8> {
+async fn test(args: &RunArgs, repeat: Option<u32>) -> anyhow::Result<u8> {
     let first = match args.spec().and_then(|spec| spec.probe().map(|()| spec)) {
         Ok(spec) => spec,
         Err(line) => return Ok(refuse(&line)),
     };
     let stop = stop_signal()?;
+    if let Some(times) = repeat {
+        return repeat::run(&first, times, stop).await;
+    }
     let mut seeds = Stream::new(first.seed, "further runs");
     let mut worst = Validity::True;
     for number in 0..args.test_count {

@@ -8,7 +8,7 @@
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
 //! statistics (`no-local-health`).
 
-use crate::schedule::Nemesis;
+use crate::schedule::{Action, LinkFault, Nemesis, PartitionShape, Schedule};
 use crate::workload::Kind;
 use crate::{job, scan};
 
@@ -27,10 +27,28 @@ pub struct Planted {
     pub always: bool,
     /// The minimum time limit. A shorter run does not reach the fault that exposes the bug.
     pub min_time_limit: u64,
+    /// Selects the fault that exposes the bug, if some schedules of the nemesis lack it.
+    needs: Option<fn(&Action) -> bool>,
 }
 
+impl Planted {
+    /// The seeds whose schedule has the fault that exposes the bug. A run that is too short for that fault has none.
+    pub fn useful_seeds<S: Copy>(
+        &self,
+        candidates: impl Iterator<Item = S>,
+        schedule: impl Fn(S) -> Schedule,
+    ) -> impl Iterator<Item = S> {
+        const MAX_CANDIDATES: usize = 1_000;
+        let needs = self.needs;
+        candidates.take(MAX_CANDIDATES).filter(move |&seed| needs.is_none_or(|needs| schedule(seed).has(needs)))
+    }
+}
+
+/// The reason for an unknown result if [`Planted::useful_seeds`] finds none.
+pub const NO_USEFUL_SEED: &str = "no seed plans the fault that exposes the bug; raise the time limit";
+
 const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'static [&'static str]) -> Planted {
-    Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0 }
+    Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0, needs: None }
 }
 
 /// A bug in the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
@@ -80,10 +98,16 @@ pub const ALL: &[Planted] = &[
     // never a bridge.
     Planted {
         min_time_limit: 45,
+        needs: Some(|action| matches!(action, Action::StartPartition(PartitionShape::Bridge(_), _))),
         ..row("gossip-own-facts-only", Kind::GossipConvergence, Nemesis::PartitionAsymmetric, &["G1", "G2"])
     },
     // An old gossip value must arrive over a slow link after a newer one.
-    row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"]),
+    Planted {
+        needs: Some(|action| {
+            matches!(action, Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }))
+        }),
+        ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"])
+    },
     // A node that finds durable writes missing refuses to start.
     always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),
     row("journal-no-folder-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"]),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use gossip_check::faults::{Effect, Fault, HEAL, starts};
 use gossip_check::history::Value;
 use tokio::time::{Instant, sleep_until};
 
@@ -12,7 +13,7 @@ use crate::gate::PauseBarrier;
 use crate::proxy::{LinkState, Rule};
 use crate::recorder::Recorder;
 use crate::schedule::{
-    Action, ClientFault, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes, Step, node_name,
+    Action, ClientFault, FaultTarget, LinkFault, PartitionShape, Schedule, Skew, SlowNodes, node_name,
 };
 use crate::verdict::Steps;
 use crate::workload::Duplicates;
@@ -54,6 +55,8 @@ pub struct Nemesis {
     /// The node that was leader at the last power loss.
     last_leader: Option<usize>,
     steps: Steps,
+    /// The schedule, with the leader resolved in each step that was carried out.
+    executed: Schedule,
     /// Whether the current step has recorded its start.
     has_begun: bool,
 }
@@ -75,10 +78,40 @@ fn edn(text: &str) -> Value {
     text.parse().expect("the harness generates valid EDN")
 }
 
+fn nodes_of(who: &[FaultTarget]) -> Vec<usize> {
+    who.iter().map(|who| who.node()).collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The targets whose process exists, paused or not. An overlapping fault may have stopped the others.
+fn running(who: &[FaultTarget], cluster: &mut Cluster) -> Result<Vec<usize>, StepFailure> {
+    let mut nodes = nodes_of(who);
+    nodes.retain(|&node| cluster.is_up(node));
+    if nodes.is_empty() {
+        return Err(StepFailure("no-effect", "its targets were down".into()));
+    }
+    Ok(nodes)
+}
+
+/// For each node, whether its process exists and whether it runs.
+fn process_states(cluster: &mut Cluster) -> Vec<(bool, bool)> {
+    (0..cluster.nodes.len()).map(|node| (cluster.is_up(node), cluster.is_running(node))).collect()
+}
+
+/// The `:value` of a resolved step that failed. It names the nodes that the step may have hit.
+fn possibly_hit(action: &Action, before: &[(bool, bool)], after: &[(bool, bool)]) -> Value {
+    use Action as A;
+    match action {
+        A::Kill(_) | A::PowerLoss(_) | A::Pause(_) | A::Start | A::StartFollowers | A::Resume | A::Grow => {
+            names(&(0..before.len()).filter(|&node| before[node] != after[node]).collect::<Vec<_>>())
+        }
+        _ => edn(&action.value()),
+    }
+}
+
 impl Nemesis {
-    /// A nemesis that pauses workers at `gate` and turns `duplicates` on and off.
-    pub fn new(recorder: Recorder, gate: PauseBarrier, duplicates: Duplicates) -> Self {
-        let steps = Steps::default();
+    /// A nemesis for this schedule. It pauses workers at `gate`, and turns `duplicates` on and off.
+    pub fn new(schedule: &Schedule, recorder: Recorder, gate: PauseBarrier, duplicates: Duplicates) -> Self {
+        let steps = Steps { planned: schedule.steps.len(), ..Steps::default() };
         Nemesis {
             recorder,
             gate,
@@ -88,22 +121,22 @@ impl Nemesis {
             stalled: None,
             last_leader: None,
             steps,
+            executed: schedule.clone(),
             has_begun: false,
         }
     }
 
     /// Executes the steps, each at its offset from `begun`, and stops at `deadline`. A fault that began late still
     /// lasts as long as planned.
-    pub async fn run(&mut self, schedule: &Schedule, cluster: &mut Cluster, begun: Instant, deadline: Instant) {
-        self.steps.planned = schedule.steps.len();
+    pub async fn run(&mut self, cluster: &mut Cluster, begun: Instant, deadline: Instant) {
         let mut delays: Vec<Duration> = Vec::new();
-        for (step, beginning) in schedule.steps.iter().zip(schedule.beginnings()) {
-            let planned = begun + Duration::from_millis(step.at_ms);
+        for (number, beginning) in self.executed.beginnings().into_iter().enumerate() {
+            let planned = begun + Duration::from_millis(self.executed.steps[number].at_ms);
             sleep_until(deadline.min(planned + beginning.map_or(Duration::ZERO, |index| delays[index]))).await;
             if Instant::now() >= deadline {
                 return;
             }
-            self.step(step, cluster).await;
+            self.step(number, cluster).await;
             self.steps.executed += 1;
             delays.push(planned.elapsed());
         }
@@ -114,20 +147,36 @@ impl Nemesis {
         self.steps
     }
 
-    async fn step(&mut self, step: &Step, cluster: &mut Cluster) {
-        let f = step.action.f();
+    /// The schedule with the nodes that were really hit in place of the leader.
+    pub fn executed(&self) -> &Schedule {
+        &self.executed
+    }
+
+    async fn step(&mut self, number: usize, cluster: &mut Cluster) {
+        let mut action = self.executed.steps[number].action.clone();
+        let f = action.f();
         self.has_begun = false;
-        match self.act(&step.action, cluster).await {
-            Ok(value) => self.recorder.nemesis(f, value, None),
-            Err(StepFailure(reason, detail)) => {
-                // The checker expects a record of the step's start, followed by the error that cancels it.
-                let planned = edn(&step.action.value());
-                if !self.has_begun {
-                    self.recorder.nemesis(f, planned.clone(), None);
-                }
-                self.miss(f, planned, reason, &detail);
-            }
+        // An upgrade waits too: without the last node on the old build, the cluster level would rise and prevent the rollback.
+        if starts(f, &[Effect::RemovesNode, Effect::RestartsNode])
+            && let Err(failure) = self.await_all_members(cluster).await
+        {
+            return self.fail(f, names(&[]), failure);
         }
+        action.resolve(cluster.leader()).await;
+        self.executed.steps[number].action = action.clone();
+        let before = process_states(cluster);
+        match self.act(&action, cluster).await {
+            Ok(value) => self.recorder.nemesis(f, value, None),
+            Err(failure) => self.fail(f, possibly_hit(&action, &before, &process_states(cluster)), failure),
+        }
+    }
+
+    /// The checker expects a record of the step's start, followed by the error.
+    fn fail(&mut self, f: &str, value: Value, StepFailure(reason, detail): StepFailure) {
+        if !self.has_begun {
+            self.recorder.nemesis(f, value.clone(), None);
+        }
+        self.miss(f, value, reason, &detail);
     }
 
     fn miss(&mut self, f: &str, value: Value, reason: &str, detail: &str) {
@@ -156,49 +205,22 @@ impl Nemesis {
         let timeout = self.timeout(cluster);
         let grown = cluster.grow(timeout).await.map_err(skipped)?;
         if !grown.is_empty() {
-            self.recorder.nemesis("grow", names(&grown), None);
+            self.recorder.nemesis(Fault::Shrink.stop(), names(&grown), None);
         }
         cluster.await_voters(timeout).await.map_err(skipped)
     }
 
-    /// The targets whose process exists, paused or not. An overlapping fault may have stopped the others.
-    async fn resolve_running(&self, who: &[FaultTarget], cluster: &mut Cluster) -> Result<Vec<usize>, StepFailure> {
-        let mut nodes = self.resolve_all(who, cluster).await;
-        nodes.retain(|&node| cluster.is_up(node));
-        if nodes.is_empty() {
-            return Err(StepFailure("no-effect", "its targets were down".into()));
-        }
-        Ok(nodes)
-    }
-
-    async fn resolve(&self, who: FaultTarget, cluster: &Cluster) -> usize {
-        match who {
-            FaultTarget::Node(node) => node,
-            FaultTarget::Leader(otherwise) => cluster.leader().await.unwrap_or(otherwise),
-        }
-    }
-
-    async fn resolve_all(&self, who: &[FaultTarget], cluster: &Cluster) -> Vec<usize> {
-        let mut nodes = Vec::new();
-        for &who in who {
-            nodes.push(self.resolve(who, cluster).await);
-        }
-        nodes.sort_unstable();
-        nodes.dedup();
-        nodes
-    }
-
     async fn act(&mut self, action: &Action, cluster: &mut Cluster) -> Result<Value, StepFailure> {
         match action {
-            Action::StartPartition(cut, how) => Ok(self.start_partition(cut, *how, cluster).await),
+            Action::StartPartition(cut, how) => Ok(self.start_partition(cut, *how, cluster)),
             Action::StopPartition => {
                 cluster.wiring.repair();
                 let partition = self.partition.take();
-                self.check_effect("start-partition", partition, cluster);
+                self.check_effect(Fault::Partition.start(), partition, cluster);
                 Ok(Value::Nil)
             }
             Action::Kill(who) => {
-                let nodes = self.resolve_running(who, cluster).await?;
+                let nodes = running(who, cluster)?;
                 for &node in &nodes {
                     cluster.kill(node).await?;
                 }
@@ -208,7 +230,7 @@ impl Nemesis {
             Action::StartFollowers => Ok(names(&cluster.start_all(self.last_leader)?)),
             Action::PowerLoss(who) => {
                 self.last_leader = cluster.leader().await;
-                let nodes = self.resolve_running(who, cluster).await?;
+                let nodes = running(who, cluster)?;
                 self.begin(action, &nodes);
                 cluster.lose_power(&nodes).await?;
                 Ok(names(&nodes))
@@ -221,7 +243,7 @@ impl Nemesis {
                         let leader = cluster.leader().await;
                         all.filter(|node| Some(*node) != leader).collect()
                     }
-                    SlowNodes::One(who) => vec![self.resolve(*who, cluster).await],
+                    SlowNodes::One(who) => vec![who.node()],
                 };
                 cluster.delay_syncs(nodes.iter().copied(), *millis)?;
                 Ok(Value::map([("nodes", names(&nodes))]).with("ms", i64::try_from(*millis).unwrap_or(i64::MAX)))
@@ -231,7 +253,7 @@ impl Nemesis {
                 Ok(Value::Nil)
             }
             Action::Pause(who) => {
-                let nodes = self.resolve_running(who, cluster).await?;
+                let nodes = running(who, cluster)?;
                 for &node in &nodes {
                     if !cluster.pause(node).await? {
                         return Err(StepFailure(
@@ -259,8 +281,7 @@ impl Nemesis {
                 Ok(Value::Nil)
             }
             Action::Shrink(who) => {
-                self.await_all_members(cluster).await?;
-                let node = self.resolve(*who, cluster).await;
+                let node = who.node();
                 let timeout = self.timeout(cluster);
                 self.begin(action, &[node]);
                 cluster.shrink(node, timeout).await?;
@@ -268,12 +289,7 @@ impl Nemesis {
             }
             Action::Upgrade(who) | Action::Downgrade(who) => {
                 let newer = matches!(action, Action::Upgrade(_));
-                if newer {
-                    // If the last node on the old build were missing, the cluster level (format version) would rise
-                    // and prevent the rollback.
-                    self.await_all_members(cluster).await?;
-                }
-                let nodes = self.resolve_all(who, cluster).await;
+                let nodes = nodes_of(who);
                 self.begin(action, &nodes);
                 for &node in &nodes {
                     cluster.change_build(node, newer).await?;
@@ -284,9 +300,8 @@ impl Nemesis {
                 Ok(names(&nodes))
             }
             Action::DamageDisk(who, damage) => {
-                self.await_all_members(cluster).await?;
-                let node = self.resolve(*who, cluster).await;
-                self.recorder.nemesis("shrink", names(&[node]), None);
+                let node = who.node();
+                self.recorder.nemesis(Fault::Shrink.start(), names(&[node]), None);
                 let (what, refused) = cluster.damage_disk(node, *damage).await?;
                 let timeout = self.timeout(cluster);
                 cluster.shrink(node, timeout).await?;
@@ -299,12 +314,12 @@ impl Nemesis {
                 let timeout = self.timeout(cluster);
                 Ok(names(&cluster.grow(timeout).await?))
             }
-            Action::StartClientFault(who, fault) => Ok(self.start_client_fault(*who, *fault, cluster).await),
+            Action::StartClientFault(who, fault) => Ok(self.start_client_fault(who.node(), *fault, cluster)),
             Action::StopClientFault => {
                 self.duplicates.set(false);
                 cluster.wiring.repair_clients();
                 let fault = self.client_fault.take();
-                self.check_effect("start-client-fault", fault, cluster);
+                self.check_effect(Fault::Client.start(), fault, cluster);
                 Ok(Value::Nil)
             }
         }
@@ -341,55 +356,22 @@ impl Nemesis {
         if let Some(value) = self.stalled.take()
             && stood.is_empty()
         {
-            self.miss("pause", value, "no-effect", "no worker made a request during the pause");
+            self.miss(Fault::Pause.start(), value, "no-effect", "no worker made a request during the pause");
         }
     }
 
-    async fn start_partition(&mut self, cut: &PartitionShape, how: LinkFault, cluster: &mut Cluster) -> Value {
-        let all = cluster.nodes.len();
-        let (shape, cuts): (String, Box<dyn Fn(usize, usize) -> bool>) = match cut {
-            PartitionShape::Halves(side) => {
-                let side = side.clone();
-                (":halves".into(), Box::new(move |from, to| side.contains(&from) != side.contains(&to)))
-            }
-            PartitionShape::Ring(order) => {
-                let next: Vec<(usize, usize)> =
-                    order.iter().copied().zip(order.iter().copied().cycle().skip(1)).collect();
-                let cut = move |from, to| !next.contains(&(from, to)) && !next.contains(&(to, from));
-                (format!("[:ring {}]", names(order)), Box::new(cut))
-            }
-            PartitionShape::Isolate(who) => {
-                let node = self.resolve(*who, cluster).await;
-                (format!("[:isolate {:?}]", node_name(node)), Box::new(move |from, to| from == node || to == node))
-            }
-            PartitionShape::Deaf(who) => {
-                let node = self.resolve(*who, cluster).await;
-                (format!("[:deaf {:?}]", node_name(node)), Box::new(move |_, to| to == node))
-            }
-            PartitionShape::Mute(who) => {
-                let node = self.resolve(*who, cluster).await;
-                (format!("[:mute {:?}]", node_name(node)), Box::new(move |from, _| from == node))
-            }
-            PartitionShape::Bridge(who) => {
-                let node = self.resolve(*who, cluster).await;
-                // The other nodes alternate between the two sides.
-                let side = move |n: usize| (n + usize::from(n > node)) % 2;
-                let cut = move |from, to| from != node && to != node && side(from) != side(to);
-                (format!("[:bridge {:?}]", node_name(node)), Box::new(cut))
-            }
-        };
-        let pairs = (0..all).flat_map(|from| (0..all).map(move |to| (from, to)));
-        let links: BTreeSet<(usize, usize)> = pairs.filter(|&(from, to)| from != to && cuts(from, to)).collect();
+    fn start_partition(&mut self, cut: &PartitionShape, how: LinkFault, cluster: &mut Cluster) -> Value {
+        let shape = if matches!(cut, PartitionShape::Halves(_)) { ":halves".into() } else { cut.edn() };
+        let links = cut.links(cluster.nodes.len());
         let words = links.iter().map(|&(from, to)| format!("[{:?} {:?}]", node_name(from), node_name(to)));
         let words = words.collect::<Vec<_>>().join(" ");
         let value = edn(&format!("{{:shape {shape} :how {} :cut [{words}]}}", how.edn()));
-        self.partition = Some(self.on_links(value.clone(), EffectCounter::Peers(links), cluster));
-        cluster.wiring.set_peers(how.into(), &cuts);
+        self.partition = Some(self.on_links(value.clone(), EffectCounter::Peers(links.clone()), cluster));
+        cluster.wiring.set_peers(how.into(), |from, to| links.contains(&(from, to)));
         value
     }
 
-    async fn start_client_fault(&mut self, who: FaultTarget, fault: ClientFault, cluster: &mut Cluster) -> Value {
-        let node = self.resolve(who, cluster).await;
+    fn start_client_fault(&mut self, node: usize, fault: ClientFault, cluster: &mut Cluster) -> Value {
         let (forward, backward) = match fault {
             ClientFault::LoseAnswers => (LinkState::Pass, LinkState::Drop),
             ClientFault::DelayAnswers { millis } => (LinkState::Pass, LinkState::Delay(Duration::from_millis(millis))),
@@ -412,7 +394,7 @@ impl Nemesis {
     async fn skew(&self, skews: &[(FaultTarget, Skew)], cluster: &mut Cluster) -> Result<Value, StepFailure> {
         let mut skewed = Vec::new();
         for &(who, skew) in skews {
-            let node = self.resolve(who, cluster).await;
+            let node = who.node();
             if cluster.is_running(node) {
                 let before = cluster.log_length(node);
                 cluster.skew(node, skew)?;
@@ -463,10 +445,10 @@ impl Nemesis {
         cluster.await_voters(limit).await?;
         if cluster.has_older_build() {
             for node in 0..cluster.nodes.len() {
-                self.recorder.nemesis("upgrade", names(&[node]), None);
+                self.recorder.nemesis(Fault::Upgrade.start(), names(&[node]), None);
                 cluster.change_build(node, true).await.with_context(|| format!("upgrading {}", node_name(node)))?;
                 cluster.serving(limit).await.with_context(|| format!("upgrading {}", node_name(node)))?;
-                self.recorder.nemesis("upgrade", names(&[node]), None);
+                self.recorder.nemesis(Fault::Upgrade.start(), names(&[node]), None);
             }
         }
         Ok(())
@@ -475,7 +457,7 @@ impl Nemesis {
     /// Records the end of the load and of all faults. From here on, liveness is required, unless `unended` explains why a fault
     /// remains.
     pub fn healed(&self, unended: Option<&str>) {
-        self.recorder.nemesis("heal", Value::Nil, unended.map(|why| ("heal-failed", why)));
+        self.recorder.nemesis(HEAL, Value::Nil, unended.map(|why| ("heal-failed", why)));
     }
 }
 
@@ -484,3 +466,6 @@ const TRUE_CLOCK: Skew = Skew { wall_ms: 0, rate_ppm: 1_000_000 };
 fn reset_clocks(cluster: &Cluster) -> Result<()> {
     (0..cluster.nodes.len()).try_for_each(|node| cluster.skew(node, TRUE_CLOCK))
 }
+
+#[cfg(test)]
+mod tests;

@@ -142,7 +142,8 @@ impl Run {
             stage.diagnostics.harness.push(format!("interrupted before the time limit of {} s", spec.time_limit));
         }
         stage.cluster.stop().await;
-        let Stage { mut cluster, recorder, mut diagnostics, steps, mut missed_deadlines, events, .. } = stage;
+        let Stage { mut cluster, recorder, mut diagnostics, steps, executed, mut missed_deadlines, events, .. } = stage;
+        store.put("executed.edn", Ok(executed.to_edn()));
         diagnostics.notes.push(format!("tuning: {}", Tuning::draw(spec.seed)));
         let starved = monitor.finish();
         let starvation = starvation::in_history(&starved, starvation::unix_ms(wall));

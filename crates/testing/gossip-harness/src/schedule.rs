@@ -10,6 +10,7 @@ mod nemeses;
 mod overlap;
 mod parse;
 mod planner;
+mod targets;
 
 use gossip_check::faults::Fault;
 use sha2::{Digest, Sha256};

@@ -10,6 +10,7 @@ fn verify(arguments: &[&str], store: &Path) -> Output {
         .args(arguments)
         .env("GOSSIP_STORE", store)
         .env_remove("GOSSIP_WORKER")
+        .env_remove("GOSSIP_VERIFY_WORKER")
         .output()
         .expect("gossip-verify runs")
 }
@@ -40,6 +41,8 @@ fn bad_arguments_exit_with_254_and_create_no_files() {
         (&["analyze", "/nonexistent"], "/nonexistent"),
         (&["serve", "--store", "/nonexistent"], "/nonexistent"),
         (&["test", "--faults", "99"], "--faults 99"),
+        (&["test", "--repeat", "0"], "--repeat"),
+        (&["test", "--repeat", "2", "--test-count", "2"], "--test-count"),
         (&["mutants", "--tries", "0"], "--tries"),
     ] {
         let output = verify(arguments, store.path());
@@ -232,4 +235,30 @@ fn the_contract_is_written_to_a_file() {
     let file = folder.path().join("contract.bin");
     assert_eq!((write(&file), write(folder.path())), (Some(0), Some(254)));
     assert_eq!(std::fs::read(file).expect("the contract"), gossip_proto::FILE_DESCRIPTOR_SET);
+}
+
+#[test]
+fn repeat_runs_one_seed_and_counts_its_failures() {
+    let store = tempfile::tempdir().expect("a folder");
+    let worker = &stub_node(store.path(), "exit 101");
+    let output = verify(&["test", "--worker", worker, "--test-seed", "7", "--repeat", "3"], store.path());
+    assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(printed.matches("--test-seed 7 ").count(), 3, "{printed}");
+    assert!(printed.ends_with("Seed 7: 3 of 3 runs failed, 0 unknown\n"), "{printed}");
+}
+
+#[test]
+fn gossip_worker_selects_the_binary_unless_it_is_a_worker_id() {
+    for (variables, expected) in [
+        (&[("GOSSIP_WORKER", "/nonexistent/old")][..], "--worker /nonexistent/old"),
+        (&[("GOSSIP_WORKER", "false")], "--worker false"),
+        (&[("GOSSIP_WORKER", "/nonexistent/old"), ("GOSSIP_VERIFY_WORKER", "/nonexistent/new")], "/nonexistent/new"),
+        (&[("GOSSIP_WORKER", "host-17")], "ignoring GOSSIP_WORKER=host-17"),
+    ] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-verify"));
+        command.args(["test", "--mutant", "no-such-bug"]).env_remove("GOSSIP_VERIFY_WORKER");
+        let output = command.envs(variables.iter().copied()).output().expect("gossip-verify runs");
+        assert!(stderr(&output).contains(expected) && !stderr(&output).contains("--worker host-17"), "{output:?}");
+    }
 }

@@ -9,8 +9,9 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use gossip_check::report::stdout;
-use gossip_harness::mutants::Planted;
+use gossip_harness::mutants::{NO_USEFUL_SEED, Planted};
 use gossip_harness::result::Status;
+use gossip_harness::schedule::{Planner, Shape};
 use serde::{Deserialize, Serialize};
 
 use crate::jepsen::{self, Outcome, Runner};
@@ -22,8 +23,7 @@ use crate::settings::{self, BadInput};
 /// The name of a run without a bug.
 pub(crate) const CONTROL: &str = "control";
 
-const HEADER: &str =
-    "| mutant | workload | nemesis | caught by | seed | seconds |\n| --- | --- | --- | --- | --- | --- |\n";
+const HEADER: &str = "| mutant | workload | nemesis | caught by | seed | seconds | checkers that caught it alone |\n| --- | --- | --- | --- | --- | --- | --- |\n";
 
 /// The result file of a search for planted bugs. `gossip-verify mutants` writes the same format.
 #[derive(Debug, Deserialize, Serialize)]
@@ -49,6 +49,9 @@ pub(crate) struct Search {
     pub(crate) verdict: Status,
     /// The guarantees that a run violated.
     pub(crate) violated: Vec<String>,
+    /// The checkers whose own verdict on that run was FAIL.
+    #[serde(default)]
+    pub(crate) failed_checkers: Vec<String>,
     /// Why the verdict is UNKNOWN.
     pub(crate) reason: String,
     /// The seed of the last run.
@@ -64,6 +67,7 @@ impl Search {
         self.reason = outcome.notes.join("; ");
         if let Some(result) = outcome.result.filter(|result| !result.violated.is_empty()) {
             self.violated = result.violated;
+            self.failed_checkers = result.failed_checkers;
         }
         outcome.status
     }
@@ -85,8 +89,10 @@ impl Search {
     fn table_row(&self) -> String {
         let Search { name, workload, nemesis, seconds, .. } = self;
         let seed = self.seed.map_or("-".into(), |seed| seed.to_string());
-        let caught_by = self.describe().replace('\n', " ").replace('|', "/");
-        format!("| {name} | {workload} | {nemesis} | {caught_by} | {seed} | {seconds:.0} |\n")
+        let is_caught = self.verdict == Status::Pass && name != CONTROL && !self.failed_checkers.is_empty();
+        let checkers = if is_caught { self.failed_checkers.join(", ") } else { "-".into() };
+        let [caught_by, checkers] = [self.describe(), checkers].map(|cell| cell.replace('\n', " ").replace('|', "/"));
+        format!("| {name} | {workload} | {nemesis} | {caught_by} | {seed} | {seconds:.0} | {checkers} |\n")
     }
 }
 
@@ -139,7 +145,11 @@ impl Searcher {
         let mut searches = Searches { planned: self.bugs.len(), mutants: Vec::new() };
         let mut controls = HashMap::new();
         for bug in self.bugs.iter().take_while(|_| !process::is_interrupted()) {
-            let pair = (bug.workload.name(), bug.nemesis);
+            if self.seeds(bug.name, bug).is_empty() {
+                self.record(&mut searches, Search { reason: NO_USEFUL_SEED.into(), ..undecided(bug.name, bug) })?;
+                continue;
+            }
+            let pair = (bug.workload.name(), bug.nemesis, self.run_of(bug).seconds);
             let control = match controls.get(&pair) {
                 Some(&status) => status,
                 None => self.record(&mut searches, self.control(bug))?,
@@ -193,20 +203,39 @@ impl Searcher {
         if decided && !process::is_interrupted() { Search { verdict: Status::Fail, ..search } } else { search }
     }
 
+    fn run_of(&self, bug: &Planted) -> Run {
+        Run::new(bug.workload.name(), &bug.nemesis.name(), self.seconds.max(bug.min_time_limit))
+    }
+
+    /// The seeds to try. Each plans the fault that exposes the bug.
+    fn seeds(&self, name: &str, bug: &Planted) -> Vec<u32> {
+        let run = self.run_of(bug);
+        let seed_for =
+            |number: u32| plan::seed_for(&self.master_seed, [name, &run.workload, &run.nemesis, &number.to_string()]);
+        // The number of workers affects only pauses, and no bug selects among those.
+        let shape = Shape {
+            nodes: run.nodes,
+            workers: 1,
+            time_limit_ms: run.seconds * 1000,
+            lease_ms: bug.workload.lease_ms(),
+        };
+        let schedule = |seed: u32| Planner::default().build(bug.nemesis, seed.into(), shape);
+        bug.useful_seeds((1..).map(seed_for), schedule).take(self.tries as usize).collect()
+    }
+
     /// A lazy iterator that executes one run for each item consumed.
     fn tries<'a>(&'a self, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
-        let run = Run::new(bug.workload.name(), &bug.nemesis.name(), self.seconds);
-        (1..=self.tries).take_while(|_| !process::is_interrupted()).map(move |number| {
+        let run = self.run_of(bug);
+        self.seeds(name, bug).into_iter().take_while(|_| !process::is_interrupted()).map(move |seed| {
             let started = Instant::now();
-            let seed = plan::seed_for(&self.master_seed, [name, &run.workload, &run.nemesis, &number.to_string()]);
             let worker = format!("{}target/mutants/release/gossip-worker", jepsen::ROOT);
             let mut options = run.options(jepsen::ROOT);
-            options.extend(["--rate", "100", "--test-seed", &seed.to_string(), "--bin", &worker].map(str::to_owned));
+            options.extend(["--test-seed", &seed.to_string(), "--bin", &worker].map(str::to_owned));
             if name != CONTROL {
                 options.extend(["--mutant", name].map(str::to_owned));
             }
             let file_name = format!("{name}-{}-{}-{seed}", run.workload, run.nemesis);
-            let outcome = self.runner.run(&self.out, &file_name, self.seconds, &options).unwrap_or_else(|error| {
+            let outcome = self.runner.run(&self.out, &file_name, run.seconds, &options).unwrap_or_else(|error| {
                 Outcome { status: Status::Unknown, result: None, notes: vec![format!("{error:#}")] }
             });
             Try { seed, outcome, seconds: started.elapsed().as_secs_f64() }
@@ -228,6 +257,7 @@ fn undecided(name: &str, bug: &Planted) -> Search {
         nemesis: bug.nemesis.name().into(),
         verdict: Status::Unknown,
         violated: Vec::new(),
+        failed_checkers: Vec::new(),
         reason: "interrupted".into(),
         seed: None,
         seconds: 0.0,

@@ -35,11 +35,6 @@ impl Run {
         Run { workload: workload.into(), nemesis: nemesis.into(), nodes, seconds, tls: false }
     }
 
-    /// Whether the Jepsen tier supports this run's workload. Jobs run only in the local tier.
-    pub(crate) fn is_in_jepsen(&self) -> bool {
-        self.workload != Kind::JobWithFailures.name()
-    }
-
     /// Whether the nodes start on the last release.
     pub(crate) fn is_upgrade(&self) -> bool {
         self.nemesis == Nemesis::Upgrade.name()

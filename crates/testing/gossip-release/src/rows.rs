@@ -16,6 +16,8 @@ pub(crate) enum Verdict {
     Test(Status),
     /// The verdict of the search for a planted bug, which passes if the bug is caught.
     Mutant(Status),
+    /// No test caught a generated mutation, and none is known to have caught it before.
+    Survived,
     /// The step cannot run on this machine.
     Skipped,
 }
@@ -29,6 +31,7 @@ impl Verdict {
             Verdict::Mutant(Status::Pass) => "caught",
             Verdict::Mutant(Status::Unknown) => "unproven",
             Verdict::Mutant(Status::Fail) => "MISSED",
+            Verdict::Survived => "survived",
             Verdict::Skipped => "skipped",
         }
     }
@@ -36,14 +39,18 @@ impl Verdict {
     /// Parses a verdict. An unrecognized word means unknown.
     fn parse(word: &str) -> Verdict {
         let statuses = [Status::Pass, Status::Unknown, Status::Fail];
-        let mut all =
-            statuses.map(Verdict::Test).into_iter().chain(statuses.map(Verdict::Mutant)).chain([Verdict::Skipped]);
+        let mut all = statuses
+            .map(Verdict::Test)
+            .into_iter()
+            .chain(statuses.map(Verdict::Mutant))
+            .chain([Verdict::Survived, Verdict::Skipped]);
         all.find(|verdict| verdict.word() == word).unwrap_or(Verdict::Test(Status::Unknown))
     }
 
     pub(crate) fn status(self) -> Option<Status> {
         match self {
             Verdict::Test(status) | Verdict::Mutant(status) => Some(status),
+            Verdict::Survived => Some(Status::Pass),
             Verdict::Skipped => None,
         }
     }

@@ -302,10 +302,10 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
         let begun = Instant::now();
         let (search, seed) = search(bug, args, &stop).await;
         let seconds = begun.elapsed().as_secs_f64();
-        let (validity, cell, violated, reason) = match search {
-            Search::Caught(ids) => (Validity::True, ids.join(" "), ids, String::new()),
-            Search::Missed => (Validity::False, "**missed**".into(), Vec::new(), String::new()),
-            Search::Unknown(why) => (Validity::Unknown, format!("unknown: {why}"), Vec::new(), why),
+        let (validity, cell, (violated, checkers), reason) = match search {
+            Search::Caught(ids, checkers) => (Validity::True, ids.join(" "), (ids, checkers), String::new()),
+            Search::Missed => (Validity::False, "**missed**".into(), Default::default(), String::new()),
+            Search::Unknown(why) => (Validity::Unknown, format!("unknown: {why}"), Default::default(), why),
         };
         worst = worst.max(validity);
         let Planted { name, workload, nemesis, .. } = bug;
@@ -316,7 +316,7 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
         ));
         results.push(json!({
             "name": name, "workload": workload.name(), "nemesis": nemesis.name(), "verdict": Status::from(validity),
-            "violated": violated, "reason": reason, "seed": seed, "seconds": seconds,
+            "violated": violated, "failed_checkers": checkers, "reason": reason, "seed": seed, "seconds": seconds,
         }));
         warn_if_not_stored(write(&results));
     }
@@ -325,8 +325,8 @@ pub(super) async fn planted(args: &MutantArgs) -> anyhow::Result<u8> {
 
 /// The result of trying to catch a planted bug.
 enum Search {
-    /// The bug was caught. Contains the guarantees that it violated.
-    Caught(Vec<String>),
+    /// The bug was caught. Contains the guarantees that it violated, and the checkers that failed.
+    Caught(Vec<String>, Vec<String>),
     /// Every seed was run, and none exposed the bug.
     Missed,
     /// Some seed could not be run, or no run had a verdict.
@@ -340,30 +340,37 @@ fn spec(row: &Planted, args: &MutantArgs, seed: u64) -> Result<Spec, String> {
 
 /// Tries seeds until a run violates a guarantee that the bug is known to break.
 async fn search(row: &Planted, args: &MutantArgs, stop: &watch::Receiver<bool>) -> (Search, u64) {
-    let mut seeds = Stream::new(1, row.name);
+    let spec = match spec(row, args, 0) {
+        Ok(spec) => spec,
+        Err(line) => return (Search::Unknown(line), 0),
+    };
+    let with_seed = |seed| Spec { seed, ..spec.clone() };
+    let mut stream = Stream::new(1, row.name);
+    let candidates = std::iter::repeat_with(|| stream.below(1 << 31));
+    let seeds: Vec<u64> =
+        row.useful_seeds(candidates, |seed| with_seed(seed).schedule()).take(args.tries as usize).collect();
+    if seeds.is_empty() {
+        return (Search::Unknown(mutants::NO_USEFUL_SEED.into()), 0);
+    }
     let mut seed = 0;
     let mut harness_error = None;
     let mut unknown_runs = Vec::new();
-    for _ in (0..args.tries).take_while(|_| !*stop.borrow()) {
-        seed = seeds.below(1 << 31);
-        let outcome = match spec(row, args, seed) {
-            Ok(spec) => one(spec, stop.clone(), &Progress::quiet()).await.map_err(|error| format!("{error:#}")),
-            Err(line) => Err(line),
-        };
-        match outcome {
+    for &next in seeds.iter().take_while(|_| !*stop.borrow()) {
+        seed = next;
+        match one(with_seed(seed), stop.clone(), &Progress::quiet()).await {
             Ok(outcome) => {
                 if outcome.result.violated.iter().any(|id| row.violates.contains(&id.as_str())) {
-                    return (Search::Caught(outcome.result.violated), seed);
+                    return (Search::Caught(outcome.result.violated, outcome.result.failed_checkers), seed);
                 }
                 if outcome.validity == Validity::Unknown {
                     unknown_runs.push(reasons(&outcome).join("; "));
                 }
             }
             // A cluster that cannot start does not count as catching the bug, because the cause is unknown.
-            Err(problem) => harness_error = Some(problem),
+            Err(error) => harness_error = Some(format!("{error:#}")),
         }
     }
     let interrupted = stop.borrow().then(|| "interrupted".to_owned());
-    let undecided = if unknown_runs.len() == args.tries as usize { unknown_runs.pop() } else { None };
+    let undecided = if unknown_runs.len() == seeds.len() { unknown_runs.pop() } else { None };
     (interrupted.or(harness_error).or(undecided).map_or(Search::Missed, Search::Unknown), seed)
 }

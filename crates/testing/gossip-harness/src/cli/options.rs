@@ -1,9 +1,10 @@
 //! The options of a run, and their validation.
 
 use std::path::PathBuf;
-use std::sync::OnceLock;
+use std::sync::{LazyLock, OnceLock};
 
 use clap::Args;
+use gossip_check::report::stderr;
 
 pub use crate::names::{nemeses, nemesis, workload};
 use crate::rng::fresh_seed;
@@ -11,6 +12,19 @@ use crate::schedule::{Nemesis, Planner, Schedule, node_name};
 use crate::spec::{MAX_TIME_LIMIT_S, Replay};
 pub use crate::spec::{Spec, quoted};
 use crate::workload::Kind;
+
+/// `GOSSIP_WORKER`, the former name of `GOSSIP_VERIFY_WORKER`. For `gossipctl` it holds a worker id, so it counts here only if it
+/// is a path or the name of a program.
+static LEGACY_WORKER: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    let value = PathBuf::from(std::env::var_os("GOSSIP_WORKER").filter(|value| !value.is_empty())?);
+    let search_path = std::env::var_os("PATH").unwrap_or_default();
+    let is_program = std::env::split_paths(&search_path).any(|folder| folder.join(&value).is_file());
+    if is_program || value.is_file() || value.to_string_lossy().contains('/') {
+        return Some(value);
+    }
+    stderr::line(format_args!("gossip-verify: ignoring GOSSIP_WORKER={}, which names no program", value.display()));
+    None
+});
 
 /// The unvalidated options of `test`.
 #[derive(Args, Clone, Debug)]
@@ -74,7 +88,7 @@ pub struct CommonArgs {
     #[arg(long)]
     pub mutant: Option<String>,
     /// The node's binary [default: gossip-worker next to this program]
-    #[arg(long, env = "GOSSIP_WORKER")]
+    #[arg(long, env = "GOSSIP_VERIFY_WORKER")]
     pub worker: Option<PathBuf>,
     /// For --nemesis upgrade: the older build that the nodes start with
     #[arg(long)]
@@ -128,7 +142,7 @@ impl CommonArgs {
             },
             replay: self.replay()?,
             mutant: self.mutant.clone(),
-            worker: self.worker.clone(),
+            worker: self.worker.clone().or_else(|| LEGACY_WORKER.clone()),
             old_bin: self.old_bin.clone(),
             tls: self.tls,
             store: self.store.clone(),

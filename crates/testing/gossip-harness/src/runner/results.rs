@@ -201,7 +201,7 @@ impl Store {
         self.unwritten.extend(self.folder.keep_original_reports().err().map(|error| format!("{error:#}")));
     }
 
-    fn put(&mut self, name: &str, text: Result<String>) {
+    pub(super) fn put(&mut self, name: &str, text: Result<String>) {
         let written = text.and_then(|text| self.folder.write(name, &text));
         self.unwritten.extend(written.err().map(|error| format!("{error:#}")));
     }

@@ -21,7 +21,7 @@ use crate::progress::Progress;
 use crate::rate_limiter::RateLimiter;
 use crate::recorder::Recorder;
 use crate::scan::{self, Scanning};
-use crate::schedule::Action;
+use crate::schedule::{Action, Schedule};
 use crate::side_load::{self, SideLoad, restore};
 use crate::verdict::{GOSSIP_ROUND_NS, Steps};
 use crate::workload::{Duplicates, Kind, NodeAddress, Rotation, Watcher, register};
@@ -42,6 +42,8 @@ pub(super) struct Stage<'a> {
     /// Missed deadlines with their times. They count as service failures, unless the machine was starved of CPU.
     pub(super) missed_deadlines: Vec<(i64, String)>,
     pub(super) steps: Option<Steps>,
+    /// The schedule with the nodes that were really hit.
+    pub(super) executed: Schedule,
     pub(super) events: Events,
     /// The folder of the results.
     folder: PathBuf,
@@ -57,6 +59,7 @@ impl<'a> Stage<'a> {
             diagnostics,
             missed_deadlines: Vec::new(),
             steps: None,
+            executed: run.schedule.clone(),
             events: Events::default(),
             folder: folder.to_owned(),
         }
@@ -96,10 +99,11 @@ impl<'a> Stage<'a> {
         });
         let begun = Instant::now();
         let jobs = JobTask::start(spec, &self.cluster, &self.recorder, &self.folder)?;
-        let mut nemesis = Nemesis::new(self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
+        let mut nemesis =
+            Nemesis::new(&self.run.schedule, self.recorder.clone(), shared.gate.clone(), shared.duplicates.clone());
         let limit = Duration::from_secs(spec.time_limit);
         let faults = async {
-            nemesis.run(&self.run.schedule, &mut self.cluster, begun, begun + limit + spec.max_extension()).await;
+            nemesis.run(&mut self.cluster, begun, begun + limit + spec.max_extension()).await;
             tokio::time::sleep_until(begun + limit).await;
         };
         tokio::select! {
@@ -108,6 +112,7 @@ impl<'a> Stage<'a> {
             () = progress.follow(begun, limit, || self.recorder.counts()) => {}
         }
         self.steps = Some(nemesis.steps());
+        self.executed = nemesis.executed().clone();
         let seconds = begun.elapsed().as_secs_f64();
         progress.print(&format!("healing the faults; every node must serve again within {} s", LIVENESS.as_secs()));
         // The load continues, so that clients observe the recovery.

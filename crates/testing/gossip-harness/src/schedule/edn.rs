@@ -111,7 +111,8 @@ impl SlowNodes {
 }
 
 impl PartitionShape {
-    fn edn(&self) -> String {
+    /// The EDN form used in the schedule.
+    pub fn edn(&self) -> String {
         match self {
             PartitionShape::Halves(nodes) => format!("[:halves {}]", names(nodes)),
             PartitionShape::Ring(nodes) => format!("[:ring {}]", names(nodes)),

@@ -1,10 +1,15 @@
 //! The tier `cargo-mutants`: evaluates the tests on a seeded random sample of generated mutations.
+//!
+//! Most samples contain a mutation that no test catches. So a survivor is reported, but fails the tier only if it was caught before.
+
+mod history;
 
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use gossip_harness::result::Status;
 
+use self::history::History;
 use super::record::{Record, missing_runs};
 use crate::rows::{Row, Verdict};
 use crate::settings::{self, Tier};
@@ -15,14 +20,22 @@ const OPTIONS: [&str; 4] = ["mutants", "--workspace", "--config", "tools/cargo-m
 const LOG: &str = "cargo-mutants.log";
 /// cargo-mutants 27.1 ignores `--re` and `exclude_re` for these mutations. It would run them all, and none could be excluded.
 const UNFILTERABLE: &str = ": delete field ";
-const UNVIABLE: &str = "unviable.txt";
 
-/// The tool's lists of mutations by outcome, with the verdict and note of each.
-const OUTCOMES: [(&str, Status, &str); 4] = [
-    ("caught.txt", Status::Pass, "a test failed"),
-    ("timeout.txt", Status::Pass, "a test timed out"),
-    (UNVIABLE, Status::Pass, "it does not compile"),
-    ("missed.txt", Status::Fail, "add a test, or exclude it with a reason in tools/cargo-mutants.toml"),
+/// The result of testing one mutation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Caught,
+    Timeout,
+    Unviable,
+    Missed,
+}
+
+/// The tool's lists of mutations by outcome.
+const OUTCOMES: [(&str, Outcome); 4] = [
+    ("caught.txt", Outcome::Caught),
+    ("timeout.txt", Outcome::Timeout),
+    ("unviable.txt", Outcome::Unviable),
+    ("missed.txt", Outcome::Missed),
 ];
 
 pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
@@ -37,6 +50,7 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     sample.sort_by_cached_key(|name| plan::seed_for(seed, [PROGRAM, name]));
     sample.truncate(settings::number("NIGHTLY_MUTATIONS", 60)?.try_into()?);
     ensure!(!sample.is_empty(), "cargo-mutants lists no mutations");
+    let mut history = History::read(list.lines())?;
 
     let out = record.new_path(PROGRAM)?;
     let results = out.join("mutants.out");
@@ -51,21 +65,49 @@ pub(super) fn run(record: &mut Record<'_>) -> Result<()> {
     }
     let exit = process::run_logged(command, &record.new_path(LOG)?)?;
     let mut rows = Vec::new();
-    let mut any_compiled = false;
-    for (file, status, note) in OUTCOMES {
+    let mut outcomes = Vec::new();
+    for (file, outcome) in OUTCOMES {
         let path = results.join(file);
         let names = fs::read_to_string(&path).with_context(|| format!("{exit}, no {}; see {LOG}", path.display()))?;
-        any_compiled |= file != UNVIABLE && !names.is_empty();
-        rows.extend(names.lines().map(|name| Row {
-            seed: seed.clone(),
-            command: format!("NIGHTLY_SEED={seed} make nightly ARGS={PROGRAM}"),
-            ..Row::new(Tier::CargoMutants, name, Verdict::Mutant(status), note)
-        }));
+        for name in names.lines() {
+            let (verdict, note) = verdict(outcome, name, &mut history);
+            outcomes.push(outcome);
+            rows.push(Row {
+                seed: seed.clone(),
+                command: format!("NIGHTLY_SEED={seed} make nightly ARGS={PROGRAM}"),
+                ..Row::new(Tier::CargoMutants, name, verdict, note)
+            });
+        }
     }
+    let any_compiled = outcomes.iter().any(|outcome| *outcome != Outcome::Unviable);
     ensure!(any_compiled || rows.is_empty(), "no mutation compiled, so no test was run; see {LOG}");
     // If the tests fail without a mutation, no mutation is tried.
     rows.extend(missing_runs(Tier::CargoMutants, sample.len(), rows.len()));
-    rows.into_iter().try_for_each(|row| record.add(row))
+    rows.into_iter().try_for_each(|row| record.add(row))?;
+    history.save()?;
+    let any_caught = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Caught | Outcome::Timeout));
+    ensure!(any_caught || !any_compiled, "no mutation was caught, so the tests may not have run; see {LOG}");
+    Ok(())
+}
+
+/// The verdict and note for one mutation. A timeout is not remembered as caught, because a slow machine can cause one.
+fn verdict(outcome: Outcome, name: &str, history: &mut History) -> (Verdict, &'static str) {
+    let pass = Verdict::Mutant(Status::Pass);
+    match outcome {
+        Outcome::Caught => {
+            history.add(name, true);
+            (pass, "a test failed")
+        }
+        Outcome::Timeout => (pass, "a test timed out"),
+        Outcome::Unviable => (pass, "it does not compile"),
+        Outcome::Missed => match history.add(name, false) {
+            Some(true) => (Verdict::Mutant(Status::Fail), "a test caught it on an earlier night"),
+            Some(false) => (Verdict::Survived, "it also survived on an earlier night"),
+            None => {
+                (Verdict::Survived, "new survivor: add a test, or exclude it with a reason in tools/cargo-mutants.toml")
+            }
+        },
+    }
 }
 
 /// A regular expression that matches only this text.

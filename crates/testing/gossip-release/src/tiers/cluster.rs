@@ -104,7 +104,6 @@ fn prepare(record: &mut Record<'_>, tier: Tier, run: &Run) -> Result<bool> {
 fn jepsen_runs(settings: &Settings) -> impl Iterator<Item = Run> {
     let Settings { selection, time_limit, long_limit, .. } = settings;
     let mut runs = plan::matrix(&selection.workload, &selection.nemesis, *time_limit);
-    runs.retain(Run::is_in_jepsen);
     if !selection.is_filtered() {
         runs.extend(long_limit.iter().flat_map(|&seconds| plan::long_runs().map(|run| Run { seconds, ..run })));
         runs.extend(plan::feature_runs(*time_limit));

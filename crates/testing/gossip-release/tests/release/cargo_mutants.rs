@@ -32,10 +32,39 @@ fn the_seed_selects_the_sample() {
 }
 
 #[test]
-fn a_survivor_fails_and_a_mutation_without_a_result_is_unknown() {
-    let survivor = checkout("missed.txt");
-    survivor.expect(1, "tools/nightly cargo-mutants");
-    survivor.assert_row("cargo-mutants|a.rs:1:1: replace + with * in f|-|-|7|MISSED|*");
+fn a_survivor_fails_only_if_it_was_caught_before() {
+    let checkout = checkout("");
+    // The stub makes the same change to each line with a `+`, and catches it on the lines that match `caught`.
+    let night = |code, source: &str, caught: &str| {
+        checkout.write("a.rs", source);
+        let script = r#"
+            list() { grep -n "$1" a.rs | sed 's/:.*/:1: replace + with * in f/; s/^/a.rs:/'; }
+            [[ $* != *--version* ]] || exit 0
+            [[ $* != *--list* ]] || { list +; exit 0; }
+            out=out/cargo-mutants/mutants.out && touch $out/{timeout,unviable}.txt
+            list CAUGHT >$out/caught.txt; list + | grep -vxFf $out/caught.txt >$out/missed.txt"#;
+        checkout.script("path/cargo-mutants", &script.replace("CAUGHT", caught));
+        checkout.expect(code, "tools/nightly cargo-mutants");
+    };
+    let source = "kept + 1\nlost + 1\n";
+    night(0, source, "kept");
+    checkout.assert_row("cargo-mutants|a.rs:2:1: replace + with * in f|-|-|7|survived|#|-|new survivor: *");
+    night(0, &format!("\n{source}"), "kept");
+    checkout.assert_row("cargo-mutants|a.rs:3:1: *|survived|#|-|it also survived *");
+    night(0, source, "+");
+    for _ in 0..2 {
+        night(1, &format!("\n\n{source}"), "kept");
+        checkout.assert_row("cargo-mutants|a.rs:4:1: *|MISSED|*");
+    }
+    checkout.write("target/mutation-history.json", "damaged");
+    night(2, source, "+");
+}
+
+#[test]
+fn a_sample_without_a_caught_mutation_or_without_results_is_unknown() {
+    let survivors = checkout("missed.txt");
+    survivors.expect(2, "tools/nightly cargo-mutants");
+    survivors.assert_row("cargo-mutants|entire tier|*|no mutation was caught*");
     let untried = checkout("/dev/null");
     untried.expect(2, "tools/nightly cargo-mutants");
     untried.assert_row("cargo-mutants|remaining tests|*|only 0 of 9 have a result|*");

@@ -118,6 +118,7 @@ fn the_parts_add_up_to_the_whole_with_the_same_seeds() {
     let checkout = checkout();
     checkout.expect(0, "tools/nightly jepsen");
     checkout.assert_row("jepsen|full-lifecycle|combined|5|*--time-limit 120 *");
+    checkout.assert_row("jepsen|job-with-failures|partition-ring|5|* --nodes 5 *");
     checkout.assert_row("jepsen|full-lifecycle|combined|3|* --tls *");
     checkout.assert_row("jepsen|full-lifecycle|upgrade|3|* --old-bin ../../target/released/gossip-worker *");
     let mut whole = checkout.rows_in("out");
@@ -189,15 +190,37 @@ const CONTROL: &str = "lease-exclusivity.pause-random-node.";
 #[test]
 fn a_bug_is_caught_only_by_a_guarantee_that_it_breaks() {
     let checkout = checkout();
-    prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[violation(&["S6"]), violation(&["L"])]);
+    let failed_checkers = vec!["Knossos".into(), "replay".into()];
+    let caught = RunResult { violated: vec!["L".into()], failed_checkers, ..result(Status::Fail) };
+    prepare(&checkout, &format!("{CONTROL}acquire-ignores-live-lease"), &[violation(&["S6"]), answer(&caught, 1)]);
     prepare(&checkout, &format!("{CONTROL}fence-unchecked"), &[violation(&["node"]), pass()]);
     checkout.expect(1, "tools/jepsen-mutants acquire-ignores-live-lease fence-unchecked");
     let table = checkout.read(TABLE);
     assert_line(&table, "| control | lease-exclusivity | pause-random-node | PASS | *");
-    assert_line(&table, "| acquire-ignores-live-lease | lease-exclusivity | pause-random-node | L | 778121558 | *");
+    assert_line(
+        &table,
+        "| acquire-ignores-live-lease | lease-exclusivity | pause-random-node | L | 778121558 | * | Knossos, replay |",
+    );
+    assert!(checkout.read("target/jepsen-mutants-some/result.json").contains("Knossos"));
     assert_line(&table, "| fence-unchecked | * | **missed** (violated: node) | *");
     assert_eq!((calls(&checkout, "test"), calls(&checkout, "--mutant")), (7, 6), "one control serves both bugs");
     checkout.expect(0, "tools/jepsen-mutants acquire-ignores-live-lease");
+}
+
+#[test]
+fn every_try_plans_the_fault_that_the_bug_needs() {
+    let checkout = checkout();
+    checkout.expect(1, "JEPSEN_MUTANT_SEED=53 JEPSEN_MUTANT_TRIES=12 tools/jepsen-mutants gossip-own-facts-only");
+    assert_eq!(calls(&checkout, "--time-limit 45 "), 13);
+    for call in checkout.read("calls").lines() {
+        let options = call.strip_prefix("test ").and_then(|options| options.split(" --bin").next()).expect("options");
+        assert!(
+            checkout.expect(0, &format!("target/release/gossip-verify plan {options}")).contains(":bridge"),
+            "{call}"
+        );
+    }
+    checkout.expect(2, "JEPSEN_MUTANT_SECONDS=1 tools/jepsen-mutants older-fact-overwrites");
+    assert_line(&checkout.read(TABLE), "| older-fact-overwrites | * | **unproven**: no seed plans the fault *");
 }
 
 #[test]

@@ -19,9 +19,6 @@ fn passed() -> Checkout {
     let mut rows = checkout.read("all/rows.tsv");
     rows +=
         &rows.lines().filter_map(|row| Some(format!("local\t{}\n", row.strip_prefix("jepsen\t")?))).collect::<String>();
-    let job_row =
-        |row: &str| Some(format!("local\tjob-with-failures{}\n", row.strip_prefix("local\tscan-exactly-once")?));
-    rows += &rows.lines().filter_map(job_row).collect::<String>();
     for event in Event::ALL {
         rows += &format!("local\tcrash-recovery\tkill\t3\t1\tvalid\t1\tS1 5, {} 1\t-\t-\n", event.name());
     }
@@ -72,6 +69,12 @@ fn any_gap_or_bad_row_makes_a_sign_off_not_valid() {
         (r"/guard-lost/d", 2, "- tier local: rare events that no run reached: guard-lost"),
         (r"/level 3/d", 2, "- tier simulation: 1 levels without a run: level 3"),
         (r"/^jepsen\tcrash-recovery\tnone/d", 2, "- tier jepsen: 1 pairs of * without a run: crash-recovery none"),
+        (r"/^jepsen\tjob-with-failures\tnone/d", 2, "- tier jepsen: 1 pairs of *: job-with-failures none"),
+        (
+            r"/^local\tcrash-recovery\tpartition-ring\t5/d",
+            2,
+            "- tier local: 1 pairs of *: crash-recovery partition-ring",
+        ),
         (r"/^local\tfull-lifecycle\tcombined\t3/{/--tls/!d}", 2, "- tier local: 1 pairs of *: full-lifecycle combined"),
         (r"/^jepsen\t.*--tls/d", 2, "- tier jepsen: 1 tests of TLS and upgrade *: full-lifecycle combined with TLS"),
         (r"/^local\t.*upgrade/d", 2, "- tier local: 1 tests of TLS and upgrade *: full-lifecycle upgrade"),
