@@ -61,6 +61,8 @@
            opts
            {:concurrency (:threads workload)
             :scan?       (contains? (:handlers workload) :plant)
+            ;; The history has every operation. Logging them too would flood the terminal.
+            :logging     {:overrides {"jepsen.print" :warn}}
             :remote      (remote/ssh (:addresses opts))
             :os          os/os
             :db          (db/db (concat (:hooks faults) (:hooks workload)))

@@ -9,6 +9,7 @@
     :heal-cluster                (fn [test seconds]) then restores the cluster
     :wrap-client                 (fn [client]) injects faults into the client"
   (:require
+   [clojure.tools.logging :refer [info]]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.nemesis.client :as client]
    [gossip-rs.nemesis.clock :as clock]
@@ -79,9 +80,11 @@
                        (verify/start-monitor! (store/path! test))))
 
   (invoke! [_ test op]
-    (if (:event? op)
-      (record-event op)
-      (invoke-step nemesis test op)))
+    (let [completion (if (:event? op)
+                       (record-event op)
+                       (invoke-step nemesis test op))]
+      (info (:f completion) (pr-str (:value completion)))
+      completion))
 
   (teardown! [_ test]
     (nemesis/teardown! nemesis test)
