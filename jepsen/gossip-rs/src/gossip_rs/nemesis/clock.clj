@@ -20,7 +20,8 @@
    [jepsen.nemesis :as nemesis])
   (:import
    (java.math BigDecimal)
-   (java.nio.file Files Path)))
+   (java.nio.file Files Path)
+   (java.time Instant)))
 
 (def ^:private hook-file (node/path "clock"))
 (def ^:private faketime-file (node/path "faketime"))
@@ -68,6 +69,18 @@
       (throw (ex-info (str "--system-clock: refused for " node ": " problem)
                       {:usage-error? true})))))
 
+(defn- boot-time-ms
+  "When the current node booted, by the control machine's clock."
+  []
+  (let [uptime-s (parse-double (node/sh "read -r up _ </proc/uptime && echo $up"))]
+    (- (System/currentTimeMillis) (long (* 1000 uptime-s)))))
+
+(defn kernel-time
+  "A shell word for `date`: this time plus the node's uptime. The node does the
+  addition, so the result does not depend on how long a command takes to start."
+  [boot-ms]
+  (str "\"" (Instant/ofEpochMilli boot-ms) " $(cut -d' ' -f1 /proc/uptime) seconds\""))
+
 ;; Setting a node's clocks
 
 (defn- decimal
@@ -81,12 +94,11 @@
 
 (defn- set-clocks!
   [method {:keys [wall-ms rate-ppm]}]
-  (let [wall-clock (str "@" (decimal (+ (System/currentTimeMillis) wall-ms) 3))
-        offset     (str (when-not (neg? wall-ms) "+") (decimal wall-ms 3))
-        hook       (str "wall_offset_ms=" (if (= :hook method) wall-ms 0) "\\n"
-                        "rate=" (decimal rate-ppm 6) "\\n")]
+  (let [offset (str (when-not (neg? wall-ms) "+") (decimal wall-ms 3))
+        hook   (str "wall_offset_ms=" (if (= :hook method) wall-ms 0) "\\n"
+                    "rate=" (decimal rate-ppm 6) "\\n")]
     (node/sh (case method
-               :kernel   (str "date -s " wall-clock)
+               :kernel   (str "date -s " (kernel-time (+ (boot-time-ms) wall-ms)))
                :faketime (write-atomically faketime-file offset)
                :hook     "true")
              " && "
