@@ -31,7 +31,7 @@ runs:
         echo "digest=$digest" >> "$GITHUB_OUTPUT"
     - id: cache
       if: inputs.program == ''
-      uses: actions/cache/restore@v4
+      uses: actions/cache/restore@v6
       with:
         path: ${{ runner.temp }}/gossip-scan
         key: gossip-scan-${{ runner.os }}-${{ runner.arch }}-${{ steps.source.outputs.digest }}
@@ -40,7 +40,7 @@ runs:
       run: cd "$GITHUB_ACTION_PATH" && cargo install --locked --force --path crates/gossip-scan --root "$RUNNER_TEMP/gossip-scan"
     # Saved before the scan, because a job that finds secrets fails.
     - if: inputs.program == '' && steps.cache.outputs.cache-hit != 'true'
-      uses: actions/cache/save@v4
+      uses: actions/cache/save@v6
       with:
         path: ${{ runner.temp }}/gossip-scan
         key: ${{ steps.cache.outputs.cache-primary-key }}

@@ -49,7 +49,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: tools/ci-install cargo-deny
       - run: tools/lint advisories
 
@@ -70,13 +70,13 @@ jobs:
       NIGHTLY_SEED: ${{ needs.seed.outputs.seed }}
       NIGHTLY_OUT: target/nightly/${{ matrix.name }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
       - run: make nightly ARGS=${{ matrix.name }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: extra-${{ matrix.name }}
           path: ${{ env.NIGHTLY_OUT }}
@@ -116,12 +116,12 @@ jobs:
       # The nodes' libc must not be older than the one that this machine builds against.
       GOSSIP_NODE_BASE: debian:trixie-slim
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The compatibility checks and the upgrade runs need the last release.
           fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
-      - uses: actions/setup-java@v4
+      - uses: actions/setup-java@v6
         if: matrix.install
         with:
           distribution: temurin
@@ -129,7 +129,7 @@ jobs:
       - name: Install what the tier needs
         if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         if: inputs.packages && matrix.packaged
         with:
           name: ${{ inputs.packages }}
@@ -146,7 +146,7 @@ jobs:
         run: cat "$NIGHTLY_OUT/summary.md" >> "$GITHUB_STEP_SUMMARY" || true
       - name: Keep the results
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: nightly-${{ matrix.name }}
           path: ${{ env.NIGHTLY_OUT }}

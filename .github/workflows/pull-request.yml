@@ -16,7 +16,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make check
       # Only `make dist` enables this feature, so `make test` does not cover it.
@@ -26,7 +26,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The last release is in the history.
           fetch-depth: 0
@@ -37,24 +37,36 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The compatibility checks need the last release.
           fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
       # For the Clojure tests that need Jepsen.
-      - uses: actions/setup-java@v4
+      - uses: actions/setup-java@v6
         with:
           distribution: temurin
           java-version: "21"
       - run: tools/ci-install lein shellcheck actionlint cargo-deny cargo-semver-checks clj-kondo sqlite3
       - run: make test ARGS=--strict
 
+  # `make test` builds the whole workspace at once. One crate alone has fewer features, and no programs of other crates.
+  test-each-crate:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: |
+          for manifest in crates/gossip-*/Cargo.toml crates/testing/*/Cargo.toml; do
+            cargo test --locked --manifest-path "$manifest"
+          done
+
   minimum-rust:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Select the oldest supported Rust version
         run: |
           version=$(cargo metadata --no-deps --format-version 1 | jq -er '.packages[] | select(.name == "gossip-worker") | .rust_version')
@@ -70,7 +82,7 @@ jobs:
       # The nodes' libc must not be older than the one that this machine builds against.
       GOSSIP_NODE_BASE: debian:trixie-slim
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make build
       - run: tools/build-mutants
@@ -86,7 +98,7 @@ jobs:
             exit 1
           fi
           jq -e '.verdict == "FAIL" and any(.violated[]; . == "S1" or . == "L")' jepsen/gossip-rs/store/planted-bug.json
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: failure()
         with:
           name: store-jepsen
@@ -96,7 +108,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make sim
 
@@ -104,16 +116,16 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - uses: actions/setup-java@v4
+      - uses: actions/setup-java@v6
         with:
           distribution: temurin
           java-version: "21"
       - run: tools/ci-install maelstrom
       # One run of each kind: no messages between nodes, broadcast, and Raft. Nightly runs all of them.
       - run: make maelstrom ARGS='echo unique-ids broadcast g-counter lin-kv kafka'
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: store-maelstrom
@@ -130,13 +142,13 @@ jobs:
           - { workload: crash-recovery, nemesis: kill-random-node }
           - { workload: full-lifecycle, nemesis: combined }
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
       - run: make build
       - run: >-
           target/release/gossip-verify test --workload ${{ matrix.workload }} --nemesis ${{ matrix.nemesis }}
           --test-seed ${{ github.run_number }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: store-${{ matrix.workload }}-${{ matrix.nemesis }}

@@ -16,7 +16,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Require that the tag matches the version
         run: test "v$(cargo pkgid --package gossip-worker | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
       - run: make dist ARGS=${{ matrix.architecture }}
@@ -25,7 +25,7 @@ jobs:
         run: tools/ci-install micromamba prometheus
       - if: matrix.architecture == 'x86_64'
         run: make test-deploy
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.architecture }}
           path: target/packages
@@ -47,9 +47,9 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - uses: Swatinem/rust-cache@v2
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: nightly-*
           path: target/tiers
@@ -67,7 +67,7 @@ jobs:
             echo "a job of nightly.yml ended with: $TIERS" | tee -a "$GITHUB_STEP_SUMMARY" >&2
             exit 1
           fi
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: packages-*
           path: target/artifacts
@@ -89,7 +89,7 @@ jobs:
           gh release create "$GITHUB_REF_NAME" --title "$GITHUB_REF_NAME" --notes-file notes.md target/assets/* "$document"
       - name: Keep the results
         if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: signoff-${{ github.ref_name }}
           path: |
