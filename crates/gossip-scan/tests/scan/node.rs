@@ -10,16 +10,14 @@ pub(crate) struct Node(Child, pub(crate) SocketAddr);
 
 impl Node {
     pub(crate) fn start(folder: &Path) -> Self {
+        let mut node = Command::new(gossip_programs::path("gossip-worker"));
         let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a port");
-        let binary = Path::new(env!("CARGO_BIN_EXE_gossip-scan")).with_file_name("gossip-worker");
-        let mut node = Command::new(&binary);
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GOSSIP_")) {
             node.env_remove(name);
         }
         node.args(["--id", "n1", "--listen", &free.to_string(), "--peers", &format!("n1={free}"), "--data"]);
         let child = node.arg(folder.join("node")).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        let hint = "this test needs a node: cargo build --release -p gossip-worker";
-        let node = Self(child.unwrap_or_else(|error| panic!("{}: {error}; {hint}", binary.display())), free);
+        let node = Self(child.expect("the node starts"), free);
         let start = Instant::now();
         while TcpStream::connect(free).is_err() {
             assert!(start.elapsed() < Duration::from_secs(60), "the node does not serve");

@@ -9,51 +9,80 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..").canonicalize().expect("the workspace's folder")
 }
 
-/// The dependencies of each of our crates, without dev-dependencies and target-specific ones.
-fn dependencies() -> BTreeMap<String, Vec<String>> {
+/// The lines of `cargo tree`, each as a crate's name with its version, and its features.
+fn tree(options: &str) -> BTreeSet<(String, String)> {
     let output = Command::new(env!("CARGO"))
-        .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
+        .args(["tree", "--locked", "--color=never", "--no-dedupe", "--prefix=none", "--format={p}|{f}"])
+        .args(options.split_whitespace())
         .current_dir(root())
         .output()
-        .expect("cargo metadata runs");
+        .expect("cargo tree runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("cargo metadata is JSON");
-    let name = |v: &serde_json::Value| v["name"].as_str().expect("a name").to_owned();
-    metadata["packages"]
-        .as_array()
-        .expect("packages")
-        .iter()
-        .map(|package| {
-            let links = package["dependencies"].as_array().expect("dependencies").iter();
-            (name(package), links.filter(|d| d["kind"] != "dev" && d["target"].is_null()).map(name).collect())
-        })
-        .collect()
+    let text = String::from_utf8(output.stdout).expect("text");
+    let lines = text.lines().filter_map(|line| line.split_once('|'));
+    lines.map(|(package, features)| (package.to_owned(), features.to_owned())).collect()
+}
+
+/// The crates that a package needs to build, directly or through others. Options of `cargo tree` may follow its name.
+fn dependencies(package: &str) -> BTreeSet<String> {
+    let first_word = |text: &str| text.split(' ').next().unwrap_or_default().to_owned();
+    let tree = tree(&format!("--edges=normal,build --package {package}"));
+    let mut names: BTreeSet<String> = tree.iter().map(|(package, _)| first_word(package)).collect();
+    assert!(names.remove(&first_word(package)), "cargo tree does not list {package}");
+    names
 }
 
 #[test]
-fn the_dependency_rules_hold() {
-    let all = dependencies();
-    assert!(all.len() >= 7, "cargo metadata lists only {:?}", all.keys());
-    let ours =
-        |of: &str| -> Vec<&str> { all[of].iter().map(String::as_str).filter(|d| all.contains_key(*d)).collect() };
+fn a_crate_depends_only_on_the_crates_below_it() {
+    let server = "client commit common core flags proto storage tls";
+    for (package, expected) in [
+        ("gossip-core", ""),
+        // The checker shares no code with the service.
+        ("gossip-check", ""),
+        ("gossip-client", "proto tls"),
+        ("gossip-ctl", "client commit common flags proto tls"),
+        ("gossip-scan", "client commit flags proto tls"),
+        // Editing a tool does not recompile the server.
+        ("gossip-server", server),
+        // Only the Maelstrom node, which is a default feature, brings test crates into the programs' package.
+        ("gossip-worker --no-default-features", &format!("{server} server ctl")),
+        ("gossip-sim", "check client commit core flags proto scan storage tls"),
+    ] {
+        let all = dependencies(package);
+        let ours: BTreeSet<&str> = all.iter().filter_map(|name| name.strip_prefix("gossip-")).collect();
+        assert_eq!(ours, expected.split_whitespace().collect(), "the gossip-* crates below {package}");
+    }
+}
 
-    assert_eq!(ours("gossip-core"), Vec::<&str>::new(), "the core depends on no workspace crate");
-    assert_eq!(ours("gossip-check"), Vec::<&str>::new(), "the checker shares no code with the service");
-    assert!(!ours("gossip-sim").contains(&"gossip-worker"), "the simulator and the service do not link each other");
-    assert!(!ours("gossip-worker").contains(&"gossip-sim"), "the simulator and the service do not link each other");
-    assert!(!ours("gossip-worker").contains(&"gossip-check"), "the service does not link the checker");
-    assert!(!ours("gossip-client").contains(&"gossip-core"), "users of the client do not link the state machine");
-    for light in ["gossip-ctl", "gossip-common"] {
-        for heavy in ["gossip-core", "gossip-worker", "raft", "sled"] {
-            assert!(
-                !all[light].iter().any(|d| d == heavy),
-                "gossipctl must build without {heavy}, yet {light} links it"
-            );
-        }
+#[test]
+fn light_crates_build_without_heavy_libraries() {
+    for (package, banned) in [
+        // `cargo install --example gossipctl` builds the program from this crate alone.
+        ("gossip-ctl", "raft sled"),
+        ("gossip-client", "raft sled"),
+        ("gossip-check", "raft sled"),
+        ("gossip-core", "tokio tonic sled tracing nix"),
+        // The core cannot avoid the random number generator that raft links.
+        ("gossip-core --prune raft", "getrandom"),
+    ] {
+        let all = dependencies(package);
+        let found: Vec<&str> = banned.split(' ').filter(|name| all.contains(*name)).collect();
+        assert!(found.is_empty(), "{package} depends on {found:?}");
     }
-    for banned in ["tokio", "tonic", "sled", "tracing", "getrandom", "nix"] {
-        assert!(!all["gossip-core"].iter().any(|d| d == banned), "the core is sans-IO, yet links {banned}");
-    }
+}
+
+/// Checks that a build with these options of `cargo tree` rebuilds no dependency of `make build`.
+fn assert_same_features(options: &str) {
+    let usual = tree("--workspace --edges=normal,build");
+    let is_shared = |package: &str| !package.starts_with("gossip-") && usual.iter().any(|(other, _)| other == package);
+    let other = tree(&format!("--workspace {options}"));
+    let changed: Vec<_> = other.difference(&usual).filter(|(package, _)| is_shared(package)).collect();
+    assert!(changed.is_empty(), "enable these features in gossip-features/Cargo.toml: {changed:#?}");
+}
+
+#[test]
+fn tests_and_planted_bugs_change_no_feature_of_a_dependency() {
+    assert_same_features("--edges=normal,build,dev --features=mutants");
 }
 
 fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {

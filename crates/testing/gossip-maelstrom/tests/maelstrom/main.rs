@@ -5,6 +5,7 @@ mod eventual;
 mod load;
 mod logs;
 mod net;
+mod process;
 mod protocol;
 mod registers;
 mod replicated;

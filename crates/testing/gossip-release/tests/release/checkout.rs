@@ -13,9 +13,10 @@ pub(crate) struct Checkout {
 
 /// A program of this workspace.
 pub(crate) fn program(name: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_gossip-release")).with_file_name(name);
-    assert!(path.exists(), "{} is missing: run tools/selftest", path.display());
-    path
+    match name {
+        "gossip-release" => env!("CARGO_BIN_EXE_gossip-release").into(),
+        _ => gossip_programs::path(name),
+    }
 }
 
 impl Checkout {
@@ -30,6 +31,7 @@ impl Checkout {
             checkout.script(&format!("path/{name}"), "echo stub 1.0");
         }
         checkout.script("tools/build-released", "true");
+        checkout.script("docker/doctor", "true");
         checkout.write("tracked", "");
         checkout.expect(0, "git init -q && git add tracked");
         checkout.commit();

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// Runs the binary with these input lines, and returns its output.
 fn run(lines: &[&[u8]]) -> Output {
-    let mut child = Command::new(env!("CARGO_BIN_EXE_maelstrom_gossip"))
+    let mut child = Command::new(gossip_programs::path("maelstrom_gossip"))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

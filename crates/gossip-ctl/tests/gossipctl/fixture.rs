@@ -1,7 +1,6 @@
 //! A node and a directory in which shell scripts run as workers.
 
 use std::fs;
-use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
@@ -40,7 +39,7 @@ impl Fixture {
 
     /// `gossipctl ARGUMENTS`, in the directory.
     pub(super) fn command(&self, arguments: &str) -> Command {
-        let program = Path::new(env!("CARGO_BIN_EXE_gossipctl"));
+        let program = gossip_programs::path("gossipctl");
         let path = format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap());
         let mut command = Command::new(program);
         command.args(arguments.split_whitespace()).current_dir(self.folder.path());

@@ -1,5 +1,7 @@
 //! `gossipctl` as scripts use it: its command line, its exit codes, and its output against a real node.
 
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
 mod fixture;
 mod job_failures;
 mod jobs;
@@ -31,7 +33,7 @@ impl Ended {
 }
 
 fn gossipctl(endpoints: &str, line: &str) -> Ended {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
+    let mut command = Command::new(gossip_programs::path("gossipctl"));
     for name in ["GOSSIP_TENANT", "GOSSIP_TIMEOUT", "GOSSIP_WORKER"] {
         command.env_remove(name);
     }
@@ -51,7 +53,7 @@ struct Node {
 
 impl Node {
     fn start() -> Node {
-        let mut process = Command::new(env!("CARGO_BIN_EXE_gossip-worker"))
+        let mut process = Command::new(gossip_programs::path("gossip-worker"))
             .args(["dev", "--listen", "127.0.0.1:0"])
             .stdout(Stdio::piped())
             .spawn()
@@ -236,7 +238,7 @@ fn check_reports_its_verdict_and_deletes_its_run() {
     assert_eq!((slow.code, slow.out.contains("too slow")), (4, true), "{slow:?}");
     let partly = node.ctl(&format!("--endpoints {},127.0.0.1:1 --json check --for 200ms", node.address)).json();
     assert_eq!((&figures["not_tested"], &partly["not_tested"]), (&json!([]), &json!(["127.0.0.1:1"])));
-    let mut long = Command::new(env!("CARGO_BIN_EXE_gossipctl"));
+    let mut long = Command::new(gossip_programs::path("gossipctl"));
     let long = long.args(["--endpoints", &node.address, "check"]).stdout(Stdio::piped()).spawn().unwrap();
     fixture::until("the load", || {
         let runs = node.json("run list");
