@@ -3,6 +3,8 @@ SHELL := /bin/bash
 CARGO ?= cargo
 ARGS  ?=
 BIN   := target/release
+# Selecting packages with -p would change the features of dependencies, and rebuild them. So commands select programs with --bin.
+BUILD  = $(CARGO) build --release --locked --workspace --bins
 
 .DEFAULT_GOAL := help
 .PHONY: help build verify test sim maelstrom jepsen jepsen-doctor jepsen-mutants mutants nightly signoff dist test-dist test-deploy bench check lint fix hooks
@@ -11,28 +13,30 @@ help: ## List the commands
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 18
 
 build: ## Build the release binaries
-	$(CARGO) build --release --locked --workspace --bins
+	$(BUILD)
 
 # The scanner takes a quarter of the build time, and only one workload needs it. With --tls, gossipctl creates the certificates.
 BESIDE = $(if $(findstring scan,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossip-scan) $(if $(findstring --tls,$(ARGS))$(findstring job,$(ARGS) $(GOSSIP_VERIFY_WORKLOAD)),--bin gossipctl)
 
-# The default run is light, and optimizing takes most of a first build. So it uses the release build only if there is one.
-VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,quick)
+# The default run is light, and optimizing takes most of a first build. So it uses the build of `cargo test`, unless there is a release build.
+VERIFY_PROFILE = $(if $(strip $(ARGS) $(BESIDE) $(wildcard $(BIN)/gossip-verify)),release,dev)
 
 verify: ## Test 3 local nodes under faults and print a report (lease-exclusivity under pause-random-node, or ARGS=)
 	$(CARGO) build --profile $(VERIFY_PROFILE) --locked --workspace --bin gossip-worker --bin gossip-verify $(BESIDE)
-	target/$(VERIFY_PROFILE)/gossip-verify test $(ARGS)
+	target/$(VERIFY_PROFILE:dev=debug)/gossip-verify test $(ARGS)
 
-test: ## All tests, built in target/test (ARGS=--strict fails if a step is skipped)
+test: ## Linters, cargo test, planted bugs and the documented commands (ARGS=--strict fails if a step is skipped)
 	tools/test $(ARGS)
 
 sim: ## Simulator: sweep the three levels for about a minute, print the coverage
-	$(CARGO) run --release --locked -p gossip-sim -- sweep --levels 1,2,3 $(ARGS)
+	$(CARGO) run --release --locked --bin gossip-sim -- sweep --levels 1,2,3 $(ARGS)
 
 maelstrom: ## The Maelstrom table, one report each (ARGS= names of runs); needs maelstrom on PATH or in MAELSTROM
 	CARGO="$(CARGO)" tools/maelstrom $(ARGS)
 
-jepsen: build ## Start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
+jepsen: ## Build, start the containers and run Jepsen; results go to jepsen/gossip-rs/store (ARGS= as for verify)
+	@docker/doctor --engine
+	$(BUILD)
 	jepsen/gossip-rs/bin/run test $(ARGS)
 
 jepsen-doctor: ## What the full-Jepsen tier lacks on this machine, and how to fix it
@@ -45,7 +49,7 @@ mutants: ## Check that the local tier catches every planted bug
 	tools/mutants $(ARGS)
 
 bench: ## Speed beside ZooKeeper, etcd, PostgreSQL, gitleaks, Porcupine and clojure-reader as ratios, fail-over times, the simulator, the gossip's table
-	$(CARGO) build --release --locked --workspace --bins --features peers
+	$(BUILD) --features peers
 	$(BIN)/gossip-bench $(ARGS)
 
 nightly: ## The long tests of every tier, from one printed master seed (ARGS= tiers and filters)
@@ -65,14 +69,15 @@ test-deploy: ## Test the Compose example, the Helm chart and the alerts with the
 
 check: ## Format and lint, changing nothing
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --release --locked --workspace --all-targets --features peers -- -D warnings
+	$(CARGO) clippy --locked --workspace --all-targets --features peers -- -D warnings
 
-lint: ## Lint shell scripts, Python, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo
+lint: ## Lint shell scripts, Python, workflows, Clojure, licenses, contract and API; needs shellcheck, actionlint, cargo-deny, cargo-semver-checks, clj-kondo, npm
 	tools/lint
 
 fix: ## Format and apply what the linter can fix
 	$(CARGO) fmt --all
-	$(CARGO) clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
+	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+	tools/format-clojure fix
 
 hooks: ## Let git check commit messages and show their template
 	git config core.hooksPath tools/hooks

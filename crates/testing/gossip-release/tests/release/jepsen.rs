@@ -184,6 +184,18 @@ fn make_jepsen_passes_its_arguments_on_and_fails_unless_the_run_passes() {
     assert_eq!(checkout.read("calls"), "test --workload one\n".repeat(3));
 }
 
+#[test]
+fn make_jepsen_builds_nothing_without_docker() {
+    let checkout = checkout();
+    checkout.script("path/cargo", "touch built");
+    checkout.script("docker/doctor", "[[ $* != --engine ]]");
+    checkout.expect(2, "make jepsen");
+    assert!(!checkout.path("built").exists());
+    checkout.script("docker/doctor", "true");
+    checkout.script("jepsen/gossip-rs/bin/run", "test -e built");
+    checkout.expect(0, "make jepsen");
+}
+
 const TABLE: &str = "target/jepsen-mutants-some/table.md";
 const CONTROL: &str = "lease-exclusivity.pause-random-node.";
 

@@ -18,10 +18,10 @@ fn with_real_script() -> Checkout {
     for name in ["shellcheck", "actionlint", "cargo-deny", "clj-kondo", "cargo-semver-checks", "sqlite3", "rustup"] {
         checkout.script(&format!("path/{name}"), "true");
     }
-    for name in ["path/ruff", "path/mypy"] {
+    for name in ["path/ruff", "path/mypy", "tools/format-clojure", "tools/readme"] {
         checkout.script(name, "true");
     }
-    checkout.script("target/test/release/gossip-verify", "true");
+    checkout.script("target/debug/gossip-verify", "true");
     checkout
 }
 
@@ -72,10 +72,10 @@ fn every_step_is_listed_even_without_history_or_a_build() {
 }
 
 #[test]
-fn the_tests_build_in_their_own_directory() {
+fn the_tests_use_the_development_build() {
     let checkout = with_real_script();
-    checkout.script("path/cargo", "[[ $CARGO_TARGET_DIR == $PWD/target/test && $* != *'--target-dir target'* ]]");
-    checkout.script("jepsen/gossip-rs/bin/test", "[[ $GOSSIP_BIN_DIR == $PWD/target/test/release ]]");
+    checkout.script("path/cargo", "[[ $CARGO_TARGET_DIR == $PWD/target && $* != *--release* ]]");
+    checkout.script("jepsen/gossip-rs/bin/test", "[[ $GOSSIP_BIN_DIR == $PWD/target/debug ]]");
     assert_line(&checkout.expect(0, "tools/test"), "passed * s  build");
 }
 
