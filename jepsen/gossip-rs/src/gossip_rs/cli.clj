@@ -5,6 +5,7 @@
    [gossip-rs.certs :as certs]
    [gossip-rs.checker.nodes :as nodes]
    [gossip-rs.core :as core]
+   [gossip-rs.error :as error]
    [gossip-rs.remote :as remote]
    [gossip-rs.report :as report]
    [gossip-rs.reproduction :as reproduction]
@@ -62,7 +63,7 @@
       (print-report (:results (with-redefs [jepsen/log-results identity]
                                 (jepsen/run! test))))
       (catch Exception e
-        (if (:usage-error? (ex-data e))
+        (if (error/usage-error? e)
           (throw e)
           (report-crash test e))))))
 
@@ -96,9 +97,8 @@
                  (catch Exception _ nil))]
     (if (:workload stored)
       (stored/for-analysis stored)
-      (throw (ex-info (str "--test " which ": no such run is stored here. Give its"
-                           " folder under store, or a number: -1 is the last run")
-                      {:usage-error? true})))))
+      (error/usage-error! "--test " which ": no such run is stored here. Give its"
+                           " folder under store, or a number: -1 is the last run"))))
 
 (defn- analyze!
   [which]
@@ -124,7 +124,7 @@
       "analyze"  (analyze! (:test options))
       "serve"    (serve! options))
     (catch Throwable e
-      (when (:usage-error? (ex-data e))
+      (when (error/usage-error? e)
         (throw e))
       (fatal e "the command crashed")
       (verdict/exit-code :crashed))))

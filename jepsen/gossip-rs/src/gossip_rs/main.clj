@@ -2,6 +2,7 @@
   "The entry point of `lein run`. It validates the arguments before it loads
   Jepsen, which takes a while."
   (:require
+   [gossip-rs.error :as error]
    [gossip-rs.options :as options]
    [gossip-rs.plan :as plan]))
 
@@ -39,6 +40,6 @@
       (run argv)
       ;; An uncaught exception would exit with 1, which means a violation.
       (catch Throwable e
-        (if (:usage-error? (ex-data e))
+        (if (error/usage-error? e)
           (do (println (ex-message e)) 254)
           (do (.printStackTrace e) 255))))))

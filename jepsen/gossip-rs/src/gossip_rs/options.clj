@@ -4,6 +4,7 @@
    [clojure.java.io :as io]
    [clojure.string :as str]
    [clojure.tools.cli :as tools.cli]
+   [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.programs :as programs]
    [gossip-rs.verify :as verify]
    [gossip-rs.workload :as workload]))
@@ -17,11 +18,6 @@
 (defn test-command?
   [command]
   (str/starts-with? command "test"))
-
-(defn usage-error!
-  "Ends the command with exit code 254 and this message."
-  [& fragments]
-  (throw (ex-info (str/join fragments) {:usage-error? true})))
 
 (defn- parse-nodes
   [text]

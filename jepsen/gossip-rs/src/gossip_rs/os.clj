@@ -1,6 +1,7 @@
 (ns gossip-rs.os
   "Reserves the nodes for one run at a time. It installs nothing on them."
   (:require
+   [gossip-rs.error :as error]
    [gossip-rs.node :as node]
    [jepsen.control :as c]
    [jepsen.os :as os]))
@@ -18,8 +19,7 @@
     (setup! [_ _ node]
       ;; The login shell's parent is the SSH server's process for this connection.
       (when (= "busy" (c/exec :bash :-c lock-script :bash (c/lit "$PPID")))
-        (throw (ex-info (str "another run is using " node
-                             ". Wait for it to end, or stop it")
-                        {:usage-error? true}))))
+        (error/usage-error! "another run is using " node
+                             ". Wait for it to end, or stop it")))
 
     (teardown! [_ _ _])))

@@ -5,7 +5,7 @@
    [clojure.java.io :as io]
    [clojure.string :as str]
    [gossip-rs.containers :as containers]
-   [gossip-rs.options :refer [usage-error!]]
+   [gossip-rs.error :refer [usage-error!]]
    [gossip-rs.programs :as programs]
    [gossip-rs.random :as random]
    [gossip-rs.verify :as verify]

@@ -6,6 +6,7 @@
   replaced. Opening a connection is always safe to retry."
   (:require
    [clojure.string :as str]
+   [gossip-rs.error :as error]
    [jepsen.control.core :as core]
    [jepsen.control.retry :as retry]
    [jepsen.control.sshj :as sshj]
@@ -23,10 +24,8 @@
     (subs line 0 (min 200 (count line)))))
 
 (defn- timeout-error
-  "It has no stack trace, which would say nothing about a slow node."
   [host message]
-  (doto ^Throwable (ex-info message {:type ::timeout, :node host})
-    (.setStackTrace (make-array StackTraceElement 0))))
+  (error/brief message {:type ::timeout, :node host}))
 
 (defn- with-timeout
   [host ms description f]

@@ -7,6 +7,7 @@
    [clojure.java.shell :as shell]
    [clojure.string :as str]
    [clojure.walk :as walk]
+   [gossip-rs.error :as error]
    [gossip-rs.programs :as programs])
   (:import
    (java.io File IOException)))
@@ -34,7 +35,7 @@
   (let [{:keys [exit out err]} (apply run arguments)]
     (if (zero? exit)
       out
-      (throw (ex-info (error-message err) {:usage-error? true})))))
+      (error/usage-error! (error-message err)))))
 
 (def catalog
   "Returns the :nemeses, :faults and :workloads that `gossip-verify` knows."

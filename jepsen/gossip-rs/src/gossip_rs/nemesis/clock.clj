@@ -13,6 +13,7 @@
    [clojure.string :as str]
    [gossip-rs.cluster :as cluster]
    [gossip-rs.db :as gdb]
+   [gossip-rs.error :as error]
    [gossip-rs.faults :as faults]
    [gossip-rs.nemesis.step :as step]
    [gossip-rs.node :as node]
@@ -66,8 +67,7 @@
         facts   {:boot-id    boot-id
                  :container? (node/succeeds? :bash :-c container-check)}]
     (when-let [problem (system-clock-problem facts others)]
-      (throw (ex-info (str "--system-clock: refused for " node ": " problem)
-                      {:usage-error? true})))))
+      (error/usage-error! "--system-clock: refused for " node ": " problem))))
 
 (defn- boot-time-ms
   "When the current node booted, by the control machine's clock."
