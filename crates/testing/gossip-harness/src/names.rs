@@ -29,8 +29,12 @@ pub fn nemeses(names: &str) -> Result<Nemesis, String> {
 
 fn unknown<'a>(option: &str, name: &str, valid: impl Iterator<Item = &'a str>) -> String {
     let valid: Vec<&str> = valid.collect();
-    let near =
-        valid.iter().map(|v| (strsim::normalized_damerau_levenshtein(name, v), v)).max_by(|a, b| a.0.total_cmp(&b.0));
+    // A name that contains every typed word is a better guess than one with a similar spelling.
+    let similarity = |valid: &str| {
+        let has_all_words = name.split('-').all(|word| valid.split('-').any(|other| other == word));
+        strsim::normalized_damerau_levenshtein(name, valid) + f64::from(u8::from(has_all_words))
+    };
+    let near = valid.iter().map(|v| (similarity(v), v)).max_by(|a, b| a.0.total_cmp(&b.0));
     let hint = match near {
         Some((score, near)) if score >= 0.5 => format!(" Did you mean {near}?"),
         _ => String::new(),
