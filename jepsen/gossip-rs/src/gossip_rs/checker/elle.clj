@@ -68,7 +68,9 @@
         result  (list-append/check opts history)]
     (when (and directory (false? (:valid? result)))
       (try
-        (list-append/check (assoc opts :directory (str directory)) history)
+        ;; Graphviz can take minutes for a larger graph.
+        (list-append/check (assoc opts :directory (str directory), :max-plot-bytes 8192)
+                           history)
         (catch Exception e
           (warn "could not draw Elle's anomalies:" (ex-message e)))))
     result))
