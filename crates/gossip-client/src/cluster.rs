@@ -1,13 +1,14 @@
 //! RPCs of the cluster service.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
+use tonic::Streaming;
 use tonic::transport::Channel;
-use tonic::{Request, Streaming};
 
-use crate::client::{Client, LARGEST_ANSWER};
+use crate::bytes_codec::LARGEST_ANSWER;
+use crate::client::Client;
 use crate::convert;
 use crate::error::Error;
 use crate::opid::OpId;
@@ -150,12 +151,8 @@ impl Client {
         let request = v1::BackupRequest { consistency, at_least };
         // The node encodes its whole state before it responds.
         let awake = self.awake().await?;
-        let open = |channel, mut request: Request<_>| async move {
-            // The timeout applies only to opening the stream.
-            request.metadata_mut().remove("grpc-timeout");
-            service(channel).backup(request).await
-        };
-        awake.call(Kind::Read, Duration::ZERO, request, open).await.map(Backup)
+        let open = |channel, request| async move { service(channel).backup(request).await };
+        Ok(Backup(awake.open_stream(request, open).await?.0))
     }
 
     /// Returns the Raft id and the peers of a node that was added to the cluster.

@@ -1,5 +1,7 @@
 //! Converts between protobuf messages and the client's types.
 
+use std::time::Duration;
+
 use gossip_proto::v1;
 
 use crate::error::{Error, TRANSPORT};
@@ -7,6 +9,11 @@ use crate::types::{
     Child, Counts, Cursor, LeaseRecord, LeaseRef, Range, Read, RunInfo, RunLoad, RunStatus, ShardInfo, ShardProgress,
     ShardSpec, ShardStatus, ShardSummary,
 };
+
+/// Converts to milliseconds, rounding up so that a short duration does not become zero.
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
+}
 
 /// The error for a malformed response. The call may still have taken effect.
 pub(crate) fn missing(what: &str) -> Error {

@@ -34,7 +34,7 @@ pub const LEASE_LOST: &str = "LEASE_LOST";
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseOptions {
     /// The lease duration. A shorter lease frees the shard sooner after a crash, but survives only shorter outages.
-    /// Default: 30 s.
+    /// With the default settings, a guard survives any outage of up to 45 % of the lease, and none above 80 %. Default: 30 s.
     pub lease: Duration,
     /// How long to wait for a shard that is not free. Default: zero.
     pub wait: Duration,
@@ -315,8 +315,9 @@ impl Drop for LeaseGuard {
     }
 }
 
-/// A client whose renewals time out when the next one is due.
+/// A client that tries a second node before the next renewal is due. A renewal may take longer, because a slow commit still
+/// extends the lease.
 fn renewer(client: &Client, every: Duration) -> Client {
     let Options { deadline, attempt, .. } = *client.options();
-    client.with_times(deadline.min(every), attempt.min(every / 2))
+    client.with_times(deadline, attempt.min(every / 2))
 }

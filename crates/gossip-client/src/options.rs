@@ -15,8 +15,8 @@ pub struct Options {
     pub tenant: String,
     /// The time limit for a call, including retries but not queueing. Default: 10 s.
     pub deadline: Duration,
-    /// The time limit for one attempt, not including queueing. The client then tries another node. Membership changes and
-    /// leadership transfers use the whole deadline instead. Default: 1 s.
+    /// The time limit for one attempt, not including queueing. The client then tries another node, but still accepts a late
+    /// response. Membership changes and leadership transfers use the whole deadline instead. Default: 1 s.
     pub attempt: Duration,
     /// The time limit for connecting, capped at three quarters of `attempt`. Default: 1 s.
     pub connect: Duration,

@@ -7,17 +7,10 @@ use std::time::Duration;
 
 use gossip_tls::Dialer;
 use tokio::time::Instant;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
+use crate::connection::Connection;
 use crate::error::Error;
-use crate::pipeline::Pipeline;
-
-/// The connection to one node.
-#[derive(Debug)]
-pub(crate) struct Connection {
-    pub(crate) channel: Channel,
-    pub(crate) pipeline: Pipeline,
-}
 
 /// Which node the next attempt is sent to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +53,8 @@ struct State {
     favourite: String,
     channels: HashMap<String, Arc<Connection>>,
     silent: HashMap<String, Unresponsive>,
+    /// The endpoints whose node recently could not serve.
+    failing: HashMap<String, Failing>,
     /// How many times the client has switched away from an address.
     turns: u64,
     /// For each endpoint, the value of `turns` when the client last switched away from it.
@@ -73,6 +68,38 @@ struct State {
 struct Unresponsive {
     look_at: Instant,
     pause: Duration,
+}
+
+/// When to replace the connection to an endpoint whose node cannot serve.
+#[derive(Clone, Copy, Debug)]
+struct Failing {
+    last_failure: Instant,
+    reconnect_at: Instant,
+    pause: Duration,
+}
+
+impl Failing {
+    /// The pause between new connections doubles up to this limit, so that handshakes do not add to an overload.
+    const LONGEST_PAUSE: Duration = Duration::from_secs(4);
+
+    fn new(tolerance: Duration) -> Self {
+        let now = Instant::now();
+        Failing { last_failure: now, reconnect_at: now + tolerance, pause: FIRST_PAUSE }
+    }
+
+    /// Records a failure, and returns whether a new connection is due.
+    fn is_due(&mut self, tolerance: Duration) -> bool {
+        if self.last_failure.elapsed() > Self::LONGEST_PAUSE {
+            *self = Failing::new(tolerance);
+        }
+        self.last_failure = Instant::now();
+        let is_due = self.reconnect_at <= self.last_failure;
+        if is_due {
+            self.pause = (self.pause * 2).min(Self::LONGEST_PAUSE);
+            self.reconnect_at = self.last_failure + self.pause;
+        }
+        is_due
+    }
 }
 
 /// How long a runtime shutdown may wait for the leases of dropped guards to be released, in total for all guards of a client.
@@ -105,6 +132,7 @@ impl Pool {
             favourite: first.clone(),
             channels: HashMap::new(),
             silent: HashMap::new(),
+            failing: HashMap::new(),
             turns: 0,
             left: HashMap::new(),
             last_wait: LAST_WAIT,
@@ -119,6 +147,7 @@ impl Pool {
             favourite: state.favourite.clone(),
             channels: HashMap::new(),
             silent: state.silent.clone(),
+            failing: HashMap::new(),
             left: state.left.clone(),
             ..*state
         };
@@ -213,10 +242,33 @@ impl Pool {
             state.channels.retain(|known, _| self.endpoints.contains(known));
             state.silent.retain(|known, _| self.endpoints.contains(known));
         }
-        let channel = self.dialer.connect_lazy(&endpoint(address, self.connect)?);
-        let connection = Arc::new(Connection { channel, pipeline: Pipeline::default() });
+        let connection = self.open(address)?;
         state.channels.insert(address.to_string(), Arc::clone(&connection));
         Ok(connection)
+    }
+
+    fn open(&self, address: &str) -> Result<Arc<Connection>, Error> {
+        Ok(Arc::new(Connection::new(address, self.dialer.connect_lazy(&endpoint(address, self.connect)?))))
+    }
+
+    /// Replaces a connection whose node has been unable to serve for `tolerance`. An endpoint may be a load balancer, which
+    /// sends only new connections to a healthy node.
+    ///
+    /// The old connection stays in use until the new one responds, because a name lookup or a handshake can be slow.
+    pub(crate) fn reconnect(self: &Arc<Self>, old: &Arc<Connection>, tolerance: Duration) {
+        let is_due = self.endpoints.contains(&old.address)
+            && self.lock().failing.entry(old.address.clone()).or_insert(Failing::new(tolerance)).is_due(tolerance);
+        let Some(Ok(new)) = is_due.then(|| self.open(&old.address)) else { return };
+        let (pool, old) = (Arc::downgrade(self), Arc::downgrade(old));
+        tokio::spawn(async move {
+            if new.probe().await
+                && let Some(pool) = pool.upgrade()
+                && let Some(current) = pool.lock().channels.get_mut(&new.address)
+                && Arc::as_ptr(current) == old.as_ptr()
+            {
+                *current = new;
+            }
+        });
     }
 
     /// Drops the connection to this address, so that the next call reconnects.
@@ -343,6 +395,21 @@ mod tests {
         pool.is_silent("b:2");
         pool.is_silent("c:3");
         assert_eq!(pool.choose(away("b:2")).address, "a:1", "if none responds, all are tried in turn");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_connections_wait_for_an_election_and_back_off() {
+        let tolerance = Duration::from_millis(500);
+        let mut failing = Failing::new(tolerance);
+        for _ in 0..2 {
+            let mut due = Vec::new();
+            for tenth in 0..150 {
+                due.extend(failing.is_due(tolerance).then_some(tenth));
+                tokio::time::advance(Duration::from_millis(100)).await;
+            }
+            assert_eq!(due, [5, 7, 11, 19, 35, 67, 107, 147]);
+            tokio::time::advance(Failing::LONGEST_PAUSE).await;
+        }
     }
 
     #[test]

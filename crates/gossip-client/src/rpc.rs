@@ -1,6 +1,7 @@
 //! The unary RPCs, behind one object-safe interface.
 
 use std::any::Any;
+use std::time::Duration;
 
 use gossip_proto::v1;
 use gossip_proto::v1::pipeline_request::Call;
@@ -8,6 +9,7 @@ use gossip_proto::v1::pipeline_response::Answer as PipelineAnswer;
 use prost::bytes::Bytes;
 use prost::{DecodeError, Message};
 
+use crate::convert::millis;
 use crate::place::{Answer, LogPlace};
 
 /// The request message of a unary RPC.
@@ -19,7 +21,8 @@ pub(crate) trait Rpc: DynRpc {
 pub(crate) trait DynRpc: Sync {
     fn path(&self) -> &'static str;
 
-    fn to_bytes(&self) -> Vec<u8>;
+    /// Encodes the request. If the service can queue it, it does so for up to `wait`.
+    fn to_bytes(&self, wait: Duration) -> Vec<u8>;
 
     fn decode_response(&self, bytes: Bytes) -> Result<AnyResponse, DecodeError>;
 
@@ -53,7 +56,7 @@ impl Answer for AnyResponse {
 }
 
 macro_rules! rpcs {
-    ($($service:ident . $method:ident ($request:ident) -> $response:ident $(as $variant:ident)?;)*) => {
+    ($($service:ident . $method:ident ($request:ident) -> $response:ident $(as $variant:ident)? $(, queued for $wait:ident)?;)*) => {
         $(
             impl Rpc for v1::$request {
                 type Response = v1::$response;
@@ -64,8 +67,10 @@ macro_rules! rpcs {
                     concat!("/gossip.v1.", stringify!($service), "/", stringify!($method))
                 }
 
-                fn to_bytes(&self) -> Vec<u8> {
-                    self.encode_to_vec()
+                fn to_bytes(&self, _wait: Duration) -> Vec<u8> {
+                    let request = self;
+                    $(let request = Self { $wait: millis(_wait), ..request.clone() };)?
+                    request.encode_to_vec()
                 }
 
                 fn decode_response(&self, bytes: Bytes) -> Result<AnyResponse, DecodeError> {
@@ -110,8 +115,8 @@ rpcs! {
     RunService.SetRunLimit(SetRunLimitRequest) -> RunResponse;
     RunService.GetRun(GetRunRequest) -> GetRunResponse;
     RunService.ListRuns(ListRunsRequest) -> ListRunsResponse;
-    ShardService.Acquire(AcquireRequest) -> GrantResponse as Acquire;
-    ShardService.Claim(ClaimRequest) -> GrantResponse as Claim;
+    ShardService.Acquire(AcquireRequest) -> GrantResponse as Acquire, queued for wait_ms;
+    ShardService.Claim(ClaimRequest) -> GrantResponse as Claim, queued for wait_ms;
     ShardService.Renew(RenewRequest) -> RenewResponse as Renew;
     ShardService.Checkpoint(CheckpointRequest) -> CheckpointResponse as Checkpoint;
     ShardService.Release(ReleaseRequest) -> ReleaseResponse as Release;

@@ -4,7 +4,8 @@ use gossip_proto::v1;
 use gossip_proto::v1::run_service_client::RunServiceClient;
 use tonic::transport::Channel;
 
-use crate::client::{Client, LARGEST_ANSWER};
+use crate::bytes_codec::LARGEST_ANSWER;
+use crate::client::Client;
 use crate::convert;
 use crate::error::Error;
 use crate::opid::OpId;

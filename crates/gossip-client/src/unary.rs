@@ -7,14 +7,11 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::Duration;
 
-use prost::bytes::{Buf, BufMut, Bytes};
-use tonic::client::Grpc;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::client::{Client, LARGEST_ANSWER};
+use crate::bytes_codec;
+use crate::client::Client;
 use crate::error::Error;
 use crate::retry::Kind;
 use crate::rpc::{AnyResponse, DynRpc, Pipelined, Rpc};
@@ -25,7 +22,7 @@ impl Client {
         self.unary_waiting(kind, Duration::ZERO, request).await
     }
 
-    /// Like `unary`, for a request that the service may queue for `wait`.
+    /// Like `unary`, for a request that the service may queue for `wait`. Each attempt asks only for the time that is left.
     pub(crate) async fn unary_waiting<Q: Rpc>(
         &self,
         kind: Kind,
@@ -44,51 +41,12 @@ impl Client {
         rpc: &'a dyn DynRpc,
     ) -> Pin<Box<dyn Future<Output = Result<AnyResponse, Error>> + Send + 'a>> {
         let pipelined = Pipelined { rpc, response: |rpc, answer| rpc.pipelined_response(answer) };
-        Box::pin(self.call_piped(kind, wait, (), Some(pipelined), move |channel, request| send(rpc, channel, request)))
+        let call = self.call_piped(kind, wait, Some(pipelined), move |channel, request| send(rpc, channel, request));
+        Box::pin(async move { Ok(call.await?.0) })
     }
 }
 
-async fn send(rpc: &dyn DynRpc, channel: Channel, request: Request<()>) -> Result<Response<AnyResponse>, Status> {
-    let mut grpc = Grpc::new(channel).max_decoding_message_size(LARGEST_ANSWER);
-    grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-    let request = request.map(|()| rpc.to_bytes());
-    let response = grpc.unary(request, PathAndQuery::from_static(rpc.path()), BytesCodec).await?;
-    rpc.decode_response(response.into_inner()).map(Response::new).map_err(|error| Status::internal(error.to_string()))
-}
-
-/// Passes encoded messages through.
-struct BytesCodec;
-
-impl Codec for BytesCodec {
-    type Encode = Vec<u8>;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        BytesCodec
-    }
-
-    fn decoder(&mut self) -> Self {
-        BytesCodec
-    }
-}
-
-impl Encoder for BytesCodec {
-    type Item = Vec<u8>;
-    type Error = Status;
-
-    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-}
-
-impl Decoder for BytesCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
+async fn send(rpc: &dyn DynRpc, channel: Channel, request: Request<Duration>) -> Result<Response<AnyResponse>, Status> {
+    let response = bytes_codec::call(channel, rpc.path(), request.map(|wait| rpc.to_bytes(wait))).await?;
+    rpc.decode_response(response).map(Response::new).map_err(|error| Status::internal(error.to_string()))
 }

@@ -1,17 +1,18 @@
 //! Watches a run, and resumes after broken streams and failovers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use gossip_proto::errors::Again;
 use gossip_proto::v1;
 use tokio::time::{Instant, sleep};
-use tonic::{Request, Streaming};
+use tonic::Streaming;
 
-use crate::client::Client;
+use crate::client::{Client, Served};
+use crate::connection::Connection;
 use crate::convert;
-use crate::error::{Error, TRANSPORT};
+use crate::error::{DEADLINE, Error, TRANSPORT};
 use crate::pool::Direction;
-use crate::retry::Kind;
 use crate::runs::service;
 use crate::types::{Read, RunInfo, RunStatus};
 
@@ -20,7 +21,7 @@ use crate::types::{Read, RunInfo, RunStatus};
 pub struct RunWatch {
     client: Client,
     run: String,
-    stream: Option<Streaming<v1::WatchRunResponse>>,
+    stream: Option<Served<Streaming<v1::WatchRunResponse>>>,
     /// The last change returned.
     seen: Option<u64>,
     over: bool,
@@ -31,7 +32,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 
 impl Client {
     /// Yields the run's current state, then its state after each change, until it has ended. Several changes may be
-    /// coalesced into one. If the stream breaks, the watch continues at another node without duplicates.
+    /// coalesced into one. If its node stops, hangs or falls behind, the watch continues at another node without
+    /// duplicates.
     pub fn watch_run(&self, run: &str) -> RunWatch {
         RunWatch { client: self.clone(), run: run.into(), stream: None, seen: None, over: false }
     }
@@ -48,17 +50,23 @@ impl RunWatch {
         while !self.over {
             let error = match self.step().await {
                 Ok(Some(run)) => return Some(Ok(run)),
-                Ok(None) => continue,
+                // The new stream works, although the run has not changed.
+                Ok(None) => {
+                    failing = None;
+                    continue;
+                }
                 Err(error) => error,
             };
-            self.stream = None;
+            let broken = self.stream.take();
             let options = self.client.options();
             let since = *failing.get_or_insert_with(Instant::now);
             if error.again() == Again::No || options.retries == 0 || since.elapsed() >= options.deadline {
                 self.over = true;
                 return Some(Err(error));
             }
-            self.client.turn_away();
+            if let Some((_, connection)) = broken {
+                self.client.turn_away(&connection);
+            }
             sleep(error.retry_after.unwrap_or(PAUSE)).await;
         }
         None
@@ -66,14 +74,22 @@ impl RunWatch {
 
     /// Reads one message. Returns `None` if it has no new change.
     async fn step(&mut self) -> Result<Option<Read<RunInfo>>, Error> {
-        let stream = match &mut self.stream {
+        let (stream, connection) = match &mut self.stream {
             Some(stream) => stream,
             None => {
                 let opened = self.client.open_watch(&self.run).await?;
                 self.stream.insert(opened)
             }
         };
-        let message = match stream.message().await {
+        let options = self.client.options();
+        let message = tokio::select! {
+            biased;
+            message = stream.message() => message,
+            () = connection.silence(options.attempt), if options.retries > 0 => {
+                return Err(Error::own(DEADLINE, true, format!("{} stopped responding", connection.address)));
+            }
+        };
+        let message = match message {
             Ok(Some(message)) => message,
             Ok(None) => return Err(Error::own(TRANSPORT, false, "the watch stream closed before the run ended")),
             Err(status) => return Err(Error::from_status(&status, "watch")),
@@ -89,18 +105,13 @@ impl RunWatch {
 }
 
 impl Client {
-    async fn open_watch(&self, run: &str) -> Result<Streaming<v1::WatchRunResponse>, Error> {
+    async fn open_watch(&self, run: &str) -> Result<Served<Streaming<v1::WatchRunResponse>>, Error> {
         let request = v1::WatchRunRequest { tenant: self.tenant(), run: run.into() };
-        self.call(Kind::Read, Duration::ZERO, request, |channel, mut request: Request<_>| async move {
-            // The timeout applies only to opening the stream.
-            request.metadata_mut().remove("grpc-timeout");
-            service(channel).watch_run(request).await
-        })
-        .await
+        self.open_stream(request, |channel, request| async move { service(channel).watch_run(request).await }).await
     }
 
-    fn turn_away(&self) {
-        let failed = self.pool().choose(Direction::Stay).address;
-        self.pool().choose(Direction::Away(failed));
+    fn turn_away(&self, failed: &Arc<Connection>) {
+        self.pool().choose(Direction::Away(failed.address.clone()));
+        self.pool().reconnect(failed, Duration::ZERO);
     }
 }

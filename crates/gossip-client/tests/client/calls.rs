@@ -174,7 +174,7 @@ async fn an_unresponsive_node_causes_an_indefinite_timeout() {
             "m" => 1_000_000,
             other => panic!("unit {other}"),
         };
-    assert!(nanos <= 200_000_000, "{timeout}");
+    assert!(nanos <= 300_000_000, "a late response counts until the deadline, but no longer: {timeout}");
 }
 
 #[tokio::test]

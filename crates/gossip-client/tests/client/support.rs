@@ -1,8 +1,11 @@
 //! A node that responds from a script and records its requests.
 
 use std::collections::VecDeque;
+use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use gossip_proto::errors::ErrorDetail;
@@ -13,7 +16,11 @@ use gossip_proto::v1::shard_service_server::{ShardService, ShardServiceServer};
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::body::Body;
+use tonic::codegen::{BoxFuture, Service, http};
+use tonic::server::NamedService;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
@@ -64,6 +71,7 @@ struct Inner {
     then: Mutex<Reply>,
     seen: Mutex<Vec<Seen>>,
     asked: Notify,
+    hangs: AtomicBool,
 }
 
 /// Nodes have their own runtime, because a client's runtime may shut down first.
@@ -83,12 +91,14 @@ impl Node {
             then: Mutex::new(Reply::Good),
             seen: Mutex::default(),
             asked: Notify::new(),
+            hangs: AtomicBool::new(false),
         };
         let node = Node { address, inner: Arc::new(inner) };
         let serving = Server::builder()
             .add_service(ShardServiceServer::new(node.clone()))
             .add_service(RunServiceServer::new(node.clone()))
             .add_service(ClusterServiceServer::new(node.clone()))
+            .add_service(HealthCheck(node.clone()))
             .serve_with_incoming(TcpListenerStream::new(listener));
         tokio::spawn(serving);
         node
@@ -102,6 +112,15 @@ impl Node {
 
     pub(crate) fn then(&self, reply: Reply) {
         *self.inner.then.lock().unwrap() = reply;
+    }
+
+    /// Stops answering health checks, and stalls watches before their last change. The connections stay open.
+    pub(crate) fn hang(&self) {
+        self.inner.hangs.store(true, Ordering::Relaxed);
+    }
+
+    fn hangs(&self) -> bool {
+        self.inner.hangs.load(Ordering::Relaxed)
     }
 
     pub(crate) fn seen(&self) -> Vec<Seen> {
@@ -149,6 +168,31 @@ impl Node {
     }
 }
 
+/// Responds to any health check, unless the node hangs.
+#[derive(Clone)]
+struct HealthCheck(Node);
+
+impl NamedService for HealthCheck {
+    const NAME: &str = "grpc.health.v1.Health";
+}
+
+impl Service<http::Request<Body>> for HealthCheck {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<Self::Response, Infallible>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: http::Request<Body>) -> Self::Future {
+        if self.0.hangs() {
+            return Box::pin(std::future::pending());
+        }
+        Box::pin(std::future::ready(Ok(Status::unimplemented("health").into_http())))
+    }
+}
+
 type Answer<'f, R> = Pin<Box<dyn Future<Output = Result<Response<R>, Status>> + Send + 'f>>;
 
 /// Generates a service's methods as `async_trait` would. Methods listed with `=>` get a handler, and the others are
@@ -182,8 +226,10 @@ fn place() -> Option<v1::WriteInfo> {
     Some(v1::WriteInfo { index: 12, effect_index: 9, lease_clock_ms: 700 })
 }
 
-fn grant(shard: String, worker: String, lease_ms: u64) -> v1::GrantResponse {
+/// The metadata reports the wait that the request asked for.
+fn grant(shard: String, worker: String, lease_ms: u64, wait_ms: u64) -> v1::GrantResponse {
     v1::GrantResponse {
+        metadata: wait_ms.to_string().into_bytes(),
         lease: Some(v1::Lease { shard, worker, fence: 1 }),
         granted_ms: 0,
         deadline_ms: lease_ms,
@@ -199,8 +245,8 @@ fn run(name: String, changed_at: u64, status: v1::RunStatus) -> v1::Run {
 #[tonic::async_trait]
 impl ShardService for Node {
     methods! {
-        acquire(AcquireRequest) -> GrantResponse => |q| q.op_id.clone(), |q| grant(q.shard, q.worker, q.lease_ms);
-        claim(ClaimRequest) -> GrantResponse => |q| q.op_id.clone(), |q| grant("first".into(), q.worker, q.lease_ms);
+        acquire(AcquireRequest) -> GrantResponse => |q| q.op_id.clone(), |q| grant(q.shard, q.worker, q.lease_ms, q.wait_ms);
+        claim(ClaimRequest) -> GrantResponse => |q| q.op_id.clone(), |q| grant("first".into(), q.worker, q.lease_ms, q.wait_ms);
         renew(RenewRequest) -> RenewResponse => |q| q.op_id.clone(), |_| v1::RenewResponse::default();
         checkpoint(CheckpointRequest) -> CheckpointResponse
             => |q| q.op_id.clone(), |q| v1::CheckpointResponse { cursor: q.cursor, write: None };
@@ -240,14 +286,17 @@ impl RunService for Node {
 
     /// Sends changes 1, 2 and 3. The third ends the run. If scripted to fail, the stream breaks after the second.
     async fn watch_run(&self, request: Request<v1::WatchRunRequest>) -> Result<Response<Watch>, Status> {
-        let breaks = self.answer("watch_run", |_| String::new(), request, |_| ()).await.is_err();
+        let scripted = self.answer("watch_run", |_| String::new(), request, |_| ()).await;
         let change = |changed_at, status| {
             let run = run("r".into(), changed_at, status);
             Ok(v1::WatchRunResponse { run: Some(run), read: Some(v1::ReadInfo::default()) })
         };
-        let last = if breaks { Err(Status::unavailable("broken")) } else { change(3, v1::RunStatus::Done) };
-        let items = vec![change(1, v1::RunStatus::Active), change(2, v1::RunStatus::Active), last];
-        Ok(Response::new(Box::pin(tokio_stream::iter(items))))
+        let first = tokio_stream::iter([change(1, v1::RunStatus::Active), change(2, v1::RunStatus::Active)]);
+        if self.hangs() {
+            return Ok(Response::new(Box::pin(first.chain(tokio_stream::pending()))));
+        }
+        let last = scripted.and_then(|_| change(3, v1::RunStatus::Done));
+        Ok(Response::new(Box::pin(first.chain(tokio_stream::once(last)))))
     }
 }
 

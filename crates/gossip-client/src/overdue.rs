@@ -1,0 +1,94 @@
+//! The attempts of one call that are overdue, but may still get a response.
+//!
+//! A timeout does not distinguish a dead node from a slow commit. So the client tries another node and also keeps listening.
+//! Otherwise each retry would wait for a new commit, and none would be answered.
+
+use std::future::{Future, poll_fn};
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use gossip_proto::errors::Again;
+use tokio::time::{Instant, sleep_until};
+
+use crate::error::Error;
+
+/// Each overdue attempt occupies a slot at a node. The oldest ones are kept, because they are the closest to their commit.
+pub(crate) const MOST_OVERDUE: usize = 4;
+
+/// The least time for which a rejection waits for the other attempts.
+const LEAST_GRACE: Duration = Duration::from_millis(100);
+
+/// The overdue attempts, and what the finished ones revealed.
+pub(crate) struct Overdue<L> {
+    /// Each attempt, with the time at which it left the service's queue at the latest.
+    attempts: Vec<(Instant, L)>,
+    /// Whether an attempt that is no longer awaited may have taken effect.
+    has_lost_one: bool,
+    /// The first permanent rejection, and until when the other attempts are awaited.
+    rejection: Option<(Error, Instant)>,
+}
+
+impl<T, L: Future<Output = Result<T, Error>> + Unpin> Overdue<L> {
+    pub(crate) fn new() -> Self {
+        Overdue { attempts: Vec::new(), has_lost_one: false, rejection: None }
+    }
+
+    /// Records a failed attempt. `late` is its response, if that may still arrive.
+    pub(crate) fn record(&mut self, dequeued: Instant, error: &Error, late: Option<L>) {
+        match late {
+            Some(late) if self.attempts.len() < MOST_OVERDUE => self.attempts.push((dequeued, late)),
+            _ => self.has_lost_one |= !error.definite,
+        }
+        if error.again() == Again::No {
+            // At a slow node, a later attempt may have to wait for this one's commit and then for its own.
+            let grace = (dequeued.elapsed() * 2).max(LEAST_GRACE);
+            self.rejection.get_or_insert((error.clone(), Instant::now() + grace));
+        }
+    }
+
+    /// The first permanent rejection, and until when another attempt is likely to get its response.
+    pub(crate) fn rejection(&self) -> Option<&(Error, Instant)> {
+        self.rejection.as_ref()
+    }
+
+    /// Whether no attempt has taken effect, and none will.
+    pub(crate) fn is_definite(&self) -> bool {
+        !self.has_lost_one && self.attempts.is_empty()
+    }
+
+    /// Runs `step`, unless an overdue attempt succeeds first.
+    pub(crate) async fn during<S: Future>(&mut self, mut step: Pin<&mut S>) -> ControlFlow<T, S::Output> {
+        poll_fn(|cx| match self.poll_success(cx) {
+            Some(response) => Poll::Ready(Break(response)),
+            None => step.as_mut().poll(cx).map(Continue),
+        })
+        .await
+    }
+
+    /// Waits until an attempt succeeds, all have failed, or the time is up.
+    pub(crate) async fn finish(&mut self, until: Instant) -> Option<T> {
+        let mut timer = pin!(sleep_until(until));
+        poll_fn(|cx| match self.poll_success(cx) {
+            None if !self.attempts.is_empty() => timer.as_mut().poll(cx).map(|()| None),
+            response => Poll::Ready(response),
+        })
+        .await
+    }
+
+    fn poll_success(&mut self, cx: &mut Context<'_>) -> Option<T> {
+        let mut next = 0;
+        while let Some((_, attempt)) = self.attempts.get_mut(next) {
+            match Pin::new(attempt).poll(cx) {
+                Poll::Pending => next += 1,
+                Poll::Ready(Ok(response)) => return Some(response),
+                Poll::Ready(Err(error)) => {
+                    let (dequeued, _) = self.attempts.remove(next);
+                    self.record(dequeued, &error, None);
+                }
+            }
+        }
+        None
+    }
+}

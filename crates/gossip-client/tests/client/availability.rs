@@ -1,0 +1,168 @@
+//! Slow commits, paused nodes, load balancers and long watches.
+//!
+//! Each fault lasts forever, and each test only waits for an outcome, so a busy machine cannot change the result.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use gossip_client::{Client, Error, Grant, LeaseGuard, LeaseOptions, Options};
+use gossip_proto::errors::ErrorDetail;
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::{self, sleep, timeout};
+
+use crate::support::{Node, Reply, hint, refuse};
+
+const LONG: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3_600);
+const ATTEMPT: Duration = Duration::from_millis(100);
+
+fn client(endpoints: &[&str], attempt: Duration) -> Client {
+    let options = Options { deadline: LONG, attempt, ..Options::default() };
+    Client::lazy(endpoints.iter().map(ToString::to_string).collect(), options).unwrap()
+}
+
+async fn acquire(client: &Client, wait: Duration) -> Result<Grant, Error> {
+    timeout(LONG, client.acquire(client.op_id(), "r", "s", "w", HOUR, wait)).await.expect("no response")
+}
+
+/// The changes that a watch reports until its run ends.
+async fn changes(client: Client) -> Vec<u64> {
+    let mut watch = client.watch_run("r");
+    let mut changes = Vec::new();
+    while let Some(run) = watch.next().await {
+        changes.push(run.unwrap().value.changed_at);
+    }
+    changes
+}
+
+/// A TCP load balancer. Like haproxy, it leaves open connections at their node.
+struct Balancer {
+    address: String,
+    target: Arc<Mutex<String>>,
+    connections: watch::Receiver<usize>,
+}
+
+impl Balancer {
+    async fn to(node: &Node) -> Balancer {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = Arc::new(Mutex::new(node.address.clone()));
+        let (count, connections) = watch::channel(0);
+        let balancer = Balancer { address: listener.local_addr().unwrap().to_string(), target, connections };
+        let target = Arc::clone(&balancer.target);
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let node = target.lock().unwrap().clone();
+                count.send_modify(|count| *count += 1);
+                tokio::spawn(
+                    async move { copy_bidirectional(&mut client, &mut TcpStream::connect(node).await?).await },
+                );
+            }
+        });
+        balancer
+    }
+
+    /// Returns a client that is connected to `first`, while new connections reach a healthy node.
+    async fn client_left_at(first: &Node, attempt: Duration) -> Client {
+        let healthy = Node::start(vec![]).await;
+        let balancer = Balancer::to(first).await;
+        let client = client(&[&balancer.address], attempt);
+        client.status().await.unwrap();
+        *balancer.target.lock().unwrap() = healthy.address;
+        client
+    }
+}
+
+#[tokio::test]
+async fn a_commit_that_is_slower_than_an_attempt_gets_its_response() {
+    let node = Node::start(vec![]).await;
+    node.then(Reply::Slow(ATTEMPT * 3));
+    acquire(&client(&[&node.address], ATTEMPT), Duration::ZERO).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_renewal_may_take_longer_than_the_time_between_renewals() {
+    let node = Node::start(vec![]).await;
+    let client = client(&[&node.address], LONG);
+    let options = LeaseOptions { every: Some(ATTEMPT * 2), ..LeaseOptions::lease(HOUR) };
+    node.then(Reply::Slow(ATTEMPT * 3));
+    let guard = LeaseGuard::acquire(&client, "r", "s", "w", options).await.unwrap();
+    let renewed = async {
+        while guard.believed_until() == guard.grant().believed_until {
+            sleep(ATTEMPT).await;
+        }
+    };
+    timeout(LONG, renewed).await.expect("no renewal was answered");
+}
+
+#[tokio::test]
+async fn behind_a_balancer_a_call_leaves_a_node_that_cannot_serve() {
+    let unreachable_leader = hint(&Node::nobody().await);
+    // A timeout makes the client reconnect too, so the rejections get a long one.
+    for (reply, attempt) in [
+        (refuse("NOT_LEADER"), LONG),
+        (unreachable_leader, LONG),
+        (refuse("READ_UNCONFIRMED"), LONG),
+        (Reply::Never, ATTEMPT),
+    ] {
+        let cut_off = Node::start(vec![]).await;
+        let client = Balancer::client_left_at(&cut_off, attempt).await;
+        cut_off.then(reply.clone());
+        acquire(&client, Duration::ZERO).await.unwrap_or_else(|error| panic!("{reply:?}: {error}"));
+    }
+}
+
+#[tokio::test]
+async fn behind_a_balancer_a_watch_leaves_a_node_that_has_fallen_behind() {
+    let behind = Node::start(vec![]).await;
+    let client = Balancer::client_left_at(&behind, LONG).await;
+    behind.then(refuse("READ_UNCONFIRMED"));
+    assert_eq!(timeout(LONG, changes(client)).await.unwrap(), [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_watch_and_a_queued_call_leave_a_node_that_stops_responding() {
+    let (paused, healthy) = (Node::start(vec![]).await, Node::start(vec![]).await);
+    paused.hang();
+    let client = || client(&[&paused.address, &healthy.address], ATTEMPT);
+    assert_eq!(timeout(LONG, changes(client())).await.unwrap(), [1, 2, 3]);
+    paused.then(Reply::Never);
+    acquire(&client(), HOUR).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watch_of_a_quiet_run_survives_restarts_that_are_hours_apart() {
+    const RESTARTS: usize = 4;
+    let stopping = Reply::Refuse(ErrorDetail { retry_after: Some(HOUR), ..ErrorDetail::new("STOPPING", "test") });
+    let node = Node::start(vec![stopping; RESTARTS]).await;
+    let mut balancer = Balancer::to(&node).await;
+    let watch = tokio::spawn(changes(client(&[&balancer.address], LONG)));
+    for restart in 1..=RESTARTS {
+        // The client opens a new connection when it starts to wait for the retry delay.
+        let reconnected = balancer.connections.wait_for(|connections| *connections > restart);
+        timeout(LONG, reconnected).await.expect("the watch has ended").unwrap();
+        time::pause();
+        time::advance(HOUR).await;
+        time::resume();
+    }
+    assert_eq!(watch.await.unwrap(), [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_retry_asks_only_for_the_rest_of_the_wait() {
+    let node = Node::start(vec![refuse("NOT_LEADER"), Reply::Good, refuse("NOT_LEADER")]).await;
+    let client = client(&[&node.address], LONG);
+    let claim = async || client.claim(client.op_id(), "r", "w", HOUR, HOUR).await;
+    for grant in [acquire(&client, HOUR).await, claim().await] {
+        let asked = Duration::from_millis(String::from_utf8(grant.unwrap().metadata).unwrap().parse().unwrap());
+        assert!(HOUR - LONG < asked && asked < HOUR, "{asked:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_wait_continues_after_a_lost_response_and_stays_indefinite() {
+    let node = Node::start(vec![Reply::Lose, refuse("LEASE_HELD"), refuse("RUN_ENDED")]).await;
+    let error = acquire(&client(&[&node.address], LONG), HOUR).await.unwrap_err();
+    assert_eq!((&error.reason[..], error.definite), ("RUN_ENDED", false));
+}
