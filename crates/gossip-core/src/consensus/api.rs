@@ -462,8 +462,8 @@ pub struct Status {
     pub stamp: u64,
     /// The current lease clock, if this node is the leader.
     pub clock: Option<u64>,
-    /// Whether this node can serve requests. A leader must have applied the first entry of its term. A follower must know a
-    /// leader and be close to its commit index.
+    /// Whether this node can serve requests. A leader must have applied the first entry of its term. A follower must be in
+    /// contact with a leader in both directions, and keep up with its commits.
     pub ready: bool,
     /// The number of requests in flight on this node.
     pub in_flight: usize,

@@ -9,6 +9,7 @@ use super::api::{Config, Input, Member, Members, NodeId, Output, Recovered, Role
 use super::change_history::ChangeHistory;
 use super::clock::LeaseClock;
 use super::codec::decode_snapshot;
+use super::health::Health;
 use super::incoming::{self, LeaderState};
 use super::levels::Levels;
 use super::log::{Log, StartError};
@@ -18,6 +19,7 @@ use super::read_index::Contexts;
 use super::reads::Reads;
 use super::requests::{Deferred, Pending};
 use super::rules;
+use super::slow_leader::SlowLeader;
 use super::snapshots::stagger;
 use super::stall::Stall;
 use super::waiters::Waiters;
@@ -42,8 +44,7 @@ pub struct Group<M: StateMachine> {
     pub(super) bytes_since_snapshot: u64,
     /// The driver is encoding a snapshot.
     pub(super) encoding: bool,
-    /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
-    leader_commit: u64,
+    pub(super) health: Health,
     /// The timestamp of the last applied entry.
     pub(super) stamp: Stamp,
     /// Set while this node is the leader and has applied the first entry of its term.
@@ -57,6 +58,7 @@ pub struct Group<M: StateMachine> {
     pub(super) changes: Changes,
     pub(super) history: ChangeHistory,
     pub(super) stall: Stall,
+    pub(super) slow_leader: SlowLeader,
     pub(super) levels: Levels,
     /// Writes that are not durable yet: our ticket, and raft's number for the newest `Ready` that the write makes durable.
     pub(super) unsynced: VecDeque<(Ticket, u64)>,
@@ -122,7 +124,7 @@ impl<M: StateMachine> Group<M> {
             next_tick: now + config.tick,
             bytes_since_snapshot: stagger(id, config.snapshot_bytes),
             encoding: false,
-            leader_commit: 0,
+            health: Health::default(),
             config,
             raft,
             machine,
@@ -141,6 +143,7 @@ impl<M: StateMachine> Group<M> {
             changes: Changes::default(),
             history,
             stall: Stall::default(),
+            slow_leader: SlowLeader::default(),
             levels,
             unsynced: VecDeque::new(),
             tickets: 0,
@@ -180,6 +183,8 @@ impl<M: StateMachine> Group<M> {
         for input in inputs {
             self.dispatch(input);
         }
+        self.check_speed();
+        self.sample_commit();
         self.drive();
     }
 
@@ -198,7 +203,7 @@ impl<M: StateMachine> Group<M> {
             _ => Time::MAX,
         };
         let timeout = self.waiters.next_timeout().unwrap_or(Time::MAX);
-        self.next_tick.min(wake).min(timeout).min(self.reads.deadline())
+        self.next_tick.min(wake).min(timeout).min(self.reads.deadline()).min(self.slow_leader.deadline())
     }
 
     /// The replicated state, as of the last entry that this node applied.
@@ -261,27 +266,6 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    fn is_ready(&self) -> bool {
-        /// The usual lag of a follower under load, in entries.
-        const MAX_LAG: u64 = 1_000;
-        let follows = || self.leader().is_some() && self.applied > 0 && self.applied + MAX_LAG >= self.leader_commit;
-        !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
-    }
-
-    /// Records the leader's commit index. Heartbeats are ignored, because their commit index is capped at what this node has
-    /// acknowledged.
-    fn observe_commit(&mut self, message: &raft::eraftpb::Message) {
-        if message.term >= self.raft.raft.term {
-            match message.get_msg_type() {
-                MessageType::MsgAppend => self.leader_commit = self.leader_commit.max(message.commit),
-                MessageType::MsgSnapshot => {
-                    self.leader_commit = self.leader_commit.max(message.get_snapshot().get_metadata().index);
-                }
-                _ => {}
-            }
-        }
-    }
-
     /// Replaces raft's random election timeout by a seeded one. Must follow every call into raft.
     pub(super) fn reset_election_timeout(&mut self) {
         let raft = &mut self.raft.raft;
@@ -340,7 +324,7 @@ impl<M: StateMachine> Group<M> {
         match input {
             Input::Wake => {}
             Input::Message(message) => {
-                self.observe_commit(&message);
+                self.observe_leader(&message);
                 self.receive(*message);
             }
             Input::Persisted(ticket) => self.persisted(ticket),

@@ -1,12 +1,17 @@
 //! A leader whose disk hangs still sends heartbeats, but cannot apply entries or respond to requests.
 //! It therefore transfers leadership to another node.
 
+use std::time::Duration;
+
 use super::group::Group;
 use super::machine::StateMachine;
 use crate::time::Time;
 
 /// How long the followers' disks may be ahead of the leader's, in election timeouts.
 const MIN_WAIT: u32 = 5;
+
+/// The limit for that time. A long election timeout suits a slow network, and is no reason to wait for a disk.
+const LONGEST_MIN_WAIT: Duration = Duration::from_secs(1);
 
 /// The leader's disk counts as hung once a write takes this many times as long as on the followers. If all disks are
 /// slow, a transfer would not help.
@@ -48,13 +53,19 @@ impl<M: StateMachine> Group<M> {
             write.ahead = Some(now);
         }
         self.stall = Stall(Some(write));
-        let min_wait = self.config.tick * (self.config.election_ticks as u32 * MIN_WAIT);
+        let min_wait = LONGEST_MIN_WAIT.min(self.config.tick * (self.config.election_ticks as u32 * MIN_WAIT));
         let hangs = |ahead: Time| {
             let slow = (ahead - write.since) * (SLOWDOWN - 1);
             now >= ahead + slow.clamp(min_wait, min_wait * MAX_WAIT_FACTOR)
         };
-        if write.ahead.is_some_and(hangs)
-            && self.raft.raft.lead_transferee.is_none()
+        if write.ahead.is_some_and(hangs) {
+            self.hand_over();
+        }
+    }
+
+    /// Starts a transfer to the most up-to-date voter, unless one is in progress.
+    pub(super) fn hand_over(&mut self) {
+        if self.raft.raft.lead_transferee.is_none()
             && let Ok(to) = self.transferee(None)
         {
             self.raft.transfer_leader(to);

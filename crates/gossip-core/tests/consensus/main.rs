@@ -1,6 +1,7 @@
 //! Tests of the Raft group on a simulated network: elections, reads, snapshots, queues and random faults.
 
 mod catch_up;
+mod health;
 mod image;
 mod incoming;
 mod levels;
@@ -10,6 +11,7 @@ mod mutants;
 mod net;
 mod reads;
 mod repeated;
+mod slow_disks;
 mod upstream;
 
 use std::time::Duration;
@@ -431,44 +433,4 @@ fn the_same_seed_gives_the_same_trace() {
         assert_eq!(chaos(seed, 3), chaos(seed, 3));
     }
     assert_ne!(chaos(1, 3), chaos(2, 3));
-}
-
-#[test]
-fn a_leader_steps_down_for_a_hung_disk_but_not_for_a_slow_one() {
-    for nodes in [3, 5] {
-        let mut net = Net::new(nodes, 23, Config::default());
-        let slow = net.await_leader();
-        net.slow_disks.insert(slow, 600);
-        for n in 1..=10 {
-            let token = net.submit(slow, n, NO_WAIT);
-            net.run(SECOND);
-            assert_eq!(net.replies[&token], Reply::Applied(Ok(n as usize)));
-        }
-        assert_eq!(net.leader(), Some(slow));
-        // From now on, each write on this disk takes an hour.
-        net.slow_disks.insert(slow, 3_600_000);
-        let stuck = net.submit(slow, 11, NO_WAIT);
-        net.run(2 * SECOND);
-        let next = net.leader().expect("a leader");
-        assert_ne!(next, slow);
-        assert_eq!(net.replies[&stuck], Reply::Refused(Refusal::LeadershipLost));
-        let token = net.submit(next, 12, NO_WAIT);
-        net.run(SECOND);
-        assert_eq!(net.replies[&token], Reply::Applied(Ok(12)), "the entry that the old leader replicated is kept");
-        net.run(30 * SECOND);
-        assert_eq!(net.leader(), Some(next));
-    }
-}
-
-#[test]
-fn leadership_is_stable_when_all_disks_are_slow() {
-    let mut net = Net::new(3, 29, Config::default());
-    let leader = net.await_leader();
-    net.slow_disks = (1..=3).map(|id| (id, if id == leader { 4_500 } else { 3_000 })).collect();
-    for n in 1..=10 {
-        let token = net.submit(leader, n, NO_WAIT);
-        net.run(10 * SECOND);
-        assert_eq!(net.replies[&token], Reply::Applied(Ok(n as usize)));
-    }
-    assert_eq!(net.leader(), Some(leader));
 }

@@ -1,0 +1,94 @@
+//! Whether a node takes part in commits and keeps up.
+//!
+//! Only the leader can tell: a follower whose responses are lost gets no more entries, and sees a quiet cluster. So the leader
+//! sets `reject` in its appends and heartbeats to an unhealthy follower. Raft does not read that field in these messages, so older
+//! builds ignore it. They never set it either.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use raft::eraftpb::{Message, MessageType};
+
+use super::api::NodeId;
+use super::group::Group;
+use super::machine::StateMachine;
+use crate::time::Time;
+
+/// A node is unhealthy if it has been silent for this long, or lacks an entry that has been committed for this long.
+const MAX_DELAY: Duration = Duration::from_millis(1_500);
+
+/// The usual lag of a follower under load, in entries.
+const MAX_LAG: u64 = 1_000;
+
+/// What a node knows about its own and its followers' progress.
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    /// Recent commit indexes, with the time at which each was first seen. Healthy nodes have the first one.
+    commits: VecDeque<(Time, u64)>,
+    /// The highest commit index that a leader has reported, even if those entries have not arrived yet.
+    leader_commit: u64,
+    /// The leader's last message said that this node is unhealthy.
+    is_unhealthy: bool,
+}
+
+impl<M: StateMachine> Group<M> {
+    /// The number of voters that respond and keep up, including this node. Only the leader knows it.
+    pub fn healthy_voters(&self) -> Option<usize> {
+        self.leads().then(|| self.conf_state.voters.iter().filter(|id| self.is_healthy(**id)).count())
+    }
+
+    pub(super) fn is_ready(&self) -> bool {
+        let follows = || {
+            let has_leader = self.leader().is_some_and(|leader| self.was_heard_within(leader, self.max_delay()));
+            let keeps_up = self.applied > 0 && self.applied + MAX_LAG >= self.health.leader_commit;
+            has_leader && keeps_up && !self.health.is_unhealthy
+        };
+        !self.failed && !self.removed && if self.leads() { self.clock.is_some() } else { follows() }
+    }
+
+    /// Heartbeats are rare if the election timeout is long.
+    fn max_delay(&self) -> Duration {
+        MAX_DELAY.max(self.contact_timeout())
+    }
+
+    fn is_healthy(&self, id: NodeId) -> bool {
+        let required = self.health.commits.front().map_or(0, |(_, commit)| *commit);
+        let keeps_up = self.raft.raft.prs().get(id).is_some_and(|progress| progress.matched >= required);
+        keeps_up && self.was_heard_within(id, self.max_delay())
+    }
+
+    /// Records the commit index. Followers do so too, because they may become the leader.
+    pub(super) fn sample_commit(&mut self) {
+        let (now, delay, commit) = (self.now, self.max_delay(), self.raft.raft.raft_log.committed);
+        let commits = &mut self.health.commits;
+        if commits.back().is_none_or(|(_, last)| *last < commit) {
+            commits.push_back((now, commit));
+        }
+        while commits.get(1).is_some_and(|(since, _)| *since + delay <= now) {
+            commits.pop_front();
+        }
+    }
+
+    /// Tells a follower whether it is healthy. Called for each message that this node sends.
+    pub(super) fn report_health(&self, message: &mut Message) {
+        if matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat) {
+            message.reject = !self.is_healthy(message.to);
+        }
+    }
+
+    /// Records what a leader's message says about this node's progress.
+    pub(super) fn observe_leader(&mut self, message: &Message) {
+        if message.term < self.raft.raft.term {
+            return;
+        }
+        let (commit, is_unhealthy) = match message.get_msg_type() {
+            MessageType::MsgAppend => (message.commit, message.reject),
+            // A heartbeat's commit index is capped at what this node has acknowledged.
+            MessageType::MsgHeartbeat => (0, message.reject),
+            MessageType::MsgSnapshot => (message.get_snapshot().get_metadata().index, self.health.is_unhealthy),
+            _ => return,
+        };
+        self.health.leader_commit = self.health.leader_commit.max(commit);
+        self.health.is_unhealthy = is_unhealthy;
+    }
+}

@@ -1,0 +1,98 @@
+//! A node is ready only while it takes part in commits and keeps up.
+
+use std::time::Duration;
+
+use gossip_core::consensus::{Change, Config, Input, Recovered};
+use raft::eraftpb::{Message, MessageType};
+
+use crate::net::Net;
+use crate::{NO_WAIT, SECOND};
+
+const STEP: Duration = Duration::from_millis(50);
+
+/// A cluster of three healthy nodes, its leader, and a follower.
+fn cluster(seed: u64) -> (Net, u64, u64) {
+    let mut net = Net::new(3, seed, Config::default());
+    let leader = net.await_leader();
+    net.run(SECOND * 2);
+    let follower = leader % 3 + 1;
+    assert_eq!((state(&net, follower), net.group(follower).healthy_voters()), ((true, Some(3)), None));
+    (net, leader, follower)
+}
+
+/// Whether the follower is ready, and the leader's count of healthy voters.
+fn state(net: &Net, follower: u64) -> (bool, Option<usize>) {
+    (net.group(follower).status().ready, net.leader().and_then(|leader| net.group(leader).healthy_voters()))
+}
+
+#[test]
+fn a_follower_whose_messages_are_lost_is_not_ready_under_any_leader() {
+    let (mut net, leader, mute) = cluster(1);
+    net.cut.extend((1..=3).map(|other| (mute, other)));
+    net.run(SECOND * 2);
+    assert_eq!(state(&net, mute), (false, Some(2)), "even in an idle cluster");
+    let other = 6 - leader - mute;
+    net.change(leader, Change::TransferLeader { to: Some(format!("n{other}")) });
+    for _ in 0..2_000 {
+        net.run(Duration::from_millis(1));
+        assert!(!net.group(mute).status().ready);
+    }
+    assert_eq!((net.group(mute).leader(), state(&net, mute)), (Some(other), (false, Some(2))));
+    net.cut.clear();
+    net.run(STEP * 3);
+    assert_eq!(state(&net, mute), (true, Some(3)));
+}
+
+#[test]
+fn a_follower_that_responds_but_lacks_one_entry_for_seconds_is_not_ready() {
+    let (mut net, leader, slow) = cluster(2);
+    net.slow_disks.insert(slow, 4_000);
+    net.submit(leader, 1, NO_WAIT);
+    net.run(SECOND * 2);
+    assert_eq!(state(&net, slow), (false, Some(2)));
+    net.slow_disks.clear();
+    net.run(SECOND * 3);
+    assert_eq!(state(&net, slow), (true, Some(3)));
+}
+
+#[test]
+fn a_slightly_slow_follower_and_equally_slow_disks_stay_healthy() {
+    for (all, one) in [(0, 700), (2_000, 2_000)] {
+        let (mut net, leader, follower) = cluster(3);
+        net.slow_disks = (1..=3).map(|id| (id, if id == follower { one } else { all })).collect();
+        for n in 1..=200 {
+            net.submit(leader, n, NO_WAIT);
+            net.run(STEP);
+            assert_eq!(state(&net, follower), (true, Some(3)), "{all} ms and {one} ms, command {n}");
+        }
+    }
+}
+
+/// Raft keeps its leader, because a learner never campaigns.
+#[test]
+fn a_learner_that_is_cut_off_is_not_ready() {
+    let (mut net, leader, _) = cluster(4);
+    net.change(leader, Change::AddNode { name: "n4".into(), address: "x:1".into() });
+    net.run(SECOND);
+    net.add_host(4, Recovered::default());
+    let is_ready = (0..5_000).any(|_| {
+        net.run(Duration::from_millis(1));
+        net.group(4).status().ready
+    });
+    assert!(is_ready);
+    net.isolate(4);
+    net.run(SECOND * 2);
+    assert_eq!((net.group(4).leader(), net.group(4).status().ready), (Some(leader), false));
+}
+
+#[test]
+fn a_follower_of_an_older_leader_is_ready_without_a_report() {
+    let (mut net, leader, follower) = cluster(5);
+    net.cut.insert((follower, leader));
+    net.run(SECOND * 2);
+    assert!(!net.group(follower).status().ready);
+    let term = net.group(leader).status().term;
+    let plain = Message { msg_type: MessageType::MsgHeartbeat, to: follower, from: leader, term, ..Message::default() };
+    net.input(follower, Input::Message(Box::new(plain)));
+    assert!(net.group(follower).status().ready);
+}

@@ -1,0 +1,147 @@
+//! When a slow or hung disk moves leadership, and when it must not.
+
+use std::time::Duration;
+
+use gossip_core::consensus::{Change, Config, Refusal};
+
+use crate::net::{Net, Reply};
+use crate::{NO_WAIT, SECOND};
+
+/// Submits one command after another for this long, and returns how many were applied.
+fn work(net: &mut Net, time: Duration) -> usize {
+    let end = net.now + time;
+    let mut applied = 0;
+    while net.now < end {
+        let leader = net.await_leader();
+        let token = net.submit(leader, 1, NO_WAIT);
+        net.run(Duration::from_millis(20));
+        net.run_until("a response", |net| net.replies.contains_key(&token));
+        applied += usize::from(matches!(net.replies[&token], Reply::Applied(_)));
+    }
+    applied
+}
+
+/// A cluster with a leader.
+fn cluster(nodes: u64, seed: u64, election_timeout: Duration) -> (Net, u64) {
+    let mut net = Net::new(nodes, seed, Config { tick: election_timeout / 10, ..Config::default() });
+    net.run(election_timeout * 10);
+    let leader = net.await_leader();
+    (net, leader)
+}
+
+#[test]
+fn a_slow_leader_hands_over_once_at_any_election_timeout() {
+    for (nodes, election_timeout) in [(3, SECOND / 5), (5, SECOND / 5), (3, SECOND), (5, SECOND * 10), (3, SECOND * 60)]
+    {
+        for sync in [50, 100, 300, 950, 2_000] {
+            let what = format!("{nodes} nodes, election timeout {election_timeout:?}, syncs of {sync} ms");
+            let (mut net, slow) = cluster(nodes, sync, election_timeout);
+            let before = work(&mut net, SECOND * 2);
+            let terms = net.leaders.len();
+            net.slow_disks.insert(slow, sync);
+            if nodes == 5 {
+                // The follower that wins a tie is slow too.
+                net.slow_disks.insert(if slow == 1 { 2 } else { 1 }, sync);
+            }
+            work(&mut net, SECOND * 7);
+            let after = work(&mut net, SECOND * 2);
+            assert!(after * 10 >= before * 9, "{what}: {before} commands before, and {after} after");
+            assert_eq!(net.leaders.len(), terms + 1, "{what}");
+        }
+    }
+}
+
+#[test]
+fn leadership_stays_if_no_majority_is_much_faster() {
+    // The leader's sync time comes first.
+    for syncs in [[100, 100, 100], [1_100, 1_100, 1_100], [500, 250, 250], [500, 0, 500], [0, 700, 0], [15, 0, 0]] {
+        let (mut net, leader) = cluster(3, 5, SECOND / 5);
+        let terms = net.leaders.len();
+        net.slow_disks = (0..).zip(syncs).map(|(n, sync)| ((leader - 1 + n) % 3 + 1, sync)).collect();
+        assert!(work(&mut net, SECOND * 30) > 20);
+        assert_eq!(net.leaders.len(), terms, "{syncs:?}");
+    }
+}
+
+/// On a busy machine, any write may be delayed.
+#[test]
+fn random_delays_on_all_nodes_cause_no_transfer() {
+    let (mut net, _) = cluster(3, 6, SECOND / 5);
+    let terms = net.leaders.len();
+    for _ in 0..3_000 {
+        net.slow_disks = (1..=3).map(|id| (id, [0, 0, 40, 400][net.draw(4) as usize])).collect();
+        work(&mut net, Duration::from_millis(1));
+    }
+    assert_eq!(net.leaders.len(), terms);
+}
+
+#[test]
+fn transfers_become_rare_if_every_leader_is_slow() {
+    let (mut net, _) = cluster(3, 7, SECOND / 5);
+    let mut transfers_within = |minutes: u32| {
+        let (terms, end) = (net.leaders.len(), net.now + SECOND * 60 * minutes);
+        while net.now < end {
+            net.slow_disks = [(net.await_leader(), 300)].into();
+            work(&mut net, Duration::from_millis(1));
+        }
+        net.leaders.len() - terms
+    };
+    assert!(transfers_within(10) > 3);
+    assert!(transfers_within(5) <= 2);
+}
+
+#[test]
+fn a_node_that_has_led_well_again_hands_over_as_quickly_as_before() {
+    let (mut net, first) = cluster(3, 8, SECOND / 5);
+    for round in 0..4 {
+        net.slow_disks.insert(first, 300);
+        work(&mut net, SECOND * 4);
+        let next = net.await_leader();
+        assert_ne!(next, first, "round {round}");
+        net.slow_disks.clear();
+        net.run(SECOND);
+        net.change(next, Change::TransferLeader { to: Some(format!("n{first}")) });
+        work(&mut net, SECOND);
+        assert_eq!(net.leader(), Some(first));
+    }
+}
+
+#[test]
+fn a_leader_steps_down_for_a_hung_disk_but_not_for_a_few_slow_writes() {
+    for nodes in [3, 5] {
+        let mut net = Net::new(nodes, 23, Config::default());
+        let slow = net.await_leader();
+        net.slow_disks.insert(slow, 600);
+        for n in 1..=3 {
+            let token = net.submit(slow, n, NO_WAIT);
+            net.run(SECOND);
+            assert_eq!(net.replies[&token], Reply::Applied(Ok(n as usize)));
+        }
+        assert_eq!(net.leader(), Some(slow));
+        // From now on, each write on this disk takes an hour.
+        net.slow_disks.insert(slow, 3_600_000);
+        let stuck = net.submit(slow, 4, NO_WAIT);
+        net.run(2 * SECOND);
+        let next = net.leader().expect("a leader");
+        assert_ne!(next, slow);
+        assert_eq!(net.replies[&stuck], Reply::Refused(Refusal::LeadershipLost));
+        let token = net.submit(next, 5, NO_WAIT);
+        net.run(SECOND);
+        assert_eq!(net.replies[&token], Reply::Applied(Ok(5)), "the entry that the old leader replicated is kept");
+        net.run(30 * SECOND);
+        assert_eq!(net.leader(), Some(next));
+    }
+}
+
+#[test]
+fn leadership_is_stable_when_all_disks_are_slow() {
+    let mut net = Net::new(3, 29, Config::default());
+    let leader = net.await_leader();
+    net.slow_disks = (1..=3).map(|id| (id, if id == leader { 4_500 } else { 3_000 })).collect();
+    for n in 1..=10 {
+        let token = net.submit(leader, n, NO_WAIT);
+        net.run(10 * SECOND);
+        assert_eq!(net.replies[&token], Reply::Applied(Ok(n as usize)));
+    }
+    assert_eq!(net.leader(), Some(leader));
+}
