@@ -92,8 +92,13 @@ async fn execute(cli: Cli, out: &mut dyn Write) -> Result<(), Failure> {
     let client = || client(&global);
     let call = match command {
         Command::Status => {
-            let nodes = call::statuses(&client()?).await;
-            print(out, &global, &show::statuses(&nodes))?;
+            let client = client()?;
+            let nodes = call::statuses(&client).await;
+            let view = match show::leader(&nodes) {
+                Some((endpoint, _)) => client.pinned(endpoint).view().await.ok(),
+                None => None,
+            };
+            print(out, &global, &show::statuses(&nodes, view.as_ref()))?;
             return Failure::check_responses(nodes);
         }
         Command::Members => {

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use gossip_client::{
-    Child, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, RunInfo, ShardInfo, ShardProgress, Tenant,
+    Child, ClusterView, Cursor, Grant, NodeStatus, Range, Read, Renewal, Role, RunInfo, ShardInfo, ShardProgress,
+    Tenant,
 };
 use serde_json::{Map, Value, json};
 
 use super::parse::{readable_key, show_key, show_range};
 
+mod majority;
 mod members;
 
+pub(super) use majority::leader;
 pub(super) use members::views;
 
 /// A result in both formats.
@@ -54,7 +57,11 @@ pub(super) fn done(text: String, json: Value) -> Report {
     Report { json, text }
 }
 
-pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error>)]) -> Report {
+/// `view` is the leader's view of the members.
+pub(super) fn statuses(
+    nodes: &[(String, Result<NodeStatus, gossip_client::Error>)],
+    view: Option<&ClusterView>,
+) -> Report {
     const HEAD: [&str; 13] = [
         "ENDPOINT",
         "NODE",
@@ -98,7 +105,11 @@ pub(super) fn statuses(nodes: &[(String, Result<NodeStatus, gossip_client::Error
         Err(error) => no_response_json(endpoint, error),
     });
     let rows: Vec<_> = nodes.iter().map(row).collect();
-    Report { json: json!({ "nodes": json.collect::<Vec<_>>() }), text: table(&HEAD, &rows) }
+    let majority = majority::majority(nodes, view);
+    Report {
+        json: json!({ "nodes": json.collect::<Vec<_>>(), "majority": majority.json }),
+        text: format!("{}\n{}", table(&HEAD, &rows), majority.text),
+    }
 }
 
 /// The cluster level, and the highest level that the node accepts if that differs.

@@ -134,6 +134,8 @@ fn describe() {
     for (name, help) in [
         ("gossip_ready", "1 while the node can serve."),
         ("gossip_raft_is_leader", "1 while the node is the leader."),
+        ("gossip_voters", "The members that vote."),
+        ("gossip_healthy_voters", "On the leader, the voters that respond and keep up. 0 on other nodes."),
         ("gossip_raft_term", "The current Raft term."),
         ("gossip_raft_commit_index", "The index of the last committed log entry."),
         ("gossip_raft_applied_index", "The index of the last applied log entry."),

@@ -427,6 +427,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         metrics::gauge!("gossip_raft_commit_index").set(status.commit as f64);
         metrics::gauge!("gossip_raft_applied_index").set(status.applied as f64);
         metrics::gauge!("gossip_raft_is_leader").set(f64::from(u8::from(leads)));
+        metrics::gauge!("gossip_healthy_voters").set(self.group.healthy_voters().unwrap_or(0) as f64);
         metrics::gauge!("gossip_requests_in_flight").set(status.in_flight as f64);
         metrics::gauge!("gossip_waiters").set(status.waiters as f64);
     }

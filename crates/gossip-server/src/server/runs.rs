@@ -23,8 +23,8 @@ type Reply<T> = Result<Response<T>, Status>;
 /// Changes within this interval are coalesced into one message.
 const WATCH_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A watch fails after this long without a leader, because the node no longer sees changes.
-const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A watch fails once its node has not been ready for this long, because the node sees changes late or never.
+const UNREADY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Implements `RunService`.
 #[derive(Clone, Debug)]
@@ -68,7 +68,6 @@ impl Runs {
         out: mpsc::Sender<Result<v1::WatchRunResponse, Status>>,
     ) {
         let mut applied = self.0.core.applied();
-        let mut ready = self.0.core.ready();
         let mut draining = self.0.draining.clone();
         let mut consistency = v1::Consistency::Linearizable as i32;
         let mut seen = None;
@@ -91,25 +90,20 @@ impl Runs {
                 }
                 Err(status) => return drop(out.send(Err(status)).await),
             }
-            let is_leaderless = tokio::select! {
-                moved = applied.changed() => if moved.is_err() { return } else { false },
+            tokio::select! {
+                moved = applied.changed() => if moved.is_err() { return },
                 _ = draining.wait_for(|draining| *draining) => return,
                 () = out.closed() => return,
-                () = leaderless_timeout(&mut ready) => true,
-            };
-            if is_leaderless {
-                // The client will retry at another node.
-                return drop(out.send(Err(error::refused(&Refusal::ReadUnconfirmed, None))).await);
             }
             tokio::time::sleep(WATCH_INTERVAL).await;
         }
     }
 }
 
-/// Returns once this node has been unable to serve for [`LEADERLESS_TIMEOUT`].
-async fn leaderless_timeout(ready: &mut watch::Receiver<bool>) {
+/// Returns once this node has been unable to serve for [`UNREADY_TIMEOUT`].
+async fn unready_timeout(mut ready: watch::Receiver<bool>) {
     while ready.wait_for(|ready| !*ready).await.is_ok() {
-        match tokio::time::timeout(LEADERLESS_TIMEOUT, ready.wait_for(|ready| *ready)).await {
+        match tokio::time::timeout(UNREADY_TIMEOUT, ready.wait_for(|ready| *ready)).await {
             Ok(Ok(_)) => {}
             Ok(Err(_)) => break,
             Err(_) => return,
@@ -212,9 +206,12 @@ impl RunService for Runs {
         let (out, stream) = mpsc::channel(1);
         let (auth, request) = split_request(request);
         let watch = self.clone().watch((auth.clone(), request), out.clone());
+        let unready = unready_timeout(self.0.core.ready());
         tokio::spawn(async move {
             tokio::select! {
                 () = watch => {}
+                // The client will retry at another node.
+                () = unready => drop(out.send(Err(error::refused(&Refusal::ReadUnconfirmed, None))).await),
                 error = auth.revoked() => drop(out.send(Err(error)).await),
             }
         });
