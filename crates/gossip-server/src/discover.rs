@@ -24,8 +24,7 @@ pub(crate) async fn until_initialized(seeds: Vec<String>, local: Local, core: Ha
     let mut throttle = LogThrottle::every(LOG_INTERVAL);
     while core.status().await.is_some_and(|page| page.members.nodes.is_empty()) {
         for seed in &seeds {
-            let members = tokio::time::timeout(REQUEST_TIMEOUT, members_at(seed, &local, &core)).await;
-            match members.unwrap_or_else(|_| Err("no response".into())) {
+            match members_at(seed, &local, &core).await {
                 Ok(members) => outbound.lock().unwrap_or_else(PoisonError::into_inner).learn(&members),
                 Err(problem) if throttle.is_new(seed, &problem) => {
                     tracing::warn!(seed, problem, "--join: cannot get the list of members");
@@ -40,8 +39,9 @@ pub(crate) async fn until_initialized(seeds: Vec<String>, local: Local, core: Ha
 /// Also stops this node if it was removed in the meantime, because then no member will contact it.
 async fn members_at(seed: &str, local: &Local, core: &Handle) -> Result<Vec<Member>, String> {
     let channel = connect(seed, &local.auth.dialer()).await.map_err(|refused| refused.to_string())?;
-    let response = ClusterServiceClient::new(channel.clone()).members(v1::MembersRequest {}).await;
-    let response = response.map_err(|status| status.message().to_owned())?.into_inner();
+    let mut client = ClusterServiceClient::new(channel.clone());
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, client.members(v1::MembersRequest {})).await;
+    let response = response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?.into_inner();
     if response.node_id == local.id {
         return Ok(Vec::new());
     }

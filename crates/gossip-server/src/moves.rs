@@ -76,11 +76,11 @@ pub async fn keep(settings: Settings, core: Handle, local: Local, addresses: Add
     }
 }
 
-/// Looks for members at the `--join` addresses.
+/// Looks for members at the `--join` addresses. Only an address that a member advertises itself is recorded in the log.
 async fn find(seeds: &[String], local: &Local, addresses: &Addresses) {
     for seed in seeds {
         match node_id_at(seed, local).await {
-            Ok(node) if node != local.id => addresses.found(node, seed),
+            Ok(node) if node != local.id => addresses.hint(node, seed),
             Ok(_) => {}
             Err(problem) => tracing::debug!(%seed, %problem, "--join: no node of this cluster at this address"),
         }

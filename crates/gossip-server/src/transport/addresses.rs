@@ -8,7 +8,7 @@ use gossip_core::consensus::{Member, NodeId};
 use gossip_proto::v1;
 use gossip_proto::v1::cluster_service_client::ClusterServiceClient;
 
-use super::{Local, Refused, connect};
+use super::{Local, connect};
 
 /// The timeout for querying a node's id.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,6 +27,9 @@ struct Declared {
     flags: BTreeMap<NodeId, Arc<str>>,
     /// Advertised addresses at which the peers were reached.
     nodes: BTreeMap<NodeId, Arc<str>>,
+    /// Addresses at which the peers happened to respond. Such a name may be stale or belong to a load balancer, so it is only used
+    /// while it works, and never recorded.
+    hints: BTreeMap<NodeId, Arc<str>>,
 }
 
 impl Addresses {
@@ -37,6 +40,7 @@ impl Addresses {
             own: own.map(Into::into),
             flags: members.iter().map(|member| (member.id, member.address.as_str().into())).collect(),
             nodes: BTreeMap::new(),
+            hints: BTreeMap::new(),
         })))
     }
 
@@ -57,8 +61,9 @@ impl Addresses {
     /// The address to connect to, for a node whose recorded address is `known`.
     pub fn dial(&self, node: NodeId, name: &str, known: &Arc<str>) -> Arc<str> {
         let overrides = self.lock();
+        let by_id = [&overrides.hints, &overrides.nodes, &overrides.flags];
         let first =
-            overrides.detours.get(name).or_else(|| overrides.nodes.get(&node)).or_else(|| overrides.flags.get(&node));
+            overrides.detours.get(name).or_else(|| by_id.into_iter().find_map(|addresses| addresses.get(&node)));
         Arc::clone(first.unwrap_or(known))
     }
 
@@ -74,7 +79,19 @@ impl Addresses {
 
     /// Records that a node was reached at its advertised address.
     pub fn found(&self, node: NodeId, address: &str) {
-        self.lock().nodes.insert(node, address.into());
+        let mut overrides = self.lock();
+        overrides.hints.remove(&node);
+        overrides.nodes.insert(node, address.into());
+    }
+
+    /// Records that a node responded at an address that it did not advertise.
+    pub fn hint(&self, node: NodeId, address: &str) {
+        self.lock().hints.insert(node, address.into());
+    }
+
+    /// Records that connecting to a node at this address failed.
+    pub(super) fn failed(&self, node: NodeId, address: &str) {
+        self.lock().hints.retain(|id, hint| (*id, &**hint) != (node, address));
     }
 }
 
@@ -83,12 +100,11 @@ impl Addresses {
 /// # Errors
 /// The node is unreachable, or belongs to another cluster.
 pub async fn node_id_at(address: &str, local: &Local) -> Result<NodeId, String> {
-    let request = async {
-        let channel = connect(address, &local.auth.dialer()).await.map_err(|refused: Refused| refused.to_string())?;
-        let response = ClusterServiceClient::new(channel).status(v1::StatusRequest {}).await;
-        response.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
-    };
-    let status = tokio::time::timeout(STATUS_TIMEOUT, request).await.map_err(|_| "no response".to_owned())??;
+    // Connecting has its own timeouts, which leave a slow name lookup the time that it needs.
+    let channel = connect(address, &local.auth.dialer()).await.map_err(|refused| refused.to_string())?;
+    let mut client = ClusterServiceClient::new(channel);
+    let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest {})).await;
+    let status = response.map_err(|_| "no response")?.map_err(|status| status.message().to_owned())?.into_inner();
     if status.cluster_id == local.cluster {
         Ok(status.node_id)
     } else {

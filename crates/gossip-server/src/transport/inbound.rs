@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use gossip_core::level::Level;
 use gossip_core::starts::Start;
@@ -11,6 +11,7 @@ use gossip_proto::v1;
 use gossip_proto::v1::peer_message::Message as Frame;
 use gossip_proto::v1::peer_service_server::PeerService;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::alive::{OpenStreams, Restart};
@@ -22,7 +23,12 @@ use crate::auth::AuthContext;
 use crate::driver::Handle;
 use crate::founding::is_restored;
 use crate::levels;
+use crate::log_throttle::LogThrottle;
 use crate::store::{IdentityFile, PeerRejection};
+
+/// How often an advertised address is tried until it works, and how often the same failure is logged.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(1);
+const VERIFY_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The queue of incoming gossip packets, each with its sender's id.
 pub type Packets = mpsc::Sender<(u64, Vec<u8>)>;
@@ -246,22 +252,29 @@ impl Inbound {
         Ok(ended)
     }
 
-    /// Adopts a peer's advertised address once the peer was reached there.
-    fn verify_address(&self, from: u64, presence: &Presence) {
-        let Some(address) = presence.address.clone() else { return };
-        if self.addresses.advertised_by(from).is_some_and(|known| *known == *address) {
-            return;
-        }
+    /// Adopts a peer's advertised address once the peer was reached there. A new name may resolve only later, so this keeps
+    /// trying until the returned task is dropped.
+    fn verify_address(&self, from: u64, presence: &Presence) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        let is_new = |address: &String| self.addresses.advertised_by(from).is_none_or(|known| *known != **address);
+        let Some(address) = presence.address.clone().filter(is_new) else { return task };
         let addresses = self.addresses.clone();
         let local = self.roster.local.clone();
-        tokio::spawn(async move {
-            let problem = match node_id_at(&address, &local).await {
-                Ok(node) if node == from => return addresses.found(from, &address),
-                Ok(node) => format!("this address belongs to node {node}"),
-                Err(problem) => problem,
-            };
-            tracing::warn!(peer = from, %address, %problem, "a peer is unreachable at its advertised address");
+        task.spawn(async move {
+            let mut throttle = LogThrottle::every(VERIFY_LOG_INTERVAL);
+            loop {
+                let problem = match node_id_at(&address, &local).await {
+                    Ok(node) if node == from => return addresses.found(from, &address),
+                    Ok(node) => format!("this address belongs to node {node}"),
+                    Err(problem) => problem,
+                };
+                if throttle.is_new(&address, &problem) {
+                    tracing::warn!(peer = from, %address, %problem, "a peer is unreachable at its advertised address");
+                }
+                tokio::time::sleep(VERIFY_INTERVAL).await;
+            }
         });
+        task
     }
 
     /// Handles one frame. Returns `false` on a protocol violation.
@@ -348,7 +361,7 @@ impl PeerService for Inbound {
         self.roster.core.report_level(hello.from, Level(hello.raise_to));
         tracing::debug!(peer = hello.from, name = hello.from_name, "peer connected");
         let replaced = self.replace_stream(&hello, &presence)?;
-        self.verify_address(hello.from, &presence);
+        let _verifying = self.verify_address(hello.from, &presence);
         let activity = self.roster.open_streams.open(hello.from, Instant::now());
         let over = async {
             tokio::select! {

@@ -75,6 +75,7 @@ pub(super) async fn run(
                 failures.lost(&peer, "another process connected as this node: is a copy of its data folder running?");
             }
             End::Refused(refused) => {
+                addresses.failed(peer.id, &peer.address);
                 stop_if_rejected(&refused, peer.id, &identity_file, &core);
                 if matches!(refused, Refused::By(_) | Refused::Behind(..)) {
                     slowest = REJECTED_RETRY;

@@ -31,6 +31,8 @@ pub struct Outbound {
 #[derive(Debug)]
 struct Link {
     address: Arc<str>,
+    /// This node's advertised address. The peer only learns it when a stream opens.
+    own: Option<Arc<str>>,
     queue: Queue,
 }
 
@@ -132,14 +134,15 @@ impl Outbound {
         let name = self.names.get(&to).map_or("", String::as_str);
         let address = self.addresses.dial(to, name, self.known.get(&to)?);
         let core = self.core.get()?;
-        if self.links.get(&to).is_none_or(|link| link.address != address) {
+        let own = self.addresses.own();
+        if self.links.get(&to).is_none_or(|link| link.address != address || link.own != own) {
             let (queue, waiting) = queue();
             let peer = Peer { id: to, address: Arc::clone(&address) };
             let local = self.local.clone();
             let identity_file = Arc::clone(&self.identity_file);
             let link = link::run(local, identity_file, self.addresses.clone(), peer, waiting, core.clone());
             self.runtime.spawn(link);
-            self.links.insert(to, Link { address, queue });
+            self.links.insert(to, Link { address, own, queue });
         }
         self.links.get(&to)
     }

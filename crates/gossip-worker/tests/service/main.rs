@@ -14,6 +14,7 @@ mod first_worker;
 mod founding;
 mod garbage;
 mod gossip;
+mod gray_failures;
 mod guard;
 mod indexes;
 mod interrupted_commands;
