@@ -8,12 +8,13 @@
 mod events;
 mod lost;
 mod play;
+mod unanswered;
+mod uncertainty;
 
 use crate::facts::is_of_service;
 use crate::findings::{Broken, Findings};
 use crate::history::{Call, HistoryError, Op, calls};
 use crate::service::{Mismatch, Missing};
-use lost::Lost;
 use play::Replayer;
 
 struct Found<'a> {
@@ -62,8 +63,8 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     let events = events::events(&calls);
     let mut found = Found { calls: &calls, broken: Vec::new() };
     events::order(&events, &calls, rates_are_sane, &mut found);
-    let lost = Lost::new(&calls, &events)?;
+    let unanswered = unanswered::by_run(&calls, &events)?;
     let mut play = Replayer::new(&calls);
-    let unsure = play.all(&events, lost, &mut found)?;
+    let unsure = play.all(&events, &unanswered, &mut found)?;
     Ok(Some(Findings { broken: found.broken, unsure, count: events.len() as u64, counts: play.counts }))
 }

@@ -40,6 +40,11 @@ impl Event<'_> {
     pub(super) fn is_read(&self) -> bool {
         self.kind >= Kind::Shard
     }
+
+    /// Whether a mutation changed the state at this entry.
+    pub(super) fn took_effect(&self) -> bool {
+        self.kind == Kind::Effect || self.kind == Kind::Answered(self.index)
+    }
 }
 
 fn natural(value: Option<&Value>) -> Option<u64> {

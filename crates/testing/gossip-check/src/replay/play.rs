@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::Found;
 use super::events::{Event, Kind};
-use super::lost::{Explained, Lost};
+use super::lost;
+use super::unanswered::RunLog;
+use super::uncertainty::{Step, Uncertainty};
 use crate::history::{Call, HistoryError, Name, Value};
 use crate::service::{
     Checked, Id, Logged, Mismatch, Missing, Moment, Request, Response, Run, Service, record, same, tested_invariants,
@@ -19,7 +21,7 @@ pub(super) struct Replayer<'a> {
     pub(super) calls: &'a [Call<'a>],
     pub(super) service: Service,
     /// The last known lease clock.
-    pub(super) now: u64,
+    now: u64,
     /// The next known lease clock.
     pub(super) next: u64,
     /// Runs with a wrong or undecided response. Their later calls are skipped.
@@ -30,6 +32,8 @@ pub(super) struct Replayer<'a> {
     pub(super) counts: BTreeMap<&'static str, u64>,
     /// Whether there are unanswered calls. If so, a wrong response must be undone and checked again with those calls applied.
     has_open_calls: bool,
+    /// The remaining number of attempts to apply unanswered calls.
+    pub(super) trials: usize,
 }
 
 impl<'a> Replayer<'a> {
@@ -43,18 +47,20 @@ impl<'a> Replayer<'a> {
             changed: HashMap::new(),
             counts: BTreeMap::new(),
             has_open_calls: false,
+            trials: lost::TRIALS,
         }
     }
 
     /// Replays all events. Returns the runs that could not be fully checked because of unanswered calls.
     pub(super) fn all(
         &mut self,
-        events: &[Event<'_>],
-        mut lost: Lost,
+        events: &[Event<'a>],
+        unanswered: &HashMap<Name<'a>, RunLog<'a>>,
         found: &mut Found<'_>,
     ) -> Result<Vec<String>, HistoryError> {
         let mut unsure = Vec::new();
-        self.has_open_calls = lost.is_any();
+        self.has_open_calls = !unanswered.is_empty();
+        let mut uncertainty = Uncertainty::new(unanswered.values().flat_map(|log| &log.unanswered));
         for (at, event) in events.iter().enumerate() {
             let calls = self.calls;
             let call = &calls[event.call];
@@ -70,24 +76,30 @@ impl<'a> Replayer<'a> {
             }
             self.now = event.clock.filter(|_| !event.is_read()).unwrap_or(self.now).max(self.now);
             self.count(event, call);
+            let next = events[at..].iter().find_map(|event| event.clock.filter(|_| !event.is_read()));
+            self.next = next.unwrap_or(self.now + LONG).max(self.now);
+            let (log, latest) = (unanswered.get(&run[..]), self.next);
+            if self.has_open_calls {
+                uncertainty.advance(&Step { service: &self.service, run: &run, log, event, call, latest });
+            }
             let Err(why) = self.play(event)? else {
                 self.note_change(event, &run);
                 continue;
             };
-            let next = events[at..].iter().find_map(|event| event.clock.filter(|_| !event.is_read()));
-            self.next = next.unwrap_or(self.now + LONG).max(self.now);
-            match lost.explain(self, events, at, &run, why.id)? {
-                Explained::Placed => continue,
-                Explained::Unsure => unsure.push(format!("{run} from entry {} on", event.index)),
-                Explained::No => {
-                    let what = format!("entry {}, {} in {run}: {}", event.index, call.f(), why.what);
-                    let shard = self.suspect_shard(event).map(Id::from);
-                    let known = [(run.clone(), shard), (run.clone(), None)];
-                    let before = known.iter().find_map(|of| self.changed.get(of)).copied();
-                    // The report shows the last call in the list as the offending one.
-                    let before = before.filter(|&before| calls[before].completed_at < call.completed_at);
-                    found.add(Mismatch { what, ..why }, before.into_iter().chain([event.call]));
-                }
+            let shard = self.suspect_shard(event).map(Id::from);
+            let step = Step { service: &self.service, run: &run, log, event, call, latest };
+            if !uncertainty.covers(&step, why.id, shard.as_deref()) {
+                let what = format!("entry {}, {} in {run}: {}", event.index, call.f(), why.what);
+                let known = [(run.clone(), shard), (run.clone(), None)];
+                let before = known.iter().find_map(|of| self.changed.get(of)).copied();
+                // The report shows the last call in the list as the offending one.
+                let before = before.filter(|&before| calls[before].completed_at < call.completed_at);
+                found.add(Mismatch { what, ..why }, before.into_iter().chain([event.call]));
+            } else if lost::explain(self, event, log.map_or(&[], |log| &log.unanswered))? {
+                uncertainty.note_guess(&self.service, &run);
+                continue;
+            } else {
+                unsure.push(format!("{run} from entry {} on", event.index));
             }
             self.left.insert(run);
         }
@@ -104,11 +116,7 @@ impl<'a> Replayer<'a> {
     }
 
     fn note_change(&mut self, event: &Event<'_>, run: &Id) {
-        let took_effect = match event.kind {
-            Kind::Answered(effect) => effect == event.index,
-            kind => kind == Kind::Effect,
-        };
-        if took_effect {
+        if event.took_effect() {
             let shard = claimed(event, &self.calls[event.call]).map(Id::from);
             self.changed.insert((run.clone(), shard), event.call);
         }

@@ -6,6 +6,7 @@ mod determinism;
 mod history;
 mod kept_seeds;
 mod lease_model;
+mod lost_responses;
 mod model;
 #[cfg(feature = "mutants")]
 mod mutants;
