@@ -6,6 +6,7 @@ mod names;
 mod runs;
 
 pub(crate) mod healing;
+pub(crate) mod leaders;
 pub(crate) mod leases;
 
 use std::collections::{BTreeMap, HashMap};

@@ -2,6 +2,8 @@
 //!
 //! Checks, reports and pass criteria select faults by their effects, so a new row needs no change in them.
 
+pub(crate) mod spans;
+
 use crate::history::{Name, Op, name};
 
 /// The nemesis op that stops every fault.

@@ -81,6 +81,11 @@ impl Op {
     }
 }
 
+/// Formats a time or a duration in nanoseconds for a message, for example `3.217 s`.
+pub(crate) fn seconds(ns: i64) -> String {
+    format!("{:.3} s", ns as f64 / 1e9)
+}
+
 /// Assigns the indices 0, 1, 2, ...
 pub fn number(ops: &mut [Op]) {
     for (op, index) in ops.iter_mut().zip(0..) {

@@ -1,13 +1,15 @@
 //! The list of invariants, and the checks that the [`service`](crate::service) model does not cover. Each check has
 //! its own file and counts its comparisons. With no comparison its result is *unknown*.
 
+pub(crate) mod a1;
+pub(crate) mod a2;
 pub(crate) mod coverage;
 mod g1;
 pub(crate) mod g2;
 mod jobs;
 mod s1;
 mod s6;
-mod s9;
+pub(crate) mod s9;
 
 #[cfg(test)]
 pub(crate) mod build;
@@ -34,6 +36,9 @@ pub enum Invariant {
     G1,
     /// Gossip latency. Checked only if a time bound is set.
     G2,
+    /// Availability of writes, and recovery of nodes. Checked only if the nodes are known.
+    A1,
+    A2,
     /// The planned faults took effect.
     Faults,
     /// Run and shard names in the history are unambiguous. Reported only on failure.
@@ -59,6 +64,8 @@ impl Invariant {
             Self::S9 => "S9",
             Self::G1 => "G1",
             Self::G2 => "G2",
+            Self::A1 => "A1",
+            Self::A2 => "A2",
             Self::Faults => "F",
             Self::Names => "N",
         }
@@ -77,6 +84,8 @@ impl Invariant {
             Self::S9 => "Scanned exactly once",
             Self::G1 => "Gossip convergence",
             Self::G2 => "Gossip speed",
+            Self::A1 => "Availability",
+            Self::A2 => "Node recovery",
             Self::Faults => "Faults took effect",
             Self::Names => "Unambiguous names",
         }

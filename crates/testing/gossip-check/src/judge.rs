@@ -3,15 +3,17 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::availability::Availability;
 use crate::facts::Facts;
 use crate::facts::healing::{self, Healing};
 use crate::findings::Tally;
 use crate::history::{self, FileError, HistoryError, Op};
-use crate::invariants::{Invariant, coverage, g2};
+use crate::invariants::{Invariant, coverage, g2, s9};
 use crate::replay::replay;
 use crate::search::Partitions;
 use crate::wgl::Limits;
 
+mod availability;
 mod checkers;
 mod diagnostics;
 mod gossip;
@@ -59,6 +61,8 @@ pub struct Options {
     pub gossip_degraded_bound_ns: Option<i64>,
     /// Whether invariant G2 also forbids declaring a reachable node dead.
     pub forbid_false_deaths: bool,
+    /// The cluster's nodes. `None` skips invariants A1 and A2.
+    pub availability_of: Option<Vec<String>>,
     /// The periods in which the machine was starved of CPU. A deadline that was missed because of that is reported as unknown.
     pub starvation: Starvation,
     /// The time and memory limits of the linearizability search.
@@ -79,6 +83,7 @@ impl Default for Options {
             gossip_bound_ns: None,
             gossip_degraded_bound_ns: None,
             forbid_false_deaths: false,
+            availability_of: None,
             starvation: Starvation::default(),
             limits: Limits::default(),
             truncated: false,
@@ -99,6 +104,9 @@ pub struct Verdict {
     pub validity: Validity,
     /// The result for each invariant, in report order.
     pub checks: Vec<Check>,
+    /// The halves of invariant S9: each file was scanned once, and each secret was reported once.
+    pub scan: [Check; 2],
+    pub availability: Availability,
     /// Whether the holders' local lease deadlines were checked.
     pub rates_are_sane: bool,
     pub linearizability: Option<Linearizability>,
@@ -189,6 +197,8 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     if let Some(healthy) = options.gossip_bound_ns {
         checks.push(gossip::check(&facts, g2::Bounds { healthy, degraded: options.gossip_degraded_bound_ns }, options));
     }
+    let (availability, of_availability) = availability::check(&facts, options)?;
+    checks.extend(of_availability);
     if !options.must_happen.is_empty() {
         let (tally, missing) = coverage::check(&facts, &options.must_happen);
         let mut check = finish(Invariant::Faults, tally, true, None);
@@ -207,8 +217,18 @@ pub fn judge(ops: &[Op], options: &Options) -> Result<Verdict, HistoryError> {
     let rates_are_sane = facts.rates_are_sane;
     let diagnostics = Diagnostics::default();
     let checkers = Vec::new();
-    let mut verdict =
-        Verdict { validity, checks, rates_are_sane, linearizability: None, checkers, reason: None, diagnostics };
+    let scan = s9::halves(&facts).map(|half| finish(Invariant::S9, half, false, None));
+    let mut verdict = Verdict {
+        validity,
+        checks,
+        scan,
+        availability,
+        rates_are_sane,
+        linearizability: None,
+        checkers,
+        reason: None,
+        diagnostics,
+    };
     verdict = verdict.with_linearizability(found.linearizability(checker, undecided_reason));
     if verdict.validity == Validity::Unknown && !verdict.explains_unknown() {
         verdict.reason = Some(reason::of_nothing_judged(ops, &facts.calls));

@@ -21,6 +21,7 @@
 //! # Ok::<(), gossip_check::history::HistoryError>(())
 //! ```
 
+pub mod availability;
 mod facts;
 pub mod faults;
 mod findings;

@@ -1,8 +1,11 @@
 //! Reports of a run: text, HTML and EDN.
 
+mod availability;
 mod edn;
+mod failures;
 mod faults;
 mod html;
+mod properties;
 pub mod stderr;
 pub mod stdout;
 mod text;

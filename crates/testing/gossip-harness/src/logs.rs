@@ -7,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 
-/// The number of errors that are kept for each log. The others are only counted.
-const KEPT: usize = 5;
+/// The number of errors that are kept for each log. Reports group them by kind. The others are only counted.
+const KEPT: usize = 500;
 
 /// The start of the line that [`note_damage`] writes.
 const DAMAGE_NOTE: &str = "gossip-verify damaged this node's disk:";
@@ -22,7 +22,7 @@ pub fn note_damage(path: &Path, what: &str) -> Result<()> {
     written.with_context(|| format!("writing {}", path.display()))
 }
 
-/// The first few panics and errors in a log, with line numbers, and their total count. After deliberate damage, errors of the
+/// The first panics and errors in a log, with line numbers, and their total count. After deliberate damage, errors of the
 /// database are expected until a process has opened its store.
 ///
 /// # Errors
@@ -196,12 +196,12 @@ mod tests {
     }
 
     #[test]
-    fn many_bad_lines_are_counted_and_few_kept() {
+    fn many_bad_lines_are_counted_and_not_all_kept() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("n1.log");
-        std::fs::write(&path, "x ok\n".to_owned() + &"t ERROR a: b\n".repeat(9)).unwrap();
+        std::fs::write(&path, "x ok\n".to_owned() + &"t ERROR a: b\n".repeat(KEPT + 4)).unwrap();
         let (kept, count) = bad_lines(&path).unwrap();
-        assert_eq!((kept.len(), count), (KEPT, 9));
+        assert_eq!((kept.len(), count), (KEPT, KEPT + 4));
         assert_eq!(kept[0], "2: t ERROR a: b");
     }
 }

@@ -1,6 +1,7 @@
 //! Records the invocation and completion of each operation, with timestamps.
 
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use gossip_check::history::{Op, OpType, Process, Value, number};
 use gossip_client::Error;
@@ -38,9 +39,20 @@ impl Recorder {
 
     /// Records that `process` is about to do `f`. The operation stays open until the caller records its outcome.
     pub fn invoke(&self, process: i64, f: &'static str, value: Value) -> Call {
+        self.invoke_waiting(process, f, value, Duration::ZERO)
+    }
+
+    /// Like [`Recorder::invoke`], for a request that the service may queue for `wait`.
+    pub fn invoke_waiting(&self, process: i64, f: &'static str, value: Value, wait: Duration) -> Call {
         let process = Process::Client(process);
-        self.note(|time| Op::new(process, OpType::Invoke, f, value.clone(), time));
-        Call { recorder: self.clone(), process, f, value, log: None }
+        self.note(|time| {
+            let mut op = Op::new(process, OpType::Invoke, f, value.clone(), time);
+            if !wait.is_zero() {
+                op.ext.set("wait-ms", Value::Int(i64::try_from(wait.as_millis()).unwrap_or(i64::MAX)));
+            }
+            op
+        });
+        Call { recorder: self.clone(), process, f, value, log: None, node: None }
     }
 
     /// Records a step of the nemesis. `error` is set if it failed or had no effect.
@@ -100,6 +112,7 @@ pub struct Call {
     f: &'static str,
     value: Value,
     log: Option<Value>,
+    node: Option<Value>,
 }
 
 impl Call {
@@ -108,11 +121,19 @@ impl Call {
         Call { log, ..self }
     }
 
+    /// Sets the only node to which the request was sent. It is recorded if it answers.
+    pub fn sent_to(self, node: &str) -> Self {
+        Call { node: Some(node.into()), ..self }
+    }
+
     fn end(self, make: impl FnOnce(Op) -> Op, typ: OpType, add: impl FnOnce(Value) -> Value) {
-        let Call { recorder, process, f, value, log } = self;
+        let Call { recorder, process, f, value, log, node } = self;
         let value = add(value);
         recorder.note(|time| {
             let mut op = Op::new(process, typ, f, value, time);
+            if let Some(node) = node.filter(|_| typ == OpType::Ok || log.is_some()) {
+                op.ext.set("node", node);
+            }
             if let Some(log) = log {
                 op.ext.set("log", log);
             }

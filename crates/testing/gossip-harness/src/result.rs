@@ -54,6 +54,9 @@ pub struct RunResult {
     pub failed_checkers: Vec<String>,
     /// The number of comparisons that each check made, by id.
     pub checks: BTreeMap<String, u64>,
+    /// The longest time in which writes were sent and none was acknowledged, in seconds. Absent if no write completed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub longest_outage_s: Option<f64>,
     /// How often each rare event occurred. Only local runs count them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub events: BTreeMap<String, u64>,
@@ -78,6 +81,10 @@ impl RunResult {
             seed: run.seed,
             reproduction: run.repro.clone(),
             checks: verdict.checks.iter().map(|check| (check.id.id().to_owned(), check.count)).collect(),
+            longest_outage_s: verdict
+                .availability
+                .longest_outage()
+                .map(|outage| (outage.length() / 1_000_000) as f64 / 1e3),
             events: BTreeMap::new(),
             reasons: reasons(verdict, &violated),
             violated,

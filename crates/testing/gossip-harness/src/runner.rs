@@ -27,7 +27,7 @@ use crate::schedule::{self, Schedule};
 use crate::spec::Spec;
 use crate::starvation::{self, Monitor};
 use crate::store::Folder;
-use crate::verdict::{Conditions, RULES};
+use crate::verdict::{Conditions, OUT_OF_RESOURCES, RULES};
 use crate::workload::{Caller, Duplicates, Kind, Mix, NodeAddress, Rotation, Start, Watcher, Worker};
 use crate::{logs, mutants};
 
@@ -327,6 +327,6 @@ fn check_logs(nodes: usize, folder: &Folder, diagnostics: &mut Diagnostics) {
 /// If the machine ran out of a resource, reports the other failures as harness problems instead of failures in the
 /// service.
 fn excuse(diagnostics: &mut Diagnostics, lack: String) {
-    diagnostics.harness.push(format!("the machine ran out of resources: {lack}"));
+    diagnostics.harness.push(format!("{OUT_OF_RESOURCES}: {lack}"));
     diagnostics.harness.append(&mut diagnostics.system);
 }

@@ -20,11 +20,16 @@ const WINDOW: usize = 20;
 /// A machine that is this many times slower than an idle one is starved.
 const STARVED: u64 = 3;
 
+/// The nodes' default election timeout. If threads wait this long for a core, a cluster cannot keep a leader.
+const ELECTION_TIMEOUT_MS: f64 = 200.0;
+/// The number of samples whose longest delay stands for the pause before the last one.
+const RECENT: usize = 4;
+
 /// The file in which the Jepsen tier stores the periods.
 pub const FILE: &str = "starvation.json";
 
 /// A period in which the machine was starved.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct Period {
     /// The start, in milliseconds since 1970.
     pub from_ms: u64,
@@ -32,6 +37,9 @@ pub struct Period {
     pub to_ms: u64,
     /// The worst slowdown factor, relative to an idle machine.
     pub slowdown: u64,
+    /// When the measuring thread waited for a core, as start and end in milliseconds since 1970. Earlier releases stored none.
+    #[serde(default)]
+    pub stalls: Vec<[u64; 2]>,
 }
 
 /// Milliseconds since 1970.
@@ -42,7 +50,21 @@ pub fn unix_ms(time: SystemTime) -> u64 {
 /// The periods on the clock of a history that began at `zero_ms`.
 pub fn in_history(periods: &[Period], zero_ms: u64) -> Starvation {
     let nanos = |ms: u64| (ms as i64).saturating_sub(zero_ms as i64).saturating_mul(1_000_000);
-    Starvation(periods.iter().map(|period| nanos(period.from_ms)..=nanos(period.to_ms)).collect())
+    Starvation {
+        periods: periods.iter().map(|period| nanos(period.from_ms)..=nanos(period.to_ms)).collect(),
+        stalls: periods.iter().flat_map(stalls).map(|[from, to]| nanos(from)..=nanos(to)).collect(),
+    }
+}
+
+/// The measured stalls, each extended into the unmeasured pause before it. The whole pause counts once a recent delay has reached
+/// the election timeout. Shorter delays hardly slow nodes that mostly wait, so their share falls with the third power.
+fn stalls(period: &Period) -> impl Iterator<Item = [u64; 2]> {
+    period.stalls.iter().enumerate().map(|(at, &[from, to])| {
+        let recent = period.stalls[..=at].iter().rev().take(RECENT);
+        let longest = recent.map(|[from, to]| to.saturating_sub(*from)).max().unwrap_or(0);
+        let share = (longest as f64 / ELECTION_TIMEOUT_MS).min(1.0).powi(3);
+        [from.saturating_sub(PAUSE.mul_f64(share).as_millis() as u64), to]
+    })
 }
 
 /// A line for the report, if the machine was starved.
@@ -97,6 +119,8 @@ fn compute(cpu_time: Duration) {
 #[derive(Debug, Default)]
 struct Slowdown {
     recent: VecDeque<Duration>,
+    /// The stalls of the recent samples that are in no period yet.
+    stalls: VecDeque<[u64; 2]>,
     periods: Vec<Period>,
 }
 
@@ -107,15 +131,23 @@ impl Slowdown {
             self.recent.pop_front();
         }
         self.recent.push_back(took);
+        if self.stalls.len() == WINDOW {
+            self.stalls.pop_front();
+        }
+        self.stalls.push_back([now_ms.saturating_sub(took.saturating_sub(BURST).as_millis() as u64), now_ms]);
         let total: Duration = self.recent.iter().sum();
         let slowdown = (total / WINDOW as u32).div_duration_f64(BURST).floor() as u64;
         if slowdown < STARVED {
             return;
         }
         let from_ms = now_ms.saturating_sub((total + PAUSE * self.recent.len() as u32).as_millis() as u64);
+        let stalls = self.stalls.drain(..).filter(|[from, to]| from < to);
         match self.periods.last_mut().filter(|last| from_ms <= last.to_ms) {
-            Some(last) => *last = Period { to_ms: now_ms, slowdown: slowdown.max(last.slowdown), ..*last },
-            None => self.periods.push(Period { from_ms, to_ms: now_ms, slowdown }),
+            Some(last) => {
+                (last.to_ms, last.slowdown) = (now_ms, slowdown.max(last.slowdown));
+                last.stalls.extend(stalls);
+            }
+            None => self.periods.push(Period { from_ms, to_ms: now_ms, slowdown, stalls: stalls.collect() }),
         }
     }
 }
@@ -140,14 +172,26 @@ mod tests {
         assert_eq!(periods(idle()), []);
         assert_eq!(periods([100].into_iter().chain(idle())), []);
         let found = periods(idle().chain([50; 20]).chain(idle()).chain([2_000]).chain(idle()));
-        let [contention, freeze] = found[..] else { panic!("{found:?}") };
+        let [contention, freeze] = &found[..] else { panic!("{found:?}") };
         assert_eq!((contention.slowdown, freeze.slowdown), (5, 10));
+        let stalled = |period: &Period| period.stalls.iter().map(|[from, to]| to - from).sum::<u64>();
+        assert_eq!((stalled(contention), stalled(freeze)), (20 * 40, 1_990));
         assert!((40_000..=50_000).contains(&contention.from_ms) && (60_000..=70_000).contains(&contention.to_ms));
     }
 
     #[test]
+    fn a_busy_machine_stalls_for_a_small_part_of_the_time_and_an_overloaded_one_for_nearly_all() {
+        let percent_stalled = |took: u64| {
+            let stalled: u64 = periods([took; 100]).iter().flat_map(stalls).map(|[from, to]| to - from).sum();
+            stalled / (PAUSE.as_millis() as u64 + took)
+        };
+        assert_eq!([10, 50, 400].map(percent_stalled), [0, 7, 98]);
+    }
+
+    #[test]
     fn periods_are_placed_on_the_clock_of_the_history() {
-        let period = Period { from_ms: 4_000, to_ms: 7_000, slowdown: 3 };
-        assert_eq!(in_history(&[period], 5_000), Starvation(vec![-1_000_000_000..=2_000_000_000]));
+        let period = Period { from_ms: 4_000, to_ms: 7_000, slowdown: 3, stalls: vec![[6_490, 6_700]] };
+        let (periods, stalls) = (vec![-1_000_000_000..=2_000_000_000], vec![1_000_000_000..=1_700_000_000]);
+        assert_eq!(in_history(&[period], 5_000), Starvation { periods, stalls });
     }
 }

@@ -17,11 +17,14 @@ use crate::workload::Kind;
 /// * 0: the first Jepsen suite, which had its own workloads and coverage checks.
 /// * 1: the faults took effect, a lease was granted after the last one, and the workload exercised its target scenario.
 /// * 2: also requires that the whole schedule ran, and checks gossip in every workload.
-/// * 3: also forbids declaring a reachable node dead.
+/// * 3: also forbids declaring a reachable node dead, and checks availability.
 pub const RULES: u32 = 3;
 
 /// The time between two gossip exchanges initiated by a node, in nanoseconds.
 pub const GOSSIP_ROUND_NS: i64 = 500_000_000;
+
+/// The start of the harness problem that reports a full disk or another exhausted resource.
+pub const OUT_OF_RESOURCES: &str = "the machine ran out of resources";
 
 /// How much of its schedule a run executed.
 #[derive(Clone, Copy, Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
@@ -77,8 +80,8 @@ pub struct Criteria<'a> {
     pub workload: Kind,
     /// The nemesis.
     pub nemesis: Nemesis,
-    /// The size of the cluster.
-    pub nodes: usize,
+    /// The names of the cluster's nodes.
+    pub nodes: &'a [String],
     /// The conditions that are not in the history.
     pub conditions: &'a Conditions,
     /// When the history's clock started, in milliseconds since 1970.
@@ -92,7 +95,11 @@ impl Criteria<'_> {
     /// # Errors
     /// The operations do not form a valid history.
     pub fn judge(&self, recording: &Recording, diagnostics: &mut Diagnostics) -> Result<Verdict, HistoryError> {
-        let options = Options { truncated: recording.truncated.is_some(), ..self.options(&recording.ops) };
+        let mut options = Options { truncated: recording.truncated.is_some(), ..self.options(&recording.ops) };
+        if diagnostics.harness.iter().any(|problem| problem.starts_with(OUT_OF_RESOURCES)) {
+            // Nodes may have died, which the history does not show.
+            options.availability_of = None;
+        }
         diagnostics.harness.extend(recording.warning());
         self.check_schedule(&recording.ops, diagnostics);
         diagnostics.notes.extend(events::summary(&self.conditions.events));
@@ -132,6 +139,7 @@ impl Criteria<'_> {
             rates_are_sane: (!self.conditions.replayed).then(|| self.nemesis.rates_are_sane()),
             must_happen: self.must_happen(),
             starvation: starvation::in_history(&self.conditions.starved, self.zero_ms),
+            availability_of: (self.conditions.rules >= 3).then(|| self.nodes.to_vec()),
             forbid_false_deaths: self.conditions.rules >= 3,
             ..Options::default()
         };
@@ -139,8 +147,8 @@ impl Criteria<'_> {
         if self.conditions.rules < 2 {
             let has_views = self.workload == Kind::GossipConvergence || ops.iter().any(|op| op.f == "read-view");
             options.gossip_bound_ns = has_views.then_some(8 * GOSSIP_ROUND_NS);
-        } else if self.nodes > 1 {
-            let (healthy, degraded) = gossip_rounds(self.nodes);
+        } else if self.nodes.len() > 1 {
+            let (healthy, degraded) = gossip_rounds(self.nodes.len());
             options.required.insert(Invariant::G1);
             // In a shorter run, no gossip update can miss its propagation deadline.
             if ops.last().is_some_and(|op| op.time > healthy * GOSSIP_ROUND_NS)
@@ -221,8 +229,10 @@ mod tests {
 
     use super::*;
 
+    static NODES: [String; 5] = [const { String::new() }; 5];
+
     fn criteria(workload: Kind, conditions: &Conditions) -> Criteria<'_> {
-        Criteria { workload, nemesis: Nemesis::Combined, nodes: 5, conditions, zero_ms: 0 }
+        Criteria { workload, nemesis: Nemesis::Combined, nodes: &NODES, conditions, zero_ms: 0 }
     }
 
     fn lasting(seconds: u64, f: &str) -> Vec<Op> {
@@ -274,11 +284,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_current_rules_forbid_false_dead_verdicts() {
+    fn only_the_current_rules_forbid_false_dead_verdicts_and_outages() {
         for rules in 0..=RULES {
             let conditions = Conditions { rules, ..Conditions::default() };
             let options = criteria(Kind::FullLifecycle, &conditions).options(&lasting(60, "read-view"));
             assert_eq!(options.forbid_false_deaths, rules >= 3);
+            assert_eq!(options.availability_of.is_some(), rules >= 3);
         }
     }
 

@@ -10,7 +10,7 @@
 use crate::facts::Facts;
 use crate::facts::leases::Lease;
 use crate::findings::Tally;
-use crate::history::{Name, name};
+use crate::history::{Name, name, seconds};
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
     let mut tally = Tally::default();
@@ -51,8 +51,8 @@ fn interval_overlaps(facts: &Facts<'_>, shard: &str, mut intervals: Vec<Interval
     for b in &intervals {
         if let Some(a) = reach.filter(|a| !a.of_one_lease(b)) {
             tally.add((b.from < a.to).then(|| {
-                let message =
-                    format!("shard {shard}: {} from {} ns, but {} until {} ns", b.text(), b.from, a.text(), a.to);
+                let (from, until) = (seconds(b.from), seconds(a.to));
+                let message = format!("shard {shard}: {} from {from}, but {} until {until}", b.text(), a.text());
                 facts.violation(message, [a.at, b.at])
             }));
         }

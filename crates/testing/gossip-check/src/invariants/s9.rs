@@ -19,7 +19,13 @@ use crate::history::{Call, Name, Value, name};
 const MAX_EXAMPLES: usize = 3;
 
 pub(super) fn check(facts: &Facts<'_>) -> Tally {
-    let mut tally = Tally::default();
+    let [files, secrets] = halves(facts);
+    Tally { count: files.count + secrets.count, violations: [files.violations, secrets.violations].concat() }
+}
+
+/// Checks that each file was scanned once, and that each secret was reported once.
+pub(crate) fn halves(facts: &Facts<'_>) -> [Tally; 2] {
+    let mut tally: [Tally; 2] = Default::default();
     if facts.healing.still_faulty().is_none() {
         return tally;
     }
@@ -30,7 +36,7 @@ pub(super) fn check(facts: &Facts<'_>) -> Tally {
         let asked: Vec<&Call<'_>> = facts.calls.iter().filter(is_of_it).collect();
         match asked.iter().rfind(|call| call.ok()) {
             Some(report) => compare(facts, planted, report, &mut tally),
-            None => missing_report(facts, planted, &asked, &mut tally),
+            None => missing_report(facts, planted, &asked, &mut tally[0]),
         }
     }
     tally
@@ -67,7 +73,7 @@ impl Discrepancies {
 /// The number of occurrences of each name.
 type Counts<'a> = HashMap<Name<'a>, usize>;
 
-fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut Tally) {
+fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, [of_files, of_secrets]: &mut [Tally; 2]) {
     let mut scanned = Counts::new();
     for file in report.output("scanned").and_then(Value::items).unwrap_or_default() {
         *scanned.entry(name(file)).or_default() += 1;
@@ -77,32 +83,35 @@ fn compare(facts: &Facts<'_>, planted: &Call<'_>, report: &Call<'_>, tally: &mut
         let Some([file, place]) = pair.items() else { continue };
         *found.entry(name(file)).or_default().entry(name(place)).or_default() += 1;
     }
-    let mut discrepancies = Discrepancies::default();
+    let (mut wrong_files, mut wrong_secrets) = (Discrepancies::default(), Discrepancies::default());
     let files = planted.output("files").and_then(Value::as_map);
     for (file, versions) in files.into_iter().flat_map(|files| files.iter()) {
         let file = name(file);
         let times = scanned.remove(&file).unwrap_or_default();
-        discrepancies.add("never scanned", usize::from(times == 0), || file.to_string());
-        discrepancies.add("scanned more than once", usize::from(times > 1), || file.to_string());
+        wrong_files.add("never scanned", usize::from(times == 0), || file.to_string());
+        wrong_files.add("scanned more than once", usize::from(times > 1), || file.to_string());
         let found = found.remove(&file).unwrap_or_default();
-        tally.count += 1 + found.len() as u64;
+        of_files.count += 1;
+        of_secrets.count += found.len() as u64;
         let versions = versions.items().unwrap_or_default().iter().map(|version| Difference::of(version, &found));
         // Assume that the scanner read the version that fits best.
         let Some(Difference { missed, twice, invented }) = versions.min_by_key(Difference::len) else { continue };
         for (kind, places) in [("missed", missed), ("reported twice", twice), ("invented", invented)] {
-            places.iter().for_each(|place| discrepancies.add(kind, 1, || format!("{file} {place}")));
+            places.iter().for_each(|place| wrong_secrets.add(kind, 1, || format!("{file} {place}")));
         }
     }
     for (file, times) in scanned {
-        discrepancies.add("scanned but never planted", times, || file.to_string());
+        wrong_files.add("scanned but never planted", times, || file.to_string());
     }
     for (file, places) in found {
-        places.iter().for_each(|(place, times)| discrepancies.add("invented", *times, || format!("{file} {place}")));
+        places.iter().for_each(|(place, times)| wrong_secrets.add("invented", *times, || format!("{file} {place}")));
     }
-    for (kind, (count, mut examples)) in discrepancies.0 {
-        examples.sort_unstable();
-        let message = format!("{}: {count} {kind}, such as {}", scan(planted), examples.join(", "));
-        tally.violations.push(facts.violation(message, [planted.end(), report.end()]));
+    for (discrepancies, tally) in [(wrong_files, of_files), (wrong_secrets, of_secrets)] {
+        for (kind, (count, mut examples)) in discrepancies.0 {
+            examples.sort_unstable();
+            let message = format!("{}: {count} {kind}, such as {}", scan(planted), examples.join(", "));
+            tally.violations.push(facts.violation(message, [planted.end(), report.end()]));
+        }
     }
 }
 

@@ -14,9 +14,9 @@ pub struct Diagnostics {
 }
 
 impl Diagnostics {
-    /// The non-empty lists, with their report headings.
+    /// The non-empty lists, with their report headings. Node failures are listed with everything else that failed.
     pub(crate) fn sections(&self) -> impl Iterator<Item = (&'static str, &[String])> {
-        let all = [("Node failures", &self.system[..]), ("Harness problems", &self.harness), ("Measured", &self.notes)];
+        let all = [("Harness problems", &self.harness[..]), ("Measured", &self.notes)];
         all.into_iter().filter(|(_, lines)| !lines.is_empty())
     }
 }

@@ -4,9 +4,14 @@ use std::ops::RangeInclusive;
 
 use super::{Check, Validity};
 
-/// The periods in which the harness measured starvation, in nanoseconds of the history's clock.
+/// What the harness measured, in nanoseconds of the history's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Starvation(pub Vec<RangeInclusive<i64>>);
+pub struct Starvation {
+    /// The periods in which the machine was starved.
+    pub periods: Vec<RangeInclusive<i64>>,
+    /// The intervals in which the machine stalled. They do not overlap.
+    pub stalls: Vec<RangeInclusive<i64>>,
+}
 
 impl Starvation {
     /// The maximum total duration of the phases after the faults: recovery, finishing the shards, and the final reads.
@@ -16,7 +21,12 @@ impl Starvation {
     pub fn explain(&self, missed: &str, time: i64, window: i64) -> Option<String> {
         let overlaps =
             |period: &RangeInclusive<i64>| *period.start() <= time && time.saturating_sub(window) <= *period.end();
-        self.0.iter().any(overlaps).then(|| format!("{missed}, but the machine was starved of CPU"))
+        self.periods.iter().any(overlaps).then(|| format!("{missed}, but the machine was starved of CPU"))
+    }
+
+    /// For how long the machine stalled between two times.
+    pub(super) fn stall(&self, from: i64, to: i64) -> i64 {
+        self.stalls.iter().map(|stall| to.min(*stall.end()).saturating_sub(from.max(*stall.start())).max(0)).sum()
     }
 
     /// Removes the violations of a liveness check that starvation explains. The check is then never reported as valid.

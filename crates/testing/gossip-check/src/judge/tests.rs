@@ -11,7 +11,7 @@ fn call(f: &str, value: &str, end: &str, time: u64) -> String {
 
 /// The verdict and the ids of the violated invariants.
 fn verdict(history: &str, starved: bool) -> (Validity, Vec<&'static str>) {
-    let starvation = Starvation(if starved { vec![0..=100] } else { vec![1_000..=2_000] });
+    let starvation = Starvation { periods: vec![if starved { 0..=100 } else { 1_000..=2_000 }], stalls: Vec::new() };
     let options = Options { starvation, gossip_bound_ns: Some(10), ..Options::default() };
     let verdict = judge(&history::read_str(history).unwrap(), &options).unwrap();
     let explained = verdict.checks.iter().any(|check| check.note.as_ref().is_some_and(|note| note.contains(STARVED)));
@@ -52,7 +52,7 @@ fn starvation_excuses_no_safety_violation() {
 
 #[test]
 fn starvation_long_before_a_deadline_does_not_explain_it() {
-    let starvation = Starvation(vec![10..=20]);
+    let starvation = Starvation { periods: vec![10..=20], stalls: Vec::new() };
     assert!(starvation.explain("late", 25, 5).is_some());
     assert_eq!(starvation.explain("late", 26, 5), None);
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use super::Found;
-use crate::history::{Call, Name, Op, Value};
+use crate::history::{Call, Name, Op, Value, seconds};
 use crate::service::Mismatch;
 
 /// A response or effect at a log index.
@@ -154,8 +154,9 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
         }
         mutation = Some(event);
         let Some(clock) = event.clock else { continue };
-        if let Some((_, before)) = newest.filter(|(newest, _)| clock < *newest) {
-            let what = format!("the lease clock goes backwards from entry {} to entry {}", before.index, event.index);
+        if let Some((newest, before)) = newest.filter(|(newest, _)| clock < *newest) {
+            let (from, to, by) = (before.index, event.index, (newest - clock) as f64 / 1e3);
+            let what = format!("the lease clock goes backwards from entry {from} to entry {to}, by {by:.3} s");
             found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
         }
         newest = newest.filter(|(newest, _)| *newest > clock).or(Some((clock, event)));
@@ -166,8 +167,11 @@ pub(super) fn order(events: &[Event<'_>], calls: &[Call<'_>], rates_are_sane: bo
         let ahead = |real: i64| clock as f64 - real as f64 / 1e6 * FASTEST;
         if let Some((_, before)) = slowest.filter(|(slowest, _)| ahead(event.to) > slowest + ROUNDING_MS) {
             let what = format!(
-                "the lease clock runs ahead of real time between entry {} and entry {}",
-                before.index, event.index
+                "the lease clock runs ahead of real time between entry {} and entry {}: it advanced {:.3} s in at most {}",
+                before.index,
+                event.index,
+                clock.saturating_sub(before.clock.unwrap_or(0)) as f64 / 1e3,
+                seconds(event.to.saturating_sub(before.from))
             );
             found.add(Mismatch { id: "S1", what }, [before.call, event.call]);
         }

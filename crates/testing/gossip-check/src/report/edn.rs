@@ -25,6 +25,12 @@ pub fn results_edn(run: &RunInfo, verdict: &Verdict) -> String {
     ];
     lines.extend(verdict.reason.iter().map(|reason| (":reason", Value::from(reason.as_str()).to_string())));
     lines.extend(messages.into_iter().map(|(key, messages)| (key, Value::from(messages.clone()).to_string())));
+    lines.extend(
+        verdict
+            .availability
+            .longest_outage()
+            .map(|outage| (":longest-outage-s", Value::from(outage.length() as f64 / 1e9).to_string())),
+    );
     let checks: Vec<String> = verdict.checks.iter().map(|c| format!(":{} {}", c.id, check(c))).collect();
     lines.push((":checks", format!("{{{}}}", checks.join("\n          "))));
     if let Some(found) = &verdict.linearizability {

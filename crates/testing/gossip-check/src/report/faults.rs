@@ -1,4 +1,4 @@
-//! Finds the faults of a history, and those active at a given op.
+//! Finds the faults that took effect, for the pass criteria.
 
 use std::collections::BTreeSet;
 
@@ -93,13 +93,6 @@ pub fn overlap(ops: &[Op]) -> Overlap {
     Overlap { node_faults: faults.len(), overlapping: overlapping.into_iter().filter(|overlaps| *overlaps).count() }
 }
 
-/// The faults that are active just before op `index`, or the last nemesis op if there are none.
-pub(super) fn before(ops: &[Op], index: u64) -> Vec<&Op> {
-    let earlier = || ops.iter().filter(|op| op.index < index);
-    let open: Vec<&Op> = faults(earlier()).iter().filter(|fault| fault.end.is_none()).map(|fault| fault.op).collect();
-    if open.is_empty() { earlier().rfind(|op| op.process == Process::Nemesis).into_iter().collect() } else { open }
-}
-
 fn is_of_workers(op: &Op) -> bool {
     op.value.get("workers").is_some()
 }
@@ -120,10 +113,6 @@ mod tests {
         read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap()
     }
 
-    fn active(steps: &[(&str, &str)]) -> Vec<String> {
-        before(&history(steps), 100).into_iter().map(|op| format!("{} {}", op.f, op.index)).collect()
-    }
-
     #[test]
     fn only_node_faults_of_different_kinds_overlap() {
         let count = |steps: &[(&str, &str)]| {
@@ -140,34 +129,5 @@ mod tests {
         assert_eq!(count(&[kill, pause, failed]), (0, 1));
         let twice = [("start-partition", "{:cut [:halves]} :step 0"), ("start-partition", "{:cut []} :step 0")];
         assert_eq!(count(&twice), (0, 1), "one step, recorded twice");
-    }
-
-    #[test]
-    fn a_kill_ends_although_one_of_its_nodes_was_removed() {
-        let steps = [("kill", "[\"n1\" \"n2\"]"), ("shrink", "[\"n1\"]"), ("start", "[\"n2\"]")];
-        assert_eq!(active(&steps), ["shrink 1"]);
-    }
-
-    #[test]
-    fn only_active_faults_are_shown() {
-        let cut = ("start-partition", "{:cut [[\"n1\" \"n2\"]]}");
-        assert_eq!(active(&[]), Vec::<String>::new());
-        assert_eq!(active(&[cut, ("pause", "[\"n1\"]")]), ["start-partition 0", "pause 1"]);
-        assert_eq!(active(&[cut, ("pause", "[\"n1\"]"), ("stop-partition", "nil")]), ["pause 1"]);
-        assert_eq!(
-            active(&[("kill", "[\"n1\"]"), ("kill", "[\"n2\"]"), ("start", "[\"n1\"]")]),
-            ["kill 1"],
-            "n2 is still down"
-        );
-        assert_eq!(
-            active(&[("pause", "{:workers [1 2]}"), ("skew", "{\"n1\" {}}"), ("resume", "{:workers :all}")]),
-            ["skew 1"]
-        );
-    }
-
-    #[test]
-    fn last_step_is_shown_if_no_fault_is_active() {
-        assert_eq!(active(&[("kill", "[\"n1\"]"), ("start", "[\"n1\"]")]), ["start 1"]);
-        assert_eq!(active(&[("kill", "[\"n1\"]"), ("skew", "nil"), ("heal", "nil")]), ["heal 2"]);
     }
 }

@@ -1,25 +1,30 @@
-//! The report as a self-contained HTML page: the verdict, a lease timeline for each shard, violation traces with the
-//! nodes' logs, and latency and throughput plots.
+//! The report as a self-contained HTML page: what failed, a picture of the run, the checks, violation traces with the nodes' logs,
+//! a lease timeline for each shard, and latency and throughput plots.
 
-mod faults;
+mod overview;
 mod plots;
+mod scale;
 #[cfg(test)]
 mod tests;
 mod timeline;
 
-use std::collections::{BTreeSet, HashSet};
 use std::fmt::Write as _;
 
-use super::text::{counts, op_line, status_word};
+use super::availability::longest_outage;
+use super::failures::{Failure, Instance, circumstances, failures};
+use super::properties::{Row, properties};
+use super::text::{counts, op_line};
 use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
+use crate::availability::{Availability, Recovery};
 use crate::facts::Facts;
-use crate::history::{HistoryError, Op};
+use crate::faults::spans::{Span, spans};
+use crate::history::{HistoryError, Op, seconds};
 use crate::judge::{Verdict, Violation};
 use timeline::TimelineInput;
 
-/// The number of violations shown with a trace. The rest are only listed.
-const MAX_TRACES: usize = 10;
+/// The number of kinds of violation that are shown with a trace.
+const MAX_TRACES: usize = 20;
 /// How long before and after a violation log lines are shown, in nanoseconds.
 const LOG_MARGIN: i64 = 1_000_000_000;
 /// The maximum number of log lines per node and violation.
@@ -42,19 +47,24 @@ type Found<'v> = Vec<(&'static str, &'v Violation)>;
 /// The history is ill-formed.
 pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> Result<String, HistoryError> {
     let facts = Facts::new(ops, Some(verdict.rates_are_sane))?;
-    let faults = faults::faults(ops);
+    let spans = spans(ops);
+    let faults = periods(&spans);
     let violations: Found<'_> = verdict.violations().collect();
+    let failures = failures(verdict);
     let input = TimelineInput { facts: &facts, faults: &faults, violations: &violations };
     let mut page = head(run, verdict, ops);
+    page.push_str(&what_failed(&failures, ops));
+    page.push_str(&overview::overview(&run.nodes, verdict, &facts, &spans));
+    page.push_str(&availability(&verdict.availability));
+    page.push_str(&checks(verdict));
     page.push_str(&checkers(verdict));
+    page.push_str(&articles(&failures, verdict, ops, logs));
     page.push_str(&remarks(verdict));
-    page.push_str(&checks(verdict, &violations));
     page.push_str(
-        "<h2>Leases</h2>\n<p class=soft>Colors identify workers, numbers are fences, and shaded areas are faults. Grant \
-         times are on the lease clock, mapped to real time using the responses.</p>\n",
+        "<h2>Leases</h2>\n<p class=soft>Colors identify workers, numbers are fences, shaded areas are faults, and triangles are \
+         violations. Grant times are on the lease clock, mapped to real time using the responses.</p>\n",
     );
     page.push_str(&timeline::timelines(&input));
-    page.push_str(&articles(&violations, verdict, ops, logs));
     for (title, plot) in
         [("Latency", plots::latency(&facts.calls, &faults)), ("Rate", plots::rate(&facts.calls, &faults))]
     {
@@ -63,6 +73,18 @@ pub fn html(run: &RunInfo, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> R
     }
     let _ = writeln!(page, "<h2>Reproduction</h2>\n<pre>{}</pre>\n</body>\n</html>", escape(&run.repro));
     Ok(page)
+}
+
+/// The periods in which any fault was active, in nanoseconds.
+fn periods(spans: &[Span<'_>]) -> Vec<(i64, i64)> {
+    let mut periods: Vec<(i64, i64)> = Vec::new();
+    for span in spans {
+        match periods.last_mut().filter(|(_, to)| span.from <= *to) {
+            Some((_, to)) => *to = span.to.max(*to),
+            None => periods.push((span.from, span.to)),
+        }
+    }
+    periods
 }
 
 fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
@@ -81,13 +103,13 @@ fn head(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let mut out = format!(
         "<!doctype html>\n<html lang=en>\n<head>\n<meta charset=utf-8>\n\
          <meta name=viewport content=\"width=device-width\">\n<title>{word}: {title}</title>\n<style>\n{}</style>\n\
-         </head>\n<body>\n<h1>{title}</h1>\n<p class={word}>{word}</p>\n<table>\n",
+         </head>\n<body>\n<h1><span class={word}>{word}</span> {title}</h1>\n<p class=settings>\n",
         include_str!("html/page.css")
     );
     for (name, value) in rows {
-        let _ = writeln!(out, "<tr><th>{name}<td>{}", escape(&value));
+        let _ = writeln!(out, "<span><small>{name}</small> {}</span>", escape(&value));
     }
-    out.push_str("</table>\n");
+    out.push_str("</p>\n");
     out
 }
 
@@ -104,25 +126,53 @@ fn checkers(verdict: &Verdict) -> String {
     out + "</table>\n"
 }
 
-fn checks(verdict: &Verdict, violations: &Found<'_>) -> String {
-    let mut out = "<h2>Invariants</h2>\n<table>\n<tr><th>Invariant<th>Status<th>Checks<th>Violations\n".to_owned();
-    let mut row = |name: &str, id: &str, word: &str, count: &str, note: Option<&str>| {
-        let note = note.map(|n| format!("<br><small>{}</small>", escape(n))).unwrap_or_default();
-        let found = violations.iter().filter(|(of, _)| *of == id).count();
-        let link = violations.iter().position(|(of, _)| *of == id);
-        let found = link.map_or_else(String::new, |n| format!("<a href=\"#violation-{n}\">{found}</a>"));
-        let _ =
-            writeln!(out, "<tr><td>{name} ({id}){note}<td class={word}>{word}<td class=n>{count}<td class=n>{found}");
-    };
-    for check in &verdict.checks {
-        row(check.name, check.id.id(), status_word(check), &check.count.to_string(), check.note.as_deref());
+fn what_failed(failures: &[Failure<'_>], ops: &[Op]) -> String {
+    if failures.is_empty() {
+        return String::new();
     }
-    if let Some(found) = &verdict.linearizability {
-        let note = found.note.as_deref();
-        row("Linearizability", "L", found.validity.word(), &escape(&found.checker), note);
+    let mut out = "<h2>What failed</h2>\n<ul class=failures>\n".to_owned();
+    for failure in failures {
+        let heading = escape(&failure.heading());
+        let _ = match failure.earliest {
+            Some(Instance { number, .. }) => {
+                write!(out, "<li><a class=FAIL href=\"#violation-{number}\">{heading}</a>")
+            }
+            None => write!(out, "<li><span class=FAIL>{heading}</span>"),
+        };
+        let around = failure.earliest.map(|first| circumstances(ops, first.violation)).unwrap_or_default();
+        let _ = writeln!(out, "<br>{}<br><small>{}</small>", escape(failure.message), escape(&around.join("; ")));
     }
-    out.push_str("</table>\n");
-    out
+    out + "</ul>\n"
+}
+
+fn availability(availability: &Availability) -> String {
+    let mut out = format!("<p>{}.</p>\n", longest_outage(availability));
+    if availability.recoveries.is_empty() {
+        return out;
+    }
+    out.push_str(
+        "<details><summary>Recovery after each fault</summary>\n<table>\n\
+         <tr><th>Start<th>Fault<th>Nodes<th>Longest outage<th>From its end until the nodes were seen to serve\n",
+    );
+    for Recovery { fault, nodes, from, outage, time } in &availability.recoveries {
+        let (from, nodes, outage) = (seconds(*from), escape(&nodes.join(", ")), seconds(*outage));
+        let time = time.map_or_else(|| "not seen".to_owned(), seconds);
+        let _ = writeln!(out, "<tr><td class=n>{from}<td>{fault}<td>{nodes}<td class=n>{outage}<td class=n>{time}");
+    }
+    out + "</table>\n</details>\n"
+}
+
+fn checks(verdict: &Verdict) -> String {
+    let mut out = "<h2>Invariants</h2>\n<table>\n<tr><th>Invariant<th>Status<th>Checks<th>Note\n".to_owned();
+    for rows in properties(verdict) {
+        out.push_str("<tbody>\n");
+        for Row { title, status, count, note } in rows {
+            let (word, note) = (status.word(), escape(&note));
+            let _ =
+                writeln!(out, "<tr><td>{title}<td class=\"{word}\">{word}<td class=n>{count}<td><small>{note}</small>");
+        }
+    }
+    out + "</table>\n"
 }
 
 /// The verdict's reason, problems and measurements.
@@ -135,24 +185,24 @@ fn remarks(verdict: &Verdict) -> String {
     out
 }
 
-/// Renders the violations. A few get traces, starting with one per invariant; the rest go into a collapsed list.
-fn articles(violations: &Found<'_>, verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
-    if violations.is_empty() {
+/// Renders the earliest violation of each kind with its trace. The others go into a collapsed list.
+fn articles(failures: &[Failure<'_>], verdict: &Verdict, ops: &[Op], logs: &[NodeLog]) -> String {
+    let traced: Vec<Instance<'_>> = failures.iter().filter_map(|failure| failure.earliest).take(MAX_TRACES).collect();
+    if traced.is_empty() {
         return String::new();
     }
-    let mut ids = HashSet::new();
-    let (first, again): (Vec<usize>, Vec<usize>) = (0..violations.len()).partition(|&n| ids.insert(violations[n].0));
-    let traced: BTreeSet<usize> = first.into_iter().chain(again).take(MAX_TRACES).collect();
     let mut out = "<h2>Violations</h2>\n".to_owned();
-    for &n in &traced {
-        let (id, violation) = violations[n];
-        out.push_str(&article(n, id, violation, verdict, ops, logs));
+    for &Instance { number, id, violation } in &traced {
+        out.push_str(&article(number, id, violation, verdict, ops, logs));
     }
-    if traced.len() < violations.len() {
-        let _ = writeln!(out, "<details><summary>{} more</summary>\n<ul>", violations.len() - traced.len());
-        for (n, (id, violation)) in violations.iter().enumerate().filter(|(n, _)| !traced.contains(n)) {
-            let message = escape(&violation.message);
-            let _ = writeln!(out, "<li id=violation-{n}><b>{id}</b> {message} <small>ops {:?}</small>", violation.ops);
+    let others: Vec<_> =
+        verdict.violations().enumerate().filter(|(n, _)| traced.iter().all(|t| t.number != *n)).collect();
+    if !others.is_empty() {
+        let _ =
+            writeln!(out, "<details><summary>{} further violations of the kinds above</summary>\n<ul>", others.len());
+        for (n, (id, Violation { message, ops, time })) in others {
+            let (message, time) = (escape(message), seconds(*time));
+            let _ = writeln!(out, "<li id=violation-{n}><b>{id}</b> {message} <small>at {time}, ops {ops:?}</small>");
         }
         out.push_str("</ul>\n</details>\n");
     }

@@ -2,7 +2,9 @@ use super::*;
 use crate::history::{Op, OpType, Value, read_str};
 use crate::invariants::Invariant;
 use crate::invariants::build::*;
-use crate::judge::{Checker, Diagnostics, Linearizability, Options, RequiredEvent, Validity, Verdict, judge};
+use crate::judge::{
+    Checker, Diagnostics, Linearizability, Options, RequiredEvent, Validity, Verdict, Violation, judge,
+};
 
 pub(super) fn run() -> RunInfo {
     RunInfo {
@@ -62,21 +64,59 @@ fn report_header_has_the_standard_layout() {
         "Operations: 5 (5/0/0)                      Nemesis: pause-random-node",
         "Result: FAIL        Seed: 1774             Schedule: 9f3c000000000000",
         "",
-        "Linearizability:",
-        "  Valid history: no     Checker: wgl     Anomalies: 1",
-        "Invariant checks:",
-        "┌──────────────────────────────┬────────┬────────┐",
-        "│ Invariant                    │ Status │ Checks │",
-        "├──────────────────────────────┼────────┼────────┤",
-        "│ Lease exclusivity (S1)       │ PASS   │      4 │",
-        "│ Fence monotonicity (S2)      │ FAIL   │      4 │",
+        "What failed:",
+        "  S2 Fence monotonicity: once, at 0.010 s",
     ];
-    assert_eq!(lines(&bad())[..14], expected);
+    assert_eq!(lines(&bad())[..8], expected);
+}
+
+/// The status, count and note in each row of the table with this title.
+fn row(report: &str, title: &str) -> String {
+    let line =
+        report.lines().find(|line| line.starts_with(&format!("│ {title}"))).unwrap_or_else(|| panic!("{report}"));
+    line.split('│').skip(2).map(str::trim).collect::<Vec<_>>().join("|")
+}
+
+#[test]
+fn every_report_lists_the_eight_properties() {
+    let ops = bad();
+    let notes = vec!["scan not checked: the nodes share no folder".to_owned()];
+    let verdict = judged(&ops).with_diagnostics(Diagnostics { notes, ..Diagnostics::default() });
+    let (report, page) = (text(&run(), &verdict, &ops), html(&run(), &verdict, &ops, &[]).unwrap());
+    for (title, start) in [
+        ("Linearizability (L)", "FAIL|1|"),
+        ("Fences and exclusivity (S1, S2)", "FAIL|8|"),
+        ("Gossip convergence (G1)", "not checked|0|the history has no gossip views"),
+        ("Gossip speed, O(log n) (G2)", "not checked|0|no bound applies"),
+        ("Terminal states (S3)", "PASS|"),
+        ("Split coverage (S4)", "PASS|"),
+        ("Exactly-once commit (S9)", "not checked|0|the nodes share no folder"),
+        ("No missed or duplicate secret (S9)", "not checked|0|the nodes share no folder"),
+    ] {
+        assert!(row(&report, title).starts_with(start), "{title}: {report}");
+        assert!(page.contains(&format!("<td>{title}<td")), "{title}");
+    }
+}
+
+#[test]
+fn each_half_of_the_scan_check_has_its_own_status() {
+    let halves = |scanned: &str, found: &str| {
+        let edn = |text: &str| text.parse::<Value>().unwrap();
+        let scan = || Value::map([("scan", "x")]);
+        let ops = history(&[
+            TestCall::new("plant", scan()).out("files", edn(r#"{"a" [["key"]] "b" [[]]}"#)).into(),
+            TestCall::new("read-report", scan()).last().out("scanned", edn(scanned)).out("found", edn(found)).into(),
+        ]);
+        let report = text(&run(), &judge(&ops, &Options::default()).unwrap(), &ops);
+        [row(&report, "Exactly-once commit"), row(&report, "No missed")]
+    };
+    assert_eq!(halves(r#"["a" "b"]"#, r#"[["a" "key"]]"#), ["PASS|2|", "PASS|1|"]);
+    assert_eq!(halves(r#"["a" "b" "b"]"#, r#"[["a" "key"]]"#), ["FAIL|2|", "PASS|1|"]);
+    assert_eq!(halves(r#"["a" "b"]"#, "[]"), ["PASS|2|", "FAIL|0|"]);
 }
 
 #[test]
 fn check_without_comparisons_does_not_pass() {
-    assert!(lines(&bad()).contains(&"│ Gossip convergence (G1)      │ -      │      0 │".to_owned()));
     let options = Options {
         required: [Invariant::G1].into(),
         must_happen: vec![RequiredEvent::fault("kill")],
@@ -84,22 +124,38 @@ fn check_without_comparisons_does_not_pass() {
     };
     let ops = bad();
     let report = text(&run(), &judge(&ops[..6], &options).unwrap(), &ops[..6]);
-    assert!(report.contains("│ Gossip convergence (G1)      │ UNKN   │      0 │"), "{report}");
-    assert!(report.contains("│ Faults took effect (F)       │ UNKN   │      0 │"), "{report}");
+    assert_eq!(row(&report, "Gossip convergence"), "UNKNOWN|0|required, but there was nothing to check");
+    assert_eq!(row(&report, "Faults took effect"), "UNKNOWN|0|no kill took effect");
     assert!(report.contains("Result: UNKNOWN"), "{report}");
-    assert!(report.contains("  Faults took effect (F): no kill took effect\n"), "{report}");
-    assert!(report.contains("  Gossip convergence (G1): required, but there was nothing to check\n"), "{report}");
 }
 
 #[test]
-fn trace_is_small_and_marks_the_offending_op() {
-    let lines = lines(&bad());
+fn trace_is_small_and_marks_the_offending_op_with_its_node() {
+    let mut ops = bad();
+    ops[10].ext.set("node", "n2".into());
+    let lines = lines(&ops);
     let trace: Vec<&String> =
         lines.iter().skip_while(|l| *l != "Failing operations:").skip(1).take_while(|l| l.starts_with("  ")).collect();
-    assert_eq!(trace.len(), 5, "two calls and the fault: {trace:#?}");
-    assert_eq!(trace[0], "  t=0.0s NEMESIS pause [\"n1\"]");
-    assert_eq!(trace[1], "  t=0.0s :invoke acquire s b");
-    assert!(trace[4].contains("← VIOLATION S2: shard s: no linearization explains the checkpoint"));
+    assert_eq!(trace.len(), 5, "two calls and the violation: {trace:#?}");
+    assert_eq!(trace[0], "    0.007 s :invoke acquire s b");
+    assert!(trace[3].ends_with(" (node n2)"), "{trace:#?}");
+    assert!(trace[4].contains("VIOLATION S2: shard s: no linearization explains the checkpoint"));
+}
+
+#[test]
+fn only_nearby_faults_are_shown() {
+    let node = |name| Value::from(vec![name]);
+    let faults = [("kill", node("n1")), ("start", node("n1")), ("pause", node("n2"))];
+    let mut steps: Vec<TestStep> = faults.map(|(f, value)| TestStep::Nemesis(f, value)).into();
+    steps.extend([acquire("a", 2).into(), acquire("b", 1).into()]);
+    let mut ops = history(&steps);
+    ops[2..].iter_mut().for_each(|op| op.time += 10_000_000_000);
+    let report = lines(&ops).join("\n");
+    let summary = report.split("Failing operations").next().unwrap();
+    assert!(
+        summary.contains("fault: pause [\"n2\"] from 10.002 s to the end") && !summary.contains("kill"),
+        "{report}"
+    );
 }
 
 #[test]
@@ -137,21 +193,32 @@ fn passing_run_has_no_trace() {
 }
 
 #[test]
-fn every_violation_is_listed_unless_results_are_stored() {
-    let again = |i: i64| TestStep::from(acquire("a", 1).input("op-id", i).input("shard", i / 2));
-    let ops = history(&(0..60).map(again).collect::<Vec<_>>());
-    let verdict = judge(&ops, &Options::default()).unwrap();
-    let all = verdict.violations().count();
-    let named = |stored| {
-        let report = text(&RunInfo { stored, ..run() }, &verdict, &ops);
-        let others = report.lines().skip_while(|line| *line != "Other violations:").skip(1);
-        let named = others.take_while(|line| line.starts_with("  ")).filter(|line| line.contains(" at op ")).count();
-        (named, report.contains(" more in results.edn)"))
-    };
-    assert!(all > 25, "{all}");
-    assert_eq!(named(false), (all - 1, false));
-    let ids: std::collections::BTreeSet<&str> = verdict.violations().map(|(id, _)| id).collect();
-    assert_eq!(named(true), (ids.len() - 1, true));
+fn every_kind_of_failure_is_listed_with_its_count_and_earliest_instance() {
+    let ops = bad();
+    let mut verdict = judge(&ops[..6], &Options::default()).unwrap();
+    let found = |message: String, second: i64| Violation { message, ops: vec![1], time: second * 1_000_000_000 };
+    verdict.checks[0].violations = vec![found("shard s7: two holders".into(), 9)];
+    verdict.checks[0].violations.extend((2..500).rev().map(|n| found(format!("the clock runs ahead at entry {n}"), n)));
+    let system = ["n1 ended by itself", "n2.log:7: disk error", "n3 ended by itself"].map(str::to_owned).into();
+    let elle = Checker { name: "Elle".into(), validity: Validity::False, detail: "a cycle".into() };
+    let verdict = verdict.with_checkers(vec![elle]).with_diagnostics(Diagnostics { system, ..Diagnostics::default() });
+    let report = text(&run(), &verdict, &ops);
+    let summary = report.lines().skip_while(|line| *line != "What failed:").skip(1).take_while(|line| !line.is_empty());
+    let expected = [
+        "  Node failures: 2 times",
+        "    n1 ended by itself",
+        "  Node failures",
+        "    n2.log:7: disk error",
+        "  S1 Lease exclusivity: 498 times, first at 2.000 s",
+        "    the clock runs ahead at entry 2",
+        "  S1 Lease exclusivity: once, at 9.000 s",
+        "    shard s7: two holders",
+        "  Checker Elle",
+        "    a cycle",
+    ];
+    assert_eq!(summary.filter(|line| !line.starts_with("      ")).collect::<Vec<_>>(), expected);
+    let listed = |stored| text(&RunInfo { stored, ..run() }, &verdict, &ops).matches(" at op ").count();
+    assert_eq!([true, false].map(listed), [0, 499], "without results.edn, the report lists every violation");
 }
 
 #[test]
@@ -209,5 +276,5 @@ fn text_and_html_count_the_same_operations() {
     let ops = read_str(unchecked).unwrap();
     let verdict = judge(&ops, &Options::default()).unwrap();
     assert!(text(&run(), &verdict, &ops).contains("Operations: 1 (1/0/0)"));
-    assert!(html(&run(), &verdict, &ops, &[]).unwrap().contains("<td>1: 1 ok, 0 fail, 0 info"));
+    assert!(html(&run(), &verdict, &ops, &[]).unwrap().contains("</small> 1: 1 ok, 0 fail, 0 info"));
 }

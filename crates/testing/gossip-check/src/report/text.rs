@@ -1,30 +1,41 @@
 //! The text report, which has the same format for simulator, local and Jepsen runs.
 
-use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use super::availability::{longest_outage, recoveries};
+use super::failures::{Failure, Instance, circumstances, failures};
+use super::properties::{Row, properties};
 use super::trace::EXCERPT_NOTE;
 use super::{RunInfo, failing_trace};
-use crate::history::{Op, OpType, Process, Value};
-use crate::judge::{Check, Checker, Linearizability, Validity, Verdict};
+use crate::history::{Op, OpType, Value, name, seconds};
+use crate::judge::{Checker, Linearizability, Validity, Verdict, Violation};
 
 /// The widths of the header's first two columns.
 const HEAD: [usize; 2] = [20, 23];
 
 /// Widths of the columns of the table, without the lines between them.
-const TABLE: [usize; 3] = [30, 8, 8];
+const TABLE: [usize; 3] = [36, 13, 9];
+
+/// The number of kinds of violation whose operations are shown.
+const MAX_TRACES: usize = 3;
 
 /// The whole report, ending in a line break.
 pub fn text(run: &RunInfo, verdict: &Verdict, ops: &[Op]) -> String {
     let mut lines = head(run, verdict, ops);
+    let failures = failures(verdict);
+    lines.extend(what_failed(&failures, ops));
+    lines.extend(traces(&failures, verdict, ops));
     if let Some(found) = &verdict.linearizability {
         lines.extend(linearizability(found, verdict.anomalies()));
     }
     lines.extend(checkers(&verdict.checkers));
-    lines.extend(table(&verdict.checks));
-    lines.extend(trace(verdict, ops));
-    lines.extend(others(verdict, run.stored));
-    lines.extend(notes(verdict));
+    lines.extend(table(verdict));
+    lines.extend(verdict.reason.iter().flat_map(|reason| ["Notes:".to_owned(), format!("  {reason}")]));
+    lines.push(longest_outage(&verdict.availability));
+    lines.extend(recoveries(&verdict.availability).iter().map(|line| format!("  {line}")));
+    if !run.stored {
+        lines.extend(all_violations(verdict));
+    }
     lines.push("Reproduction:".to_owned());
     lines.push(format!("  {}", run.repro));
     for (title, messages) in verdict.diagnostics.sections() {
@@ -94,7 +105,7 @@ fn checkers(checkers: &[Checker]) -> Vec<String> {
     title.into_iter().chain(checkers.iter().map(row)).collect()
 }
 
-fn table(checks: &[Check]) -> Vec<String> {
+fn table(verdict: &Verdict) -> Vec<String> {
     let [name, status, count] = TABLE;
     let rule = |left: &str, middle: &str, right: &str| {
         format!("{left}{}{right}", TABLE.map(|width| "─".repeat(width)).join(middle))
@@ -108,108 +119,93 @@ fn table(checks: &[Check]) -> Vec<String> {
         )
     };
     let mut lines = vec!["Invariant checks:".to_owned(), rule("┌", "┬", "┐"), row("Invariant", "Status", "Checks")];
-    lines.push(rule("├", "┼", "┤"));
-    for check in checks {
-        let title = format!("{} ({})", check.name, check.id);
-        lines.push(row(&title, status_word(check), &check.count.to_string()));
+    for rows in properties(verdict).iter().filter(|rows| !rows.is_empty()) {
+        lines.push(rule("├", "┼", "┤"));
+        for Row { title, status, count, note } in rows {
+            lines.push(format!("{} {note}", row(title, status.word(), &count.to_string())));
+        }
     }
     lines.push(rule("└", "┴", "┘"));
     lines
 }
 
-/// A check that made no comparisons is shown as `UNKN` if it was required, and as `-` otherwise.
-pub(super) fn status_word(check: &Check) -> &'static str {
-    match check.validity {
-        Validity::True => "PASS",
-        Validity::False => "FAIL",
-        Validity::Unknown if check.required => "UNKN",
-        Validity::Unknown => "-",
-    }
-}
-
-fn trace(verdict: &Verdict, ops: &[Op]) -> Vec<String> {
-    let Some((id, violation)) = verdict.violations().next() else {
-        return Vec::new();
-    };
-    let mut lines = vec!["Failing operations:".to_owned()];
-    let trace = failing_trace(ops, verdict, id, violation);
-    for op in trace.ops {
-        let mut line = format!("  {}", op_line(op));
-        if violation.ops.last() == Some(&op.index) {
-            let _ = write!(line, "   ← VIOLATION {id}: {}", violation.message);
-        }
-        lines.push(line);
-    }
-    if violation.ops.is_empty() {
-        lines.push(format!("  VIOLATION {id}: {}", violation.message));
-    } else if !trace.fails_alone {
-        lines.push(format!("  {EXCERPT_NOTE}"));
-    }
-    lines
-}
-
-/// Lists the violations other than the one shown with a trace. If they are also in `results.edn`, lists only one per invariant.
-fn others(verdict: &Verdict, stored: bool) -> Vec<String> {
-    let mut violations = verdict.violations();
-    let mut named: BTreeSet<&str> = violations.next().map(|(id, _)| id).into_iter().collect();
+fn what_failed(failures: &[Failure<'_>], ops: &[Op]) -> Vec<String> {
     let mut lines = Vec::new();
-    let mut more = 0;
-    for (id, violation) in violations {
-        if named.insert(id) || !stored {
-            let at = violation.ops.last().map_or_else(String::new, |op| format!(" at op {op}"));
-            lines.push(format!("  {id}{at}: {}", violation.message));
-        } else {
-            more += 1;
-        }
-    }
-    if more > 0 {
-        lines.push(format!("  ({more} more in results.edn)"));
+    for failure in failures {
+        lines.push(format!("  {}", failure.heading()));
+        lines.push(format!("    {}", failure.message));
+        let around = failure.earliest.iter().flat_map(|first| circumstances(ops, first.violation));
+        lines.extend(around.map(|line| format!("      {line}")));
     }
     if !lines.is_empty() {
-        lines.insert(0, "Other violations:".to_owned());
+        lines.splice(..0, [String::new(), "What failed:".to_owned()]);
     }
     lines
 }
 
-fn notes(verdict: &Verdict) -> Vec<String> {
-    let of_checks =
-        verdict.checks.iter().filter_map(|c| Some(format!("  {} ({}): {}", c.name, c.id, c.note.as_ref()?)));
-    let found = verdict.linearizability.iter();
-    let of_search = found.filter_map(|l| Some(format!("  Linearizability: {}", l.note.as_ref()?)));
-    let unmet = verdict.checks.iter().filter(|c| c.required && c.validity == Validity::Unknown && c.note.is_none());
-    let of_unmet = unmet.map(|c| format!("  {} ({}): required, but there was nothing to check", c.name, c.id));
-    let of_all = verdict.reason.iter().map(|reason| format!("  {reason}"));
-    let notes: Vec<String> = of_all.chain(of_checks).chain(of_search).chain(of_unmet).collect();
-    if notes.is_empty() { notes } else { std::iter::once("Notes:".to_owned()).chain(notes).collect() }
+fn traces(failures: &[Failure<'_>], verdict: &Verdict, ops: &[Op]) -> Vec<String> {
+    let mut lines = Vec::new();
+    let earliest = failures.iter().filter_map(|failure| failure.earliest);
+    for Instance { id, violation, .. } in earliest.filter(|first| !first.violation.ops.is_empty()).take(MAX_TRACES) {
+        lines.push(String::new());
+        let trace = failing_trace(ops, verdict, id, violation);
+        for op in trace.ops {
+            lines.push(format!("  {}", op_line(op)));
+            if violation.ops.last() == Some(&op.index) {
+                lines.push(format!("    ↑ VIOLATION {id}: {}", violation.message));
+            }
+        }
+        lines.extend((!trace.fails_alone).then(|| format!("  {EXCERPT_NOTE}")));
+    }
+    if !lines.is_empty() {
+        lines.insert(1, "Failing operations:".to_owned());
+    }
+    lines
 }
 
-/// Formats an op for a trace: time, operation, target, worker and main fields.
+/// For a history that has no `results.edn` beside its report.
+fn all_violations(verdict: &Verdict) -> Vec<String> {
+    let line = |(id, violation): (&str, &Violation)| {
+        let at = violation.ops.last().map_or_else(String::new, |op| format!(" at op {op}"));
+        format!("  {id}{at}: {}", violation.message)
+    };
+    let title = verdict.violations().next().map(|_| "All violations:".to_owned());
+    title.into_iter().chain(verdict.violations().map(line)).collect()
+}
+
+/// Formats a client's op for a trace: time, operation, target, worker, main fields, log position and the node that answered.
 pub(super) fn op_line(op: &Op) -> String {
-    let mut line = format!("t={:.1}s ", op.time as f64 / 1e9);
-    if op.process == Process::Nemesis {
-        let _ = write!(line, "NEMESIS {}", op.f);
-        if !op.value.is_nil() {
-            let _ = write!(line, " {}", op.value);
+    let mut line = format!("{:>9} {:<7} {}", seconds(op.time), format!(":{}", op.typ.name()), op.f);
+    let target = ["shard", "run", "node", "scan"].iter().find_map(|key| op.value.some(key));
+    for target in target.into_iter().chain(op.value.some("worker")) {
+        let _ = write!(line, " {}", name(target));
+    }
+    for key in ["fence", "cursor", "at", "status", "version", "leader"] {
+        if let Some(value) = op.value.some(key) {
+            let _ = write!(line, " {key}={value}");
         }
-    } else {
-        let _ = write!(line, "{:<7} {}", format!(":{}", op.typ.name()), op.f);
-        let plain = |value: &Value| value.name().map_or_else(|| value.to_string(), str::to_owned);
-        for target in ["shard", "run", "node", "scan"]
-            .iter()
-            .find_map(|key| op.value.some(key))
-            .into_iter()
-            .chain(op.value.some("worker"))
-        {
-            let _ = write!(line, " {}", plain(target));
-        }
-        for key in ["fence", "cursor", "at", "status", "granted", "deadline"] {
-            if let Some(value) = op.value.some(key) {
-                let _ = write!(line, " {key}={value}");
-            }
+    }
+    let (milliseconds, nanoseconds) = (1e3, 1e9);
+    for (key, per_second) in [("granted", milliseconds), ("deadline", milliseconds), ("believed-until", nanoseconds)] {
+        if let Some(time) = op.value.get(key).and_then(Value::as_i64) {
+            let _ = write!(line, " {key}={:.3}s", time as f64 / per_second);
         }
     }
     if let Some(error) = &op.error {
         let _ = write!(line, " {error}");
+    }
+    let log = |key| op.ext.get("log")?.get(key)?.as_i64();
+    let origin = [
+        op.ext.get("node").filter(|node| !node.is_nil()).map(|node| format!("node {}", name(node))),
+        log("index").map(|index| format!("entry {index}")),
+        log("effect")
+            .filter(|first| *first != 0 && Some(*first) != log("index"))
+            .map(|first| format!("repeats {first}")),
+        log("clock").map(|clock| format!("lease clock {:.3}s", clock as f64 / milliseconds)),
+    ];
+    let origin: Vec<String> = origin.into_iter().flatten().collect();
+    if !origin.is_empty() {
+        let _ = write!(line, " ({})", origin.join(", "));
     }
     line
 }

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use super::faults;
 use crate::facts::{is_grant, made};
-use crate::history::{Call, Op, Process, calls};
+use crate::history::{Call, Op, calls};
 use crate::judge::{Options, Verdict, Violation, judge};
 use crate::wgl::Limits;
 
@@ -19,7 +18,7 @@ pub struct Trace<'a> {
     pub fails_alone: bool,
 }
 
-/// The calls that a violation lists, with the faults around them. Adds the grants of their leases and the creation of their
+/// The calls that a violation lists. Adds the grants of their leases and the creation of their
 /// shards if they are needed to reproduce the violation. `id` is an invariant's id, or `L` for linearizability.
 ///
 /// The trace is not shrunk by removing calls: without a write, a read of its value would fail for a different reason.
@@ -48,10 +47,10 @@ pub fn failing_trace<'a>(ops: &'a [Op], verdict: &Verdict, id: &str, violation: 
         let alone: Vec<Op> = sorted(&part).into_iter().cloned().collect();
         let is_same = |(of, again): (&str, &Violation)| of == id && again.ops.last() == violation.ops.last();
         if judge(&alone, &options).is_ok_and(|verdict| verdict.violations().any(is_same)) {
-            return Trace { ops: with_faults(ops, &part), fails_alone: true };
+            return Trace { ops: sorted(&part), fails_alone: true };
         }
     }
-    Trace { ops: with_faults(ops, &named), fails_alone: false }
+    Trace { ops: sorted(&named), fails_alone: false }
 }
 
 fn sorted<'a>(calls: &[Call<'a>]) -> Vec<&'a Op> {
@@ -59,17 +58,4 @@ fn sorted<'a>(calls: &[Call<'a>]) -> Vec<&'a Op> {
     ops.sort_by_key(|op| op.index);
     ops.dedup_by_key(|op| op.index);
     ops
-}
-
-/// The calls' ops, plus the nemesis ops between them and the faults that were active when they began.
-fn with_faults<'a>(ops: &'a [Op], calls: &[Call<'a>]) -> Vec<&'a Op> {
-    let mut excerpt = sorted(calls);
-    let (Some(first), Some(last)) = (excerpt.first().map(|op| op.index), excerpt.last().map(|op| op.index)) else {
-        return excerpt;
-    };
-    excerpt.extend(faults::before(ops, first));
-    let between = |op: &&Op| op.process == Process::Nemesis && first < op.index && op.index < last;
-    excerpt.extend(ops.iter().filter(between));
-    excerpt.sort_by_key(|op| op.index);
-    excerpt
 }

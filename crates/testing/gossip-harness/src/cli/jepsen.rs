@@ -178,7 +178,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
     let criteria = Criteria {
         workload: options::workload(criteria_of.as_ref().unwrap_or(&workload)).map_err(anyhow::Error::msg)?,
         nemesis: options::nemeses(&nemesis).map_err(anyhow::Error::msg)?,
-        nodes: nodes.len(),
+        nodes: &nodes,
         conditions: &note.conditions(starved(&folder)?)?,
         zero_ms: note.number("zero-ms").unwrap_or(0),
     };
@@ -208,7 +208,7 @@ pub(super) fn judge(path: &Path) -> Result<u8> {
         title: "JEPSEN REPORT".into(),
         workload,
         nemesis,
-        nodes,
+        nodes: nodes.clone(),
         duration_s: ops.last().map_or(0.0, |op| op.time as f64 / 1e9),
         concurrency: note.number("concurrency")?.try_into()?,
         seed: note.number("seed")?,
@@ -299,7 +299,8 @@ mod tests {
     #[test]
     fn findings_of_other_checkers_fail_the_run_and_appear_under_the_matching_check() {
         assert!(judged("").0.contains("Result: UNKNOWN"));
-        for (id, row) in [("S1", "(S1)"), ("L", "Valid history: no"), ("node", "VIOLATION node: seen")] {
+        for (id, row) in [("S1", "S1 Lease exclusivity"), ("L", "Valid history: no"), ("node", "VIOLATION node: seen")]
+        {
             let (report, verdict) = judged(&format!(":found [{{:id {id:?} :message \"seen\" :at [1]}}]"));
             assert!(report.contains("Result: FAIL") && report.contains(row) && report.contains("seen"), "{report}");
             assert!(verdict.contains("seen"), "{verdict}");

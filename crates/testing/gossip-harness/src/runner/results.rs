@@ -216,6 +216,7 @@ impl Store {
     ) -> Result<Outcome> {
         let ops = &recording.ops;
         let Spec { workload, nemesis, nodes, .. } = run.spec;
+        let nodes: &[String] = &(0..nodes).map(node_name).collect::<Vec<_>>();
         let criteria =
             Criteria { workload, nemesis, nodes, conditions: &self.conditions, zero_ms: unix_ms(times.wall) };
         let verdict = criteria.judge(recording, &mut diagnostics)?.with_diagnostics(diagnostics);

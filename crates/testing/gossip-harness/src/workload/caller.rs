@@ -166,24 +166,42 @@ impl Caller {
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let f = asked.mutation.name();
-        let value = asked.to_value();
+        self.send_waiting(asked, Duration::ZERO, late, request).await
+    }
+
+    /// Like [`Caller::send`], for a request that the service may queue for `wait`.
+    pub(super) async fn send_waiting<T, F>(
+        &mut self,
+        asked: &Request,
+        wait: Duration,
+        late: DuplicateDelay,
+        request: impl Fn(Client) -> F + Send + Sync + 'static,
+    ) -> Outcome<T>
+    where
+        T: Answered + Send + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let (recorder, f, value) = (self.recorder.clone(), asked.mutation.name(), asked.to_value());
+        let invoke = move |process| recorder.invoke_waiting(process, f, value.clone(), wait);
         let request = Arc::new(request);
-        let call = self.begin(f, value.clone());
+        let call = invoke(self.process);
         let answer = with_place(request(self.client.clone()));
         if self.duplicates.wanted() {
-            self.spawn_duplicate(f, value.clone(), late, Arc::clone(&request));
+            self.spawn_duplicate(invoke.clone(), late, Arc::clone(&request));
         }
         let answer = answer.await;
         if answer.0.as_ref().is_err_and(|error| !error.definite) {
-            self.learn(f, value, request);
+            self.learn(invoke, request);
         }
         self.end(call, answer)
     }
 
     /// Resends a call with the same op id until it is answered.
-    fn learn<T, F>(&self, f: &'static str, value: Value, request: Arc<impl Fn(Client) -> F + Send + Sync + 'static>)
-    where
+    fn learn<T, F>(
+        &self,
+        invoke: impl Fn(i64) -> Call + Send + 'static,
+        request: Arc<impl Fn(Client) -> F + Send + Sync + 'static>,
+    ) where
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
@@ -192,7 +210,7 @@ impl Caller {
         let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             for _ in 0..MAX_RETRIES {
-                let call = recorder.invoke(duplicates.process(), f, value.clone());
+                let call = invoke(duplicates.process());
                 if note(&recorder, call, with_place(request(client.clone())).await) {
                     return;
                 }
@@ -203,8 +221,7 @@ impl Caller {
 
     fn spawn_duplicate<T, F>(
         &mut self,
-        f: &'static str,
-        value: Value,
+        invoke: impl Fn(i64) -> Call + Send + 'static,
         late: DuplicateDelay,
         request: Arc<impl Fn(Client) -> F + Send + Sync + 'static>,
     ) where
@@ -219,7 +236,7 @@ impl Caller {
         let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             tokio::time::sleep(delay).await;
-            let call = recorder.invoke(duplicates.process(), f, value);
+            let call = invoke(duplicates.process());
             duplicates.note_sent();
             let answer = match with_place(request(elsewhere)).await {
                 // That node did not accept the request, so try the others.

@@ -48,7 +48,7 @@ impl Caller {
         let asked = asked(run_of(&shard), op, mutation);
         let request = request!(shard, worker; client =>
             client.acquire(op, run_of(&shard), &shard, &worker, lease, wait));
-        self.send(&asked, DuplicateDelay::Soon, request).await
+        self.send_waiting(&asked, wait, DuplicateDelay::Soon, request).await
     }
 
     /// Claims any free shard.
@@ -61,7 +61,7 @@ impl Caller {
         let run = run.to_owned();
         let asked = asked(&run, op, Mutation::Claim { worker: worker[..].into(), lease_ms: millis(lease) });
         let request = request!(run, worker; client => client.claim(op, &run, &worker, lease, wait));
-        self.send(&asked, DuplicateDelay::Soon, request).await
+        self.send_waiting(&asked, wait, DuplicateDelay::Soon, request).await
     }
 
     /// Renews the lease. Returns the time until which the holder may rely on it.
@@ -180,7 +180,7 @@ impl Caller {
         let value = asked(run, create, Mutation::CreateRun { metadata: [].into() }).to_value();
         let mut outcome = Err("UNREACHABLE".to_owned());
         for node in nodes {
-            let call = self.begin("create-run", value.clone());
+            let call = self.begin("create-run", value.clone()).sent_to(&node.name);
             let answered = with_place(self.client.pinned(&node.address).create_run(create, run, Vec::new())).await;
             let definite = answered.0.as_ref().err().is_none_or(|error| error.definite);
             outcome = self.end(call, answered).map(drop);

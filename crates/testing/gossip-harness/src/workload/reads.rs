@@ -17,13 +17,13 @@ pub struct NodeAddress {
 }
 
 impl Caller {
-    /// Reads a shard from the node at `address`.
+    /// Reads a shard from one node.
     ///
     /// # Errors
     /// The reason why the call was rejected or failed.
-    pub async fn read_shard(&mut self, shard: &str, address: &str) -> Outcome<()> {
-        let call = self.begin("read-shard", Value::map([("run", run_of(shard)), ("shard", shard)]));
-        let node = self.client.pinned(address);
+    pub async fn read_shard(&mut self, shard: &str, node: &NodeAddress) -> Outcome<()> {
+        let call = self.begin("read-shard", Value::map([("run", run_of(shard)), ("shard", shard)])).sent_to(&node.name);
+        let node = self.client.pinned(&node.address);
         let (outcome, place) = with_place(node.get_shard(run_of(shard), shard, Consistency::Linearizable)).await;
         self.end_with(call, outcome, place.as_ref().map(log), |sent, read| {
             let Value::Map(map) = record(&read.value) else { return sent };
@@ -40,7 +40,7 @@ impl Caller {
     /// The reason why the call was rejected or failed.
     pub async fn read_run(&mut self, run: &str, node: &NodeAddress, last: bool) -> Outcome<Vec<ShardInfo>> {
         let value = Value::map([("run", run), ("node", node.name.as_str())]);
-        let call = self.begin("read-run", if last { value.with("final?", true) } else { value });
+        let call = self.begin("read-run", if last { value.with("final?", true) } else { value }).sent_to(&node.name);
         let (outcome, place) = with_place(everything(&self.client.pinned(&node.address), run, last)).await;
         let whole = outcome.as_ref().ok().map(|(whole, ..)| number(whole.applied));
         let log = place.as_ref().map(log).map(|log| log.with("status-index", whole));
@@ -58,7 +58,7 @@ impl Caller {
     /// The reason why the call was rejected or failed.
     pub async fn read_view(&mut self, node: &NodeAddress, last: bool) -> Outcome<Vec<Member>> {
         let value = Value::map([("node", node.name.as_str())]);
-        let call = self.begin("read-view", if last { value.with("final?", true) } else { value });
+        let call = self.begin("read-view", if last { value.with("final?", true) } else { value }).sent_to(&node.name);
         let outcome = self.client.pinned(&node.address).members().await;
         self.end_with(call, outcome, None, |sent, members| sent.with("view", view(members)))
     }
@@ -68,10 +68,12 @@ impl Caller {
         self.client.pinned(&node.address).status().await.ok().filter(|status| !status.loading)
     }
 
-    /// Records that a node published a metadata entry.
-    pub(super) fn published(&self, node: &str, key: &str, version: i64) {
-        let value = Value::map([("node", node), ("key", key)]).with("version", version);
-        self.begin("publish", value).ok(|sent| sent);
+    /// Records that a node published a metadata entry, with the leader and term that it knows.
+    pub(super) fn published(&self, status: &NodeStatus, key: &str, version: i64) {
+        let value = Value::map([("node", &status.node[..]), ("key", key)]).with("version", version);
+        let leader = Some(&status.leader[..]).filter(|leader| !leader.is_empty()).map(Value::from);
+        let call = self.begin("publish", value).sent_to(&status.node);
+        call.ok(|sent| sent.with("leader", leader).with("term", number(status.term)));
     }
 }
 

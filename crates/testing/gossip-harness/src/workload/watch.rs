@@ -50,17 +50,13 @@ impl Watcher {
         self
     }
 
-    /// Records what the nodes have published since the last round.
+    /// Records each node's applied index and leader. An unchanged index is recorded too, because it may show that the node is stuck.
     async fn publications(&mut self) {
         for node in &self.nodes {
             let Some(status) = self.caller.status(node).await else { continue };
             let applied = i64::try_from(status.applied_index).unwrap_or(i64::MAX);
-            let known = self.published.entry((status.node.clone(), APPLIED.to_owned())).or_default();
-            // The applied index can be lower after a restart.
-            if *known != applied {
-                *known = applied;
-                self.caller.published(&status.node, APPLIED, applied);
-            }
+            self.published.insert((status.node.clone(), APPLIED.to_owned()), applied);
+            self.caller.published(&status, APPLIED, applied);
         }
     }
 

@@ -183,7 +183,7 @@ impl Worker {
             }
             Extra::Read => {
                 let shard = known(dice, &self.rotation);
-                let node = dice.pick(&self.nodes).address.clone();
+                let node = dice.pick(&self.nodes).clone();
                 let _ = self.caller.read_shard(&shard, &node).await;
             }
             Extra::ReadRun => {

@@ -57,6 +57,7 @@ pub(crate) fn result(verdict: Status) -> RunResult {
         failed_checkers: Vec::new(),
         checks: [("S1".into(), 12), ("G1".into(), 0)].into(),
         reasons: Vec::new(),
+        longest_outage_s: None,
         retryable: false,
         folder: Some("store/run".into()),
     }

@@ -253,7 +253,10 @@ fn a_node_that_never_responds_again_may_be_declared_dead() {
 #[test]
 fn starvation_before_a_false_dead_verdict_makes_it_unknown() {
     for (starved_s, expected) in [(70, Validity::Unknown), (10, Validity::False)] {
-        let starvation = Starvation(vec![starved_s * 1_000_000_000..=(starved_s + 1) * 1_000_000_000]);
+        let starvation = Starvation {
+            periods: vec![starved_s * 1_000_000_000..=(starved_s + 1) * 1_000_000_000],
+            stalls: Vec::new(),
+        };
         let check = with_deaths(&health("dead", 100.0), Options { starvation, ..strict() });
         assert_eq!((check.validity, check.required), (expected, expected == Validity::Unknown));
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use plotters::coord::Shift;
 use plotters::prelude::*;
 
-use super::faults::Fault;
 use crate::history::Call;
 
 const SIZE: (u32, u32) = (1000, 280);
@@ -49,14 +48,14 @@ fn span(points: &[Point]) -> Option<(f64, f64)> {
 }
 
 /// Plots each call's latency on a log scale, with quantiles per time window. `None` if no call completed.
-pub(super) fn latency(calls: &[Call<'_>], faults: &[Fault]) -> Option<String> {
+pub(super) fn latency(calls: &[Call<'_>], faults: &[(i64, i64)]) -> Option<String> {
     let points = points(calls);
     let span = span(&points)?;
     svg(|area| draw_latency(area, &points, span, faults))
 }
 
 /// Plots calls per second by outcome. `None` if no call completed.
-pub(super) fn rate(calls: &[Call<'_>], faults: &[Fault]) -> Option<String> {
+pub(super) fn rate(calls: &[Call<'_>], faults: &[(i64, i64)]) -> Option<String> {
     let points = points(calls);
     let span = span(&points)?;
     svg(|area| draw_rate(area, &points, span, faults))
@@ -76,7 +75,7 @@ fn draw_latency<'a>(
     area: &Area<'a>,
     points: &[Point],
     span: (f64, f64),
-    faults: &[Fault],
+    faults: &[(i64, i64)],
 ) -> Result<(), DrawError<'a>> {
     let low = points.iter().map(|p| p.latency).min_by(f64::total_cmp).unwrap_or(0.1) * 0.8;
     let high = points.iter().map(|p| p.latency).max_by(f64::total_cmp).unwrap_or(1.0) * 1.25;
@@ -134,7 +133,12 @@ fn middle(window: usize, (from, to): (f64, f64)) -> f64 {
     from + (to - from) * (window as f64 + 0.5) / WINDOWS as f64
 }
 
-fn draw_rate<'a>(area: &Area<'a>, points: &[Point], span: (f64, f64), faults: &[Fault]) -> Result<(), DrawError<'a>> {
+fn draw_rate<'a>(
+    area: &Area<'a>,
+    points: &[Point],
+    span: (f64, f64),
+    faults: &[(i64, i64)],
+) -> Result<(), DrawError<'a>> {
     let mut counts = [[0.0f64; WINDOWS]; ENDS.len()];
     let seconds = (span.1 - span.0) / WINDOWS as f64;
     for p in points {
@@ -166,7 +170,7 @@ fn draw_rate<'a>(area: &Area<'a>, points: &[Point], span: (f64, f64), faults: &[
 
 fn shade<'a, Y>(
     chart: &mut ChartContext<'_, SVGBackend<'a>, Cartesian2d<plotters::coord::types::RangedCoordf64, Y>>,
-    faults: &[Fault],
+    faults: &[(i64, i64)],
     (from, to): (f64, f64),
     (low, high): (f64, f64),
 ) -> Result<(), DrawError<'a>>
@@ -174,8 +178,9 @@ where
     Y: Ranged<ValueType = f64>,
 {
     let clip = |ns: i64| super::nanos(ns).clamp(from, to);
-    let shades =
-        faults.iter().map(|f| Rectangle::new([(clip(f.from), low), (clip(f.to), high)], SHADE.mix(0.6).filled()));
+    let shades = faults
+        .iter()
+        .map(|&(start, end)| Rectangle::new([(clip(start), low), (clip(end), high)], SHADE.mix(0.6).filled()));
     chart.draw_series(shades)?;
     Ok(())
 }

@@ -1,6 +1,5 @@
-use super::faults::faults;
 use super::*;
-use crate::history::{Value, read_str};
+use crate::history::Value;
 use crate::invariants::build::*;
 use crate::judge::{Diagnostics, Options, judge};
 use crate::report::tests::run;
@@ -27,13 +26,13 @@ fn a_page_shows_leases_faults_and_violations() {
     assert!(page.starts_with("<!doctype html>") && page.ends_with("</html>\n"));
     for expected in [
         "<title>FAIL: JEPSEN REPORT — lease-exclusivity</title>",
-        "<td>&lt;none&gt;",
+        "</small> &lt;none&gt;",
         "<article id=violation-0>",
-        "<a href=\"#violation-0\"><line class=\"violation\"",
+        "<a href=\"#violation-0\"><path class=\"violation\"",
         "fence 1 of a: granted at 0 ms, deadline 1000 ms of the lease clock",
-        "b believed it held fence 2 from 4000000 to 9000000 ns, after op 3",
+        "b believed it held fence 2 from 0.004 s to 0.009 s, after op 3",
         "<rect class=\"fault\"",
-        "<title>pause [&quot;n1&quot;]</title>",
+        "<title>pause [&quot;n1&quot;] from 0.002 s to 0.005 s</title>",
         "latency, ms",
         "calls per second",
         "repeat --seed 7 &amp;&amp; done",
@@ -44,19 +43,28 @@ fn a_page_shows_leases_faults_and_violations() {
 }
 
 #[test]
-fn timeline_precedes_a_collapsed_list_of_many_violations() {
+fn violations_precede_the_timelines_and_each_kind_has_one_trace() {
     let again =
         |i: i64| TestStep::from(acquire("a", 1).input("op-id", i).out("believed-until", i64::MAX).input("worker", i));
     let steps: Vec<TestStep> = (0..300).map(again).chain([acquire("b", 3).into()]).collect();
     let page = page(&steps, &[]);
-    let timeline = page.find("<svg class=\"timeline\"");
-    let violations = page.find("<h2>Violations</h2>");
-    assert!(timeline.is_some() && timeline < violations, "{timeline:?} {violations:?}");
-    assert_eq!(page.matches("<article").count(), MAX_TRACES);
-    let folded = page.split_once(" more</summary>").unwrap().1;
-    assert!(folded.matches("<li id=violation-").count() > 200);
-    let marks = page.matches("<line class=\"violation\"").count();
-    assert!((1..=50).contains(&marks) && page.contains(" more here)</title>"), "{marks} marks");
+    let sections = ["What failed", "The whole run", "Violations", "Leases"].map(|title| page.find(title).unwrap());
+    assert!(sections.is_sorted(), "{sections:?}");
+    assert!((2..5).contains(&page.matches("<article").count()));
+    assert!(page.matches("<li id=violation-").count() > 200);
+    let marks = page[sections[3]..].matches("<path class=\"violation\"").count();
+    assert!((1..=100).contains(&marks) && page.contains(" more here)</title>"), "{marks} marks");
+}
+
+#[test]
+fn the_overview_shows_the_leader_of_the_highest_term() {
+    let report = |leader: &str, term: i64| {
+        TestStep::from(TestCall::new("publish", Value::map([("node", "n1")])).out("leader", leader).out("term", term))
+    };
+    let with_leaders = page(&[report("n1", 1), report("n2", 3), report("n3", 2), acquire("a", 1).into()], &[]);
+    let shown = ["n1 leads in term 1", "n2 leads in term 3", "n3 leads", "writes per second", "not record the leader"];
+    assert_eq!(shown.map(|text| with_leaders.contains(text)), [true, true, false, true, false]);
+    assert!(page(&steps(), &[]).contains("not record the leader"));
 }
 
 #[test]
@@ -72,8 +80,8 @@ fn page_lists_node_failures() {
     let diagnostics = Diagnostics { system: vec!["n3 <ended>".to_owned()], ..Diagnostics::default() };
     let verdict = judge(&ops, &Options::default()).unwrap().with_diagnostics(diagnostics);
     let page = html(&run(), &verdict, &ops, &[]).unwrap();
-    assert!(page.contains("<title>FAIL") && page.contains("<h2>Node failures</h2>"), "{page}");
-    assert!(page.contains("<li>n3 &lt;ended&gt;"), "{page}");
+    assert!(page.contains("<title>FAIL") && page.contains(">Node failures<"), "{page}");
+    assert!(page.contains("<br>n3 &lt;ended&gt;"), "{page}");
 }
 
 #[test]
@@ -96,19 +104,4 @@ fn log_lines_near_a_violation_are_shown() {
 fn a_run_without_calls_has_a_page() {
     let page = page(&[], &[]);
     assert!(page.contains("<title>UNKNOWN") && page.contains("No call received a response"));
-}
-
-#[test]
-fn fault_lasts_until_its_stop_op() {
-    let spans = |steps: &[&str]| -> Vec<(i64, i64)> {
-        let line = |(time, step)| format!("{{:process :nemesis :type :info :time {time} :f :{step}}}\n");
-        let ops = read_str(&steps.iter().enumerate().map(line).collect::<String>()).unwrap();
-        faults(&ops).iter().map(|fault| (fault.from, fault.to)).collect()
-    };
-    // Jepsen records each step twice.
-    assert_eq!(spans(&["kill", "kill", "start", "start", "skew", "start"]), [(0, 2), (4, 5)]);
-    assert_eq!(spans(&[r#"pause :value [[:leader "n1"]]"#, r#"pause :value ["n3"]"#, "resume", "resume"]), [(0, 2)]);
-    let both = [r#"pause :value ["n1"]"#, "pause :value {:workers [1]}", "resume", "resume :value {:workers :all}"];
-    assert_eq!(spans(&both), [(0, 2), (1, 3)], "nodes and workers resume separately");
-    assert_eq!(spans(&["kill", "kill :error [:no-effect]", "start-client-fault", "stop-client-fault"]), [(2, 3)]);
 }

@@ -4,29 +4,28 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt::Write as _;
 
 use super::escape;
-use super::faults::Fault;
+use super::scale::{Scale, WIDTH};
 use crate::facts::Facts;
 use crate::facts::leases::Lease;
-use crate::history::Name;
+use crate::history::{Name, seconds};
 use crate::judge::Violation;
 
-const WIDTH: f64 = 1000.0;
-const GUTTER: f64 = 90.0;
 const LANE: f64 = 18.0;
 
 /// The maximum number of shards drawn. Those with violations come first.
 const MAX_SHARDS: usize = 100;
 /// The number of timelines that start expanded.
 const MAX_EXPANDED: usize = 10;
-/// The width of a violation's label.
-const MARK: f64 = 20.0;
+/// The height of the strip above the lanes that holds the violations' markers.
+const MARKS: f64 = 12.0;
 /// The maximum number of bars per shard.
 const MAX_BARS: usize = 2000;
 
 /// The input of the timelines.
 pub(super) struct TimelineInput<'s, 'a> {
     pub(super) facts: &'s Facts<'a>,
-    pub(super) faults: &'s [Fault],
+    /// The periods with a fault, in nanoseconds.
+    pub(super) faults: &'s [(i64, i64)],
     /// The violations in page order, with their invariant ids.
     pub(super) violations: &'s [(&'static str, &'s Violation)],
 }
@@ -42,7 +41,7 @@ struct Bar {
 
 /// One drawing for each shard that was ever leased, those with violations first.
 pub(super) fn timelines(input: &TimelineInput<'_, '_>) -> String {
-    let scale = Scale::new(input.facts);
+    let scale = Scale::new(input.facts.ops);
     let clock = LeaseClock::new(input.facts);
     let marked = marked_shards(input);
     let mut shards: Vec<(&Name<'_>, &Vec<Lease<'_>>)> =
@@ -89,15 +88,11 @@ fn timeline(
     let left_out = bars.len().saturating_sub(MAX_BARS);
     bars.truncate(MAX_BARS);
     let lanes = if bars.iter().any(|b| b.lane == 2) { 3 } else { 2 };
-    let height = LANE * (lanes as f64 + 1.0) + 6.0;
+    let height = lane_top(lanes + 1);
     let mut svg = format!("<svg class=\"timeline\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\">");
-    for fault in input.faults {
-        let (x, width) = scale.stretch(fault.from, fault.to);
-        let title = escape(&fault.what);
-        let _ = write!(
-            svg,
-            "<rect class=\"fault\" x=\"{x:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{height:.0}\"><title>{title}</title></rect>"
-        );
+    for &(from, to) in input.faults {
+        let (x, width) = scale.stretch(from, to);
+        let _ = write!(svg, "<rect class=\"fault\" x=\"{x:.1}\" y=\"0\" width=\"{width:.1}\" height=\"{height:.0}\"/>");
     }
     for (lane, name) in ["granted", "believed", "sections"].iter().enumerate().take(lanes) {
         let _ = write!(svg, "<text class=\"lane\" x=\"0\" y=\"{:.0}\">{name}</text>", lane_top(lane) + 12.0);
@@ -105,8 +100,8 @@ fn timeline(
     for bar in &bars {
         draw(&mut svg, bar, scale);
     }
-    axis(&mut svg, scale, height - 4.0);
-    marks(&mut svg, input, shard, scale, height);
+    scale.axis(&mut svg, height - 4.0);
+    scale.marks(&mut svg, violations_on(input, shard), 1.0);
     svg.push_str("</svg>");
     if left_out > 0 {
         let _ = write!(svg, "<p>{left_out} later bars are not drawn.</p>");
@@ -115,7 +110,7 @@ fn timeline(
 }
 
 fn lane_top(lane: usize) -> f64 {
-    2.0 + LANE * lane as f64
+    MARKS + LANE * lane as f64
 }
 
 fn lease_bars(lease: &Lease<'_>, clock: &LeaseClock) -> Vec<Bar> {
@@ -139,8 +134,8 @@ fn lease_bars(lease: &Lease<'_>, clock: &LeaseClock) -> Vec<Bar> {
         });
     }
     for (from, to, call) in lease.beliefs() {
-        let title =
-            format!("{worker} believed it held fence {fence} from {from} to {to} ns, after op {}", call.invoke.index);
+        let period = format!("from {} to {}", seconds(from), seconds(to));
+        let title = format!("{worker} believed it held fence {fence} {period}, after op {}", call.invoke.index);
         let from = super::nanos(from);
         let to = super::nanos(to);
         bars.push(Bar { lane: 1, from, to, class: class.clone(), title, label: fence.to_string() });
@@ -156,7 +151,7 @@ fn section_bars(facts: &Facts<'_>, shard: &str) -> Vec<Bar> {
             let from = call.output_int("entered")?;
             let to = call.output_int("left")?;
             let worker = call.output("worker").map(crate::history::name).unwrap_or_default();
-            let title = format!("{worker} was in a critical section from {from} to {to} ns");
+            let title = format!("{worker} was in a critical section from {} to {}", seconds(from), seconds(to));
             let class = format!("w{}", worker_color(&worker));
             Some(Bar { lane: 2, from: super::nanos(from), to: super::nanos(to), class, title, label: String::new() })
         })
@@ -179,71 +174,21 @@ fn draw(svg: &mut String, bar: &Bar, scale: &Scale) {
     }
 }
 
-fn axis(svg: &mut String, scale: &Scale, y: f64) {
-    for step in 0..=10 {
-        let seconds = scale.from + (scale.to - scale.from) * f64::from(step) / 10.0;
-        let _ = write!(svg, "<text class=\"axis\" x=\"{:.1}\" y=\"{y:.0}\">{seconds:.1}s</text>", scale.x(seconds));
-    }
-}
-
-/// Draws a line for each violation on the shard, linked to its trace. Violations whose labels would overlap share one
-/// line.
-fn marks(svg: &mut String, input: &TimelineInput<'_, '_>, shard: &str, scale: &Scale, height: f64) {
+/// The violations that involve a call on the shard, with their numbers.
+fn violations_on<'s>(input: &TimelineInput<'s, '_>, shard: &str) -> Vec<(usize, (&'s str, &'s Violation))> {
     let places = input.facts.by_shard.get(shard).map(Vec::as_slice).unwrap_or_default();
     let indices: BTreeSet<u64> = input
         .facts
         .shard_calls(places)
         .flat_map(|c| std::iter::once(c.invoke).chain(c.completion).map(|op| op.index))
         .collect();
-    let touching = (0..input.violations.len())
-        .filter(|&n| input.violations[n].1.ops.iter().any(|op| indices.contains(op)))
-        .map(|n| (scale.x(super::nanos(input.violations[n].1.time)), n));
-    let mut marks: Vec<(f64, usize)> = touching.collect();
-    marks.sort_by(|a, b| a.0.total_cmp(&b.0).then(a.1.cmp(&b.1)));
-    let mut rest = &marks[..];
-    while let Some(&(x, n)) = rest.first() {
-        let near = rest.partition_point(|(other, _)| *other < x + MARK);
-        rest = &rest[near..];
-        let (id, violation) = input.violations[n];
-        let title = escape(&violation.message);
-        let more = if near > 1 { format!(" (and {} more here)", near - 1) } else { String::new() };
-        let _ = write!(
-            svg,
-            "<a href=\"#violation-{n}\"><line class=\"violation\" x1=\"{x:.1}\" x2=\"{x:.1}\" y1=\"0\" y2=\"{height:.0}\"><title>{id}: \
-             {title}{more}</title></line><text class=\"violation\" x=\"{:.1}\" y=\"11\">{id}</text></a>",
-            x + 3.0
-        );
-    }
+    let numbered = input.violations.iter().copied().enumerate();
+    numbered.filter(|(_, (_, violation))| violation.ops.iter().any(|op| indices.contains(op))).collect()
 }
 
 /// Picks one of eight colors from the worker's name, so that it is the same in every timeline.
 fn worker_color(worker: &str) -> u32 {
     worker.bytes().fold(0u32, |sum, b| sum.wrapping_mul(31).wrapping_add(u32::from(b))) % 8
-}
-
-/// Maps the recorder's time, in seconds, to x coordinates.
-struct Scale {
-    from: f64,
-    to: f64,
-}
-
-impl Scale {
-    fn new(facts: &Facts<'_>) -> Self {
-        let times = facts.ops.iter().map(|op| op.time);
-        let from = times.clone().min().unwrap_or(0);
-        let to = times.max().unwrap_or(0);
-        Self { from: super::nanos(from), to: super::nanos(to.max(from + 1)) }
-    }
-
-    fn x(&self, seconds: f64) -> f64 {
-        let share = ((seconds - self.from) / (self.to - self.from)).clamp(0.0, 1.0);
-        GUTTER + share * (WIDTH - GUTTER - 40.0)
-    }
-
-    fn stretch(&self, from: i64, to: i64) -> (f64, f64) {
-        let x = self.x(super::nanos(from));
-        (x, (self.x(super::nanos(to)) - x).max(1.0))
-    }
 }
 
 /// Maps the lease clock to real time. Each grant's response gives one point, and times between points are interpolated.

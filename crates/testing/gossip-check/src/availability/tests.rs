@@ -1,0 +1,158 @@
+use crate::history::{Op, number, read_str};
+use crate::invariants::Invariant;
+use crate::judge::{Options, Starvation, Validity, Verdict, judge};
+
+const MS: i64 = 1_000_000;
+
+/// Builds a history. Times are in milliseconds.
+#[derive(Clone, Default)]
+struct History(Vec<String>);
+
+impl History {
+    fn call(mut self, f: &str, (from, to): (i64, i64), invocation: &str, completion: &str) -> Self {
+        let process = self.0.len();
+        self.0.push(format!("{{:process {process} :f :{f} :time {} :type :invoke {invocation}}}", from * MS));
+        self.0.push(format!("{{:process {process} :f :{f} :time {} {completion}}}", to * MS));
+        self
+    }
+
+    /// A rejection that went through the log.
+    fn acknowledged(self, at: i64) -> Self {
+        self.call("start-run", (at - 1, at), "", &format!(":type :fail :error [:run-not-found] :log {{:index {at}}}"))
+    }
+
+    /// A write every 100 ms, each rejected without reaching the log.
+    fn failing(self, from: i64, to: i64) -> Self {
+        let fail = |history: Self, at| history.call("start-run", (at, at + 1), "", ":type :fail :error [:not-leader]");
+        (from..to).step_by(100).fold(self, fail)
+    }
+
+    fn outage(self, from: i64, to: i64) -> Self {
+        self.acknowledged(from).failing(from, to).acknowledged(to)
+    }
+
+    fn nemesis(mut self, at: i64, step: &str) -> Self {
+        self.0.push(format!("{{:process :nemesis :type :info :time {} :f :{step}}}", at * MS));
+        self
+    }
+
+    fn status(self, at: i64, node: &str, applied: i64, leader: &str) -> Self {
+        let value = format!(r#":value {{:node "{node}" :key "applied" :version {applied}"#);
+        self.call("publish", (at, at), &format!("{value}}}"), &format!(":type :ok {value} :leader {leader} :term 1}}"))
+    }
+
+    fn verdict(&self, nodes: usize, stalls: &[(i64, i64)]) -> Verdict {
+        let mut ops: Vec<Op> = self.0.iter().flat_map(|line| read_str(line).unwrap()).collect();
+        ops.sort_by_key(|op| op.time);
+        number(&mut ops);
+        let stalls = stalls.iter().map(|(from, to)| from * MS..=to * MS).collect();
+        let options = Options {
+            availability_of: Some((1..=nodes).map(|node| format!("n{node}")).collect()),
+            starvation: Starvation { periods: vec![0..=i64::MAX], stalls },
+            ..Options::default()
+        };
+        judge(&ops, &options).unwrap()
+    }
+
+    fn fails(&self, id: Invariant, nodes: usize) -> bool {
+        self.verdict(nodes, &[]).check(id).unwrap().validity == Validity::False
+    }
+
+    fn fails_a1(&self) -> bool {
+        self.fails(Invariant::A1, 3)
+    }
+}
+
+fn with(step: &str) -> History {
+    History::default().nemesis(1_000, step)
+}
+
+const KILL_ONE: &str = r#"kill :value ["n1"]"#;
+
+#[test]
+fn an_outage_beside_a_healthy_majority_fails_after_three_seconds() {
+    assert!(!with(KILL_ONE).outage(1_000, 3_900).fails_a1());
+    let verdict = with(KILL_ONE).outage(1_000, 4_200).verdict(3, &[]);
+    assert_eq!(verdict.validity, Validity::False);
+    assert_eq!(verdict.availability.longest_outage().unwrap().length(), 3_200 * MS);
+    let message = &verdict.check(Invariant::A1).unwrap().violations[0].message;
+    assert!(message.contains("although n2, n3 were connected") && message.contains("32 not-leader"), "{message}");
+    assert!(with(KILL_ONE).acknowledged(1_000).failing(1_000, 5_000).fails_a1(), "the outage never ends");
+}
+
+#[test]
+fn only_the_stall_during_the_outage_extends_the_bound() {
+    let history = with(KILL_ONE).outage(1_000, 6_000);
+    let validity = |stall| history.verdict(3, &[stall]).check(Invariant::A1).unwrap().validity;
+    assert_eq!(validity((2_000, 4_100)), Validity::True);
+    assert_eq!(validity((2_000, 3_000)), Validity::False);
+    assert_eq!(validity((6_000, 60_000)), Validity::False);
+}
+
+#[test]
+fn idle_workers_and_queued_calls_are_no_outage() {
+    let idle = with(KILL_ONE).acknowledged(1_000).failing(1_000, 2_000).failing(9_000, 10_000).acknowledged(10_000);
+    assert!(!idle.fails_a1());
+    let timeout = |invocation| with(KILL_ONE).call("start-run", (1_000, 6_000), invocation, ":type :info").fails_a1();
+    assert_eq!([":wait-ms 4000", ":wait-ms 1000"].map(timeout), [false, true]);
+}
+
+#[test]
+fn the_bound_applies_only_while_a_majority_is_healthy_and_connected() {
+    let cut = |links: &str| format!("start-partition :value {{:cut [{links}]}}");
+    for (step, fails) in [
+        (r#"kill :value ["n1" "n2"]"#.to_owned(), false),
+        (r#"slow-sync :value {:nodes ["n1" "n2"]}"#.to_owned(), false),
+        (cut(r#"["n1" "n2"] ["n2" "n3"] ["n3" "n1"]"#), false),
+        (cut(r#"["n1" "n2"] ["n1" "n3"]"#), true),
+        (r#"shrink :value ["n1"]"#.to_owned(), true),
+        (r#"skew :value {"n1" {:rate-ppm 5} "n2" {:rate-ppm 5}}"#.to_owned(), true),
+        (r#"start-client-fault :value {:node "n1" :how :duplicate}"#.to_owned(), true),
+    ] {
+        assert_eq!(with(&step).outage(1_000, 9_000).fails_a1(), fails, "{step}");
+    }
+}
+
+#[test]
+fn a_client_fault_excuses_an_outage_only_if_it_hides_the_leader() {
+    let hang = with(r#"start-client-fault :value {:node "n1" :how :hang}"#).outage(1_000, 9_000);
+    let fails = |leader| hang.clone().status(500, "n2", 0, leader).fails_a1();
+    assert_eq!([r#""n1""#, r#""n2""#].map(fails), [false, true]);
+}
+
+#[test]
+fn a_second_silent_node_adds_one_client_timeout() {
+    let fails = |to| with(r#"pause :value ["n1" "n2"]"#).outage(1_000, to).fails(Invariant::A1, 5);
+    assert_eq!([4_900, 5_200].map(fails), [false, true]);
+}
+
+#[test]
+fn a_restarted_node_is_healthy_once_it_serves_and_at_the_latest_after_five_seconds() {
+    let restart = || with(r#"kill :value ["n1" "n2"]"#).nemesis(2_000, "start");
+    assert_eq!([9_900, 10_200].map(|to| restart().outage(1_000, to).fails_a1()), [false, true]);
+    assert!(restart().status(3_000, "n1", 1_000, r#""n3""#).outage(1_000, 6_200).fails_a1());
+    let learner = with(r#"shrink :value ["n1"]"#).nemesis(2_000, "grow").nemesis(2_100, r#"kill :value ["n2"]"#);
+    assert!(!learner.status(2_050, "n1", 2_000, r#""n2""#).outage(2_000, 20_000).fails_a1(), "n1 may not vote yet");
+}
+
+#[test]
+fn a_node_must_catch_up_within_five_seconds() {
+    let restart = || with(KILL_ONE).acknowledged(1_500).nemesis(2_000, "start");
+    let fails = |history: History| history.fails(Invariant::A2, 3);
+    let late = || restart().status(7_100, "n1", 1_499, r#""n2""#);
+    assert!(fails(late()));
+    assert!(fails(restart().status(7_100, "n1", 1_500, "nil")));
+    assert!(fails(restart().call("read-view", (7_100, 7_200), r#":value {:node "n1"}"#, ":type :fail")));
+    assert!(!fails(restart().status(6_900, "n1", 1_499, "nil").status(9_000, "n1", 1_500, r#""n2""#)));
+    assert!(!fails(late().nemesis(3_000, r#"pause :value ["n2" "n3"]"#).nemesis(4_000, "resume")));
+    assert!(fails(late().nemesis(3_000, r#"pause :value ["n2"]"#)), "a majority remains");
+    assert!(late().verdict(3, &[(3_000, 3_200)]).check(Invariant::A2).unwrap().violations.is_empty());
+}
+
+#[test]
+fn each_fault_has_its_outage_and_recovery_time() {
+    let history = with(KILL_ONE).outage(1_000, 1_400).nemesis(2_000, "start").status(2_700, "n1", 1_400, r#""n2""#);
+    let availability = history.nemesis(3_000, r#"pause :value ["n2"]"#).verdict(3, &[]).availability;
+    let found: Vec<_> = availability.recoveries.iter().map(|found| (found.fault, found.outage, found.time)).collect();
+    assert_eq!(found, [("kill", 400 * MS, Some(700 * MS)), ("pause", 0, None)]);
+}

@@ -1,0 +1,149 @@
+//! Invariant A1, availability: while one majority of nodes is healthy and connected, and clients are sending writes, one write is
+//! acknowledged within 3 s.
+//!
+//! Only time in which a write is pending counts, so idle and paused workers cause no violation. A node is healthy again once it is
+//! seen to serve, and at the latest when invariant A2 requires that. The bound grows by the measured stall of the machine. It
+//! includes one client timeout at a node that does not respond, and grows by one timeout for each further such node.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::a2;
+use crate::availability::health::{Health, impairs, majorities};
+use crate::availability::{Attempt, Outage, Writes};
+use crate::facts::Facts;
+use crate::facts::leaders::{Term, terms};
+use crate::faults::Effect;
+use crate::faults::spans::Span;
+use crate::findings::{Tally, Violation};
+use crate::history::seconds;
+
+/// All times are in nanoseconds.
+const BOUND: i64 = 3_000_000_000;
+/// How long a client waits for one node.
+const CLIENT_TIMEOUT: i64 = 1_000_000_000;
+/// A client that sends its next write within this time of a failure is still sending.
+const RETRY_PAUSE: i64 = 250_000_000;
+/// An upper bound for the time until a new leader is reported, and until a learner that has caught up votes.
+const SETTLING: i64 = 2_000_000_000;
+
+/// A period in which the same majority was healthy and connected.
+struct Window<'n> {
+    majority: Vec<&'n str>,
+    from: i64,
+    to: i64,
+}
+
+/// `stall` returns for how long the machine stalled between two times.
+pub(crate) fn check(
+    facts: &Facts<'_>,
+    nodes: &[String],
+    (writes, health): (&Writes<'_, '_>, &Health<'_>),
+    stall: &dyn Fn(i64, i64) -> i64,
+) -> Tally {
+    let windows = windows(facts, nodes, writes, health);
+    let mut tally = Tally::default();
+    for outage in writes.outages() {
+        let mut during = windows.iter().filter(|window| window.from <= outage.to && outage.from < window.to).peekable();
+        if during.peek().is_some() {
+            let is_long = outage.length() > BOUND;
+            tally.add(during.filter(|_| is_long).find_map(|window| {
+                let part = Outage { from: outage.from.max(window.from), to: outage.to.min(window.to) };
+                violation(facts, &window.majority, part, writes, bound(health, part) + stall(part.from, part.to))
+            }));
+        }
+    }
+    tally
+}
+
+fn windows<'n>(
+    facts: &Facts<'_>,
+    nodes: &'n [String],
+    writes: &Writes<'_, '_>,
+    health: &Health<'_>,
+) -> Vec<Window<'n>> {
+    let terms = terms(facts.ops);
+    let faults: Vec<(&Span<'_>, i64)> = health
+        .spans
+        .iter()
+        .filter(|span| impairs(span))
+        .map(|span| (span, healthy_from(span, writes, health)))
+        .collect();
+    let mut windows = Vec::new();
+    for majority in majorities(nodes) {
+        let mut from = i64::MIN;
+        for (span, until) in faults.iter().filter(|(span, _)| breaks(span, &majority, &terms)) {
+            if from < span.from {
+                windows.push(Window { majority: majority.clone(), from, to: span.from });
+            }
+            from = from.max(*until);
+        }
+        windows.push(Window { majority, from, to: i64::MAX });
+    }
+    windows
+}
+
+fn healthy_from(span: &Span<'_>, writes: &Writes<'_, '_>, health: &Health<'_>) -> i64 {
+    let serves = health.serves_again(span).unwrap_or(i64::MAX);
+    if !span.fault.has(&[Effect::RemovesNode]) {
+        return serves.min(span.to.saturating_add(a2::BOUND));
+    }
+    // A new member votes only after the cluster has committed its promotion.
+    let later = writes.acknowledged.partition_point(|time| *time < serves.saturating_add(SETTLING));
+    writes.acknowledged.get(later).copied().unwrap_or(i64::MAX)
+}
+
+/// Whether the fault keeps these nodes from being a healthy majority that clients can reach.
+fn breaks(span: &Span<'_>, majority: &[&str], terms: &[Term<'_>]) -> bool {
+    if span.fault.has(&[Effect::CutsLinks]) {
+        return span.links().iter().any(|link| link.iter().all(|node| majority.contains(&&node[..])));
+    }
+    // The other nodes redirect clients to a leader that they cannot reach.
+    let leads = |term: &Term<'_>| {
+        span.node.as_ref() == Some(&term.leader) && span.overlaps(term.from.saturating_sub(SETTLING), term.to)
+    };
+    let hides_leader = span.fault.has(&[Effect::DisruptsClients]) && (terms.is_empty() || terms.iter().any(leads));
+    hides_leader || span.node.as_deref().is_some_and(|node| majority.contains(&node))
+}
+
+fn bound(health: &Health<'_>, part: Outage) -> i64 {
+    let silencing = [Effect::PausesNode, Effect::CutsLinks, Effect::DisruptsClients, Effect::SlowsSyncs];
+    let active = health.spans.iter().filter(|span| impairs(span) && span.overlaps(part.from, part.to));
+    let silent: BTreeSet<_> = active.filter(|span| span.fault.has(&silencing)).map(|span| &span.node).collect();
+    BOUND + CLIENT_TIMEOUT * silent.len().saturating_sub(1) as i64
+}
+
+fn violation(
+    facts: &Facts<'_>,
+    majority: &[&str],
+    part: Outage,
+    writes: &Writes<'_, '_>,
+    bound: i64,
+) -> Option<Violation> {
+    let pending: Vec<&Attempt<'_, '_>> =
+        writes.attempts.iter().filter(|attempt| attempt.from < part.to && part.from < attempt.to).collect();
+    let (mut sending, mut until) = (0, part.from);
+    for attempt in &pending {
+        let to = attempt.to.saturating_add(RETRY_PAUSE).min(part.to);
+        sending += (to - until.max(attempt.from)).max(0);
+        until = until.max(to);
+    }
+    if sending <= bound {
+        return None;
+    }
+    let mut errors: BTreeMap<String, usize> = BTreeMap::new();
+    for reason in pending.iter().filter(|attempt| attempt.to < part.to).filter_map(|attempt| attempt.call.reason()) {
+        *errors.entry(reason).or_default() += 1;
+    }
+    let errors: Vec<String> = errors.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    let message = format!(
+        "no write was acknowledged for {} from {} (bound {}), although {} were connected and had no fault; errors: {}",
+        seconds(part.length()),
+        seconds(part.from),
+        seconds(bound),
+        majority.join(", "),
+        if errors.is_empty() { "none".to_owned() } else { errors.join(", ") }
+    );
+    let last = pending.iter().rfind(|attempt| attempt.to < part.to).or(pending.last());
+    let shown = pending.first().into_iter().chain(last).filter_map(|attempt| attempt.call.completed_at);
+    Some(facts.violation(message, shown))
+}

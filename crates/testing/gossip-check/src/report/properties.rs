@@ -1,0 +1,131 @@
+//! The rows of the report's table. The eight main properties are always listed, whether or not the run checked them.
+
+use crate::invariants::Invariant;
+use crate::judge::{Check, Validity, Verdict};
+
+/// The start of the note in which a test tier explains why it ran no scan.
+const NO_SCAN: &str = "scan not checked: ";
+/// The other checkers that decide linearizability.
+const LINEARIZABILITY_CHECKERS: [&str; 2] = ["Knossos", "Elle"];
+
+/// Ordered so that a property with several parts has the greatest of their statuses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Status {
+    Pass,
+    NotChecked,
+    Unknown,
+    Fail,
+}
+
+impl Status {
+    fn of(validity: Validity, is_required: bool) -> Self {
+        match validity {
+            Validity::True => Status::Pass,
+            Validity::False => Status::Fail,
+            Validity::Unknown if is_required => Status::Unknown,
+            Validity::Unknown => Status::NotChecked,
+        }
+    }
+
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Status::Pass => "PASS",
+            Status::NotChecked => "not checked",
+            Status::Unknown => "UNKNOWN",
+            Status::Fail => "FAIL",
+        }
+    }
+}
+
+pub(super) struct Row {
+    /// The name, with the ids of its invariants.
+    pub(super) title: String,
+    pub(super) status: Status,
+    pub(super) count: u64,
+    /// The reason for the status, or a remark. May be empty.
+    pub(super) note: String,
+}
+
+/// The eight main properties, and the run's other checks.
+pub(super) fn properties(verdict: &Verdict) -> [Vec<Row>; 2] {
+    use Invariant::{G1, G2, S1, S2, S3, S4, S9};
+    let of = |name, ids: &[Invariant]| row(verdict, name, ids);
+    let [files, secrets] = &verdict.scan;
+    let main = vec![
+        linearizability(verdict),
+        of("Fences and exclusivity", &[S1, S2]),
+        of("Gossip convergence", &[G1]),
+        of("Gossip speed, O(log n)", &[G2]),
+        of("Terminal states", &[S3]),
+        of("Split coverage", &[S4]),
+        scan_half(verdict, "Exactly-once commit", files),
+        scan_half(verdict, "No missed or duplicate secret", secrets),
+    ];
+    let others = verdict.checks.iter().filter(|check| ![S1, S2, S3, S4, S9, G1, G2].contains(&check.id));
+    [main, others.map(|check| of(check.name, &[check.id])).collect()]
+}
+
+fn row(verdict: &Verdict, name: &str, ids: &[Invariant]) -> Row {
+    let mut row = Row { title: String::new(), status: Status::Pass, count: 0, note: String::new() };
+    let mut notes: Vec<String> = Vec::new();
+    for &id in ids {
+        let check = verdict.check(id);
+        let status = check.map_or(Status::NotChecked, |check| Status::of(check.validity, check.required));
+        row.status = row.status.max(status);
+        row.count += check.map_or(0, |check| check.count);
+        notes.extend(check.and_then(|check| check.note.clone()).or_else(|| reason(verdict, id, status)));
+    }
+    notes.dedup();
+    let ids: Vec<&str> = ids.iter().map(|id| id.id()).collect();
+    Row { title: format!("{name} ({})", ids.join(", ")), note: notes.join("; "), ..row }
+}
+
+/// Why a check without a note of its own has no result.
+fn reason(verdict: &Verdict, id: Invariant, status: Status) -> Option<String> {
+    let diagnostics = &verdict.diagnostics;
+    let no_scan = diagnostics.notes.iter().chain(&diagnostics.harness).find_map(|note| note.strip_prefix(NO_SCAN));
+    let reason = match (status, id) {
+        (Status::Pass | Status::Fail, _) => return None,
+        (Status::Unknown, _) => "required, but there was nothing to check",
+        (_, Invariant::S9) => no_scan.unwrap_or("the history has no finished scan"),
+        (_, Invariant::G2) if verdict.check(id).is_none() => {
+            "no bound applies: one node, a short run, or none was given"
+        }
+        (_, Invariant::G1 | Invariant::G2) => "the history has no gossip views to compare",
+        (_, Invariant::S5) => "no retry got a repeated response",
+        (_, Invariant::S6) => "the history has no final reads",
+        (_, Invariant::A1) => "no write was sent while a majority was healthy",
+        (_, Invariant::A2) => "no node was probed after a fault",
+        _ => "no operation in the history tests it",
+    };
+    Some(reason.to_owned())
+}
+
+fn linearizability(verdict: &Verdict) -> Row {
+    let found = verdict.linearizability.as_ref();
+    let status = found.map_or(Status::NotChecked, |found| Status::of(found.validity, found.note.is_some()));
+    let note = found.and_then(|found| found.note.clone()).unwrap_or_else(|| match status {
+        Status::NotChecked => "the history has no responses to compare".to_owned(),
+        _ => String::new(),
+    });
+    let mut row = Row { title: "Linearizability (L)".to_owned(), status, count: found.map_or(0, |l| l.count), note };
+    for checker in verdict.checkers.iter().filter(|checker| LINEARIZABILITY_CHECKERS.contains(&&checker.name[..])) {
+        let status = Status::of(checker.validity, true);
+        if status > row.status {
+            (row.status, row.note) = (status, format!("{}: {}", checker.name, checker.detail));
+        }
+    }
+    row
+}
+
+/// A half of invariant S9. Another checker's violation of S9 belongs to neither half, and fails both.
+fn scan_half(verdict: &Verdict, name: &str, half: &Check) -> Row {
+    let whole = row(verdict, name, &[Invariant::S9]);
+    let attributed: usize = verdict.scan.iter().map(|half| half.violations.len()).sum();
+    if verdict.check(Invariant::S9).is_none_or(|check| check.count == 0 || check.violations.len() > attributed) {
+        return whole;
+    }
+    let status = Status::of(half.validity, false);
+    let note = if status == Status::NotChecked { "the scans contained nothing of this kind" } else { "" };
+    Row { status, count: half.count, note: note.to_owned(), ..whole }
+}
