@@ -25,6 +25,12 @@ pub(super) struct Deaths<'a> {
     pub(super) tally: Tally,
 }
 
+/// The local tier names a view's entries with keywords, and Jepsen with strings.
+fn health(entries: &Value) -> Option<&str> {
+    let (_, entry) = entries.as_map()?.iter().find(|(key, _)| key.name() == Some("health"))?;
+    entry.get("value")?.name()
+}
+
 impl<'a> Deaths<'a> {
     pub(super) fn new(facts: &Facts<'a>) -> Self {
         let views = facts.calls.iter().filter(|call| call.f() == "read-view" && call.ok());
@@ -35,7 +41,7 @@ impl<'a> Deaths<'a> {
     /// Checks the health of each node in one view.
     pub(super) fn check(&mut self, facts: &Facts<'a>, view: &Call<'a>, reader: &Name<'a>, reach: &Reachability<'a>) {
         for (node, entries) in view.output("view").and_then(Value::as_map).into_iter().flat_map(|view| view.iter()) {
-            let Some(health) = entries.get("health").and_then(|entry| entry.get("value")?.name()) else { continue };
+            let Some(health) = health(entries) else { continue };
             let pair = (reader.clone(), name(node));
             let node = &pair.1;
             let is_dead = health.eq_ignore_ascii_case("dead");
