@@ -32,8 +32,8 @@ const EXAMPLES: &str = "Examples:
   # A fourth one, after `gossipctl add n4 127.0.0.1:7004`
   gossip-worker --id n4 --listen 127.0.0.1:7004 --join 127.0.0.1:7001,127.0.0.1:7002 --data /tmp/gossip/n4
 
-Exit codes: 0 stopped by a signal, or removed from the cluster; 2 a flag, a port or the data folder is invalid (nothing
-was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error; 4 `export`
+Exit codes: 0 stopped by a signal, or removed from the cluster; 2 a flag, a port or the data folder is invalid (nothing \
+was changed), or this node lost its data and the cluster rejects it; 3 a disk error or another fatal error; 4 `export` \
 wrote the backup, but entries are lost.";
 
 const IN_FLIGHT_MIB: u32 = 64;
