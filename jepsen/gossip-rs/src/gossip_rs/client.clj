@@ -5,7 +5,7 @@
   Reads go to the client's own node, and mutations to the last known leader. An
   operation whose value names a :node goes only there. Every other worker sends
   its mutations through the pipeline. A completion records the :node that
-  responded, and the position in the :log."
+  responded or timed out, and the position in the :log."
   (:require
    [gossip-rs.client.api :as api]
    [gossip-rs.client.connection :as connection]
