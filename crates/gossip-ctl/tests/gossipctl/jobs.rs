@@ -171,9 +171,12 @@ fn a_worker_does_not_continue_in_another_job_of_the_same_name() {
     let fixture = Fixture::with_job("--ids 0..5");
     let worker = fixture.worker("", "echo $$ > pids; until [ -e go ]; do sleep 0.05; done").spawn().unwrap();
     fixture.pids(1);
+    // A running worker could notice that the run is cancelled or missing, and exit for that reason.
+    signal(&worker, Signal::SIGSTOP);
     for line in ["run cancel r", "run delete r", "run create r --ids 100..105"] {
         fixture.node.json(line);
     }
+    signal(&worker, Signal::SIGCONT);
     fixture.write("go", "");
     assert!(expect_exit(5, worker.wait_with_output()).1.contains("created again"));
     assert_eq!(fixture.node.json("run progress r")["items"]["done"], json!(0));
