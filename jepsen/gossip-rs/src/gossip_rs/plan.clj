@@ -104,6 +104,17 @@
     [nemesis]
     (map :name (remove :needs-old-bin? (:nemeses (verify/catalog))))))
 
+(def ^:private max-operations
+  "A run has at most 10,000 root shards. Beyond this, their histories would get too
+  long to check."
+  1000000)
+
+(defn- require-checkable-length!
+  [{:keys [rate time-limit]}]
+  (when (< max-operations (* rate time-limit))
+    (usage-error! "--time-limit " time-limit ": at --rate " rate " the run would have"
+                  " more than " max-operations " operations")))
+
 (defn- try-plan
   [options]
   (try
@@ -131,6 +142,7 @@
   [command options]
   (some-> (:result-file options) clear-result-file!)
   (require-programs! options (workloads options))
+  (require-checkable-length! options)
   (let [options (-> options
                     with-nodes
                     with-jepsen-options

@@ -64,6 +64,7 @@
     "test --nodes n1,n1,n2"        #"named more than once"
     "test --nodes n1,n2,elsewhere" #"no such host: elsewhere"
     "test --time-limit 0"          #"must be a whole number from 1"
+    "test --time-limit 5001"       #"more than 1000000 operations"
     "test --repeat 0"              #"must be a whole number from 1"
     "test --planner 3"             #"must be a whole number from 1 to 2"
     "test --nemesis-interval 0"    #"must be a number from 0.1"
