@@ -74,6 +74,13 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - if: matrix.install
         run: tools/ci-install ${{ matrix.install }}
+      # The tier fails only on a mutation that an earlier night caught. A cache is immutable, so each run saves a new one.
+      - if: matrix.name == 'cargo-mutants'
+        uses: actions/cache@v6
+        with:
+          path: target/mutation-history.json
+          key: mutation-history-${{ github.run_id }}
+          restore-keys: mutation-history-
       - run: make nightly ARGS=${{ matrix.name }}
       - if: always()
         uses: actions/upload-artifact@v7
