@@ -17,22 +17,25 @@
    [jepsen.store :as store]
    [jepsen.util :as util]))
 
-(defn with-timeout
-  "A checker that is unknown if `inner` takes longer than `ms`."
+(defn guarded
+  "A checker that is unknown if `inner` takes longer than `ms`, or has no verdict."
   [ms inner]
   (reify checker/Checker
     (check [_ test history opts]
-      (util/timeout ms
-                    {:valid? :unknown
-                     :cause  (str "timed out after " (quot ms 1000) " s")}
-                    (checker/check inner test history opts)))))
+      (let [result (util/timeout ms
+                                 {:valid? :unknown
+                                  :cause  (str "timed out after " (quot ms 1000) " s")}
+                                 (checker/check inner test history opts))]
+        (if (contains? #{true false :unknown} (:valid? result))
+          result
+          {:valid? :unknown, :cause "its result has no :valid?"})))))
 
 (defn- common-checkers
   "In the order of the report."
   []
-  [[:linearizable (knossos/checker)]
-   [:elle (elle/checker)]
-   [:guarantees (part/checker guarantees/check)]])
+  (array-map :linearizable (knossos/checker)
+             :elle (elle/checker)
+             :guarantees (part/checker guarantees/check)))
 
 (defn- report-input
   [ks {:keys [schedule scan? inherited-doubts]} results history]
@@ -47,18 +50,21 @@
 (defn checker
   "`checkers` are the workload's, and `styles` are the nemesis's plot styles."
   [checkers styles]
-  (let [checkers (concat (common-checkers) (sort-by key checkers))
+  (let [rows     (concat (keys (common-checkers)) (sort (keys checkers)))
+        guard    #(update-vals % (partial guarded 600000))
         composed (checker/compose
-                   (merge (update-vals (into {} checkers) (partial with-timeout 600000))
-                          {:nodes (nodes/checker)}
-                          (plots/checkers styles)))]
+                   (part/merge-distinct "checkers"
+                                        [(guard (common-checkers))
+                                         (guard checkers)
+                                         {:nodes (nodes/checker)}
+                                         (plots/checkers styles)]))]
     (reify checker/Checker
       (check [_ test history opts]
         (->> (findings/executed-schedule (:schedule test) history)
              verify/schedule-text
              (spit (store/path! test "executed.edn")))
         (let [results (checker/check composed test history opts)
-              input   (report-input (map first checkers) test results history)
+              input   (report-input rows test results history)
               {:keys [verdict report]} (report/write! test input)]
           (assoc results
                  :valid? (verdict/worst [(:valid? results) (:valid? verdict)])

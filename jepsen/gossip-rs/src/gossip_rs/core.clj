@@ -8,6 +8,7 @@
    [gossip-rs.nemesis :as nemesis]
    [gossip-rs.nemesis.heal :as heal]
    [gossip-rs.os :as os]
+   [gossip-rs.part :as part]
    [gossip-rs.remote :as remote]
    [gossip-rs.schedule :as schedule]
    [gossip-rs.workload :as workload]
@@ -57,6 +58,7 @@
   (let [workload (workload/build opts)
         faults   (nemesis/package opts)
         client   (client/client opts (:handlers workload))]
+    (part/require-known-keys! (set (keys (part/compose))) workload)
     (merge tests/noop-test
            opts
            {:concurrency (:threads workload)

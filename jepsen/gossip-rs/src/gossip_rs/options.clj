@@ -156,10 +156,21 @@
                         (concat (command-flags command)
                                 [["-h" "--help" "Show this help"]])))
 
+(defn- clear-result-file!
+  "The result of an earlier run must not pass for this run's."
+  [path]
+  (let [file (.getAbsoluteFile (io/file path))]
+    (io/make-parents file)
+    (io/delete-file file true)
+    (when (or (.exists file) (not (.canWrite (.getParentFile file))))
+      (usage-error! "--result-file " path ": cannot be written"))))
+
 (defn parse
-  "Returns a command's options, or throws a usage error."
+  "Returns a command's options, or throws a usage error. Either way, it deletes
+  the result file."
   [command arguments]
   (let [{:keys [options arguments errors]} (parse-arguments command arguments)]
+    (some-> (:result-file options) clear-result-file!)
     (cond
       (:help options) options
       (seq errors)    (usage-error! (str/join "\n" errors))

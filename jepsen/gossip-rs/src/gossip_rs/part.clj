@@ -17,6 +17,8 @@
                       pass criteria require. An empty value means it was missed
     :checkers         {key checker}"
   (:require
+   [clojure.string :as str]
+   [gossip-rs.error :as error]
    [jepsen.checker :as checker]
    [jepsen.generator :as gen]))
 
@@ -43,15 +45,36 @@
          (remove nil?)
          (apply gen/any))))
 
+(def ^:private part-keys
+  (into #{:threads :handlers :checkers :events :setup-node :teardown-node} phases))
+
+(defn require-known-keys!
+  "A key that nothing reads, such as :checker, would silently drop a check."
+  [known m]
+  (when-let [unknown (seq (remove known (keys m)))]
+    (error/usage-error! "the workload has unknown keys: " (str/join " " unknown)
+                        ". See gossip-rs.part")))
+
+(defn merge-distinct
+  "Merges maps. A key that occurs twice would silently drop a check."
+  [description maps]
+  (when-let [repeated (seq (for [[k n] (frequencies (mapcat keys maps))
+                                 :when (< 1 n)]
+                             k))]
+    (error/usage-error! "the workload needs other names for these " description ": "
+                        (str/join " " repeated)))
+  (into {} maps))
+
 (defn compose
   "Combines parts into a workload, ignoring nil. The result has the keys of a
   part, except that :hooks lists the parts' node hooks."
   [& parts]
   (let [parts (remove nil? parts)]
+    (run! (partial require-known-keys! part-keys) parts)
     (merge (zipmap phases (map (partial phase-generator parts) phases))
            {:threads  (reduce + (map #(:threads % 1) parts))
-            :handlers (into {} (map :handlers) parts)
-            :checkers (into {} (map :checkers) parts)
+            :handlers (merge-distinct "handlers" (map :handlers parts))
+            :checkers (merge-distinct "checkers" (map :checkers parts))
             :hooks    (map #(select-keys % [:setup-node :teardown-node]) parts)
             :events   (fn []
                         (into {} (map #(%)) (keep :events parts)))})))

@@ -66,16 +66,7 @@
            :leave-db-running? (:leave-db-running options)
            :logging-json? (:logging-json options))))
 
-;; Files
-
-(defn- clear-result-file!
-  "The result of an earlier run must not pass for this run's."
-  [path]
-  (let [file (.getAbsoluteFile (io/file path))]
-    (io/make-parents file)
-    (io/delete-file file true)
-    (when (or (.exists file) (not (.canWrite (.getParentFile file))))
-      (usage-error! "--result-file " path ": cannot be written"))))
+;; Programs
 
 (defn- require-programs!
   [{:keys [bin tls]} workloads]
@@ -140,7 +131,6 @@
 (defn prepare
   "Validates the options, adds the :plans, and waits for the nodes."
   [command options]
-  (some-> (:result-file options) clear-result-file!)
   (require-programs! options (workloads options))
   (require-checkable-length! options)
   (let [options (-> options

@@ -6,7 +6,8 @@
   Only `build` loads a workload, and with it Jepsen."
   (:require
    [clojure.java.io :as io]
-   [clojure.string :as str])
+   [clojure.string :as str]
+   [gossip-rs.error :as error])
   (:import
    (java.io File PushbackReader)))
 
@@ -32,8 +33,18 @@
       (-> (first (str/split (str docstring) #"\n\s*\n"))
           (str/replace #"\s+" " ")))))
 
+(defn- load-workload
+  [name]
+  (try
+    (or (requiring-resolve (symbol (str "gossip-rs.workload." name) "workload"))
+        (error/usage-error! "it has no function `workload`"))
+    (catch Exception e
+      (error/usage-error! "--workload " name ": "
+                          (->> (take-while some? (iterate ex-cause e))
+                               (keep ex-message)
+                               (str/join " "))))))
+
 (defn build
   "Builds the workload that `opts` names."
   [opts]
-  (let [workload (symbol (str "gossip-rs.workload." (:workload opts)) "workload")]
-    ((requiring-resolve workload) opts)))
+  ((load-workload (:workload opts)) opts))

@@ -11,9 +11,21 @@
    [jepsen.checker :refer [check]]
    [jepsen.checker.perf :as perf]))
 
-(deftest a-checker-that-times-out-is-unknown
-  (let [hanging (part/checker (fn [_ _] (Thread/sleep 60000)))]
-    (is (= :unknown (:valid? (check (checker/with-timeout 50 hanging) {} [] {}))))))
+(deftest a-checker-that-times-out-or-has-no-verdict-is-unknown
+  (let [verdict #(:valid? (check (checker/guarded %1 (part/checker %2)) {} [] {}))]
+    (is (= :unknown (verdict 50 (fn [_ _] (Thread/sleep 60000)))))
+    (is (= :unknown (verdict 60000 (constantly {:valid true}))))
+    (is (false? (verdict 60000 (constantly {:valid? false}))))))
+
+(deftest no-checker-of-a-workload-is-dropped-or-replaces-another
+  (let [failing (part/checker (constantly {:valid? false}))]
+    (doseq [k [:stats :elle :nodes]]
+      (is (thrown-with-msg? Exception (re-pattern (str "these checkers: " k))
+                            (checker/checker {k failing} #{}))))
+    (is (thrown-with-msg? Exception #"unknown keys: :checker\."
+                          (part/compose {:checker failing})))
+    (is (thrown-with-msg? Exception #"these checkers: :coverage"
+                          (part/compose (coverage/part) (coverage/part))))))
 
 (deftest the-verdict-does-not-depend-on-gnuplot
   (with-redefs [perf/point-graph! (fn [& _] (throw (IllegalStateException. "no gnuplot")))]

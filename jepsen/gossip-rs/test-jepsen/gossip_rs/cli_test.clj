@@ -72,6 +72,13 @@
     "test --bin nowhere"           #"is not an executable file"
     "test more"                    #"more: unexpected argument"))
 
+(deftest an-earlier-result-does-not-survive-a-bad-argument
+  (fixtures/with-folder
+    (fn [folder]
+      (let [file (doto (io/file folder "result.json") (spit "PASS"))]
+        (is (string? (prepare (str "test --time-limit 15s --result-file " file))))
+        (is (not (.exists file)))))))
+
 (deftest a-missing-program-is-named-only-if-it-is-required
   (with-redefs [programs/beside (constantly "nowhere")]
     (is (re-find #"needs gossip-scan" (prepare "test --workload scan-exactly-once")))

@@ -5,6 +5,10 @@
    [clojure.test :refer [deftest is]]
    [gossip-rs.workload :as workload]))
 
+(deftest a-workload-that-does-not-load-is-named
+  (is (thrown-with-msg? Exception #"^--workload absent: Could not locate"
+                        (workload/build {:workload "absent"}))))
+
 (deftest every-workload-states-its-operations-and-violations
   (is (<= 13 (count (workload/names))))
   (doseq [name (workload/names)

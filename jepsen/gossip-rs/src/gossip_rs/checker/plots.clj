@@ -2,6 +2,7 @@
   "Jepsen's plots and statistics. They never affect the verdict, so a machine
   without gnuplot gets the same one."
   (:require
+   [clojure.tools.logging :refer [warn]]
    [gossip-rs.client.api :as api]
    [jepsen.checker :as checker]
    [jepsen.checker.timeline :as timeline]
@@ -11,9 +12,11 @@
   [inner]
   (reify checker/Checker
     (check [_ test history opts]
-      (-> (checker/check-safe inner test history opts)
-          (dissoc :error)
-          (assoc :valid? true)))))
+      (try
+        (assoc (checker/check inner test history opts) :valid? true)
+        (catch Exception e
+          (warn "a plot was not drawn:" (ex-message e))
+          {:valid? true})))))
 
 (defn- plotted-f
   "The legend has a row for each :f and outcome. With more than these, it would

@@ -20,7 +20,7 @@
 
 (defn- path
   [test & names]
-  (str/join "/" (list* (:shared test) "gossip-rs" names)))
+  (str/join "/" (list* (:shared test) "gossip-jepsen-scans" names)))
 
 (defn- cluster-flag
   [test]
