@@ -152,3 +152,19 @@
                         [(generator/with-retries 15 (run-op opts :complete-run {}))
                          (final-reads opts run)])
      :handlers        {:section #(section util/relative-time-nanos %2)}}))
+
+(defn- next-background-op
+  [worker]
+  (if (:lease worker)
+    (op/one-of worker
+               68 op/checkpoint
+               32 op/release)
+    (op/one-of worker
+               50 op/claim
+               40 op/acquire
+               10 op/read-shard)))
+
+(defn background-part
+  "A simple load, for workloads whose subject is another part."
+  [opts]
+  (part opts {:next-op next-background-op, :contended 4}))

@@ -8,7 +8,6 @@
   is wrong (S4). A good item is reported as failed, or a job does not finish (S6).
   The run is unknown unless slow items were split, and the broken worker ran."
   (:require
-   [gossip-rs.op :as op]
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
@@ -16,22 +15,10 @@
    [gossip-rs.part.leases :as leases]
    [gossip-rs.part.scan :as scan]))
 
-(defn- next-op
-  [worker]
-  (if (:lease worker)
-    (op/one-of worker
-               68 op/checkpoint
-               32 op/release)
-    (op/one-of worker
-               50 op/claim
-               40 op/acquire
-               10 op/read-shard)))
-
 (defn workload
   [opts]
   (part/compose
-    (leases/part opts {:next-op   next-op
-                       :contended 4})
+    (leases/background-part opts)
     (coverage/part [:read-job :ok])
     (jobs/part opts)
     (gossip/part opts)

@@ -8,29 +8,16 @@
   does not finish (S6). The run is unknown unless some scanner stored a page after
   losing its lease, which the report must ignore."
   (:require
-   [gossip-rs.op :as op]
    [gossip-rs.part :as part]
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
    [gossip-rs.part.scan :as scan]))
 
-(defn- next-op
-  [worker]
-  (if (:lease worker)
-    (op/one-of worker
-               68 op/checkpoint
-               32 op/release)
-    (op/one-of worker
-               50 op/claim
-               40 op/acquire
-               10 op/read-shard)))
-
 (defn workload
   [opts]
   (part/compose
-    (leases/part opts {:next-op   next-op
-                       :contended 4})
+    (leases/background-part opts)
     (coverage/part [:read-report :ok])
     (gossip/part opts)
     (scan/part opts :intensive? true)))

@@ -1,6 +1,6 @@
 (ns gossip-rs.checker.backup-test
   (:require
-   [clojure.test :refer [are deftest is]]
+   [clojure.test :refer [are deftest]]
    [gossip-rs.checker.backup :as backup]
    [gossip-rs.fixtures :as fixtures])
   (:import
