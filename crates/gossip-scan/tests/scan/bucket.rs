@@ -230,14 +230,19 @@ fn results_in_a_bucket_support_resuming_and_new_findings() {
     let results = ["s3://corpus", "--results", "s3://sec/audit", "--format", "jsonl"];
     let (_, expected, _) = scan(folder.path(), &store, &["s3://corpus", "--format", "jsonl"]);
     assert_eq!(expected.lines().count(), 30);
+    let has_page = || store.names().iter().any(|name| name.starts_with("sec/audit/pages/"));
     let mut resumes = 0;
     for _ in 0..3 {
         let mut child = program(folder.path(), &store, &[&results[..], &["-j", "1"]].concat());
         let mut child = child.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("it runs");
         std::thread::sleep(Duration::from_millis(2_500));
+        // On a busy machine the first page takes longer.
+        while !has_page() && child.try_wait().expect("a child").is_none() {
+            std::thread::sleep(Duration::from_millis(100));
+        }
         child.kill().expect("a child");
         child.wait().expect("a child");
-        resumes += usize::from(store.names().iter().any(|name| name.starts_with("sec/audit/pages/")));
+        resumes += usize::from(has_page());
     }
     assert!(resumes > 0, "no scan was killed between two pages");
     let (code, report, stderr) = scan(folder.path(), &store, &results);
