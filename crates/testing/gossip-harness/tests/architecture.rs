@@ -85,6 +85,12 @@ fn tests_and_planted_bugs_change_no_feature_of_a_dependency() {
     assert_same_features("--edges=normal,build,dev --features=mutants");
 }
 
+#[test]
+#[ignore = "downloads the clients that only `make bench` needs: `tools/test` runs it"]
+fn benchmarks_change_no_feature_of_a_dependency() {
+    assert_same_features("--edges=normal,build --features=peers");
+}
+
 fn sources(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).expect("a folder of the checkout").map(|e| e.expect("an entry").path()) {
         let name = entry.file_name().and_then(|n| n.to_str()).unwrap_or_default();
