@@ -39,6 +39,16 @@
     (cond-> (assoc op :type :ok, :value (merge (:value op) value))
       position (assoc :log position))))
 
+(defn- complete
+  "Returns the completion from `(f)`, or a failure if it throws a gRPC error."
+  [conn op f]
+  (try
+    (f)
+    (catch clojure.lang.ExceptionInfo e
+      (if (grpc/error? e)
+        (failure conn op (ex-data e))
+        (throw e)))))
+
 (defn- send-request
   [{:keys [conn pipelines]} test op node method request]
   (let [thread  (mod (:process op) (:concurrency test))
@@ -63,12 +73,7 @@
                       (call-node method request node)
                       (connection/follow-redirects
                         conn target (partial call-node method request))))]
-    (-> (try
-          (success op (api/perform test call op) @responses)
-          (catch clojure.lang.ExceptionInfo e
-            (if (grpc/error? e)
-              (failure conn op (ex-data e))
-              (throw e))))
+    (-> (complete conn op #(success op (api/perform test call op) @responses))
         (assoc :node @responder))))
 
 (defrecord Client [handlers pipelines home conn]
@@ -106,9 +111,4 @@
   [f]
   (fn [test op]
     (with-open [conn (connection/open test)]
-      (try
-        (success op (f conn (:value op)) [])
-        (catch clojure.lang.ExceptionInfo e
-          (if (grpc/error? e)
-            (failure conn op (ex-data e))
-            (throw e)))))))
+      (complete conn op #(success op (f conn (:value op)) [])))))

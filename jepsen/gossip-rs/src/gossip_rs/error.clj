@@ -1,11 +1,16 @@
 (ns gossip-rs.error
-  "Errors whose message is all that the user needs.")
+  "Helpers for exceptions.")
 
 (defn brief
   "An ex-info without a stack trace, which Jepsen would otherwise log."
   [message data]
   (doto ^Throwable (ex-info message data)
     (.setStackTrace (make-array StackTraceElement 0))))
+
+(defn causes
+  "An exception, followed by its chain of causes."
+  [e]
+  (take-while some? (iterate ex-cause e)))
 
 (defn usage-error!
   "Ends the command with exit code 254 and this message."

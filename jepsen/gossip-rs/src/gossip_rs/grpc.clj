@@ -10,6 +10,7 @@
     :message      the description
     :details      the error's metadata"
   (:require
+   [gossip-rs.error :refer [causes]]
    [gossip-rs.grpc.message :as message])
   (:import
    (com.google.protobuf Any Descriptors$Descriptor
@@ -47,8 +48,8 @@
   [^Status status details]
   (let [info        (when details (error-info details))
         metadata    (if info (into {} (.getMetadataMap info)) {})
-        causes      (take-while some? (iterate ex-cause (.getCause status)))
-        never-sent? (boolean (some #(instance? ConnectException %) causes))
+        never-sent? (boolean (some #(instance? ConnectException %)
+                                   (causes (.getCause status))))
         message     (if info
                       (.getDescription status)
                       (str (.getCode status) " " (.getDescription status)))]

@@ -110,7 +110,6 @@
 (defn connection-error?
   "Whether an exception is a failure of SSH, which says nothing about the service."
   [e]
-  (->> (iterate ex-cause e)
-       (take-while some?)
+  (->> (error/causes e)
        (some (comp #{::timeout :jepsen.control/ssh-failed} :type ex-data))
        boolean))

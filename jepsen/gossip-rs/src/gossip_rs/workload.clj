@@ -40,7 +40,7 @@
         (error/usage-error! "it has no function `workload`"))
     (catch Exception e
       (error/usage-error! "--workload " name ": "
-                          (->> (take-while some? (iterate ex-cause e))
+                          (->> (error/causes e)
                                (keep ex-message)
                                (str/join " "))))))
 
