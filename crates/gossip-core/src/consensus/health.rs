@@ -20,7 +20,7 @@ const MAX_DELAY: Duration = Duration::from_millis(1_500);
 /// The usual lag of a follower under load, in entries.
 const MAX_LAG: u64 = 1_000;
 
-/// What a node knows about its own and its followers' progress.
+/// The progress of this node and its followers.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     /// Recent commit indexes, with the time at which each was first seen. Healthy nodes have the first one.

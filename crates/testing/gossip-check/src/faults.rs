@@ -9,7 +9,7 @@ use crate::history::{Name, Op, name};
 /// The nemesis op that stops every fault.
 pub const HEAL: &str = "heal";
 
-/// What a fault does while it is active.
+/// An effect of a fault while it is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// The node's process is gone until the stop op starts it.
