@@ -167,6 +167,18 @@ mutants! {
     DeadAreHeard = "dead-are-heard",
     /// Confirmations do not shorten a suspicion (crashes are detected late).
     SuspicionIgnoresConfirmations = "suspicion-ignores-confirmations",
+    /// A leader with a slow disk never transfers its leadership (violates guarantee A1).
+    SlowLeaderStays = "slow-leader-stays",
+    /// The delay before reconnecting to a peer grows without limit (violates guarantee A2).
+    BackoffUncapped = "backoff-uncapped",
+    /// A waiter that is cancelled while its command is in the log leaves its queue blocked (violates guarantee A3).
+    CancelBlocksQueue = "cancel-blocks-queue",
+    /// After a release, waiters still sleep until the lease would have expired (violates guarantee A3).
+    ReleaseWakesNoWaiter = "release-wakes-no-waiter",
+    /// A watch doubles its interval after each read (violates guarantee A3).
+    WatchIntervalGrows = "watch-interval-grows",
+    /// A follower stays ready although the leader reports that it does not keep up (violates guarantee A4).
+    ReadyWhileBehind = "ready-while-behind",
     /// A role is valid in every tenant (caught by the test of every RPC in every role).
     TenantUnchecked = "tenant-unchecked",
 }

@@ -158,6 +158,7 @@ pub fn local(settings: &Settings, identity: &Identity, start: Start) -> Local {
         raise_to: settings.group.raise_to,
         start,
         auth: settings.auth.clone(),
+        planted: settings.planted,
     }
 }
 

@@ -145,7 +145,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     let roster = Roster::new(local.clone(), core.clone(), Arc::clone(&identity_file));
     let inbound = Inbound::new(roster, packets, addresses.clone(), shutdown.closing.subscribe());
     tokio::spawn(report_health(health, core.ready(), shutdown.draining.subscribe(), local.auth.expired()));
-    let gate = ServiceState::new(core.clone(), gossip_view, shutdown.draining.subscribe());
+    let gate = ServiceState::new(core.clone(), gossip_view, shutdown.draining.subscribe(), settings.planted);
     let cluster = Cluster::new(gate.clone(), local.clone(), store_bytes);
     let routes = add_services(health_routes, inbound, gate, cluster);
     let dialer = settings.auth.dialer();

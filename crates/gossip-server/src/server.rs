@@ -33,6 +33,7 @@ use std::time::{Duration, Instant};
 use gossip_core::consensus::{Decided, Refusal};
 use gossip_core::coordination::answer::{Query, View};
 use gossip_core::coordination::{Answer, Command, Invalid, Op, OpId, RunId, TenantId, TenantQuery};
+use gossip_core::mutants::Planted;
 use gossip_proto::errors::{ErrorDetail, broken};
 use gossip_proto::v1;
 use tokio::sync::watch;
@@ -54,6 +55,7 @@ pub struct ServiceState {
     core: Handle,
     known: GossipView,
     draining: watch::Receiver<bool>,
+    planted: Planted,
 }
 
 /// A mutation's caller, and the unvalidated identifiers from its request.
@@ -70,8 +72,8 @@ type MutationResult = (Answer, Option<v1::WriteInfo>);
 
 impl ServiceState {
     /// Rejects mutations once `draining` is set. `known` supplies leader hints.
-    pub fn new(core: Handle, known: GossipView, draining: watch::Receiver<bool>) -> Self {
-        ServiceState { core, known, draining }
+    pub fn new(core: Handle, known: GossipView, draining: watch::Receiver<bool>, planted: Planted) -> Self {
+        ServiceState { core, known, draining, planted }
     }
 
     async fn mutate(

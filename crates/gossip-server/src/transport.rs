@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use gossip_core::consensus::Members;
 use gossip_core::level::Level;
+use gossip_core::mutants::Planted;
 use gossip_core::starts::Start;
 use gossip_proto::errors::ErrorDetail;
 use gossip_proto::v1;
@@ -67,6 +68,8 @@ pub struct Local {
     pub start: Start,
     /// This node's credentials.
     pub auth: Auth,
+    /// The planted bug.
+    pub planted: Planted,
 }
 
 impl Local {

@@ -12,6 +12,7 @@ use raft::eraftpb::{Message, MessageType};
 use super::api::NodeId;
 use super::group::Group;
 use super::machine::StateMachine;
+use super::rules;
 use crate::time::Time;
 
 /// A node is unhealthy if it has been silent for this long, or lacks an entry that has been committed for this long.
@@ -89,6 +90,6 @@ impl<M: StateMachine> Group<M> {
             _ => return,
         };
         self.health.leader_commit = self.health.leader_commit.max(commit);
-        self.health.is_unhealthy = is_unhealthy;
+        self.health.is_unhealthy = is_unhealthy && rules::accepts_health_report(self.planted);
     }
 }

@@ -90,3 +90,23 @@ pub(super) fn logs_waiters(planted: Planted) -> bool {
 pub(super) fn ignores_wall_clock(planted: Planted) -> bool {
     !planted.is(Mutant::WallClockLease)
 }
+
+/// A leader whose disk is slow transfers its leadership.
+pub(super) fn transfers_when_slow(planted: Planted) -> bool {
+    !planted.is(Mutant::SlowLeaderStays)
+}
+
+/// The next waiter is retried after the first one was cancelled.
+pub(super) fn cancel_unblocks_queue(planted: Planted) -> bool {
+    !planted.is(Mutant::CancelBlocksQueue)
+}
+
+/// A release makes the leader retry its waiters at once.
+pub(super) fn release_wakes_waiters(planted: Planted) -> bool {
+    !planted.is(Mutant::ReleaseWakesNoWaiter)
+}
+
+/// A follower accepts the leader's report that it does not keep up.
+pub(super) fn accepts_health_report(planted: Planted) -> bool {
+    !planted.is(Mutant::ReadyWhileBehind)
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::group::Group;
 use super::machine::StateMachine;
+use super::rules;
 use crate::time::Time;
 
 /// How long the followers' disks may be ahead of the leader's, in election timeouts.
@@ -66,6 +67,7 @@ impl<M: StateMachine> Group<M> {
     /// Starts a transfer to the most up-to-date voter, unless one is in progress.
     pub(super) fn hand_over(&mut self) {
         if self.raft.raft.lead_transferee.is_none()
+            && rules::transfers_when_slow(self.planted)
             && let Ok(to) = self.transferee(None)
         {
             self.raft.transfer_leader(to);

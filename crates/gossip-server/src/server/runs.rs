@@ -6,6 +6,7 @@ use std::time::Duration;
 use gossip_core::consensus::Refusal;
 use gossip_core::coordination::answer::{Query, View};
 use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId, ShardSpec};
+use gossip_core::mutants::Mutant;
 use gossip_proto::v1;
 use gossip_proto::v1::run_service_server::RunService;
 use tokio::sync::{mpsc, watch};
@@ -71,6 +72,7 @@ impl Runs {
         let mut draining = self.0.draining.clone();
         let mut consistency = v1::Consistency::Linearizable as i32;
         let mut seen = None;
+        let mut interval = WATCH_INTERVAL;
         loop {
             applied.mark_unchanged();
             match self.read_run((&auth, &request.tenant), &request.run, Freshness { consistency, at_least: 0 }).await {
@@ -95,7 +97,10 @@ impl Runs {
                 _ = draining.wait_for(|draining| *draining) => return,
                 () = out.closed() => return,
             }
-            tokio::time::sleep(WATCH_INTERVAL).await;
+            tokio::time::sleep(interval).await;
+            if self.0.planted.is(Mutant::WatchIntervalGrows) {
+                interval *= 2;
+            }
         }
     }
 }

@@ -9,6 +9,7 @@ use super::queue::{Merged, Waiting};
 use super::{Addresses, LIFE, Local, Refused, SET_BACK, codec, connect_link, greet, is_removed, liveness, snapshot};
 use crate::driver::{Handle, PeerRejection};
 use crate::store::IdentityFile;
+use gossip_core::mutants::Mutant;
 use gossip_proto::errors::{ErrorDetail, reason};
 use gossip_proto::v1;
 use gossip_proto::v1::peer_message::Message as Frame;
@@ -87,7 +88,7 @@ pub(super) async fn run(
         if !wait_and_drop(&mut queue, &core, peer.id, retry).await {
             return;
         }
-        retry = (retry * 2).min(slowest);
+        retry = if local.planted.is(Mutant::BackoffUncapped) { retry * 2 } else { (retry * 2).min(slowest) };
     }
 }
 
