@@ -20,6 +20,7 @@ mod load;
 mod log_throttle;
 pub mod moves;
 pub mod node;
+mod port;
 pub mod restore;
 pub mod server;
 mod signals;

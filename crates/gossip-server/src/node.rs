@@ -12,7 +12,6 @@ use gossip_proto::v1::peer_service_server::PeerServiceServer;
 use gossip_proto::v1::pipeline_service_server::PipelineServiceServer;
 use gossip_proto::v1::run_service_server::RunServiceServer;
 use gossip_proto::v1::shard_service_server::ShardServiceServer;
-use tokio::net::TcpSocket;
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -37,6 +36,7 @@ use crate::levels;
 use crate::load::{Loaded, load};
 use crate::memory::{MemoryBudget, SMALL};
 use crate::moves;
+use crate::port::Port;
 use crate::server::{
     AuthMiddleware, Cluster, Forwarder, LARGEST_REQUEST, MAX_HEADERS_WITH_TOKEN, RequestMemory, Runs, ServiceState,
     Shards, Startup, finished,
@@ -49,10 +49,6 @@ use crate::transport::{Addresses, Inbound, LATE_FRAMES, Local, MAX_MESSAGE, Outb
 
 /// How long a shutdown waits for the leadership transfer and the last responses.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// After a fail-over, all workers connect at once. A connection beyond the backlog is retried only after a second. The kernel
-/// caps this at `net.core.somaxconn`.
-const BACKLOG: u32 = 65_535;
 
 const REMOVED: &str = "this node was removed from the cluster: stopping. Its data folder cannot be used again. To rejoin \
     after `gossipctl replace` or `gossipctl add`, empty the folder and start the node with --join";
@@ -81,7 +77,7 @@ pub fn run_to_end(settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Re
 async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Result<(), Exit> {
     let mut signals = Signals::new().map_err(|e| Exit::Fatal(format!("cannot install signal handlers: {e}")))?;
     // Bind without listening, so that no client waits while this node looks for its cluster.
-    let port = bind(settings.listen)?;
+    let port = Port::bind(settings.listen)?;
     let metrics = telemetry::start_metrics(&settings).map_err(|e| Exit::Config(e.to_string()))?;
     let files = raise_file_limit();
     settings.auth.start().map_err(|e| Exit::Fatal(format!("cannot start a thread: {e}")))?;
@@ -92,8 +88,7 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
         () = signals.shutdown_requested() => return Ok(()),
     };
     // Two processes can bind one port, but only one can listen. So listen before writing anything.
-    let listener = port.listen(BACKLOG).map_err(|e| cannot_listen(settings.listen, &e))?;
-    let serving = listener.local_addr().map_err(|e| cannot_listen(settings.listen, &e))?;
+    let (listener, serving) = port.listen().await?;
     let ignored = founding::ignored_quota_flags(&settings.quotas, &known.identity.founding);
     if !ignored.is_empty() {
         tracing::warn!(flags = ignored.join(", "), "ignoring flags that apply only when a cluster is first created");
@@ -167,20 +162,6 @@ async fn run(mut settings: Settings, started: &mut dyn FnMut(SocketAddr)) -> Res
     }
     tracing::info!(node = %local.name, "stopped");
     outcome
-}
-
-fn cannot_listen(listen: SocketAddr, error: &std::io::Error) -> Exit {
-    Exit::Config(format!("--listen: cannot listen on {listen}: {error}"))
-}
-
-fn bind(listen: SocketAddr) -> Result<TcpSocket, Exit> {
-    let socket = if listen.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
-    let bound = socket.and_then(|socket| {
-        socket.set_reuseaddr(true)?;
-        socket.bind(listen)?;
-        Ok(socket)
-    });
-    bound.map_err(|e| cannot_listen(listen, &e))
 }
 
 type Started = (Handle, JoinHandle<Stopped>, Arc<Mutex<Outbound>>);
