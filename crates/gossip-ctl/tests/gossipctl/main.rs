@@ -123,7 +123,7 @@ fn help_and_version_succeed() {
 
 #[test]
 fn an_unreachable_node_exits_with_3_and_a_timeout_is_indefinite() {
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed = gossip_programs::free_address().to_string();
     for line in ["run list", "status", "run create r"] {
         let ended = gossipctl(&closed, &format!("--timeout 300ms {line}"));
         assert_eq!(ended.code, 3, "{line}: {ended:?}");

@@ -1,6 +1,6 @@
 //! A cluster of one node for tests.
 
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ pub(crate) struct Node(Child, pub(crate) SocketAddr);
 impl Node {
     pub(crate) fn start(folder: &Path) -> Self {
         let mut node = Command::new(gossip_programs::path("gossip-worker"));
-        let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a port");
+        let free = gossip_programs::free_address();
         for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("GOSSIP_")) {
             node.env_remove(name);
         }

@@ -9,7 +9,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, gossipctl, restartable_addresses, scrape, until};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, scrape, until};
 
 /// Stands for a DNS name: a new target affects only new connections. Dropping it closes all of them.
 struct Name {
@@ -60,7 +60,7 @@ async fn is_recorded(cluster: &Cluster, node: usize, address: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn stale_names_are_used_while_they_work_and_never_recorded() {
-    let addresses = restartable_addresses(3);
+    let addresses = free_addresses(3);
     let names = [Name::of(&addresses[0]).await, Name::of(&addresses[1]).await, Name::of(&addresses[2]).await];
     let rotate = |by: usize| (0..3).for_each(|n| names[n].point_at(&addresses[(n + by) % 3]));
     let peers = peers(names.iter().map(|name| &name.address));
@@ -92,7 +92,7 @@ async fn stale_names_are_used_while_they_work_and_never_recorded() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_advertised_name_that_resolves_late_is_recorded() {
-    let mut cluster = Cluster::start_restartable(3).await;
+    let mut cluster = Cluster::start(3, &[]).await;
     let name = Name::unresolved().await;
     cluster.nodes[2].restart_with(&["--advertise".into(), name.address.clone()]);
     let has_tried = |node: &Node| node.log().contains("a peer is unreachable at its advertised address");
@@ -104,7 +104,7 @@ async fn an_advertised_name_that_resolves_late_is_recorded() {
 #[tokio::test]
 async fn a_joined_node_that_moves_alone_announces_its_address() {
     let mut cluster = Cluster::start(1, &[]).await;
-    let addresses = restartable_addresses(3);
+    let addresses = free_addresses(3);
     let seed = cluster.nodes[0].address.clone();
     for (name, address) in ["n2", "n3"].into_iter().zip(&addresses) {
         cluster.client.add_node(name, address).await.unwrap();
@@ -136,7 +136,7 @@ async fn expect_healthy(cluster: &Cluster, metrics: &[String], healthy: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_follower_that_cannot_reach_its_peers_is_reported_and_ends_its_watches() {
-    let mut addresses = restartable_addresses(6);
+    let mut addresses = free_addresses(6);
     let metrics = addresses.split_off(3);
     let links = [Name::of(&addresses[0]).await, Name::of(&addresses[1]).await];
     let via = peers(links.iter().map(|link| &link.address));

@@ -1,7 +1,6 @@
 //! A lease guard with three real nodes. It keeps its lease when the leader is killed, and reports the loss when all nodes are
 //! killed.
 
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -36,9 +35,7 @@ impl Drop for Node {
 /// Starts three nodes. With `published`, their peer addresses are unreachable for clients, as behind Docker's published
 /// ports.
 fn start(folder: &std::path::Path, published: bool) -> Vec<Node> {
-    let sockets: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    let addresses: Vec<_> = sockets.iter().map(|socket| socket.local_addr().unwrap().to_string()).collect();
-    drop(sockets);
+    let addresses = crate::kit::free_addresses(3);
     let named = |(at, address): (usize, &String)| format!("n{at}={address}");
     let via: Vec<_> = addresses.iter().enumerate().map(named).collect();
     let inside = |(at, address): (usize, &String)| match address.rsplit_once(':') {

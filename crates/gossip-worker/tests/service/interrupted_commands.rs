@@ -11,7 +11,7 @@ use gossip_common::backup::Check;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::kit::{Cluster, Node, RUN, gossipctl, gossipctl_command, restartable_addresses, until};
+use crate::kit::{Cluster, Node, RUN, free_addresses, gossipctl, gossipctl_command, until};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Victim {
@@ -74,10 +74,10 @@ async fn names(cluster: &Cluster) -> Vec<String> {
 
 /// Three founding members at cluster level 1 or higher, and an address for a fourth node.
 async fn start() -> (Cluster, String) {
-    let cluster = Cluster::start_restartable(3).await;
+    let cluster = Cluster::start(3, &[]).await;
     cluster.prepare(500).await;
     until("the level", async || cluster.client.status().await.unwrap().level > 0).await;
-    (cluster, restartable_addresses(1).remove(0))
+    (cluster, free_addresses(1).remove(0))
 }
 
 async fn join_as_voter(cluster: &Cluster, address: &str) -> Node {

@@ -11,9 +11,7 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::kit::{
-    Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, gossipctl_command, restartable_addresses, until,
-};
+use crate::kit::{Cluster, Node, RUN, TEST_TIMEOUT, free_addresses, gossipctl, gossipctl_command, until};
 use crate::membership::Load;
 
 async fn until_voter(cluster: &Cluster, name: &str) {
@@ -64,7 +62,7 @@ async fn a_node_that_was_removed_before_its_first_snapshot_exits() {
 
 #[tokio::test]
 async fn bootstrap_level_change_and_join_survive_repeated_kills() {
-    let mut addresses = restartable_addresses(4);
+    let mut addresses = free_addresses(4);
     let fourth = addresses.remove(3);
     let mut cluster = Cluster::spawn(addresses.clone(), &[], None, |_| Vec::new());
     kill_repeatedly(&mut cluster.nodes).await;
@@ -83,7 +81,7 @@ async fn bootstrap_level_change_and_join_survive_repeated_kills() {
 #[tokio::test]
 async fn the_level_change_survives_a_kill_at_each_file_that_it_writes() {
     for created in ["identity.new", "journal", "journal/*"] {
-        let mut cluster = Cluster::spawn(restartable_addresses(1), &["--hold-level", "0"], None, |_| Vec::new());
+        let mut cluster = Cluster::spawn(free_addresses(1), &["--hold-level", "0"], None, |_| Vec::new());
         cluster.prepare(100).await;
         let address = cluster.nodes.remove(0).address.clone();
         let data = cluster.folder.path().join("n1");

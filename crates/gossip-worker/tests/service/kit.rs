@@ -1,7 +1,7 @@
 //! Nodes as child processes in a temporary folder.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -32,14 +32,7 @@ fn without_flags(mut command: Command) -> Command {
 }
 
 pub(crate) fn free_addresses(count: usize) -> Vec<String> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
-}
-
-/// Addresses for nodes that are often down. On 127.0.0.1, an outgoing connection could take the port meanwhile.
-pub(crate) fn restartable_addresses(count: usize) -> Vec<String> {
-    let listeners: Vec<_> = (0..count).map(|_| TcpListener::bind("127.0.0.2:0").unwrap()).collect();
-    listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect()
+    (0..count).map(|_| gossip_programs::free_address().to_string()).collect()
 }
 
 /// A `gossipctl` command for these endpoints.
@@ -181,13 +174,6 @@ impl Cluster {
         own: impl Fn(&str) -> Vec<String>,
     ) -> Self {
         let cluster = Cluster::spawn(free_addresses(count), flags, tls.into(), own);
-        cluster.ready().await;
-        cluster
-    }
-
-    /// Starts nodes that can be restarted often.
-    pub(crate) async fn start_restartable(count: usize) -> Self {
-        let cluster = Cluster::spawn(restartable_addresses(count), &[], None, |_| Vec::new());
         cluster.ready().await;
         cluster
     }

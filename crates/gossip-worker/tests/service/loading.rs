@@ -18,7 +18,7 @@ async fn is_loading(cluster: &Cluster) -> bool {
 
 #[tokio::test]
 async fn a_loading_node_reports_its_status_rejects_calls_and_can_be_stopped() {
-    let mut cluster = Cluster::start_restartable(1).await;
+    let mut cluster = Cluster::start(1, &[]).await;
     cluster.prepare(1).await;
     cluster.nodes[0].kill();
     // Reading a named pipe blocks, so the node loads until the test writes the file's contents.

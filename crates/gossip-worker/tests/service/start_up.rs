@@ -88,9 +88,13 @@ fn only_one_of_two_nodes_gets_a_port() {
         assert_eq!(lost.status.code(), Some(2), "{says}");
         assert!(says.lines().last().unwrap_or_default().contains("cannot listen on"), "{says}");
         assert!(!data.exists(), "the second process created its folder");
-        let winner = started.remove(0);
+        let mut winner = started.remove(0);
         while !nodes[0].join("witness").exists() {
-            assert!(began.elapsed() < TEST_TIMEOUT, "the winner has no store");
+            if winner.try_wait().unwrap().is_some() || began.elapsed() > TEST_TIMEOUT {
+                winner.kill().unwrap();
+                let log = winner.wait_with_output().unwrap().stderr;
+                panic!("the winner has no store: {}", String::from_utf8_lossy(&log));
+            }
             std::thread::sleep(Duration::from_millis(5));
         }
         kill(Pid::from_raw(i32::try_from(winner.id()).unwrap()), Signal::SIGTERM).unwrap();

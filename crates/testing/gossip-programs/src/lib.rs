@@ -1,10 +1,14 @@
 //! Builds a program of another package for a test. Cargo builds only the programs of the test's own package.
 
+mod ports;
+
 use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
+
+pub use ports::free_address;
 
 /// Cargo sets these for a running test. Some build scripts watch them, so passing them on would rebuild dependencies.
 const PACKAGE_VARIABLES: [&str; 3] = ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"];
