@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
@@ -50,7 +51,7 @@ impl Dialer {
     /// The node cannot be reached, or its certificate is invalid.
     pub async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, tonic::transport::Error> {
         match &self.0 {
-            Some(secure) => with_handshake_timeout(endpoint).connect_with_connector(Connector::new(secure)).await,
+            Some(secure) => without_timeout(endpoint).connect_with_connector(Connector::new(secure)).await,
             None => endpoint.connect().await,
         }
     }
@@ -58,19 +59,20 @@ impl Dialer {
     /// Returns a channel that connects on its first call.
     pub fn connect_lazy(&self, endpoint: &Endpoint) -> Channel {
         match &self.0 {
-            Some(secure) => with_handshake_timeout(endpoint).connect_with_connector_lazy(Connector::new(secure)),
+            Some(secure) => without_timeout(endpoint).connect_with_connector_lazy(Connector::new(secure)),
             None => endpoint.connect_lazy(),
         }
     }
 }
 
-/// The timeouts for the TCP connection and for the handshake.
+/// The timeout for the TCP connection, not including the name lookup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A handshake takes several round trips between busy machines. With the connect timeout, it might never finish.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A handshake takes several round trips between busy machines. With the usual connect timeout, it might never finish.
-fn with_handshake_timeout(endpoint: &Endpoint) -> Endpoint {
-    endpoint.clone().connect_timeout(CONNECT_TIMEOUT + HANDSHAKE_TIMEOUT)
+/// The endpoint's timeout would include the name lookup, so a slow name server would prevent every connection.
+fn without_timeout(endpoint: &Endpoint) -> Endpoint {
+    endpoint.clone().connect_timeout(Duration::MAX)
 }
 
 type Failure = Box<dyn Error + Send + Sync>;
@@ -92,8 +94,11 @@ impl Connector {
     async fn dial(mut self, to: Uri) -> Result<MaybeTlsStream, Failure> {
         let tcp = self.tcp.call(to.clone()).await?.into_inner();
         let node = ServerName::try_from(NODE)?;
-        match TlsConnector::from(Arc::clone(&self.secure.credentials.for_connecting().client)).connect(node, tcp).await
-        {
+        let tls = TlsConnector::from(Arc::clone(&self.secure.credentials.for_connecting().client));
+        let Ok(handshake) = timeout(HANDSHAKE_TIMEOUT, tls.connect(node, tcp)).await else {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake timed out").into());
+        };
+        match handshake {
             Ok(tls) => Ok(MaybeTlsStream::Tls(Box::new(tls.into()))),
             // A plaintext node closes a connection that does not start with the HTTP/2 preface.
             Err(error) if is_closed_by_peer(&error) => {

@@ -23,6 +23,22 @@ fn client(cluster: &Cluster, tls: impl Into<Option<Tls>>) -> Client {
     Client::lazy_tls(cluster.client.endpoints().to_vec(), options, tls).unwrap()
 }
 
+#[test]
+fn a_slow_name_lookup_does_not_prevent_a_connection() {
+    let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap();
+    runtime.block_on(async {
+        let certs = Certs::of_three_nodes();
+        let cluster = Cluster::start_as(1, &[], certs.tls("operator"), |name| certs.flags(name)).await;
+        let name = cluster.nodes[0].address.replace("127.0.0.1", "localhost");
+        let options = Options { deadline: TEST_TIMEOUT, ..Options::default() };
+        let client = Client::lazy_tls(vec![name.clone()], options, certs.tls("operator")).unwrap();
+        // Lookups need the only blocking thread. This takes longer than the timeouts for connecting and for the handshake.
+        tokio::task::spawn_blocking(|| std::thread::sleep(Duration::from_secs(7)));
+        let (status, _) = tokio::join!(client.status(), connect(&certs, "operator", &name));
+        assert!(status.unwrap().ready);
+    });
+}
+
 #[tokio::test]
 async fn with_certificates_all_traffic_uses_tls_and_rejections_name_the_cause() {
     let certs = Certs::of_three_nodes();
