@@ -7,8 +7,9 @@ use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::load::{Cycle, Step};
+use crate::network::{Network, peer_addresses};
 use crate::processes::{Server, free_addresses, on_path};
-use crate::services::{NODES, Service};
+use crate::services::{NODES, Replicated, Service};
 
 #[allow(clippy::all, missing_debug_implementations, unreachable_pub)]
 mod wire {
@@ -75,6 +76,37 @@ pub(crate) struct Etcd {
     _folder: TempDir,
 }
 
+impl Etcd {
+    async fn launch(network: Option<&mut Network>) -> Result<Self> {
+        let folder = tempfile::tempdir()?;
+        let addresses = free_addresses(2 * NODES)?;
+        let (clients, peers) = addresses.split_at(NODES);
+        let advertised = peer_addresses(network, peers).await?;
+        let cluster: Vec<String> = (1..).zip(&advertised).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
+        let start = |(n, (client, peer)): (usize, (&String, &String))| {
+            let client_url = format!("http://{client}");
+            let peer_url = format!("http://{peer}");
+            let advertised_url = format!("http://{}", advertised[n - 1]);
+            let mut command = Command::new("etcd");
+            command.args(["--name", &format!("n{n}"), "--initial-cluster", &cluster.join(",")]);
+            command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
+            command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &advertised_url]);
+            command.arg("--data-dir").arg(folder.path().join(format!("n{n}")));
+            Server::start(command, client.clone(), &folder.path().join(format!("n{n}.log")))
+        };
+        let servers = (1..).zip(clients.iter().zip(peers)).map(start).collect::<Result<Vec<_>>>()?;
+        let service = Etcd { servers, _folder: folder };
+        service.leader().await?;
+        Ok(service)
+    }
+}
+
+impl Replicated for Etcd {
+    async fn start_in(network: &mut Network, _: usize) -> Result<Self> {
+        Self::launch(Some(network)).await
+    }
+}
+
 impl Service for Etcd {
     const NAME: &str = "etcd";
     type Connection = Channel;
@@ -85,24 +117,7 @@ impl Service for Etcd {
     }
 
     async fn start(_: usize) -> Result<Self> {
-        let folder = tempfile::tempdir()?;
-        let addresses = free_addresses(2 * NODES)?;
-        let (clients, peers) = addresses.split_at(NODES);
-        let cluster: Vec<String> = (1..).zip(peers).map(|(n, peer)| format!("n{n}=http://{peer}")).collect();
-        let start = |(n, (client, peer)): (usize, (&String, &String))| {
-            let client_url = format!("http://{client}");
-            let peer_url = format!("http://{peer}");
-            let mut command = Command::new("etcd");
-            command.args(["--name", &format!("n{n}"), "--initial-cluster", &cluster.join(",")]);
-            command.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
-            command.args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url]);
-            command.arg("--data-dir").arg(folder.path().join(format!("n{n}")));
-            Server::start(command, client.clone(), &folder.path().join(format!("n{n}.log")))
-        };
-        let servers = (1..).zip(clients.iter().zip(peers)).map(start).collect::<Result<Vec<_>>>()?;
-        let service = Etcd { servers, _folder: folder };
-        service.leader().await?;
-        Ok(service)
+        Self::launch(None).await
     }
 
     fn servers(&self) -> &[Server] {

@@ -10,8 +10,9 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::load::{Cycle, Step};
+use crate::network::{Network, peer_addresses};
 use crate::processes::{Server, free_addresses, sibling};
-use crate::services::{NODES, Service};
+use crate::services::{NODES, Replicated, Service};
 
 pub(crate) const RUN: &str = "bench";
 pub(crate) const LEASE: Duration = Duration::from_secs(60);
@@ -56,6 +57,10 @@ pub(crate) fn shard(number: usize, metadata: usize) -> ShardSpec {
 impl<const TLS: bool> Gossip<TLS> {
     /// Starts the nodes, and returns once they have a leader.
     pub(crate) async fn launch(setup: &Setup) -> Result<Self> {
+        Self::launch_in(None, setup).await
+    }
+
+    async fn launch_in(network: Option<&mut Network>, setup: &Setup) -> Result<Self> {
         let temporary = tempfile::tempdir()?;
         let folder = setup.folder.as_deref().unwrap_or(temporary.path());
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
@@ -63,7 +68,8 @@ impl<const TLS: bool> Gossip<TLS> {
         let tls = TLS.then(|| Self::create_certificates(folder)).transpose()?;
         let mut addresses = free_addresses(if setup.metrics { 2 * setup.nodes } else { setup.nodes })?;
         let metrics_addresses = addresses.split_off(setup.nodes);
-        let peers: Vec<String> = (1..).zip(&addresses).map(|(n, address)| format!("n{n}={address}")).collect();
+        let peers = peer_addresses(network, &addresses).await?;
+        let peers: Vec<String> = (1..).zip(peers).map(|(n, address)| format!("n{n}={address}")).collect();
         let start = |(n, address): (usize, &String)| {
             let mut command = Command::new(&program);
             command.args(["--id", &format!("n{n}"), "--listen", address, "--peers", &peers.join(","), "--data"]);
@@ -161,6 +167,14 @@ impl<const TLS: bool> Service for Gossip<TLS> {
 
     fn worker(client: Client, number: usize, round: u64) -> Worker {
         Worker { client, number, round, lease: None }
+    }
+}
+
+impl<const TLS: bool> Replicated for Gossip<TLS> {
+    async fn start_in(network: &mut Network, workers: usize) -> Result<Self> {
+        let service = Self::launch_in(Some(network), &Setup::default()).await?;
+        service.create_run(workers).await?;
+        Ok(service)
     }
 }
 

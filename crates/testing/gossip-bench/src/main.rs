@@ -12,6 +12,8 @@ mod http;
 mod job;
 mod judge;
 mod load;
+mod network;
+mod outages;
 #[cfg(feature = "peers")]
 mod postgres;
 mod processes;
@@ -49,10 +51,10 @@ struct Options {
     /// The duration of each measurement, in seconds
     #[arg(long, default_value_t = 5.0)]
     seconds: f64,
-    /// Repetitions of each throughput and restart measurement
+    /// Repetitions of each throughput, outage and restart measurement
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=100))]
     rounds: u64,
-    /// Systems to compare with, in the throughput and fail-over benchmarks
+    /// Systems to compare with, in the throughput, fail-over and outage benchmarks
     #[arg(long, value_enum, value_delimiter = ',', num_args = 0.., default_value = "tls,unary,zookeeper,etcd,postgres")]
     systems: Vec<System>,
     /// The gossip-worker binary of the last release, to compare throughput and restart time with
@@ -108,6 +110,8 @@ enum Benchmark {
     Throughput,
     /// The time without a leader, against etcd
     Failover,
+    /// The longest outage under each kind of fault, against etcd
+    Outages,
     /// Performance with a large state, compared with a state of 10,000 shards
     Size,
     /// The status page of a run with --shards shards
@@ -164,6 +168,9 @@ fn measure_all(options: &Options) -> Result<()> {
     }
     if wanted(Benchmark::Service) || wanted(Benchmark::Failover) {
         runtime.block_on(failover::print(options.failovers, systems.contains(&System::Etcd)))?;
+    }
+    if wanted(Benchmark::Outages) {
+        runtime.block_on(outages::print(options.rounds, systems.contains(&System::Etcd)))?;
     }
     if wanted(Benchmark::Size) {
         runtime.block_on(scale::print(options.shards as usize))?;

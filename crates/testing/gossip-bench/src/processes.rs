@@ -33,6 +33,10 @@ impl Server {
         Ok(Server { command, child, log: log.into(), endpoint })
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         kill(Pid::from_raw(i32::try_from(self.child.id())?), signal).context("cannot signal a server")
     }
@@ -59,9 +63,14 @@ impl Server {
         Ok(())
     }
 
+    /// The server's output so far.
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(&self.log).unwrap_or_default()
+    }
+
     /// The last line of the server's output, which says why it exited.
     pub(crate) fn last_log_line(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap_or_default().lines().last().unwrap_or_default().to_owned()
+        self.log().lines().last().unwrap_or_default().to_owned()
     }
 
     pub(crate) fn mib(&self, name: &str) -> Result<u64> {

@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use tokio::time::{sleep, timeout};
 
 use crate::load::Cycle;
+use crate::network::Network;
 use crate::processes::Server;
 
 /// The number of nodes in each replicated service.
@@ -79,4 +80,10 @@ pub(crate) trait Service: Sized {
         let server = self.servers().iter().find(|server| server.endpoint == endpoint);
         server.context("no server has this address")?.signal(signal)
     }
+}
+
+/// A service whose nodes can be cut off from each other.
+pub(crate) trait Replicated: Service {
+    /// Like [`Service::start`], with the nodes connected through `network`.
+    async fn start_in(network: &mut Network, workers: usize) -> Result<Self>;
 }
