@@ -3,6 +3,8 @@
 
 pub(crate) mod a1;
 pub(crate) mod a2;
+pub(crate) mod a3;
+pub(crate) mod a4;
 pub(crate) mod coverage;
 mod g1;
 pub(crate) mod g2;
@@ -36,9 +38,11 @@ pub enum Invariant {
     G1,
     /// Gossip latency. Checked only if a time bound is set.
     G2,
-    /// Availability of writes, and recovery of nodes. Checked only if the nodes are known.
+    /// Availability of writes, recovery of nodes, waits and readiness. Checked only if the nodes are known.
     A1,
     A2,
+    A3,
+    A4,
     /// The planned faults took effect.
     Faults,
     /// Run and shard names in the history are unambiguous. Reported only on failure.
@@ -66,6 +70,8 @@ impl Invariant {
             Self::G2 => "G2",
             Self::A1 => "A1",
             Self::A2 => "A2",
+            Self::A3 => "A3",
+            Self::A4 => "A4",
             Self::Faults => "F",
             Self::Names => "N",
         }
@@ -86,6 +92,8 @@ impl Invariant {
             Self::G2 => "Gossip speed",
             Self::A1 => "Availability",
             Self::A2 => "Node recovery",
+            Self::A3 => "Waits and watches",
+            Self::A4 => "Readiness",
             Self::Faults => "Faults took effect",
             Self::Names => "Unambiguous names",
         }

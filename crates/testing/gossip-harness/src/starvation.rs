@@ -50,8 +50,9 @@ pub fn unix_ms(time: SystemTime) -> u64 {
 /// The periods on the clock of a history that began at `zero_ms`.
 pub fn in_history(periods: &[Period], zero_ms: u64) -> Starvation {
     let nanos = |ms: u64| (ms as i64).saturating_sub(zero_ms as i64).saturating_mul(1_000_000);
+    let without_stalls = periods.iter().filter(|period| period.stalls.is_empty());
     Starvation {
-        periods: periods.iter().map(|period| nanos(period.from_ms)..=nanos(period.to_ms)).collect(),
+        periods: without_stalls.map(|period| nanos(period.from_ms)..=nanos(period.to_ms)).collect(),
         stalls: periods.iter().flat_map(stalls).map(|[from, to]| nanos(from)..=nanos(to)).collect(),
     }
 }
@@ -191,7 +192,8 @@ mod tests {
     #[test]
     fn periods_are_placed_on_the_clock_of_the_history() {
         let period = Period { from_ms: 4_000, to_ms: 7_000, slowdown: 3, stalls: vec![[6_490, 6_700]] };
-        let (periods, stalls) = (vec![-1_000_000_000..=2_000_000_000], vec![1_000_000_000..=1_700_000_000]);
-        assert_eq!(in_history(&[period], 5_000), Starvation { periods, stalls });
+        let earlier_release = Period { from_ms: 1_000, to_ms: 3_000, slowdown: 3, stalls: Vec::new() };
+        let (periods, stalls) = (vec![-4_000_000_000..=-2_000_000_000], vec![1_000_000_000..=1_700_000_000]);
+        assert_eq!(in_history(&[earlier_release, period], 5_000), Starvation { periods, stalls });
     }
 }

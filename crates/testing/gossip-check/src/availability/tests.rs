@@ -48,7 +48,7 @@ impl History {
         let stalls = stalls.iter().map(|(from, to)| from * MS..=to * MS).collect();
         let options = Options {
             availability_of: Some((1..=nodes).map(|node| format!("n{node}")).collect()),
-            starvation: Starvation { periods: vec![0..=i64::MAX], stalls },
+            starvation: Starvation { periods: Vec::new(), stalls },
             ..Options::default()
         };
         judge(&ops, &options).unwrap()
@@ -155,4 +155,77 @@ fn each_fault_has_its_outage_and_recovery_time() {
     let availability = history.nemesis(3_000, r#"pause :value ["n2"]"#).verdict(3, &[]).availability;
     let found: Vec<_> = availability.recoveries.iter().map(|found| (found.fault, found.outage, found.time)).collect();
     assert_eq!(found, [("kill", 400 * MS, Some(700 * MS)), ("pause", 0, None)]);
+}
+
+/// A wait that was due at one time, and ended at another.
+fn wait(history: History, kind: &str, (due, end): (i64, i64), happened: bool) -> History {
+    let completion = format!(":type :ok :value {{:for :{kind} :due {} :happened? {happened}}}", due * MS);
+    history.call("wait", (0, end), &format!(":value {{:for :{kind}}}"), &completion)
+}
+
+#[test]
+fn a_wait_must_end_within_three_seconds_beside_a_healthy_majority() {
+    for kind in ["shard", "change", "timeout"] {
+        let fails = |step, end, happened| wait(with(step), kind, (2_000, end), happened).fails(Invariant::A3, 3);
+        assert_eq!([4_900, 5_100].map(|end| fails(KILL_ONE, end, true)), [false, true]);
+        assert!(fails(KILL_ONE, 9_000, false), "the caller gave up");
+        assert!(!fails(r#"kill :value ["n1" "n2"]"#, 9_000, false));
+        let stalled = wait(with(KILL_ONE), kind, (2_000, 5_100), true).verdict(3, &[(3_000, 3_200)]);
+        assert_eq!(stalled.check(Invariant::A3).unwrap().validity, Validity::True);
+    }
+}
+
+#[test]
+fn a_wait_must_not_end_early() {
+    let fails = |end| wait(History::default(), "timeout", (5_000, end), true).fails(Invariant::A3, 3);
+    assert_eq!([4_100, 3_900].map(fails), [false, true]);
+}
+
+#[test]
+fn a_kind_of_wait_that_never_succeeds_makes_the_verdict_unknown() {
+    let good = wait(History::default().acknowledged(5), "shard", (10, 20), true);
+    let verdict = (0..5).fold(good, |history, _| wait(history, "change", (10, 20), false)).verdict(3, &[]);
+    assert_eq!(verdict.validity, Validity::Unknown);
+    assert_eq!(
+        verdict.check(Invariant::A3).unwrap().note.as_deref(),
+        Some("no wait for a change or a timeout succeeded")
+    );
+}
+
+fn report(history: History, at: i64, applied: i64, ready: bool) -> History {
+    let value = format!(r#":value {{:node "n3" :key "applied" :version {applied} :ready {ready}}}"#);
+    history.call("publish", (at, at), &value, &format!(":type :ok {value}"))
+}
+
+#[test]
+fn a_ready_node_has_applied_what_was_acknowledged_three_seconds_ago() {
+    let cut = || with(r#"start-partition :value {:cut [["n3" "n1"]]}"#).acknowledged(2_000);
+    let fails = |history, at, applied, ready| report(history, at, applied, ready).fails(Invariant::A4, 3);
+    assert!(fails(cut(), 5_100, 1_999, true));
+    assert!(!fails(cut(), 4_900, 1_999, true) && !fails(cut(), 5_100, 2_000, true));
+    assert!(!fails(cut(), 5_100, 1_999, false));
+    let healed = || cut().nemesis(6_000, "stop-partition");
+    assert_eq!([6_400, 6_600].map(|at| fails(healed(), at, 1_999, true)), [false, true]);
+    let stalled = report(cut(), 5_100, 1_999, true).verdict(3, &[(3_000, 3_200)]);
+    assert_eq!(stalled.check(Invariant::A4).unwrap().validity, Validity::True);
+}
+
+#[test]
+fn a_node_is_not_ready_without_a_majority() {
+    let fails = |history, at| report(history, at, 0, true).fails(Invariant::A4, 3);
+    let two = || with(r#"kill :value ["n1" "n2"]"#);
+    assert_eq!([3_900, 4_100].map(|at| fails(two(), at)), [false, true]);
+    assert!(!fails(with(KILL_ONE), 9_000));
+    assert!(!fails(two().nemesis(5_000, "start").nemesis(8_000, "start"), 7_000), "the repair has begun");
+    assert!(!fails(with(r#"kill :value ["n1" "n2"] :error [:failed]"#), 9_000));
+}
+
+#[test]
+fn a_long_outage_during_a_long_stall_is_no_pass() {
+    let verdict = |to| with(KILL_ONE).outage(1_000, to).verdict(3, &[(0, 60_000)]);
+    assert_eq!(
+        [6_900, 7_200].map(|to| verdict(to).check(Invariant::A1).unwrap().validity),
+        [Validity::True, Validity::Unknown]
+    );
+    assert_eq!(verdict(7_200).validity, Validity::Unknown);
 }

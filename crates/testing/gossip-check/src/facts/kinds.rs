@@ -39,7 +39,7 @@ pub(crate) fn is_of_service(f: &str) -> bool {
 
 /// Whether any check uses this call.
 pub(crate) fn is_judged(f: &str) -> bool {
-    is_of_service(f) || matches!(f, "section" | "publish" | "read-view" | "plant" | "read-report" | "read-job")
+    is_of_service(f) || matches!(f, "section" | "wait" | "publish" | "read-view" | "plant" | "read-report" | "read-job")
 }
 
 pub(crate) fn is_terminal(status: &str) -> bool {

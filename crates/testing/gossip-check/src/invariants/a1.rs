@@ -27,10 +27,10 @@ const RETRY_PAUSE: i64 = 250_000_000;
 const SETTLING: i64 = 2_000_000_000;
 
 /// A period in which the same majority was healthy and connected.
-struct Window<'n> {
-    majority: Vec<&'n str>,
-    from: i64,
-    to: i64,
+pub(super) struct Window<'n> {
+    pub(super) majority: Vec<&'n str>,
+    pub(super) from: i64,
+    pub(super) to: i64,
 }
 
 /// `stall` returns for how long the machine stalled between two times.
@@ -55,7 +55,7 @@ pub(crate) fn check(
     tally
 }
 
-fn windows<'n>(
+pub(super) fn windows<'n>(
     facts: &Facts<'_>,
     nodes: &'n [String],
     writes: &Writes<'_, '_>,
@@ -105,7 +105,7 @@ fn breaks(span: &Span<'_>, majority: &[&str], terms: &[Term<'_>]) -> bool {
     hides_leader || span.node.as_deref().is_some_and(|node| majority.contains(&node))
 }
 
-fn bound(health: &Health<'_>, part: Outage) -> i64 {
+pub(super) fn bound(health: &Health<'_>, part: Outage) -> i64 {
     let silencing = [Effect::PausesNode, Effect::CutsLinks, Effect::DisruptsClients, Effect::SlowsSyncs];
     let active = health.spans.iter().filter(|span| impairs(span) && span.overlaps(part.from, part.to));
     let silent: BTreeSet<_> = active.filter(|span| span.fault.has(&silencing)).map(|span| &span.node).collect();

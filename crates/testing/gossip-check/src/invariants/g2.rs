@@ -62,7 +62,8 @@ pub(crate) struct Outcome {
     pub(crate) false_deaths: Tally,
 }
 
-pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
+/// `stall` returns for how long the machine stalled between two times, which extends the bound.
+pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds, stall: &dyn Fn(i64, i64) -> i64) -> Outcome {
     let mut outcome = Outcome::default();
     let published = published(facts);
     let readers = facts.calls.iter().filter(|c| c.f() == "read-view").filter_map(|c| c.input("node").map(name));
@@ -89,7 +90,7 @@ pub(crate) fn check(facts: &Facts<'_>, bounds: Bounds) -> Outcome {
         let Some(reader) = view.input("node").map(name) else { continue };
         deaths.check(facts, view, &reader, &reach);
         let current = versions(view);
-        late(facts, view, &reader, &current, &published, &reach, &mut outcome.late);
+        late(facts, view, &reader, &current, &published, (&reach, stall), &mut outcome.late);
         if let Some((before, old)) = last.get(&reader)
             && last_restart.is_none_or(|at| at < before.at)
         {
@@ -127,7 +128,7 @@ fn late<'a>(
     reader: &Name<'a>,
     current: &Versions<'a>,
     published: &Published<'a>,
-    reach: &Reachability<'a>,
+    (reach, stall): (&Reachability<'a>, &dyn Fn(i64, i64) -> i64),
     tally: &mut Tally,
 ) {
     let asked = view.time();
@@ -142,7 +143,7 @@ fn late<'a>(
         };
         let from = time.max(since);
         let age = asked.saturating_sub(from);
-        let bound = reach.bound(time, from);
+        let bound = reach.bound(time, from).saturating_add(stall(from, view.end_time().unwrap_or(asked)));
         tally.add((age > bound).then(|| {
             let seconds = |ns: i64| ns as f64 / 1e9;
             let message = format!(

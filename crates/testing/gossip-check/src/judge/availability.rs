@@ -1,13 +1,14 @@
-//! Measures availability, and checks invariants A1 and A2.
+//! Measures availability, and checks invariants A1 to A4.
 
-use super::{Check, Options, finish};
+use super::{Check, Options, Validity, finish};
 use crate::availability::health::Health;
 use crate::availability::{Availability, Writes};
 use crate::facts::Facts;
 use crate::facts::healing::Healing;
 use crate::findings::Tally;
 use crate::history::{self, HistoryError};
-use crate::invariants::{Invariant, a1, a2};
+use crate::invariants::Invariant::{A1, A2, A3, A4};
+use crate::invariants::{a1, a2, a3, a4};
 
 pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availability, Vec<Check>), HistoryError> {
     // `facts` omits the calls of runs with ambiguous names, which show availability like any others.
@@ -15,16 +16,26 @@ pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availabilit
     let (writes, health) = (Writes::new(&calls), Health::new(facts.ops, &calls));
     let measured = Availability::measure(&writes, &health);
     let Some(nodes) = &options.availability_of else { return Ok((measured, Vec::new())) };
-    let stall = |from, to| options.starvation.stall(from, to);
-    let checks = if facts.healing == Healing::Open {
+    if facts.healing == Healing::Open {
         // The harness failed, so there may be faults that the history does not show.
         let unchecked = |id| finish(id, Tally::default(), false, Some("the faults were not healed".to_owned()));
-        vec![unchecked(Invariant::A1), unchecked(Invariant::A2)]
-    } else {
-        vec![
-            finish(Invariant::A1, a1::check(facts, nodes, (&writes, &health), &stall), false, None),
-            finish(Invariant::A2, a2::check(facts, nodes.len(), &health, &stall), false, None),
-        ]
-    };
+        return Ok((measured, [A1, A2, A3, A4].map(unchecked).into()));
+    }
+    let starvation = &options.starvation;
+    let observed = (&writes, &health);
+    let checks = vec![
+        starvation.with_stalls(|stall| finish(A1, a1::check(facts, nodes, observed, stall), false, None)),
+        starvation.with_stalls(|stall| finish(A2, a2::check(facts, nodes.len(), &health, stall), false, None)),
+        starvation.with_stalls(|stall| of_waits(a3::check(facts, nodes, observed, stall))),
+        starvation.with_stalls(|stall| finish(A4, a4::check(facts, nodes.len(), &health, stall), false, None)),
+    ];
     Ok((measured, checks))
+}
+
+fn of_waits((tally, untested): (Tally, Vec<&str>)) -> Check {
+    if untested.is_empty() {
+        return finish(A3, tally, false, None);
+    }
+    let check = finish(A3, tally, true, Some(format!("no wait for a {} succeeded", untested.join(" or a "))));
+    Check { validity: Validity::merge([check.validity, Validity::Unknown]), ..check }
 }

@@ -4,10 +4,16 @@ use std::ops::RangeInclusive;
 
 use super::{Check, Validity};
 
+/// The most by which a stall extends a bound in a run that passes.
+const MAX_STALL_NS: i64 = 3_000_000_000;
+
+/// Returns for how long the machine stalled between two times.
+type Stall<'a> = dyn Fn(i64, i64) -> i64 + 'a;
+
 /// What the harness measured, in nanoseconds of the history's clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Starvation {
-    /// The periods in which the machine was starved.
+    /// The periods in which the machine was starved, for runs of earlier releases. They measured no stalls.
     pub periods: Vec<RangeInclusive<i64>>,
     /// The intervals in which the machine stalled. They do not overlap.
     pub stalls: Vec<RangeInclusive<i64>>,
@@ -17,16 +23,35 @@ impl Starvation {
     /// The maximum total duration of the phases after the faults: recovery, finishing the shards, and the final reads.
     pub const RECOVERY_NS: i64 = 180_000_000_000;
 
-    /// If the machine was starved in the `window` before `time`, returns `missed` with that reason.
+    /// The shortest of those phases, in which gossip converges.
+    const SHORTEST_PHASE_NS: i64 = 15_000_000_000;
+
+    /// If starvation in the `window` before `time` can explain a missed deadline, returns `missed` with that reason.
+    ///
+    /// The machine must have stalled for a quarter of the window, or of a shorter phase at its end. The deadlines have a larger margin.
     pub fn explain(&self, missed: &str, time: i64, window: i64) -> Option<String> {
         let overlaps =
             |period: &RangeInclusive<i64>| *period.start() <= time && time.saturating_sub(window) <= *period.end();
-        self.periods.iter().any(overlaps).then(|| format!("{missed}, but the machine was starved of CPU"))
+        let mut phases = [Self::SHORTEST_PHASE_NS, Self::RECOVERY_NS / 3, window].into_iter();
+        let stalled = phases.any(|phase| phase <= window && self.stall(time.saturating_sub(phase), time) > phase / 4);
+        (stalled || self.periods.iter().any(overlaps)).then(|| starved(missed))
     }
 
     /// For how long the machine stalled between two times.
-    pub(super) fn stall(&self, from: i64, to: i64) -> i64 {
+    fn stall(&self, from: i64, to: i64) -> i64 {
         self.stalls.iter().map(|stall| to.min(*stall.end()).saturating_sub(from.max(*stall.start())).max(0)).sum()
+    }
+
+    /// Runs a check that extends its bounds by the stall between two times. If it passes only because of a stall of more than
+    /// [`MAX_STALL_NS`], its result is unknown: the service may have stalled too.
+    pub(super) fn with_stalls(&self, check: impl Fn(&Stall<'_>) -> Check) -> Check {
+        let strict = check(&|from, to| self.stall(from, to).min(MAX_STALL_NS));
+        let Some(first) = strict.violations.first() else { return strict };
+        let lenient = check(&|from, to| self.stall(from, to));
+        if !lenient.violations.is_empty() {
+            return lenient;
+        }
+        Check { validity: Validity::Unknown, required: true, note: Some(starved(&first.message)), ..lenient }
     }
 
     /// Removes the violations of a liveness check that starvation explains. The check is then never reported as valid.
@@ -45,4 +70,8 @@ impl Starvation {
             _ => check,
         }
     }
+}
+
+fn starved(missed: &str) -> String {
+    format!("{missed}, but the machine was starved of CPU")
 }

@@ -56,3 +56,25 @@ fn starvation_long_before_a_deadline_does_not_explain_it() {
     assert!(starvation.explain("late", 25, 5).is_some());
     assert_eq!(starvation.explain("late", 26, 5), None);
 }
+
+#[test]
+fn only_a_long_stall_explains_a_missed_deadline() {
+    const S: i64 = 1_000_000_000;
+    let explains = |stalls: Vec<_>| {
+        Starvation { periods: Vec::new(), stalls }.explain("late", 200 * S, Starvation::RECOVERY_NS).is_some()
+    };
+    let tenths = |count: i64| (0..200).map(|second| second * S..=second * S + count * S / 10).collect();
+    assert_eq!([2, 3].map(|count| explains(tenths(count))), [false, true]);
+    assert_eq!([100, 194].map(|from| explains(vec![from * S..=(from + 5) * S])), [false, true]);
+}
+
+#[test]
+fn a_stall_extends_the_gossip_bound_by_its_length() {
+    let late = call("publish", r#":node "n1" :key "applied" :version 7"#, ":type :ok", 1) + &view(3, 100);
+    let fails = |until: i64| {
+        let starvation = Starvation { periods: Vec::new(), stalls: vec![1..=until] };
+        let options = Options { starvation, gossip_bound_ns: Some(10), ..Options::default() };
+        judge(&history::read_str(&late).unwrap(), &options).unwrap().validity == Validity::False
+    };
+    assert_eq!([80, 90].map(fails), [true, false]);
+}
