@@ -8,7 +8,7 @@
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
 //! statistics (`no-local-health`).
 
-use crate::schedule::{Action, LinkFault, Nemesis, PartitionShape, Schedule};
+use crate::schedule::{Action, LinkFault, Nemesis, PartitionShape, Planner, Schedule};
 use crate::workload::Kind;
 use crate::{job, scan};
 
@@ -27,11 +27,18 @@ pub struct Planted {
     pub always: bool,
     /// The minimum time limit. A shorter run does not reach the fault that exposes the bug.
     pub min_time_limit: u64,
+    /// The `--nemesis-interval` in seconds, if the bug needs faults that outlast a bound.
+    pub interval: Option<u64>,
     /// Selects the fault that exposes the bug, if some schedules of the nemesis lack it.
     needs: Option<fn(&Action) -> bool>,
 }
 
 impl Planted {
+    /// The planner for this bug's runs.
+    pub fn planner(&self, usual: Planner) -> Planner {
+        Planner { interval_ms: self.interval.map(|seconds| seconds * 1_000).or(usual.interval_ms), ..usual }
+    }
+
     /// The seeds whose schedule has the fault that exposes the bug. A run that is too short for that fault has none.
     pub fn useful_seeds<S: Copy>(
         &self,
@@ -48,7 +55,7 @@ impl Planted {
 pub const NO_USEFUL_SEED: &str = "no seed plans the fault that exposes the bug; raise the time limit";
 
 const fn row(name: &'static str, workload: Kind, nemesis: Nemesis, violates: &'static [&'static str]) -> Planted {
-    Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0, needs: None }
+    Planted { name, workload, nemesis, violates, always: false, min_time_limit: 0, interval: None, needs: None }
 }
 
 /// A bug in the scanner. If the scanners notice it and exit, the scan never finishes. The Jepsen tier plants bugs in nodes only.
@@ -58,6 +65,15 @@ const fn of_scanner(name: &'static str) -> Planted {
 
 const fn always(row: Planted) -> Planted {
     Planted { always: true, ..row }
+}
+
+/// A bug that delays a queued caller or a watcher. Only a wait that ends within the run is checked.
+const fn of_waits(name: &'static str, min_time_limit: u64) -> Planted {
+    Planted { min_time_limit, ..row(name, Kind::ShardAcquisition, Nemesis::None, &["A3"]) }
+}
+
+const fn with_long_faults(row: Planted) -> Planted {
+    Planted { min_time_limit: 45, interval: Some(10), ..row }
 }
 
 /// All planted bugs that the local tests must catch.
@@ -118,6 +134,11 @@ pub const ALL: &[Planted] = &[
     of_scanner("scan-resumes-one-key-late"),
     of_scanner("scan-walks-by-names"),
     of_scanner("scan-keeps-refused-page"),
+    with_long_faults(row("backoff-uncapped", Kind::CrashRecovery, Nemesis::KillRandomNode, &["A2", "A1"])),
+    always(of_waits("cancel-blocks-queue", 15)),
+    of_waits("release-wakes-no-waiter", 15),
+    of_waits("watch-interval-grows", 30),
+    with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"])),
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
 ];
 

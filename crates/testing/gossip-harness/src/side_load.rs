@@ -7,6 +7,7 @@ mod guards;
 mod overtaking;
 pub mod restore;
 mod retries;
+mod waits;
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -79,6 +80,9 @@ impl SideLoad {
         tasks.spawn(until_over(context.over.clone(), backups::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), overtaking::run(context.clone(), violations.clone())));
         tasks.spawn(until_over(context.over.clone(), retries::run(context.clone(), violations.clone())));
+        for kind in waits::Kind::ALL {
+            tasks.spawn(until_over(context.over.clone(), waits::run(context.clone(), kind)));
+        }
         SideLoad { tasks, guards, violations }
     }
 

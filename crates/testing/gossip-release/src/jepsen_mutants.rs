@@ -149,7 +149,7 @@ impl Searcher {
                 self.record(&mut searches, Search { reason: NO_USEFUL_SEED.into(), ..undecided(bug.name, bug) })?;
                 continue;
             }
-            let pair = (bug.workload.name(), bug.nemesis, self.run_of(bug).seconds);
+            let pair = (bug.workload.name(), bug.nemesis, self.run_of(bug).seconds, bug.interval);
             let control = match controls.get(&pair) {
                 Some(&status) => status,
                 None => self.record(&mut searches, self.control(bug))?,
@@ -219,18 +219,19 @@ impl Searcher {
             time_limit_ms: run.seconds * 1000,
             lease_ms: bug.workload.lease_ms(),
         };
-        let schedule = |seed: u32| Planner::default().build(bug.nemesis, seed.into(), shape);
+        let schedule = |seed: u32| bug.planner(Planner::default()).build(bug.nemesis, seed.into(), shape);
         bug.useful_seeds((1..).map(seed_for), schedule).take(self.tries as usize).collect()
     }
 
     /// A lazy iterator that executes one run for each item consumed.
     fn tries<'a>(&'a self, name: &'a str, bug: &Planted) -> impl Iterator<Item = Try> + 'a {
-        let run = self.run_of(bug);
+        let (run, interval) = (self.run_of(bug), bug.interval);
         self.seeds(name, bug).into_iter().take_while(|_| !process::is_interrupted()).map(move |seed| {
             let started = Instant::now();
             let worker = format!("{}target/mutants/release/gossip-worker", jepsen::ROOT);
             let mut options = run.options(jepsen::ROOT);
             options.extend(["--test-seed", &seed.to_string(), "--bin", &worker].map(str::to_owned));
+            options.extend(interval.into_iter().flat_map(|seconds| ["--nemesis-interval".into(), seconds.to_string()]));
             if name != CONTROL {
                 options.extend(["--mutant", name].map(str::to_owned));
             }

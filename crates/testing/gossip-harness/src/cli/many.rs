@@ -335,7 +335,8 @@ enum Search {
 
 fn spec(row: &Planted, args: &MutantArgs, seed: u64) -> Result<Spec, String> {
     let spec = args.common.spec(row.workload, row.nemesis, seed)?;
-    Ok(Spec { mutant: Some(row.name.into()), time_limit: spec.time_limit.max(row.min_time_limit), ..spec })
+    let planner = row.planner(spec.planner);
+    Ok(Spec { mutant: Some(row.name.into()), planner, time_limit: spec.time_limit.max(row.min_time_limit), ..spec })
 }
 
 /// Tries seeds until a run violates a guarantee that the bug is known to break.

@@ -68,12 +68,12 @@ impl Caller {
         self.client.pinned(&node.address).status().await.ok().filter(|status| !status.loading)
     }
 
-    /// Records that a node published a metadata entry, with the leader and term that it knows.
+    /// Records that a node published a metadata entry, with the leader and term that it knows, and whether it is ready.
     pub(super) fn published(&self, status: &NodeStatus, key: &str, version: i64) {
         let value = Value::map([("node", &status.node[..]), ("key", key)]).with("version", version);
         let leader = Some(&status.leader[..]).filter(|leader| !leader.is_empty()).map(Value::from);
         let call = self.begin("publish", value).sent_to(&status.node);
-        call.ok(|sent| sent.with("leader", leader).with("term", number(status.term)));
+        call.ok(|sent| sent.with("leader", leader).with("term", number(status.term)).with("ready", status.ready));
     }
 }
 
