@@ -109,6 +109,11 @@
                   [:create-run :register :claim :checkpoint :complete :complete-run
                    :read-run :set-run-limit :backup])
           report)
+      (is (re-find #"\(A3\) +│ PASS" report) report)
+      (is (= #{:shard :change :timeout}
+             (set (for [{:keys [f value]} (history/oks history)
+                        :when (and (= :wait f) (:happened? value))]
+                    (:for value)))))
       (testing "the stored run can be checked again"
         (let [test    (stored/for-analysis (store/test (str (store/path test))))
               results (checker/check (:checker test)

@@ -149,7 +149,8 @@
                   {:key     "applied"
                    :version (:applied-index status)
                    :leader  (not-empty (:leader status))
-                   :term    (:term status)})))
+                   :term    (:term status)
+                   :ready   (:ready status)})))
 
 (defn- shard-spec
   [{:keys [shard start end]}]

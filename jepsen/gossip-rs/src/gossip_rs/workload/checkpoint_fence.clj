@@ -13,7 +13,8 @@
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]))
+   [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]))
 
 (defn- next-op
   [worker]
@@ -45,4 +46,5 @@
                    [:checkpoint :fence-mismatch]
                    [:checkpoint :op-id-conflict])
     (gossip/part opts)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))

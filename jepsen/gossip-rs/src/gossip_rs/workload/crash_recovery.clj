@@ -15,6 +15,7 @@
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
    [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
@@ -47,4 +48,5 @@
     (watch/part opts)
     (backup/part opts)
     (gossip/part opts)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))

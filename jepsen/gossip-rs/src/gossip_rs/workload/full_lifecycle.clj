@@ -16,6 +16,7 @@
    [gossip-rs.part.leases :as leases]
    [gossip-rs.part.scan :as scan]
    [gossip-rs.part.side-runs :as side-runs]
+   [gossip-rs.part.waits :as waits]
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
@@ -61,4 +62,5 @@
     (watch/part opts)
     (backup/part opts)
     (gossip/part opts)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))

@@ -12,7 +12,8 @@
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]))
+   [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]))
 
 (defn- next-op
   [worker]
@@ -40,4 +41,5 @@
     (coverage/part [:checkpoint :ok]
                    [:read-shard :ok])
     (gossip/part opts)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))

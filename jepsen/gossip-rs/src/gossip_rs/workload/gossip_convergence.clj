@@ -12,7 +12,8 @@
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]))
+   [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]))
 
 (defn- next-op
   [worker]
@@ -32,4 +33,5 @@
                        :contended 5})
     (coverage/part [:checkpoint :ok])
     (gossip/part opts 0.25)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))

@@ -13,7 +13,8 @@
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.jobs :as jobs]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]))
+   [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]))
 
 (defn workload
   [opts]
@@ -22,4 +23,5 @@
     (coverage/part [:read-job :ok])
     (jobs/part opts)
     (gossip/part opts)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))

@@ -12,7 +12,8 @@
    [gossip-rs.part.coverage :as coverage]
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
-   [gossip-rs.part.scan :as scan]))
+   [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]))
 
 (defn workload
   [opts]
@@ -20,4 +21,5 @@
     (leases/background-part opts)
     (coverage/part [:read-report :ok])
     (gossip/part opts)
-    (scan/part opts :intensive? true)))
+    (scan/part opts :intensive? true)
+    (waits/part opts)))

@@ -13,6 +13,7 @@
    [gossip-rs.part.gossip :as gossip]
    [gossip-rs.part.leases :as leases]
    [gossip-rs.part.scan :as scan]
+   [gossip-rs.part.waits :as waits]
    [gossip-rs.part.watch :as watch]))
 
 (defn- next-op
@@ -41,4 +42,5 @@
                    [:release :ok])
     (watch/part opts)
     (gossip/part opts)
-    (scan/part opts)))
+    (scan/part opts)
+    (waits/part opts)))
