@@ -73,7 +73,7 @@ const fn of_waits(name: &'static str, min_time_limit: u64) -> Planted {
 }
 
 const fn with_long_faults(row: Planted) -> Planted {
-    Planted { min_time_limit: 45, interval: Some(10), ..row }
+    Planted { min_time_limit: 50, interval: Some(14), ..row }
 }
 
 /// All planted bugs that the local tests must catch.
@@ -138,7 +138,11 @@ pub const ALL: &[Planted] = &[
     always(of_waits("cancel-blocks-queue", 15)),
     of_waits("release-wakes-no-waiter", 15),
     of_waits("watch-interval-grows", 30),
-    with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"])),
+    // A follower must hear the leader, and be unable to respond.
+    Planted {
+        needs: Some(|action| matches!(action, Action::StartPartition(PartitionShape::Mute(_), _))),
+        ..with_long_faults(row("ready-while-behind", Kind::AsymmetricPartition, Nemesis::PartitionAsymmetric, &["A4"]))
+    },
     row("job-split-skips-item", Kind::JobWithFailures, Nemesis::None, &["S4"]),
 ];
 

@@ -15,33 +15,32 @@ use crate::history::{Op, Process, Value, name, seconds};
 
 /// All times are in nanoseconds.
 const BOUND: i64 = 3_000_000_000;
-/// How long before and after the record of a fault's end a report is exempt.
+/// How long before and after the records of a repair a report is exempt.
 const MARGIN: i64 = 500_000_000;
-
-const HALTING: [Effect; 2] = [Effect::StopsNode, Effect::PausesNode];
 
 /// `stall` returns for how long the machine stalled between two times.
 pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall: &dyn Fn(i64, i64) -> i64) -> Tally {
     let mut tally = Tally::default();
-    let repairs: Vec<&Op> = facts.ops.iter().filter(|op| op.process == Process::Nemesis && may_repair(op)).collect();
+    let faults: Vec<(&Span<'_>, i64)> = health.spans.iter().map(|span| (span, repair_start(facts.ops, span))).collect();
     for report in facts.calls.iter().filter(|call| call.f() == "publish" && call.ok()) {
         let is_ready = report.output("ready").is_some_and(Value::is_truthy);
         let (Some(node), Some(applied), true) = (report.output("node"), report.output_int("version"), is_ready) else {
             continue;
         };
-        let (asked, end) = (report.time(), report.end_time().unwrap_or(i64::MAX));
-        let stalled = stall(asked.saturating_sub(2 * BOUND), end);
-        let (bound, margin) = (BOUND + stalled, MARGIN + stalled);
-        let has_just_ended = |span: &Span<'_>| {
-            span.fault.has(&[Effect::PausesNode, Effect::CutsLinks])
-                && (asked.saturating_sub(margin)..=end.saturating_add(margin)).contains(&span.to)
+        let (asked, answered) = (report.time(), report.end_time().unwrap_or(i64::MAX));
+        let margin = MARGIN + stall(asked.saturating_sub(2 * MARGIN), answered.saturating_add(2 * MARGIN));
+        let (before, after) = (asked.saturating_sub(margin), answered.saturating_add(margin));
+        let is_ending = |(span, repair): &(&Span<'_>, i64)| {
+            span.fault.has(&[Effect::PausesNode, Effect::CutsLinks]) && *repair <= after && before <= span.to
         };
-        if health.spans.iter().any(has_just_ended) {
+        if faults.iter().any(is_ending) {
             continue;
         }
+        let bound = BOUND + stall(asked.saturating_sub(2 * BOUND), answered);
         let since = asked.saturating_sub(bound);
         let needed = health.committed(since);
-        let halted = halted(health, &repairs, since, end.saturating_add(margin));
+        let halted = faults.iter().filter(|(span, repair)| halts(span) && span.op.time <= since && after < *repair);
+        let halted: BTreeSet<&str> = halted.filter_map(|(span, _)| span.node.as_deref()).collect();
         let problem = if applied < needed {
             Some(format!("it has applied only entry {applied}, and entry {needed} was acknowledged"))
         } else {
@@ -55,17 +54,18 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
     tally
 }
 
-fn may_repair(op: &Op) -> bool {
-    op.f == HEAL || stops(&op.f, &HALTING)
+/// Whether the fault certainly keeps a member from running.
+fn halts(span: &Span<'_>) -> bool {
+    let is_certain = !span.op.has_failed() && !span.fault.has(&[Effect::RemovesNode]);
+    is_certain && span.fault.has(&[Effect::StopsNode, Effect::PausesNode])
 }
 
-/// The nodes that certainly did not run between two times. Unlike a span, that time begins at the fault's last record, and ends at
-/// the first record of any repair.
-fn halted<'h>(health: &'h Health<'_>, repairs: &[&Op], from: i64, to: i64) -> BTreeSet<&'h str> {
-    let is_halted = |span: &&Span<'_>| {
-        let repair = repairs.iter().find(|op| op.index > span.op.index);
-        let is_certain = !span.op.has_failed() && !span.fault.has(&[Effect::RemovesNode]);
-        span.fault.has(&HALTING) && is_certain && span.op.time <= from && repair.is_none_or(|op| op.time > to)
+/// The time of the first record that may have ended the fault. The span lasts until a repair is complete.
+fn repair_start(ops: &[Op], span: &Span<'_>) -> i64 {
+    let later = &ops[ops.partition_point(|op| op.index <= span.op.index)..];
+    let may_end = |op: &&Op| {
+        let starts_nodes = halts(span) && stops(&op.f, &[Effect::StopsNode]);
+        op.process == Process::Nemesis && (op.f == HEAL || op.f == span.fault.stop() || starts_nodes)
     };
-    health.spans.iter().filter(is_halted).filter_map(|span| span.node.as_deref()).collect()
+    later.iter().find(may_end).map_or(i64::MAX, |op| op.time)
 }
