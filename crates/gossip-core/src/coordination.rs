@@ -7,6 +7,7 @@
 //! `splits`).
 
 pub mod answer;
+mod changes;
 mod check;
 mod claims;
 pub mod command;
@@ -34,6 +35,7 @@ mod tree;
 mod waits;
 
 pub use answer::{Answer, Grant, Query, RunStatus, ShardStatus, ShardView, TenantQuery, View};
+pub use changes::Changes;
 pub use command::{Command, Cursor, LeaseRef, Op, ShardSpec};
 pub use error::Rejection;
 pub use ids::{Fence, Invalid, OpId, RunId, ShardId, Stamp, TenantId, WorkerId};

@@ -175,7 +175,7 @@ mutants! {
     CancelBlocksQueue = "cancel-blocks-queue",
     /// After a release, waiters still sleep until the lease would have expired (violates guarantee A3).
     ReleaseWakesNoWaiter = "release-wakes-no-waiter",
-    /// A watch doubles its interval after each read (violates guarantee A3).
+    /// The interval of a watch grows with each change (violates guarantee A3).
     WatchIntervalGrows = "watch-interval-grows",
     /// A follower stays ready although the leader reports that it does not keep up (violates guarantee A4).
     ReadyWhileBehind = "ready-while-behind",

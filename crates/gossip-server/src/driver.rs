@@ -6,11 +6,13 @@ mod disk;
 mod event_loop;
 mod garbage;
 mod handle;
+mod watchers;
 
 pub use event_loop::{Driver, DriverConfig, Stopped};
 pub use garbage::discard;
 pub(crate) use handle::RETRY_AFTER;
 pub use handle::{Failure, Handle, PeerRejection, ReadAnswer, StatusPage};
+pub use watchers::Subscription;
 
 use gossip_core::consensus::{Group, Input, Output};
 use gossip_core::coordination::State;

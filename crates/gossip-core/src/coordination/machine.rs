@@ -19,8 +19,9 @@ impl StateMachine for State {
 
     fn apply(&mut self, index: u64, stamp: Stamp, command: &Command) -> Self::Answer {
         let answer = self.mutate(index, stamp, command);
-        if answer.is_err() {
-            self.effect = Some(0);
+        match answer {
+            Ok(_) => self.changes.record(&command.tenant, &command.run),
+            Err(_) => self.effect = Some(0),
         }
         answer
     }

@@ -5,6 +5,7 @@
 
 mod kit;
 
+mod changes;
 mod lease_rules;
 mod limits_and_skips;
 #[cfg(feature = "mutants")]

@@ -20,6 +20,7 @@ use super::budget::{Budget, PeerPermit, QueueSlot};
 use super::commit_updates::CommitUpdates;
 use super::disk::Disk;
 use super::handle::{Failure, Handle, Published, ReadAnswer, Reply, StatusPage};
+use super::watchers::Watchers;
 use super::{ServiceGroup, ServiceInput, ServiceOutput};
 use crate::backup::Draft;
 use crate::clock::Clock;
@@ -137,6 +138,7 @@ pub struct Driver<F> {
     ready: watch::Sender<bool>,
     members: watch::Sender<Members>,
     level: watch::Sender<Level>,
+    watchers: Watchers,
     /// The leader that was logged last.
     logged_leader: Option<NodeId>,
     logged_term: u64,
@@ -162,11 +164,13 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         let (ready, ready_receiver) = watch::channel(false);
         let (members, members_receiver) = watch::channel(group.members().clone());
         let (level, level_receiver) = watch::channel(group.level().max(parts.recorded_level));
+        let watchers = Watchers::default();
         let published = Published {
             applied: applied_receiver,
             ready: ready_receiver,
             members: members_receiver,
             level: level_receiver,
+            watchers: watchers.clone(),
         };
         let handle = Handle::new(sender, Budget::new(parts.in_flight_bytes), published);
         let driver = Driver {
@@ -187,6 +191,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
             ready,
             members,
             level,
+            watchers,
             logged_leader: None,
             logged_term: 0,
         };
@@ -411,6 +416,7 @@ impl<F: FnMut(Message, &[Member])> Driver<F> {
         status.ready &= !self.disk.check();
         status.level = status.level.max(*self.level.borrow());
         self.applied.send_if_modified(|published| std::mem::replace(published, status.applied) != status.applied);
+        self.watchers.notify(self.group.machine().changes());
         self.ready.send_if_modified(|published| std::mem::replace(published, status.ready) != status.ready);
         if *self.members.borrow() != *self.group.members() {
             self.members.send_replace(self.group.members().clone());

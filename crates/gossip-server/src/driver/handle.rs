@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use gossip_core::consensus::{Change, Consistency, Decided, Member, Members, NodeId, Refusal, Status, Token};
 use gossip_core::coordination::answer::View;
-use gossip_core::coordination::{Answer, Command, OpId, Rejection, State, TenantQuery, Totals};
+use gossip_core::coordination::{Answer, Command, OpId, Rejection, RunId, State, TenantId, TenantQuery, Totals};
 use gossip_core::level::Level;
 use raft::eraftpb::Message;
 use tokio::sync::mpsc::UnboundedSender;
@@ -15,6 +15,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::budget::{Budget, QueueSlot};
 use super::event_loop::{Event, Inspector};
+use super::watchers::{Subscription, Watchers};
 use crate::backup::Draft;
 use crate::memory::Reserved;
 use crate::store::thread::Report;
@@ -93,6 +94,7 @@ pub(super) struct Published {
     pub(super) ready: watch::Receiver<bool>,
     pub(super) members: watch::Receiver<Members>,
     pub(super) level: watch::Receiver<Level>,
+    pub(super) watchers: Watchers,
 }
 
 /// Cancels a request if its caller stops waiting before the response.
@@ -266,6 +268,11 @@ impl Handle {
         self.published.applied.clone()
     }
 
+    /// Subscribes to the changes of one run.
+    pub fn changes(&self, tenant: TenantId, run: RunId) -> Subscription {
+        self.published.watchers.subscribe((tenant, run))
+    }
+
     /// Subscribes to the node's readiness.
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.published.ready.clone()
@@ -308,7 +315,7 @@ mod tests {
     use std::pin::pin;
     use std::task::{Context, Poll, Waker};
 
-    use gossip_core::coordination::{Op, RunId, TenantId};
+    use gossip_core::coordination::Op;
     use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
     use super::*;
@@ -322,6 +329,7 @@ mod tests {
             ready: watch::channel(false).1,
             members: watch::channel(Members::default()).1,
             level: watch::channel(Level::default()).1,
+            watchers: Watchers::default(),
         };
         (Handle::new(events, Budget::new(BUDGET), published), queue)
     }

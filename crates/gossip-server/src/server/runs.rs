@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossip_core::consensus::Refusal;
 use gossip_core::coordination::answer::{Query, View};
-use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId, ShardSpec};
+use gossip_core::coordination::{Answer, Invalid, Op, RunId, ShardId, ShardSpec, TenantId};
 use gossip_core::mutants::Mutant;
 use gossip_proto::v1;
 use gossip_proto::v1::run_service_server::RunService;
@@ -68,13 +68,14 @@ impl Runs {
         (auth, request): (AuthContext, v1::WatchRunRequest),
         out: mpsc::Sender<Result<v1::WatchRunResponse, Status>>,
     ) {
-        let mut applied = self.0.core.applied();
+        // The first read rejects an invalid name.
+        let names = TenantId::parse("tenant", &request.tenant).ok().zip(RunId::parse("run", &request.run).ok());
+        let mut changes = names.map(|(tenant, run)| self.0.core.changes(tenant, run));
         let mut draining = self.0.draining.clone();
         let mut consistency = v1::Consistency::Linearizable as i32;
         let mut seen = None;
         let mut interval = WATCH_INTERVAL;
         loop {
-            applied.mark_unchanged();
             match self.read_run((&auth, &request.tenant), &request.run, Freshness { consistency, at_least: 0 }).await {
                 Ok((run, read, _)) => {
                     // Later reads use this node's local state.
@@ -92,14 +93,15 @@ impl Runs {
                 }
                 Err(status) => return drop(out.send(Err(status)).await),
             }
+            let Some(changes) = &mut changes else { return };
             tokio::select! {
-                moved = applied.changed() => if moved.is_err() { return },
+                () = changes.changed() => {}
                 _ = draining.wait_for(|draining| *draining) => return,
                 () = out.closed() => return,
             }
             tokio::time::sleep(interval).await;
             if self.0.planted.is(Mutant::WatchIntervalGrows) {
-                interval *= 2;
+                interval *= 4;
             }
         }
     }

@@ -13,6 +13,27 @@ const LEASE: Duration = Duration::from_secs(30);
 const NOW: Duration = Duration::ZERO;
 
 #[tokio::test]
+async fn a_watch_reads_its_run_only_when_that_run_changes() {
+    let metrics = free_addresses(1).remove(0);
+    let cluster = Cluster::start(1, &["--metrics-listen", &metrics]).await;
+    cluster.prepare(1).await;
+    let reads =
+        || scrape(&metrics).lines().find(|line| line.contains(r#"total{operation="get-run""#)).map(String::from);
+    let client = cluster.client_with_long_attempts();
+    let mut watch = client.watch_run(RUN);
+    watch.next().await.unwrap().unwrap();
+    let before = reads().unwrap();
+    for number in 0..5 {
+        client.create_run(OpId::random(), &format!("other-{number}"), Vec::new()).await.unwrap();
+        client.for_tenant(format!("other-{number}")).create_run(OpId::random(), RUN, Vec::new()).await.unwrap();
+        tokio::time::sleep(Duration::from_millis(30)).await;
+    }
+    assert_eq!(reads().unwrap(), before);
+    client.cancel_run(OpId::random(), RUN, "done").await.unwrap();
+    assert_eq!(watch.next().await.unwrap().unwrap().value.status, RunStatus::Cancelled);
+}
+
+#[tokio::test]
 async fn a_run_from_its_creation_to_its_deletion() {
     let cluster = Cluster::start(1, &[]).await;
     let client = &cluster.client;
