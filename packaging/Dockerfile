@@ -2,8 +2,9 @@
 ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 
+# The Helm chart calls the Kubernetes API with openssl.
 RUN apt-get update \
- && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates git tini \
+ && DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ca-certificates git openssl tini \
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/archives/*.deb \
  && groupadd --gid 10001 gossip \
  && useradd --uid 10001 --gid 10001 --create-home --no-log-init gossip \

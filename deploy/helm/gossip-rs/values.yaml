@@ -26,6 +26,10 @@ podAnnotations: {}
 # More variables for the nodes, such as GOSSIP_ELECTION_TIMEOUT_MS. Those that the chart sets are rejected, except the listen addresses.
 env: {}
 
+rollout:
+  # After an upgrade, a Job replaces one pod at a time, and only while all others are ready. Without it, you delete the pods yourself.
+  enabled: true
+
 # Keeps the pods and their volumes without running the nodes, for `gossip-worker export` and `restore`.
 maintenance: false
 

@@ -86,3 +86,83 @@ securityContext:
       {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Non-empty unless rollout.enabled is false. `helm upgrade --reuse-values` omits values that the installed chart lacked. */}}
+{{- define "gossip.rollsOut" -}}
+{{ if dig "enabled" true (.Values.rollout | default dict) }}yes{{ end }}
+{{- end }}
+
+{{/* Lets a rollout Job notice that a later upgrade has changed the release. */}}
+{{- define "gossip.valuesHash" -}}
+{{ list .Chart.Version .Values | toJson | sha256sum | trunc 16 }}
+{{- end }}
+
+{{/* For containers that do almost nothing. A namespace with a quota rejects pods without these fields. */}}
+{{- define "gossip.smallResources" -}}
+resources:
+  requests: { cpu: 50m, memory: 32Mi }
+  limits: { cpu: 500m, memory: 128Mi }
+{{- end }}
+
+{{/* A service account with a role. Takes root, name, rules and annotations. */}}
+{{- define "gossip.account" -}}
+{{- $labels := include "gossip.labels" .root | fromYaml }}
+{{- $metadata := dict "name" .name "labels" $labels "annotations" (.annotations | default dict) | toJson -}}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{ $metadata }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ $metadata }}
+rules: {{ toJson .rules }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ $metadata }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .name }} }
+subjects: [{ kind: ServiceAccount, name: {{ .name }}, namespace: {{ .root.Release.Namespace | quote }} }]
+{{- end }}
+
+{{/* A hook that runs files/rollout.sh. Takes root, name (also of its service account), hook and args. */}}
+{{- define "gossip.rolloutJob" -}}
+{{- $root := .root -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .name }}
+  labels: {{- include "gossip.labels" $root | nindent 4 }}
+  annotations:
+    helm.sh/hook: {{ .hook }}
+    helm.sh/hook-weight: "1"
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  activeDeadlineSeconds: 3600
+  ttlSecondsAfterFinished: 86400
+  template:
+    spec:
+      {{- include "gossip.pod" $root | nindent 6 }}
+      serviceAccountName: {{ .name }}
+      restartPolicy: Never
+      containers:
+        # It uses the nodes' new image, so an image that cannot start replaces no node.
+        - name: rollout
+          {{- include "gossip.container" $root | nindent 10 }}
+          {{- include "gossip.smallResources" $root | nindent 10 }}
+          args: {{ concat (list "bash" "-c" ($root.Files.Get "files/rollout.sh" | replace "\r" "") "rollout") .args | toJson }}
+          env:
+            - { name: NAMESPACE, value: {{ $root.Release.Namespace | quote }} }
+            - { name: STATEFUL_SET, value: {{ $root.Release.Name | quote }} }
+            - { name: REPLICAS, value: {{ $root.Values.replicas | quote }} }
+            - { name: VALUES_HASH, value: {{ include "gossip.valuesHash" $root | quote }} }
+            - { name: CREDENTIALS, value: /etc/gossip/api }
+          volumeMounts:
+            - { name: api, mountPath: /etc/gossip/api, readOnly: true }
+      volumes:
+        - name: api
+          projected:
+            defaultMode: 0440
+            sources:
+              - serviceAccountToken: { path: token }
+              - configMap: { name: kube-root-ca.crt }
+{{- end }}

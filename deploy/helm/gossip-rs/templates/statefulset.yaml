@@ -18,12 +18,15 @@ metadata:
   labels: {{- include "gossip.labels" . | nindent 4 }}
   annotations:
     gossip-rs/founders: {{ .Values.replicas | quote }}
+    gossip-rs/values: {{ include "gossip.valuesHash" . | quote }}
 spec:
   serviceName: {{ .Release.Name }}
   replicas: {{ .Values.replicas }}
   # No founder is ready until all have started.
   podManagementPolicy: Parallel
   minReadySeconds: 10
+  # With Parallel, a rolling update stops a healthy node even while another is down. The Job in rollout.yaml replaces the pods.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   selector:
     matchLabels: {{- include "gossip.selector" . | nindent 6 }}
   template:

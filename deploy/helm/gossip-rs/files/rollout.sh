@@ -1,0 +1,124 @@
+#!/usr/bin/env bash
+# Replaces the outdated pods of a StatefulSet one at a time, and exits when all pods are updated and available.
+# With the argument on-delete, it only changes the update strategy to OnDelete.
+# Environment: NAMESPACE, STATEFUL_SET, REPLICAS, VALUES_HASH, and CREDENTIALS, a folder with ca.crt and token.
+# It uses only bash, coreutils and openssl, so that it also runs in the images of earlier releases.
+set -uo pipefail
+
+set_path=/apis/apps/v1/namespaces/$NAMESPACE/statefulsets/$STATEFUL_SET
+pods_path=/api/v1/namespaces/$NAMESPACE/pods
+last_message=''
+
+say() {
+    [[ $1 == "$last_message" ]] || echo "$1"
+    last_message=$1
+}
+
+# api METHOD PATH [BODY]: sets `response` to the body of the response. Fails unless its status is 2xx.
+api() {
+    local body=${3-} type=application/json verify=-verify_hostname output
+    [[ $1 != PATCH ]] || type=application/merge-patch+json
+    [[ ! $KUBERNETES_SERVICE_HOST =~ ^[0-9.]+$|: ]] || verify=-verify_ip
+    # With HTTP/1.0 the response is not chunked.
+    output=$(
+        printf '%s %s HTTP/1.0\r\nHost: kubernetes\r\nAuthorization: Bearer %s\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s' \
+            "$1" "$2" "$(<"$CREDENTIALS/token")" "$type" "${#body}" "$body" |
+            timeout 15 openssl s_client -quiet -verify_quiet -verify_return_error -CAfile "$CREDENTIALS/ca.crt" \
+                "$verify" "$KUBERNETES_SERVICE_HOST" -connect "[$KUBERNETES_SERVICE_HOST]:$KUBERNETES_SERVICE_PORT"
+    )
+    response=${output#*$'\r\n\r\n'}
+    [[ $output == HTTP/1.?\ 2* ]] && return
+    say "$1 $2 failed: $(field message "$response" || echo 'no response from the API server')"
+    return 1
+}
+
+# field NAME JSON: the first string or number with this name. Quotes inside strings are escaped, so they cannot match.
+field() {
+    local pattern='"'$1'":("((\\.|[^"\\])*)"|([0-9]+))'
+    [[ $2 =~ $pattern ]] && echo "${BASH_REMATCH[2]}${BASH_REMATCH[4]}"
+}
+
+is_ready() {
+    local pattern='"type":"Ready",[^}]*"status":"True"'
+    [[ ${pods[$1]} =~ $pattern && ${pods[$1]} != *'"deletionTimestamp":'* ]]
+}
+
+# Kubernetes still shows a pod as ready for almost a minute after its machine has failed.
+responds_as_ready() {
+    # shellcheck disable=SC2016 # expanded by the inner shell
+    [[ $(timeout 3 bash -c 'exec 3<>"/dev/tcp/$1/7080" && printf "GET /ready HTTP/1.0\r\nHost: localhost\r\n\r\n" >&3 && head -n 1 <&3' \
+        probe "$(field podIP "${pods[$1]}")" 2>/dev/null) == HTTP/1.?\ 200* ]]
+}
+
+# all_ready_except POD: otherwise sets `reason`.
+all_ready_except() {
+    local name needed=$REPLICAS
+    for name in "${names[@]}"; do
+        if [[ $name == "$1" ]]; then
+            is_ready "$name" || needed=$((needed - 1))
+        elif ! is_ready "$name"; then
+            reason="$name is not ready" && return 1
+        elif ! responds_as_ready "$name"; then
+            reason="$name does not pass /ready on port 7080" && return 1
+        fi
+    done
+    reason='a node has only just become ready'
+    [[ $(field availableReplicas "$stateful_set") -ge $needed ]]
+}
+
+# The precondition protects a pod that has replaced this one in the meantime.
+options_for() { echo "{\"preconditions\":{\"uid\":\"$(field uid "${pods[$1]}")\"}}"; }
+
+# Unlike a deletion, an eviction obeys the disruption budget, which also counts those of a concurrent drain.
+evict() {
+    api POST "$pods_path/$1/eviction" \
+        "{\"apiVersion\":\"policy/v1\",\"kind\":\"Eviction\",\"metadata\":{\"name\":\"$1\"},\"deleteOptions\":$(options_for "$1")}" &&
+        say "replacing $1"
+}
+
+# Replaces at most one pod. Succeeds when nothing is left to do.
+step() {
+    local stateful_set name revision reason outdated=()
+    local -A pods
+    api GET "$set_path" || return
+    stateful_set=$response
+    if [[ $(field gossip-rs/values "$stateful_set") != "$VALUES_HASH" ]]; then
+        say 'a later upgrade has changed the release' && return 0
+    fi
+    [[ $(field observedGeneration "$stateful_set") == "$(field generation "$stateful_set")" ]] || return
+    revision=$(field updateRevision "$stateful_set") || return
+
+    for name in "${names[@]}"; do
+        api GET "$pods_path/$name" || return
+        pods[$name]=$response
+        [[ $response != *'"deletionTimestamp":'* ]] || continue
+        # A pod in maintenance counts as ready, but runs no node.
+        if [[ $response == *'"args":["sleep","infinity"]'* ]]; then
+            api DELETE "$pods_path/$name" "$(options_for "$name")" && say "ending the maintenance of $name"
+            return 1
+        fi
+        [[ $(field controller-revision-hash "$response") == "$revision" ]] || outdated+=("$name")
+    done
+
+    for name in "${outdated[@]}"; do
+        if [[ $(field phase "${pods[$name]}") == Pending ]] || all_ready_except "$name"; then
+            evict "$name"
+            return 1
+        fi
+    done
+    if [[ ${#outdated[@]} == 0 ]] && all_ready_except ''; then
+        say 'all nodes are updated and ready' && return 0
+    fi
+    say "waiting: $reason"
+    return 1
+}
+
+if [[ ${1-} == on-delete ]]; then
+    # The new role may need a moment to take effect.
+    until api PATCH "$set_path" '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'; do sleep 2; done
+    exit 0
+fi
+
+names=()
+for ((index = REPLICAS - 1; index >= 0; index--)); do names+=("$STATEFUL_SET-$index"); done
+until step; do sleep 2; done
