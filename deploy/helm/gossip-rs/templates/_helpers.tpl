@@ -166,3 +166,19 @@ spec:
               - serviceAccountToken: { path: token }
               - configMap: { name: kube-root-ca.crt }
 {{- end }}
+
+{{/* A pod that binds the backup's claim, and checks that it is writable. */}}
+{{- define "gossip.bindBackup" -}}
+{{ include "gossip.pod" . }}
+serviceAccountName: {{ .Release.Name }}-backup
+restartPolicy: Never
+containers:
+  - name: bind
+    {{- include "gossip.container" . | nindent 4 }}
+    {{- include "gossip.smallResources" . | nindent 4 }}
+    args: [test, -w, /backup]
+    volumeMounts:
+      - { name: backup, mountPath: /backup }
+volumes:
+  - { name: backup, persistentVolumeClaim: { claimName: {{ .Release.Name }}-backup } }
+{{- end }}

@@ -21,6 +21,18 @@ spec:
   {{- end }}
   resources:
     requests: { storage: {{ .Values.backup.size | quote }} }
+---
+# With WaitForFirstConsumer, the claim stays Pending until a pod uses it, and `helm install --wait` would fail.
+{{- $spec := include "gossip.bindBackup" . }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A Job cannot be changed, so its name depends on its pod.
+  name: {{ $name }}-bind-{{ sha256sum $spec | trunc 8 }}
+  labels: {{- include "gossip.labels" . | nindent 4 }}
+spec:
+  template:
+    spec: {{- $spec | nindent 6 }}
 {{- end }}
 ---
 apiVersion: batch/v1
