@@ -19,6 +19,8 @@ resources:
 
 # "required" gives each node its own machine. "preferred" also fits a cluster with fewer machines than nodes.
 antiAffinity: required
+# Spreads the nodes evenly over zones. With "required", a pod stays Pending rather than run in a zone that has too many, or on a machine without a zone.
+zoneSpread: preferred
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}

@@ -43,6 +43,12 @@ spec:
           {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution: [{ weight: 100, podAffinityTerm: {{ toJson $term }} }]
           {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ eq (.Values.zoneSpread | default "preferred") "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels: {{- include "gossip.selector" . | nindent 14 }}
       containers:
         - name: node
           {{- include "gossip.container" . | nindent 10 }}
