@@ -56,6 +56,8 @@ backup:
   # An existing claim. By default the chart creates one, which stays after `helm uninstall`.
   claimName: ""
   size: 10Gi
+  # A pod that mounts the claim for an hour, for copying backups. Set it only with `helm template`, as the manual shows.
+  reader: false
 
 # A run of numbered items, and a Job whose pods share it.
 example:
