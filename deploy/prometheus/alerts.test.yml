@@ -60,6 +60,7 @@ tests:
       - { series: 'gossip_ready{job="gossip-a",instance="n1"}', values: 1x30 }
       - { series: 'gossip_raft_is_leader{job="gossip-a",instance="n1"}', values: 1x30 }
       - { series: 'gossip_operations_total{job="gossip-a",instance="n1",operation="claim",outcome="OVERLOADED"}', values: _x28 5x2 }
+      - { series: 'gossip_raft_term{job="gossip-a",instance="n1"}', values: 2x30 }
       - { series: 'up{job="gossip-b",instance="n1"}', values: 0x30 }
       - { series: 'up{job="gossip-b",instance="n2"}', values: 0x30 }
     promql_expr_test:
@@ -79,3 +80,153 @@ tests:
         expr: *firing
         exp_samples:
           - { labels: '{alertname="GossipNotScraped"}', value: 1 }
+
+  - name: a voter that stays unhealthy is noticed, but neither a restart nor the 0 of a follower
+    interval: 1m
+    input_series:
+      - { series: 'gossip_voters{job="gossip-a",instance="n1"}', values: 3x30 }
+      - { series: 'gossip_healthy_voters{job="gossip-a",instance="n1"}', values: 3x5 2x2 3x10 2x10 }
+      - { series: 'gossip_voters{job="gossip-a",instance="n2"}', values: 3x30 }
+      - { series: 'gossip_healthy_voters{job="gossip-a",instance="n2"}', values: 0x30 }
+      - { series: 'gossip_voters{job="gossip-b",instance="n1"}', values: 5x30 }
+      - { series: 'gossip_healthy_voters{job="gossip-b",instance="n1"}', values: 5x30 }
+    promql_expr_test:
+      - eval_time: 8m
+        expr: count by (job) (ALERTS{alertname="GossipVotersUnhealthy",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (job) (ALERTS{alertname="GossipVotersUnhealthy",alertstate="firing"})
+        exp_samples:
+          - { labels: '{job="gossip-a"}', value: 1 }
+
+  - name: a node without data is noticed, but not one that loads its data or is down
+    interval: 1m
+    input_series:
+      - { series: 'up{job="gossip",instance="lost"}', values: 1x30 }
+      - { series: 'gossip_raft_term{job="gossip",instance="lost"}', values: 2x10 stale }
+      - { series: 'up{job="gossip",instance="loads"}', values: 1x30 }
+      - { series: 'gossip_raft_term{job="gossip",instance="loads"}', values: _x3 2x27 }
+      - { series: 'up{job="gossip",instance="down"}', values: 0x30 }
+      - { series: 'up{job="other",instance="x"}', values: 1x30 }
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (instance) (ALERTS{alertname="GossipNodeWithoutData",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (instance) (ALERTS{alertname="GossipNodeWithoutData",alertstate="firing"})
+        exp_samples:
+          - { labels: '{instance="lost"}', value: 1 }
+
+  - name: a vanished target or cluster is noticed, but not a new address or a removed node
+    interval: 1m
+    input_series:
+      - { series: 'up{job="gossip-pending",instance="n1"}', values: 1x30 }
+      - { series: 'up{job="gossip-pending",instance="n2"}', values: 1x10 stale }
+      - { series: 'gossip_voters{job="gossip-pending",instance="n1"}', values: 2x30 }
+      - { series: 'up{job="gossip-gone",instance="n1"}', values: 1x10 stale }
+      - { series: 'up{job="gossip-moved",instance="n1"}', values: 1x30 }
+      - { series: 'up{job="gossip-moved",instance="old"}', values: 1x10 stale }
+      - { series: 'up{job="gossip-moved",instance="new"}', values: _x13 1x17 }
+      - { series: 'gossip_voters{job="gossip-moved",instance="n1"}', values: 2x30 }
+      - { series: 'up{job="gossip-shrunk",instance="n1"}', values: 1x30 }
+      - { series: 'up{job="gossip-shrunk",instance="n2"}', values: 1x10 stale }
+      - { series: 'gossip_voters{job="gossip-shrunk",instance="n1"}', values: 2x10 1x19 }
+    promql_expr_test:
+      - eval_time: 12m
+        expr: count by (job) (ALERTS{alertname="GossipTargetMissing",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (job) (ALERTS{alertname="GossipTargetMissing",alertstate="firing"})
+        exp_samples:
+          - { labels: '{job="gossip-pending"}', value: 1 }
+          - { labels: '{job="gossip-gone"}', value: 1 }
+
+  - name: first and further refusals are noticed, but not old ones after a failed scrape
+    interval: 1m
+    input_series:
+      - { series: 'gossip_refused_callers_total{job="gossip-first",instance="n1",reason="UNAUTHENTICATED"}', values: _x55 4x5 }
+      - { series: 'gossip_refused_callers_total{job="gossip-more",instance="n1",reason="FORBIDDEN"}', values: 4x54 5x5 }
+      - { series: 'gossip_refused_callers_total{job="gossip-old",instance="n1",reason="FORBIDDEN"}', values: 4x42 stale _x3 4x13 }
+    promql_expr_test:
+      - eval_time: 40m
+        expr: count by (job, reason) (ALERTS{alertname="GossipCallersRefused",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 60m
+        expr: count by (job, reason) (ALERTS{alertname="GossipCallersRefused",alertstate="firing"})
+        exp_samples:
+          - { labels: '{job="gossip-first",reason="UNAUTHENTICATED"}', value: 1 }
+          - { labels: '{job="gossip-more",reason="FORBIDDEN"}', value: 1 }
+
+  - name: low space is noticed only on a node's volume
+    interval: 1m
+    input_series:
+      - { series: 'kubelet_volume_stats_available_bytes{persistentvolumeclaim="data-gossip-0"}', values: 16x10 14x19 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{persistentvolumeclaim="data-gossip-0"}', values: 100x30 }
+      - { series: 'kubelet_volume_stats_available_bytes{persistentvolumeclaim="data-gossip-1"}', values: 16x30 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{persistentvolumeclaim="data-gossip-1"}', values: 100x30 }
+      - { series: 'kubelet_volume_stats_available_bytes{persistentvolumeclaim="data-other-0"}', values: 1x30 }
+      - { series: 'kubelet_volume_stats_capacity_bytes{persistentvolumeclaim="data-other-0"}', values: 100x30 }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (persistentvolumeclaim) (ALERTS{alertname="GossipVolumeSpaceLow",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (persistentvolumeclaim) (ALERTS{alertname="GossipVolumeSpaceLow",alertstate="firing"})
+        exp_samples:
+          - { labels: '{persistentvolumeclaim="data-gossip-0"}', value: 1 }
+
+  - name: low space is noticed only on a node's disk, also after the node has stopped
+    interval: 1m
+    input_series:
+      - { series: 'up{job="gossip",instance="a:9101"}', values: 0x30 }
+      - { series: 'up{job="gossip",instance="b:9101"}', values: 1x30 }
+      - { series: 'node_filesystem_avail_bytes{job="node",instance="a:9100",mountpoint="/"}', values: 16x10 14x19 }
+      - { series: 'node_filesystem_size_bytes{job="node",instance="a:9100",mountpoint="/"}', values: 100x30 }
+      - { series: 'node_filesystem_avail_bytes{job="node",instance="b:9100",mountpoint="/var/lib/gossip"}', values: 16x30 }
+      - { series: 'node_filesystem_size_bytes{job="node",instance="b:9100",mountpoint="/var/lib/gossip"}', values: 100x30 }
+      - { series: 'node_filesystem_avail_bytes{job="node",instance="b:9100",mountpoint="/boot"}', values: 1x30 }
+      - { series: 'node_filesystem_size_bytes{job="node",instance="b:9100",mountpoint="/boot"}', values: 100x30 }
+      - { series: 'node_filesystem_avail_bytes{job="node",instance="other:9100",mountpoint="/"}', values: 1x30 }
+      - { series: 'node_filesystem_size_bytes{job="node",instance="other:9100",mountpoint="/"}', values: 100x30 }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (host) (ALERTS{alertname="GossipDiskSpaceLow",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (host) (ALERTS{alertname="GossipDiskSpaceLow",alertstate="firing"})
+        exp_samples:
+          - { labels: '{host="a"}', value: 1 }
+
+  - name: a failed backup is noticed, also the first, but not a slow one
+    interval: 1m
+    input_series:
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="fails",cronjob="gossip-backup"}', values: 0x9 600x90 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="fails",cronjob="gossip-backup"}', values: 5x100 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="never",cronjob="gossip-backup"}', values: _x10 600x90 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="slow",cronjob="gossip-backup"}', values: 0x9 600x90 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="slow",cronjob="gossip-backup"}', values: 5x59 3600x40 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="other",cronjob="other-backup"}', values: 600x100 }
+    promql_expr_test:
+      - eval_time: 59m
+        expr: count by (namespace) (ALERTS{alertname="GossipBackupFailed",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 90m
+        expr: count by (namespace) (ALERTS{alertname="GossipBackupFailed",alertstate="firing"})
+        exp_samples:
+          - { labels: '{namespace="fails"}', value: 1 }
+          - { labels: '{namespace="never"}', value: 1 }
+
+  - name: a failed backup unit is noticed
+    interval: 1m
+    input_series:
+      - { series: 'node_systemd_unit_state{name="gossip-backup.service",state="failed"}', values: 0x10 1x19 }
+      - { series: 'node_systemd_unit_state{name="gossip-backup.service",state="inactive"}', values: 1x10 0x19 }
+      - { series: 'node_systemd_unit_state{name="other.service",state="failed"}', values: 1x30 }
+    promql_expr_test:
+      - eval_time: 10m
+        expr: count by (name) (ALERTS{alertname="GossipBackupUnitFailed",alertstate="firing"})
+        exp_samples: []
+      - eval_time: 30m
+        expr: count by (name) (ALERTS{alertname="GossipBackupUnitFailed",alertstate="firing"})
+        exp_samples:
+          - { labels: '{name="gossip-backup.service"}', value: 1 }

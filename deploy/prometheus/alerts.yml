@@ -27,6 +27,76 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Prometheus has no gossip-rs target, so the other alerts cannot fire.
+      # Only the leader reports healthy voters. The others report 0.
+      - alert: GossipVotersUnhealthy
+        expr: max by (job) (gossip_healthy_voters) < max by (job) (gossip_voters)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A voter is down, cut off or behind. Check `gossipctl status` before you stop another node.
+      # A node reports its term once it has loaded its data and belongs to a cluster.
+      - alert: GossipNodeWithoutData
+        expr: up{job=~"gossip.*"} == 1 unless on (job, instance) gossip_raft_term
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The node runs without data. If it lost its volume, run `gossipctl replace`. Otherwise see its log.
+      # Service discovery drops a target such as a Pending pod, which then has no `up` series.
+      # If a whole cluster disappears, this fires for a day.
+      - alert: GossipTargetMissing
+        expr: >-
+          count by (job) (up{job=~"gossip.*"}) < max by (job) (gossip_voters)
+          or (group by (job) (last_over_time(up{job=~"gossip.*"}[1d])) unless on (job) up)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Prometheus has fewer targets than the cluster has voters.
+      # A counter appears with its first event, which increase() alone would miss.
+      - alert: GossipCallersRefused
+        expr: >-
+          sum by (job, reason) (
+            increase(gossip_refused_callers_total[15m]) > 0
+            or (gossip_refused_callers_total > 0 unless last_over_time(gossip_refused_callers_total[1h] offset 15m))
+          )
+        labels: { severity: warning }
+        annotations:
+          summary: Callers were refused as {{ $labels.reason }}. The audit log says why.
+      # Needs the kubelet's volume metrics and a release name that contains "gossip".
+      - alert: GossipVolumeSpaceLow
+        expr: >-
+          kubelet_volume_stats_available_bytes{persistentvolumeclaim=~"data-.*gossip.*-[0-9]"}
+          / kubelet_volume_stats_capacity_bytes < 0.15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Less than 15 % of the node's volume is free. The node stops at 64 MiB.
+      # Needs node_exporter, scraped under the same host name or address as the node. Change the mount points if --data is elsewhere.
+      - alert: GossipDiskSpaceLow
+        expr: >-
+          label_replace(
+            node_filesystem_avail_bytes{mountpoint=~"/|/var|/var/lib|/var/lib/gossip"} / node_filesystem_size_bytes < 0.15,
+            "host", "$1", "instance", "(.+?)(:[0-9]+)?"
+          )
+          and on (host) label_replace(up{job=~"gossip.*"}, "host", "$1", "instance", "(.+?)(:[0-9]+)?")
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Less than 15 % of {{ $labels.mountpoint }} is free. The node stops at 64 MiB.
+      # Needs kube-state-metrics and a release name that contains "gossip". A backup may take an hour.
+      - alert: GossipBackupFailed
+        expr: >-
+          kube_cronjob_status_last_schedule_time{cronjob=~".*gossip.*-backup"}
+          unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time
+        for: 65m
+        labels: { severity: warning }
+        annotations:
+          summary: The last scheduled backup has not succeeded. See the log of its Job.
+      # Needs node_exporter with --collector.systemd, and backups from a unit of your own with this name.
+      - alert: GossipBackupUnitFailed
+        expr: node_systemd_unit_state{name="gossip-backup.service",state="failed"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: The last backup failed. See `journalctl -u gossip-backup`.
       - alert: GossipReloadFailed
         expr: gossip_reload_failed == 1
         for: 1m
