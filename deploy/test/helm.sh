@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Installs the chart on a real API server, and runs the containers of its pods in Docker.
+# Installs the chart on a real API server, and runs the containers of its pods in Docker. rollout.sh tests the hooks.
 
 readonly chart=deploy/helm/gossip-rs
 
@@ -36,7 +36,7 @@ on_node() {
 # upgrade ARGUMENT...: changes the release, and replaces the pods and containers of its nodes.
 upgrade() {
     local pod
-    helm upgrade gossip "$chart" --reuse-values "$@" >/dev/null
+    helm upgrade gossip "$chart" --reuse-values --no-hooks "$@" >/dev/null
     eventually kubectl wait statefulset/gossip --timeout 1s \
         --for "jsonpath={.status.observedGeneration}=$(kubectl get statefulset gossip --output 'jsonpath={.metadata.generation}')"
     kubectl delete pod --selector app.kubernetes.io/instance=gossip,app.kubernetes.io/component=node
@@ -53,7 +53,6 @@ create_secrets() {
         kubectl create secret generic "$name" --from-file "$scratch/certs/ca.crt" \
             --from-file "tls.crt=$scratch/certs/$name.crt" --from-file "tls.key=$scratch/certs/$name.key"
     done
-    kubectl get --raw /openid/v1/jwks >"$scratch/keys.json"
 }
 
 # reject TEXT ARGUMENT...: rendering and linting both fail, and print TEXT.
@@ -66,16 +65,20 @@ reject() {
 
 check_values() {
     local values keys tokens=(--set-file "tokens.keys=$scratch/keys.json")
+    trap stop_jobs EXIT
+    start_kubernetes "$scratch/values"
+    kubectl get --raw /openid/v1/jwks >"$scratch/keys.json"
     helm lint --strict "$chart"
     for values in replicas=3 replicas=1,backup.enabled=false replicas=5,antiAffinity=preferred,storage.className=fast \
         tls.secretName=node,tls.clientSecretName=operator,example.enabled=true tls.secretName=node,backup.enabled=false \
-        maintenance=true,backup.claimName=mine; do
+        maintenance=true,backup.claimName=mine,backup.reader=true zoneSpread=required,rollout.enabled=false; do
         helm template other "$chart" --set "$values" | kubectl apply --dry-run=server --validate=strict --warnings-as-errors -f - >/dev/null
     done
     expect 0 '"scrape":"true"' helm template other "$chart" --set podAnnotations.scrape=true
     reject replicas --set replicas=2
     reject secretname --set tls.secretname=node
     reject repository --set image.repository=gossip-rs:0.2.0
+    reject zoneSpread --set zoneSpread=always
     reject size --set storage.size=10GB
     reject schedule --set backup.schedule=daily
 
@@ -155,7 +158,7 @@ check_backup_and_restore() {
 
 # One node without TLS: the other branch of each template.
 check_plain() {
-    helm install plain "$chart" --set "replicas=1,image.tag=$version,env.GOSSIP_SHARDS_PER_TENANT=2000000" >/dev/null
+    helm install plain "$chart" --no-hooks --set "replicas=1,image.tag=$version,env.GOSSIP_SHARDS_PER_TENANT=2000000" >/dev/null
     start_node plain-0
     eventually probe plain-0 readinessProbe
     kubectl create job plain-backup --from cronjob/plain-backup
@@ -163,11 +166,12 @@ check_plain() {
 }
 
 check_helm() {
+    use_image
     trap stop_jobs EXIT
     start_kubernetes "$scratch/kubernetes"
     create_secrets
-    check_values
-    helm install gossip "$chart" --set "image.tag=$version,tls.secretName=node,backup.keep=2,example.enabled=true,example.ids=0..50" \
+    kubectl get --raw /openid/v1/jwks >"$scratch/keys.json"
+    helm install gossip "$chart" --no-hooks --set "image.tag=$version,tls.secretName=node,backup.keep=2,example.enabled=true,example.ids=0..50" \
         --set-file "tokens.keys=$scratch/keys.json"
     mkdir "$scratch/volumes"
     docker network create --label "$network" "$network"

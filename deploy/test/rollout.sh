@@ -1,0 +1,191 @@
+# shellcheck shell=bash
+# Installs and upgrades the chart on a real API server. The pods, hooks included, run as local processes.
+
+# The last commit whose chart used rolling updates.
+readonly rolling_chart_commit=d4340a9
+
+# start_cluster NAME
+start_cluster() {
+    use_programs
+    pods=$scratch/$1-pods
+    mkdir -p "$pods"/{down,lost}
+    : >"$pods/deleted"
+    trap stop_jobs EXIT
+    start_kubernetes "$scratch/$1"
+    python3 deploy/test/kubelet.py "$pods" "$kubernetes_server" "$scratch/$1"/{apiserver.crt,token} >"$pods/kubelet.log" 2>&1 &
+    # SIGTERM lets it stop its processes.
+    # shellcheck disable=SC2064 # the id of this process
+    trap "kill $!; wait $! || true; stop_jobs" EXIT
+}
+
+ctl() { gossipctl --endpoints 127.0.77.1:7001,127.0.77.2:7001,127.0.77.3:7001 "$@"; }
+change() { helm upgrade gossip "$chart" --reuse-values --timeout 3m "$@" >/dev/null; }
+rollout_says() { grep -qF "$1" "$pods/$(pod_of_job gossip-rollout).log"; }
+backup_claim() { kubectl get pvc gossip-backup --output 'jsonpath={.metadata.uid}'; }
+has_ready_nodes() { [[ $(kubectl get statefulset gossip --output 'jsonpath={.status.readyReplicas}') == "$1" ]]; }
+
+# has_tags TAG TAG TAG: of gossip-0 to gossip-2.
+has_tags() {
+    diff <(kubectl get pod gossip-{0,1,2} --output 'jsonpath={range .items[*]}{.spec.containers[0].image}{"\n"}{end}') <(printf 'gossip-rs:%s\n' "$@")
+}
+
+# deleted ORDINAL...: exactly these pods were deleted since the last call, each while the two other nodes ran.
+deleted() {
+    local ordinal
+    diff "$pods/deleted" <(for ordinal in "$@"; do echo "gossip-$ordinal 2"; done)
+    : >"$pods/deleted"
+}
+
+# stalls ARGUMENT...: the upgrade times out.
+stalls() { expect 1 'UPGRADE FAILED' change --timeout 12s "$@"; }
+
+check_bad_images() {
+    stalls --set image.tag=missing
+    deleted
+    stalls --set image.tag=crashing
+    rollout_says 'waiting: gossip-2 is not ready'
+    has_tags second second crashing
+    deleted 2
+    ctl run create after-a-bad-image
+    helm rollback gossip 2 --timeout 3m
+    has_tags second second second
+    deleted 2
+}
+
+check_node_down() {
+    touch "$pods/down/gossip-0"
+    eventually has_ready_nodes 2
+    stalls --set image.tag=third
+    rollout_says 'waiting: gossip-0 is not ready'
+    deleted 0
+    ctl run create with-a-node-down
+
+    # The rollout continues. Then a machine fails, and its pod still shows as ready.
+    touch "$pods/lost/gossip-1"
+    rm "$pods/down/gossip-0"
+    eventually has_tags third third second
+    sleep 6
+    has_tags third third second
+    deleted 1
+    rm "$pods/lost/gossip-1"
+    eventually rollout_says 'all nodes are updated and ready'
+    has_tags third third third
+    deleted 2
+}
+
+check_backup_reader() {
+    local file
+    kubectl create job backup --from cronjob/gossip-backup
+    kubectl wait job/backup --for condition=complete --timeout 1m
+    helm get values gossip --output yaml |
+        helm template gossip "$chart" --values - --set backup.reader=true --show-only templates/backup-reader.yaml | kubectl create -f -
+    kubectl wait pod/gossip-backup-reader --for condition=ready --timeout 1m
+    file=$(echo "$pods/volumes/$(kubectl get pod gossip-backup-reader --output 'jsonpath={..claimName}')"/gossip.test.*)
+    gossip-worker restore - --data "$pods/restored" --id n1 --peers n1=127.0.0.1:7001 <"$file"
+    kubectl delete pod gossip-backup-reader
+}
+
+check_maintenance() {
+    change --set maintenance=true
+    deleted
+    kubectl delete pod gossip-{0,1,2}
+    eventually has_ready_nodes 3
+    expect 3 '' ctl --timeout 1s run list
+    change --set maintenance=false
+    expect 0 with-a-node-down ctl run list
+    : >"$pods/deleted"
+}
+
+check_rollout() {
+    local claim
+    start_cluster rollout
+    helm install gossip "$chart" --wait --timeout 3m
+    has_ready_nodes 3
+    claim=$(backup_claim)
+    change --set image.tag=second --wait
+    has_tags second second second
+    deleted 2 1 0
+
+    check_bad_images
+    check_node_down
+    check_backup_reader
+    check_maintenance
+
+    change --set backup.enabled=false
+    change --set backup.enabled=true --wait
+    expect 0 'an upgrade replaces no pod' helm upgrade gossip "$chart" --reuse-values --set rollout.enabled=false,image.tag=fourth
+    sleep 3
+    deleted
+    helm uninstall gossip
+    test "$(backup_claim)" = "$claim"
+}
+
+check_earlier_chart() {
+    local claim
+    start_cluster earlier-chart
+    git archive "$rolling_chart_commit" "$chart" | tar --extract --directory "$scratch/earlier-chart"
+    helm install gossip "$scratch/earlier-chart/$chart" --set image.tag=first,backup.keep=3
+    eventually has_ready_nodes 3
+    ctl run create before
+    claim=$(backup_claim)
+
+    touch "$pods/down/gossip-0"
+    eventually has_ready_nodes 2
+    expect 1 'patch statefulset gossip' change --set rollout.enabled=false
+    stalls --set image.tag=missing
+    expect 1 'UPGRADE FAILED' change --timeout 20s --set image.tag=second
+    has_tags second first first
+    deleted 0
+
+    rm "$pods/down/gossip-0"
+    change --set image.tag=second --wait
+    has_tags second second second
+    deleted 2 1
+    expect 0 before ctl run list
+    expect 0 'head -n -3' kubectl get cronjob gossip-backup --output json
+    test "$(backup_claim)" = "$claim"
+}
+
+# add_machine NAME ZONE CPUS
+add_machine() {
+    kubectl create -f - <<MACHINE
+apiVersion: v1
+kind: Node
+metadata: { name: $1, labels: { kubernetes.io/hostname: $1, topology.kubernetes.io/zone: $2 } }
+status: { allocatable: { cpu: $3, memory: ${3}Gi, pods: 10 } }
+MACHINE
+    kubectl taint node "$1" node.kubernetes.io/not-ready-
+}
+
+# has_zones RELEASE ZONES: the sorted zones of its scheduled pods.
+has_zones() {
+    [[ $(kubectl get pod "$1"-{0,1,2} --output 'jsonpath={.items[*].spec.nodeName}' | grep -o '[a-z]' | sort | xargs) == "$2" ]]
+}
+
+# install_unbound RELEASE VALUES: without claims, because nothing here provisions volumes.
+install_unbound() {
+    helm template "$1" "$chart" --set "$2" --show-only templates/statefulset.yaml |
+        sed -e '/volumeClaimTemplates:/,$d' -e '/name: data,/d' | kubectl create -f -
+}
+
+check_zones() {
+    local name
+    trap stop_jobs EXIT
+    start_kubernetes "$scratch/zones"
+    kube-scheduler --kubeconfig "$KUBECONFIG" --secure-port 0 --leader-elect=false >"$scratch/zones/scheduler.log" 2>&1 &
+    # The scheduler would otherwise prefer the larger machines.
+    for name in a1 a2 a3; do add_machine "$name" a 64; done
+    add_machine b1 b 4
+    add_machine c1 c 4
+    install_unbound default replicas=3
+    eventually has_zones default 'a b c'
+
+    kubectl cordon c1
+    install_unbound preferred zoneSpread=preferred
+    eventually has_zones preferred 'a a b'
+    install_unbound required zoneSpread=required
+    eventually has_zones required 'a b'
+    eventually expect 0 'topology spread' kubectl get pod required-{0,1,2} --output 'jsonpath={..message}'
+    kubectl uncordon c1
+    eventually has_zones required 'a b c'
+}
