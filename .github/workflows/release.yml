@@ -17,6 +17,9 @@ jobs:
     timeout-minutes: 120
     steps:
       - uses: actions/checkout@v7
+        with:
+          # The chart is upgraded from that of the last release.
+          fetch-depth: 0
       - name: Require that the tag matches the version
         run: test "v$(cargo pkgid --package gossip-worker | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
       - run: make dist ARGS=${{ matrix.architecture }}
