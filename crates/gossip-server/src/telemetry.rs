@@ -64,6 +64,8 @@ pub fn start_metrics(settings: &Settings) -> Result<Option<PrometheusHandle>, In
         (None, Some(_)) => record().map_err(|e| Invalid::new("--http-listen", e.to_string()))?,
     };
     describe();
+    // A node that waits for its data reports nothing else.
+    metrics::gauge!("gossip_ready").set(0.0);
     metrics::counter!("gossip_log_lines_lost_total").absolute(logs::lost());
     Ok(Some(handle))
 }

@@ -153,6 +153,7 @@ async fn a_starting_node_is_live_but_not_ready() {
     let _node = Node::new(folder.path(), "n4", &addresses[0], &flags);
     until("the listener", async || TcpStream::connect(&addresses[1]).is_ok()).await;
     assert_eq!(get(&addresses[1], "/live").status, 200);
+    assert!(get(&addresses[1], "/metrics").body.contains("\ngossip_ready 0\n"));
     for path in ["/ready", "/", "/run/default/r"] {
         let response = get(&addresses[1], path);
         assert!(response.status == 503 && response.body.contains("the node is starting"), "{path}: {response:?}");
