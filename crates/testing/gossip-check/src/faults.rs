@@ -4,7 +4,7 @@
 
 pub(crate) mod spans;
 
-use crate::history::{Name, Op, name};
+use crate::history::{Name, Op, Value, name};
 
 /// The nemesis op that stops every fault.
 pub const HEAL: &str = "heal";
@@ -27,6 +27,7 @@ pub enum Effect {
     /// A stored file is damaged. The node's removal is recorded as a fault of its own.
     CorruptsData,
     SkewsClocks,
+    /// Each sync takes longer, by the start op's `:ms`.
     SlowsSyncs,
     /// Messages between clients and a node are lost, delayed or duplicated.
     DisruptsClients,
@@ -94,6 +95,7 @@ faults! {
     Kill: "kill", "kill", "start", [StopsNode];
     PowerLoss: "power-loss", "power-loss", "start", [StopsNode, LosesData];
     SlowSync: "slow-sync", "slow-sync", "reset-sync", [SlowsSyncs];
+    SlowDisk: "slow-disk", "slow-disk", "reset-disk", [SlowsSyncs];
     Pause: "pause", "pause", "resume", [PausesNode];
     Skew: "skew", "skew", "reset-clock", [SkewsClocks];
     Shrink: "shrink", "shrink", "grow", [StopsNode, RemovesNode, LosesData];
@@ -136,6 +138,12 @@ pub fn stops(f: &str, effects: &[Effect]) -> bool {
 pub(crate) fn targets(op: &Op) -> Vec<Name<'_>> {
     let listed = op.value.items().unwrap_or_default().iter().chain(op.value.get("node"));
     listed.filter(|node| node.name().is_some()).map(name).collect()
+}
+
+/// How much longer each sync takes after this nemesis op, in nanoseconds. `None` unless the op slows syncs.
+pub(crate) fn sync_delay(op: &Op) -> Option<i64> {
+    let millis = op.value.get("ms").and_then(Value::as_i64).filter(|_| starts(&op.f, &[Effect::SlowsSyncs]))?;
+    Some(millis.clamp(0, i32::MAX.into()) * 1_000_000)
 }
 
 /// Whether `op` is the second record of the step that `before` began.

@@ -1,4 +1,4 @@
-//! When each node was seen to serve after a fault.
+//! When each node was seen to serve after a fault, and how much time its slow disk can have cost.
 
 use std::collections::HashMap;
 
@@ -62,6 +62,19 @@ impl<'a> Health<'a> {
         self.probes_after(span).iter().find(|probe| probe.index >= Some(needed)).map(|probe| probe.end)
     }
 
+    /// The time between `from` and `to` that a sequence of `syncs` syncs can have lost on the slowest disk of these nodes.
+    pub(crate) fn disk_time(&self, nodes: &[&str], syncs: i64, from: i64, to: i64) -> i64 {
+        let lost = |span: &Span<'_>| {
+            let delay = span.sync_delay()?;
+            // A sync that is in progress outlasts the fault.
+            let slow_for = span.to.saturating_add(delay).min(to).saturating_sub(span.from.max(from));
+            Some(slow_for.clamp(0, syncs * delay))
+        };
+        let of_node =
+            |node: &&str| self.spans.iter().filter(|span| span.node.as_deref() == Some(node)).filter_map(lost).sum();
+        nodes.iter().map(of_node).max().unwrap_or(0)
+    }
+
     /// The time from the span's end until its node served again. `None` if the node had another fault first, or was not probed
     /// for a long time.
     pub(super) fn recovery_time(&self, span: &Span<'a>) -> Option<i64> {
@@ -77,6 +90,11 @@ impl<'a> Health<'a> {
 pub(crate) fn impairs(span: &Span<'_>) -> bool {
     let duplicates = span.op.value.get("how").and_then(Value::name) == Some("duplicate");
     span.node.is_some() && span.fault.effects() != [Effect::SkewsClocks] && !duplicates
+}
+
+/// Whether the fault suspends a bound for its node. A slow disk only extends the bound, by [`Health::disk_time`].
+pub(crate) fn disables(span: &Span<'_>) -> bool {
+    impairs(span) && span.sync_delay().is_none()
 }
 
 fn probe<'a>(call: &Call<'a>) -> Option<(Name<'a>, Probe<'a>)> {

@@ -67,6 +67,10 @@ fn with(step: &str) -> History {
     History::default().nemesis(1_000, step)
 }
 
+fn slow(nodes: &str, millis: i64) -> History {
+    with(&format!("slow-disk :value {{:nodes [{nodes}] :ms {millis}}}"))
+}
+
 const KILL_ONE: &str = r#"kill :value ["n1"]"#;
 
 #[test]
@@ -102,7 +106,7 @@ fn the_bound_applies_only_while_a_majority_is_healthy_and_connected() {
     let cut = |links: &str| format!("start-partition :value {{:cut [{links}]}}");
     for (step, fails) in [
         (r#"kill :value ["n1" "n2"]"#.to_owned(), false),
-        (r#"slow-sync :value {:nodes ["n1" "n2"]}"#.to_owned(), false),
+        (r#"slow-sync :value {:nodes ["n1" "n2"] :ms 2000}"#.to_owned(), false),
         (cut(r#"["n1" "n2"] ["n2" "n3"] ["n3" "n1"]"#), false),
         (cut(r#"["n1" "n2"] ["n1" "n3"]"#), true),
         (r#"shrink :value ["n1"]"#.to_owned(), true),
@@ -124,6 +128,53 @@ fn a_client_fault_excuses_an_outage_only_if_it_hides_the_leader() {
 fn a_second_silent_node_adds_one_client_timeout() {
     let fails = |to| with(r#"pause :value ["n1" "n2"]"#).outage(1_000, to).fails(Invariant::A1, 5);
     assert_eq!([4_900, 5_200].map(fails), [false, true]);
+}
+
+#[test]
+fn a_slow_minority_adds_nothing_to_the_bound() {
+    assert!(slow(r#""n1""#, 2_000).outage(1_000, 4_200).fails_a1());
+    assert!(slow(r#""n1" "n2""#, 2_000).outage(1_000, 4_200).fails(Invariant::A1, 5));
+}
+
+#[test]
+fn a_slow_majority_adds_the_syncs_of_a_commit_and_after_another_fault_those_of_an_election() {
+    let all = || slow(r#""n1" "n2" "n3""#, 500);
+    assert_eq!([5_900, 6_200].map(|to| all().outage(1_000, to).fails_a1()), [false, true]);
+    let needed = || slow(r#""n2""#, 500).nemesis(1_000, KILL_ONE);
+    assert_eq!([8_900, 9_200].map(|to| needed().outage(1_000, to).fails_a1()), [false, true]);
+    let brief = || all().nemesis(1_100, "reset-disk");
+    assert_eq!([4_500, 4_800].map(|to| brief().outage(1_000, to).fails_a1()), [false, true], "only one sync was slow");
+}
+
+#[test]
+fn a_slow_leader_must_hand_over_within_fifteen_seconds() {
+    let fails = |history: History, latency: i64, until: i64| {
+        let write = |history: History, at| {
+            history.call("start-run", (at, at + latency), "", ":type :fail :error [:run-not-found] :log {:index 1}")
+        };
+        (1_000..until).step_by(200).fold(history.status(500, "n2", 0, r#""n1""#), write).fails_a1()
+    };
+    let leader = || slow(r#""n1""#, 200);
+    assert_eq!([15_800, 16_600].map(|until| fails(leader(), 300, until)), [false, true]);
+    assert!(!fails(leader(), 100, 20_000), "the writes do not wait for its disk");
+    assert!(!fails(slow(r#""n2""#, 200), 300, 20_000), "the slow node does not lead");
+    assert!(!fails(slow(r#""n1" "n2" "n3""#, 200), 300, 20_000), "no other node is faster");
+    assert!(!fails(leader().nemesis(9_000, r#"kill :value ["n3"]"#), 300, 20_000), "the majority needs it");
+}
+
+#[test]
+fn only_slow_disks_that_a_node_needs_extend_its_recovery() {
+    let fails = |node: &str, at| {
+        slow(node, 100)
+            .nemesis(1_000, KILL_ONE)
+            .nemesis(2_000, "start")
+            .status(at, "n1", 0, "nil")
+            .fails(Invariant::A2, 3)
+    };
+    assert!(fails(r#""n2""#, 7_100));
+    for nodes in [r#""n1""#, r#""n2" "n3""#] {
+        assert_eq!([9_300, 9_500].map(|at| fails(nodes, at)), [false, true], "{nodes}");
+    }
 }
 
 #[test]

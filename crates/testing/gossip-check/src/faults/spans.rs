@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Effect, Fault, HEAL, completes, starts, stops, targets};
+use super::{Effect, Fault, HEAL, completes, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Process, Value, name};
 
 /// One fault on one node.
@@ -34,6 +34,11 @@ impl<'a> Span<'a> {
     /// The links that the fault cuts, as sender and receiver.
     pub(crate) fn links(&self) -> Vec<[Name<'a>; 2]> {
         links(self.op)
+    }
+
+    /// How much longer each sync takes, in nanoseconds. `None` for other kinds of fault.
+    pub(crate) fn sync_delay(&self) -> Option<i64> {
+        sync_delay(self.op)
     }
 
     /// The fault's name in reports.

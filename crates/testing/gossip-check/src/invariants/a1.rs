@@ -4,11 +4,16 @@
 //! Only time in which a write is pending counts, so idle and paused workers cause no violation. A node is healthy again once it is
 //! seen to serve, and at the latest when invariant A2 requires that. The bound grows by the measured stall of the machine. It
 //! includes one client timeout at a node that does not respond, and grows by one timeout for each further such node.
+//!
+//! A node with a slow disk counts as healthy. The bound grows by the time that the majority's own disks cost, so a slow minority
+//! adds nothing. A slow leader must also [hand over](handover).
+
+mod handover;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::a2;
-use crate::availability::health::{Health, impairs, majorities};
+use crate::availability::health::{Health, disables, majorities};
 use crate::availability::{Attempt, Outage, Writes};
 use crate::facts::Facts;
 use crate::facts::leaders::{Term, terms};
@@ -25,6 +30,10 @@ const CLIENT_TIMEOUT: i64 = 1_000_000_000;
 const RETRY_PAUSE: i64 = 250_000_000;
 /// An upper bound for the time until a new leader is reported, and until a learner that has caught up votes.
 const SETTLING: i64 = 2_000_000_000;
+/// The syncs that a write may wait for: its own, that of the previous write, and two for replacing a journal segment.
+pub(super) const COMMIT_SYNCS: i64 = 4;
+/// The syncs that an election adds: the candidate's vote, the other votes, the leader's first entry, and the same for a second round.
+const ELECTION_SYNCS: i64 = 6;
 
 /// A period in which the same majority was healthy and connected.
 pub(super) struct Window<'n> {
@@ -48,10 +57,12 @@ pub(crate) fn check(
             let is_long = outage.length() > BOUND;
             tally.add(during.filter(|_| is_long).find_map(|window| {
                 let part = Outage { from: outage.from.max(window.from), to: outage.to.min(window.to) };
-                violation(facts, &window.majority, part, writes, bound(health, part) + stall(part.from, part.to))
+                let bound = bound(health, &window.majority, part) + stall(part.from, part.to);
+                violation(facts, &window.majority, part, writes, bound)
             }));
         }
     }
+    handover::check(facts, nodes.len(), (writes, health), stall, &mut tally);
     tally
 }
 
@@ -65,7 +76,7 @@ pub(super) fn windows<'n>(
     let faults: Vec<(&Span<'_>, i64)> = health
         .spans
         .iter()
-        .filter(|span| impairs(span))
+        .filter(|span| disables(span))
         .map(|span| (span, healthy_from(span, writes, health)))
         .collect();
     let mut windows = Vec::new();
@@ -85,7 +96,8 @@ pub(super) fn windows<'n>(
 fn healthy_from(span: &Span<'_>, writes: &Writes<'_, '_>, health: &Health<'_>) -> i64 {
     let serves = health.serves_again(span).unwrap_or(i64::MAX);
     if !span.fault.has(&[Effect::RemovesNode]) {
-        return serves.min(span.to.saturating_add(a2::BOUND));
+        let disk = health.disk_time(span.node.as_deref().as_slice(), a2::RECOVERY_SYNCS, span.to, serves);
+        return serves.min(span.to.saturating_add(a2::BOUND + disk));
     }
     // A new member votes only after the cluster has committed its promotion.
     let later = writes.acknowledged.partition_point(|time| *time < serves.saturating_add(SETTLING));
@@ -105,11 +117,28 @@ fn breaks(span: &Span<'_>, majority: &[&str], terms: &[Term<'_>]) -> bool {
     hides_leader || span.node.as_deref().is_some_and(|node| majority.contains(&node))
 }
 
-pub(super) fn bound(health: &Health<'_>, part: Outage) -> i64 {
-    let silencing = [Effect::PausesNode, Effect::CutsLinks, Effect::DisruptsClients, Effect::SlowsSyncs];
-    let active = health.spans.iter().filter(|span| impairs(span) && span.overlaps(part.from, part.to));
+pub(super) fn bound(health: &Health<'_>, majority: &[&str], part: Outage) -> i64 {
+    let silencing = [Effect::PausesNode, Effect::CutsLinks, Effect::DisruptsClients];
+    let faults = || health.spans.iter().filter(|span| disables(span));
+    let active = faults().filter(|span| span.overlaps(part.from, part.to));
     let silent: BTreeSet<_> = active.filter(|span| span.fault.has(&silencing)).map(|span| &span.node).collect();
-    BOUND + CLIENT_TIMEOUT * silent.len().saturating_sub(1) as i64
+    // Slow disks alone are no reason for an election.
+    let may_elect = faults().any(|span| span.overlaps(part.from.saturating_sub(a2::BOUND), part.to));
+    let syncs = COMMIT_SYNCS + if may_elect { ELECTION_SYNCS } else { 0 };
+    BOUND
+        + CLIENT_TIMEOUT * silent.len().saturating_sub(1) as i64
+        + health.disk_time(majority, syncs, part.from, part.to)
+}
+
+/// For how long between `from` and `to` clients were sending these writes, which are sorted by their start.
+fn sending_time(attempts: &[&Attempt<'_, '_>], from: i64, to: i64) -> i64 {
+    let (mut sending, mut until) = (0, from);
+    for attempt in attempts {
+        let end = attempt.to.saturating_add(RETRY_PAUSE).min(to);
+        sending += (end - until.max(attempt.from)).max(0);
+        until = until.max(end);
+    }
+    sending
 }
 
 fn violation(
@@ -121,13 +150,7 @@ fn violation(
 ) -> Option<Violation> {
     let pending: Vec<&Attempt<'_, '_>> =
         writes.attempts.iter().filter(|attempt| attempt.from < part.to && part.from < attempt.to).collect();
-    let (mut sending, mut until) = (0, part.from);
-    for attempt in &pending {
-        let to = attempt.to.saturating_add(RETRY_PAUSE).min(part.to);
-        sending += (to - until.max(attempt.from)).max(0);
-        until = until.max(to);
-    }
-    if sending <= bound {
+    if sending_time(&pending, part.from, part.to) <= bound {
         return None;
     }
     let mut errors: BTreeMap<String, usize> = BTreeMap::new();

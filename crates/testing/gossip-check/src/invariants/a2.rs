@@ -3,8 +3,10 @@
 //! The time counts only while no link is cut, no node is removed, and a majority is free of faults. It is extended by the
 //! measured stall of the machine. A violation needs a probe that began after the bound and found the node silent, behind or
 //! without a leader. A node that was removed is exempt, because it must first receive all data.
+//!
+//! A slow disk does not stop the time. The bound grows by what the node's own disk and those of the fastest majority cost.
 
-use crate::availability::health::{Health, impairs};
+use crate::availability::health::{Health, disables, impairs, majorities};
 use crate::facts::Facts;
 use crate::faults::Effect;
 use crate::faults::spans::Span;
@@ -13,12 +15,20 @@ use crate::history::seconds;
 
 /// In nanoseconds.
 pub(super) const BOUND: i64 = 5_000_000_000;
+/// The syncs that a recovery may need: to open the data folder, record the node's start at its peers, elect a leader and install
+/// a snapshot.
+pub(super) const RECOVERY_SYNCS: i64 = 24;
 
 /// `stall` returns for how long the machine stalled between two times.
-pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall: &dyn Fn(i64, i64) -> i64) -> Tally {
+pub(crate) fn check(
+    facts: &Facts<'_>,
+    nodes: &[String],
+    health: &Health<'_>,
+    stall: &dyn Fn(i64, i64) -> i64,
+) -> Tally {
     let mut tally = Tally::default();
-    let faults: Vec<&Span<'_>> = health.spans.iter().filter(|span| impairs(span)).collect();
-    for span in faults.iter().filter(|span| !span.fault.has(&[Effect::RemovesNode])) {
+    let faults: Vec<&Span<'_>> = health.spans.iter().filter(|span| disables(span)).collect();
+    for span in health.spans.iter().filter(|span| impairs(span) && !span.fault.has(&[Effect::RemovesNode])) {
         let needed = health.committed(span.to);
         for probe in health.probes_after(span) {
             // The node's next fault has a check of its own.
@@ -29,8 +39,12 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
                 tally.add(None);
                 break;
             }
-            let (from, asked) = (undisturbed_from(span, &faults, nodes, probe.end), probe.call.time());
-            if from >= asked || asked - from <= BOUND + stall(from, probe.end) {
+            let (from, asked) = (undisturbed_from(span, &faults, nodes.len(), probe.end), probe.call.time());
+            if from >= asked {
+                continue;
+            }
+            let bound = BOUND + stall(from, probe.end) + disk_time(span, health, nodes, from, probe.end);
+            if asked - from <= bound {
                 continue;
             }
             let state = match probe.index {
@@ -42,7 +56,7 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
                 "{} after its fault ended, node {} {state} (bound {})",
                 seconds(asked - span.to),
                 span.node.as_deref().unwrap_or_default(),
-                seconds(BOUND + stall(from, probe.end))
+                seconds(bound)
             );
             let start = facts.ops.partition_point(|op| op.index < span.op.index);
             tally.add(Some(facts.violation(message, probe.call.completed_at.into_iter().chain([start]))));
@@ -50,6 +64,22 @@ pub(crate) fn check(facts: &Facts<'_>, nodes: usize, health: &Health<'_>, stall:
         }
     }
     tally
+}
+
+/// The time that slow disks can have cost the recovery from `span`: on its node, and on the fastest majority without other faults.
+fn disk_time(span: &Span<'_>, health: &Health<'_>, nodes: &[String], from: i64, to: i64) -> i64 {
+    let of = |nodes: &[&str]| health.disk_time(nodes, RECOVERY_SYNCS, from, to);
+    let is_disabled = |node: &&str| {
+        health
+            .spans
+            .iter()
+            .any(|other| disables(other) && other.node.as_deref() == Some(node) && other.from <= to && from < other.to)
+    };
+    let (disturbed, healthy): (Vec<_>, Vec<_>) =
+        majorities(nodes).into_iter().partition(|majority| majority.iter().any(is_disabled));
+    let fastest = healthy.iter().map(|majority| of(majority)).min();
+    let majority = fastest.unwrap_or_else(|| of(&disturbed.concat()));
+    majority.max(of(span.node.as_deref().as_slice()))
 }
 
 /// The end of the last fault before `time` that can have delayed the recovery from `span`.

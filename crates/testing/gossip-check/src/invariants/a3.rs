@@ -19,6 +19,9 @@ const KINDS: [(&str, &str); 3] = [
 /// A client does not queue again for the rest of a wait that is shorter than this, in nanoseconds.
 const EARLY: i64 = 1_000_000_000;
 
+/// The commits before a grant that slow disks delay: the grant to a cancelled caller, and a refusal because of it.
+const EARLIER_COMMITS: i64 = 2;
+
 /// If this many waits of one kind show nothing, that kind was not tested. Fewer may all have met faults.
 const MAX_TRIES: usize = 5;
 
@@ -42,7 +45,9 @@ pub(crate) fn check(
             let happened = wait.output("happened?").is_some_and(Value::is_truthy);
             let exceeds = |window: &Window<'_>| {
                 let part = Outage { from: due.max(window.from), to: end.min(window.to) };
-                let bound = (part.from < part.to).then(|| a1::bound(health, part) + stall(part.from, part.to))?;
+                let part = Some(part).filter(|part| part.from < part.to)?;
+                let disks = health.disk_time(&window.majority, EARLIER_COMMITS * a1::COMMIT_SYNCS, part.from, part.to);
+                let bound = a1::bound(health, &window.majority, part) + disks + stall(part.from, part.to);
                 (part.length() > bound).then(|| {
                     format!(
                         "{complaint} for {} from {} (bound {}), although {} were connected and had no fault",

@@ -1,8 +1,8 @@
 //! Checks that the planned faults took effect. Otherwise the run is *unknown*; this check never finds a violation.
 //!
 //! A fault counts if the nemesis recorded it without `:error` and clients made calls afterwards. Jepsen records each fault twice:
-//! at its start and when it is done. A partition or client fault also needs its own stop op, which reports whether it affected
-//! traffic. A lease expired if its holder did not release it and the shard's next grant came at or after its deadline.
+//! at its start and when it is done. A partition, client fault or slow disk also needs its own stop op, which reports whether it
+//! affected traffic or syncs. A lease expired if its holder did not release it and the shard's next grant came at or after its deadline.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -90,7 +90,8 @@ fn faults(facts: &Facts<'_>, fs: &BTreeSet<String>) -> u64 {
 
 /// The stop op, for faults whose effect is only known when they stop.
 fn confirming_stop(f: &str) -> Option<&'static str> {
-    Fault::started_by(f).filter(|fault| fault.has(&[Effect::CutsLinks, Effect::DisruptsClients])).map(Fault::stop)
+    let counted = [Effect::CutsLinks, Effect::DisruptsClients, Effect::SlowsSyncs];
+    Fault::started_by(f).filter(|fault| fault.has(&counted)).map(Fault::stop)
 }
 
 /// Counts the faults whose stop op confirms an effect.
@@ -218,12 +219,14 @@ mod tests {
     }
 
     #[test]
-    fn partition_or_client_fault_counts_only_if_its_stop_op_confirms_it() {
+    fn partition_client_fault_or_slow_disk_counts_only_if_its_stop_op_confirms_it() {
         let error = |f: &str, reason: &str| {
             nemesis(f, 2.0).replace("{:process", &format!("{{:error [:{reason} \"\"] :process"))
         };
         let after = grant(0, 1, 4000, 6000, 4.0, 5.8);
-        for (start, stop) in [("start-partition", "stop-partition"), ("start-client-fault", "stop-client-fault")] {
+        for (start, stop) in
+            [Fault::Partition, Fault::Client, Fault::SlowDisk].map(|fault| (fault.start(), fault.stop()))
+        {
             let held = |ends: &str| happened(RequiredEvent::fault(start), &(nemesis(start, 1.0) + ends + &after));
             assert!(held(&nemesis(stop, 2.0)));
             assert!(held(&(nemesis(stop, 2.0) + &nemesis(stop, 2.0))), "recorded twice, as by Jepsen");

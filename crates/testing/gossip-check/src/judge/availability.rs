@@ -25,7 +25,7 @@ pub(super) fn check(facts: &Facts<'_>, options: &Options) -> Result<(Availabilit
     let observed = (&writes, &health);
     let checks = vec![
         starvation.with_stalls(|stall| finish(A1, a1::check(facts, nodes, observed, stall), false, None)),
-        starvation.with_stalls(|stall| finish(A2, a2::check(facts, nodes.len(), &health, stall), false, None)),
+        starvation.with_stalls(|stall| finish(A2, a2::check(facts, nodes, &health, stall), false, None)),
         starvation.with_stalls(|stall| of_waits(a3::check(facts, nodes, observed, stall))),
         starvation.with_stalls(|stall| finish(A4, a4::check(facts, nodes.len(), &health, stall), false, None)),
     ];

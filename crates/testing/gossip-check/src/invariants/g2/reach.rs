@@ -1,14 +1,16 @@
 //! Tracks which nodes are mutually reachable, and since when.
 //!
 //! Two nodes are mutually reachable if messages can pass both ways, directly or through running nodes. After a fault ends, the
-//! nodes that it separated get twice the time bound, so that they can start and reconnect.
+//! nodes that it separated get twice the time bound, so that they can start and reconnect. Both need syncs after a restart, so
+//! a slow disk adds to that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Bounds;
 use crate::facts::healing::Healing;
-use crate::faults::{Effect, HEAL, starts, stops, targets};
+use crate::faults::{Effect, HEAL, starts, stops, sync_delay, targets};
 use crate::history::{Name, Op, Value, name};
+use crate::invariants::a2::RECOVERY_SYNCS;
 
 type Pair<'a> = (Name<'a>, Name<'a>);
 
@@ -24,6 +26,10 @@ pub(super) struct Reachability<'a> {
     joining: BTreeSet<Name<'a>>,
     /// When each node's process last started.
     started: BTreeMap<Name<'a>, i64>,
+    /// How much longer a sync takes on the slow disks, or 0.
+    sync_delay: i64,
+    /// Until when slow disks can delay the start of each node.
+    starting: BTreeMap<Name<'a>, i64>,
     /// Pairs with a working link in both directions.
     direct: BTreeSet<Pair<'a>>,
     since: BTreeMap<Pair<'a>, i64>,
@@ -43,6 +49,8 @@ impl<'a> Reachability<'a> {
             paused: BTreeSet::new(),
             joining: BTreeSet::new(),
             started: BTreeMap::new(),
+            sync_delay: 0,
+            starting: BTreeMap::new(),
             direct: BTreeSet::new(),
             since: BTreeMap::new(),
             near_since: BTreeMap::new(),
@@ -57,6 +65,7 @@ impl<'a> Reachability<'a> {
         if self.healthy_since.is_some_and(|since| now - since > self.bounds.healthy) {
             self.joining.clear();
         }
+        self.track_disks(op, now);
         let f = &*op.f;
         let restarts = starts(f, &[Effect::RestartsNode]) || stops(f, &[Effect::RestartsNode]);
         let is_repair = f == HEAL || restarts || stops(f, &Effect::DISCONNECTING);
@@ -73,6 +82,19 @@ impl<'a> Reachability<'a> {
             return;
         }
         self.update(now, is_repair);
+    }
+
+    fn track_disks(&mut self, op: &Op, now: i64) {
+        if let Some(delay) = sync_delay(op) {
+            self.sync_delay = delay;
+            for (node, _) in self.started.iter().filter(|(_, started)| now - **started < self.bounds.healthy) {
+                self.starting.insert(node.clone(), now + RECOVERY_SYNCS * delay);
+            }
+        } else if op.f == HEAL || stops(&op.f, &[Effect::SlowsSyncs]) {
+            // A sync that is in progress outlasts the fault.
+            let last_sync_ends = now + std::mem::take(&mut self.sync_delay);
+            self.starting.values_mut().for_each(|until| *until = last_sync_ends.min(*until));
+        }
     }
 
     fn start_fault(&mut self, op: &'a Op) {
@@ -126,6 +148,9 @@ impl<'a> Reachability<'a> {
             self.stopped.remove(node);
             self.paused.remove(node);
             self.started.insert(node.clone(), now);
+            if self.sync_delay > 0 {
+                self.starting.insert(node.clone(), now + RECOVERY_SYNCS * self.sync_delay);
+            }
             self.direct.retain(|(a, b)| a != node && b != node);
         }
     }
@@ -184,7 +209,10 @@ impl<'a> Reachability<'a> {
 
     /// The time from which `reader` must receive `owner`'s metadata. `None` if the two nodes are partitioned.
     pub(super) fn since(&self, owner: &Name<'a>, reader: &Name<'a>) -> Option<i64> {
-        self.since.get(&(owner.clone(), reader.clone())).copied()
+        let pair = (owner.clone(), reader.clone());
+        let is_needed = |node: &Name<'a>| node == owner || node == reader || !self.direct.contains(&pair);
+        let started = self.starting.iter().filter(|(node, _)| is_needed(node)).map(|(_, at)| at + self.bounds.healthy);
+        Some(started.fold(*self.since.get(&pair)?, i64::max))
     }
 
     /// The time by which `reader` must have learned that `node` is alive. `None` if it cannot probe that node.

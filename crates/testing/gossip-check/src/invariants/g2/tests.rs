@@ -30,7 +30,7 @@ fn violations(text: &str) -> Vec<String> {
 
 fn violations_within(bounds: Bounds, text: &str) -> Vec<String> {
     let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
-    let Outcome { late, backwards, .. } = check(&Facts::new(&ops, None).unwrap(), bounds);
+    let Outcome { late, backwards, .. } = check(&Facts::new(&ops, None).unwrap(), bounds, &|_, _| 0);
     late.violations.into_iter().chain(backwards.violations).map(|v| v.message).collect()
 }
 
@@ -38,7 +38,7 @@ fn violations_within(bounds: Bounds, text: &str) -> Vec<String> {
 fn only_published_facts_of_reachable_nodes_are_checked() {
     let count = |text: &str| {
         let ops: Vec<Op> = history::read(text.as_bytes()).collect::<Result<_, _>>().unwrap();
-        check(&Facts::new(&ops, None).unwrap(), BOUND).late.count
+        check(&Facts::new(&ops, None).unwrap(), BOUND, &|_, _| 0).late.count
     };
     assert_eq!(count(&view("n2", 3, 1.0)), 0);
     assert_eq!(count(&(publish(7, 1.0) + &view("n2", 7, 1.5))), 1);
@@ -80,6 +80,18 @@ fn restarted_node_gets_a_new_deadline() {
     let back = killed + &line(":nemesis", "info", "start", "[\"n2\"]", 9.0);
     assert_eq!(violations(&(back.clone() + &view("n2", 3, 18.5))), Vec::<String>::new());
     assert_eq!(violations(&(back + &view("n2", 3, 19.5))).len(), 1);
+}
+
+#[test]
+fn slow_disk_extends_the_deadline_only_of_a_restarted_node() {
+    let nemesis = |f, value, at_s| line(":nemesis", "info", f, value, at_s);
+    let slow = nemesis("slow-disk", r#"{:nodes ["n2"] :ms 500}"#, 0.5) + &publish(7, 1.0);
+    let count = |history: &str, at_s| violations(&(history.to_owned() + &view("n2", 3, at_s))).len();
+    assert_eq!(count(&slow, 6.1), 1);
+    let back = slow + &nemesis("kill", r#"["n2"]"#, 1.1) + &nemesis("start", r#"["n2"]"#, 9.0);
+    assert_eq!([30.5, 31.5].map(|at_s| count(&back, at_s)), [0, 1]);
+    let fast = back + &nemesis("reset-disk", "nil", 12.0);
+    assert_eq!([22.0, 23.0].map(|at_s| count(&fast, at_s)), [0, 1]);
 }
 
 #[test]
