@@ -55,6 +55,9 @@ pub struct Caller {
     /// The client that sends duplicates. It has its own connections and prefers another node, so that duplicates take a different
     /// route.
     duplicate: Client,
+    /// A client with default options, which waits long enough for a commit on slow disks. It resends one call at a time,
+    /// because its many retries would otherwise overload the nodes during an outage.
+    patient: Arc<tokio::sync::Mutex<Client>>,
     endpoints: Vec<String>,
     recorder: Recorder,
     process: i64,
@@ -80,7 +83,8 @@ impl Caller {
         rotated.rotate_left(1 % endpoints.len().max(1));
         Ok(Caller {
             client: Client::lazy_tls(endpoints.clone(), options.clone(), tls.clone())?,
-            duplicate: Client::lazy_tls(rotated, options, tls)?,
+            duplicate: Client::lazy_tls(rotated, options, tls.clone())?,
+            patient: Arc::new(tokio::sync::Mutex::new(Client::lazy_tls(endpoints.clone(), Options::default(), tls)?)),
             endpoints,
             recorder,
             process,
@@ -205,13 +209,14 @@ impl Caller {
         T: Answered + Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        let client = self.duplicate.clone();
+        let (client, patient) = (self.duplicate.clone(), Arc::clone(&self.patient));
         let recorder = self.recorder.clone();
         let duplicates = self.duplicates.clone();
         self.duplicates.spawn(async move {
             for _ in 0..MAX_RETRIES {
                 let call = invoke(duplicates.process());
-                if note(&recorder, call, with_place(request(client.clone())).await) {
+                let patient = patient.try_lock();
+                if note(&recorder, call, with_place(request(patient.as_deref().unwrap_or(&client).clone())).await) {
                     return;
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
