@@ -8,7 +8,7 @@
 //! (`death-believed-unheard`, `dead-are-heard`, `refutation-keeps-incarnation`, `suspicion-ignores-confirmations`), or show only in
 //! statistics (`no-local-health`).
 
-use crate::schedule::{Action, LinkFault, Nemesis, PartitionShape, Planner, Schedule};
+use crate::schedule::{Action, FaultTarget, LinkFault, Nemesis, PartitionShape, Planner, Schedule, SlowNodes};
 use crate::workload::Kind;
 use crate::{job, scan};
 
@@ -123,6 +123,12 @@ pub const ALL: &[Planted] = &[
             matches!(action, Action::StartPartition(_, LinkFault::Delay { .. } | LinkFault::Throttle { .. }))
         }),
         ..row("older-fact-overwrites", Kind::GossipConvergence, Nemesis::FlakyLinks, &["G1", "G2"])
+    },
+    // The leader must stay slow for longer than the 15 s that it has to hand over.
+    Planted {
+        min_time_limit: 22,
+        needs: Some(|action| matches!(action, Action::SlowDisk(SlowNodes::One(FaultTarget::Leader(_)), 200..))),
+        ..row("slow-leader-stays", Kind::ShardAcquisition, Nemesis::SlowDisk, &["A1"])
     },
     // A node that finds durable writes missing refuses to start.
     always(row("journal-no-sync", Kind::CrashRecovery, Nemesis::PowerLoss, &["S8", "S2", "L", "node"])),

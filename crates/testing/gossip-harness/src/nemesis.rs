@@ -50,6 +50,7 @@ pub struct Nemesis {
     duplicates: Duplicates,
     partition: Option<OnLinks>,
     client_fault: Option<OnLinks>,
+    has_slow_disk: bool,
     /// The workers to pause, as recorded in the history.
     stalled: Option<Value>,
     /// The node that was leader at the last power loss.
@@ -118,6 +119,7 @@ impl Nemesis {
             duplicates,
             partition: None,
             client_fault: None,
+            has_slow_disk: false,
             stalled: None,
             last_leader: None,
             steps,
@@ -191,7 +193,7 @@ impl Nemesis {
     }
 
     fn is_disturbed(&self, cluster: &mut Cluster) -> bool {
-        self.partition.is_some() || cluster.lacks_a_member()
+        self.partition.is_some() || self.has_slow_disk || cluster.lacks_a_member()
     }
 
     fn timeout(&self, cluster: &mut Cluster) -> Duration {
@@ -235,18 +237,17 @@ impl Nemesis {
                 cluster.lose_power(&nodes).await?;
                 Ok(names(&nodes))
             }
-            Action::SlowSync(slow, millis) => {
-                let all = 0..cluster.nodes.len();
-                let nodes: Vec<usize> = match slow {
-                    SlowNodes::All => all.collect(),
-                    SlowNodes::Followers => {
-                        let leader = cluster.leader().await;
-                        all.filter(|node| Some(*node) != leader).collect()
-                    }
-                    SlowNodes::One(who) => vec![who.node()],
-                };
-                cluster.delay_syncs(nodes.iter().copied(), *millis)?;
-                Ok(Value::map([("nodes", names(&nodes))]).with("ms", i64::try_from(*millis).unwrap_or(i64::MAX)))
+            Action::SlowSync(slow, millis) => delay_syncs(*slow, *millis, cluster).await,
+            Action::SlowDisk(slow, millis) => {
+                self.has_slow_disk = true;
+                delay_syncs(*slow, *millis, cluster).await
+            }
+            Action::ResetDisk => {
+                self.has_slow_disk = false;
+                match cluster.delay_syncs(0..cluster.nodes.len(), 0)? {
+                    0 => Err(StepFailure("no-effect", "no sync was delayed".into())),
+                    _ => Ok(Value::Nil),
+                }
             }
             Action::ResetSync => {
                 cluster.delay_syncs(0..cluster.nodes.len(), 0)?;
@@ -459,6 +460,20 @@ impl Nemesis {
     pub fn healed(&self, unended: Option<&str>) {
         self.recorder.nemesis(HEAL, Value::Nil, unended.map(|why| ("heal-failed", why)));
     }
+}
+
+async fn delay_syncs(slow: SlowNodes, millis: u64, cluster: &Cluster) -> Result<Value, StepFailure> {
+    let all = 0..cluster.nodes.len();
+    let nodes: Vec<usize> = match slow {
+        SlowNodes::All => all.collect(),
+        SlowNodes::Followers => {
+            let leader = cluster.leader().await;
+            all.filter(|node| Some(*node) != leader).collect()
+        }
+        SlowNodes::One(who) => vec![who.node()],
+    };
+    cluster.delay_syncs(nodes.iter().copied(), millis)?;
+    Ok(Value::map([("nodes", names(&nodes))]).with("ms", i64::try_from(millis).unwrap_or(i64::MAX)))
 }
 
 const TRUE_CLOCK: Skew = Skew { wall_ms: 0, rate_ppm: 1_000_000 };

@@ -1,4 +1,4 @@
-//! A directory that loses everything unsynced when its power is cut, including directory entries.
+//! A directory that loses everything unsynced when its power is cut, including directory entries. Its syncs can also be delayed.
 //!
 //! The programs under test are unmodified production binaries. They run with `preload.c`, which records what they
 //! sync. This needs no root.
@@ -81,13 +81,18 @@ impl Disk {
         [("LD_PRELOAD", library), ("POWER_LOSS_ROOT", self.root.clone())].into_iter().chain(ignored).collect()
     }
 
-    /// Makes each sync take this much longer.
+    /// Makes each sync take this much longer. Returns how many syncs the previous setting delayed.
     ///
     /// # Errors
     /// The setting cannot be written.
-    pub fn delay_syncs(&self, millis: u64) -> Result<()> {
-        let path = self.records().join("delay-ms");
-        fs::write(&path, millis.to_string()).with_context(|| format!("writing {}", path.display()))
+    pub fn delay_syncs(&self, millis: u64) -> Result<u64> {
+        let write =
+            |path: &Path, text: &str| fs::write(path, text).with_context(|| format!("writing {}", path.display()));
+        let counter = self.records().join("delayed");
+        let delayed = fs::metadata(&counter).map_or(0, |counter| counter.len());
+        write(&counter, "")?;
+        write(&self.records().join("delay-ms"), &millis.to_string())?;
+        Ok(delayed)
     }
 
     /// Whether a process has run with the sync recorder since the disk was created or lost power.

@@ -27,6 +27,8 @@ pub enum FaultTarget {
     Node(usize),
     /// The current leader, or this node if there is none.
     Leader(usize),
+    /// This node, or the first other node if this one is the leader.
+    Follower(usize),
 }
 
 /// Which links a partition cuts.
@@ -138,6 +140,10 @@ pub enum Action {
     SlowSync(SlowNodes, u64),
     /// Syncs are fast again.
     ResetSync,
+    /// Like [`Action::SlowSync`], but a fault of its own instead of the preparation of a power loss.
+    SlowDisk(SlowNodes, u64),
+    /// All disks are fast again.
+    ResetDisk,
     /// Pauses these nodes with SIGSTOP.
     Pause(Vec<FaultTarget>),
     /// Resumes every paused node with SIGCONT.
@@ -227,8 +233,13 @@ impl Schedule {
         self.steps.iter().any(|step| matches(&step.action))
     }
 
-    /// Whether the nodes must run on disks that can lose power.
+    /// Whether the nodes must run on disks that can lose power or become slow.
     pub fn records_syncs(&self) -> bool {
+        self.loses_power() || self.has(|action| matches!(action, Action::SlowDisk(..) | Action::ResetDisk))
+    }
+
+    /// Whether any step belongs to a power loss.
+    pub fn loses_power(&self) -> bool {
         self.has(|action| matches!(action, Action::PowerLoss(_) | Action::SlowSync(..) | Action::ResetSync))
     }
 

@@ -188,11 +188,11 @@ impl Spec {
             }
         }
         if self.planner.overlap && self.planner.version_for(self.nemesis) == Some(1) {
-            return Err("--overlap: needs --planner 2 if the list includes combined".into());
+            return Err("--overlap: needs --planner 2 or later if the list includes combined".into());
         }
         self.check_time_limit()?;
         if let Some(mutant) = self.mutant.as_ref().filter(|_| self.compiled_mutant().is_none())
-            && !self.schedule().records_syncs()
+            && !self.schedule().loses_power()
         {
             return Err(format!("--mutant {mutant}: needs --nemesis power-loss"));
         }

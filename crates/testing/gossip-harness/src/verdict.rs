@@ -1,6 +1,6 @@
 //! The pass criteria for a run of a workload under a nemesis.
 
-use gossip_check::faults::{Effect, Fault, HEAL};
+use gossip_check::faults::{Fault, HEAL};
 use gossip_check::history::{HistoryError, Op, Recording};
 use gossip_check::invariants::Invariant;
 use gossip_check::judge::{Diagnostics, Options, RequiredEvent, Verdict, judge};
@@ -173,7 +173,7 @@ impl Criteria<'_> {
         if !wanted.is_empty() {
             // Without a grant after the last fault, the run does not show that fault's effect.
             // Slow syncs only prepare a power loss.
-            let faults = Fault::scheduled().filter(|fault| !fault.has(&[Effect::SlowsSyncs]));
+            let faults = Fault::scheduled().filter(|fault| *fault != Fault::SlowSync);
             let faults = faults.map(|fault| fault.start().to_owned()).collect();
             wanted.push(RequiredEvent::GrantAfterFaults { faults, before: HEAL.into() });
         }

@@ -21,7 +21,7 @@ pub enum DiskCommand {
         #[arg(long)]
         mutant: Option<String>,
     },
-    /// Make each sync slower
+    /// Make each sync slower, and print how many syncs the previous setting delayed
     Delay {
         /// The disk's folder
         root: PathBuf,
@@ -53,7 +53,7 @@ pub(super) fn run(command: DiskCommand) -> Result<Value> {
             let environment = Disk::create(&root)?.environment(mutant.as_deref());
             Value::map(environment.into_iter().map(|(name, value)| (name, value.display().to_string())))
         }
-        DiskCommand::Delay { root, millis } => Disk::at(root).delay_syncs(millis).map(|()| Value::Nil)?,
+        DiskCommand::Delay { root, millis } => Value::from(i64::try_from(Disk::at(root).delay_syncs(millis)?)?),
         DiskCommand::LosePower { root } => Disk::at(root).lose_power().map(|()| Value::Nil)?,
         DiskCommand::Damage { data, at, cut } => {
             let Damaged { what, is_live } =

@@ -225,6 +225,7 @@ mod tests {
             ("--nemesis combined,kill --planner 1 --overlap", "--overlap"),
             ("--schedule /nonexistent", "--schedule /nonexistent"),
             ("--mutant journal-no-sync --nemesis kill", "needs --nemesis power-loss"),
+            ("--mutant journal-no-sync --nemesis slow-disk", "needs --nemesis power-loss"),
             ("--faults 0,99", "--faults 99"),
             ("--nemesis none --faults 0", "has 0 faults"),
         ] {
@@ -265,7 +266,8 @@ mod tests {
         let stored = folder.path().join("schedule.edn");
         std::fs::write(&stored, spec("--nemesis combined").unwrap().schedule().to_edn()).unwrap();
         for (line, printed) in [
-            ("--nemesis combined", "--planner 2"),
+            ("--nemesis combined", "--planner 3"),
+            ("--nemesis combined --planner 2", "--planner 2"),
             ("--nemesis combined --planner 1", "--planner 1"),
             ("--nemesis kill,pause --overlap --long-faults --nemesis-interval 2.5 --time-limit 200", "-interval 2.5"),
             (&format!("--schedule {}", stored.display()), "--schedule"),

@@ -4,6 +4,8 @@
 // identity of their inode, so a rename changes only a list. power_loss.rs rebuilds the tree from these records.
 //
 // Only fsync and fdatasync make data durable. sync_file_range does not, and O_SYNC is not supported.
+//
+// If the file "delay-ms" there sets a delay, each sync appends one byte to the file "delayed", and waits for that time.
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <errno.h>
@@ -16,6 +18,7 @@
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <time.h>
 #include <unistd.h>
 #ifndef STATX_BTIME
 #include <linux/stat.h>
@@ -104,8 +107,14 @@ static void delay(int directory) {
     char text[16] = "";
     int file = openat(directory, "delay-ms", O_RDONLY | O_CLOEXEC);
     if (file < 0) return;
-    if (read(file, text, sizeof text - 1) > 0) usleep(1000 * atoi(text));
+    int millis = read(file, text, sizeof text - 1) > 0 ? atoi(text) : 0;
     close(file);
+    if (millis <= 0) return;
+    int count = openat(directory, "delayed", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    require(count >= 0 && write(count, ".", 1) == 1, "delayed");
+    close(count);
+    struct timespec left = {millis / 1000, millis % 1000 * 1000000L};
+    while (nanosleep(&left, &left) != 0) require(errno == EINTR, "nanosleep");
 }
 
 static int sync_or_record(int fd, long system_call) {

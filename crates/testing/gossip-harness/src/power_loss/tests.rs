@@ -68,6 +68,20 @@ fn a_planted_bug_omits_only_its_own_syncs() {
 }
 
 #[test]
+fn only_delayed_syncs_are_counted() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::create(&folder.path().join("disk")).unwrap();
+    run(&disk, None, "printf 1 >a; sync a");
+    assert_eq!(disk.delay_syncs(50).unwrap(), 0);
+    let begun = std::time::Instant::now();
+    run(&disk, None, "sync a .; sync ..");
+    assert!(begun.elapsed().as_millis() >= 100);
+    assert_eq!(disk.delay_syncs(0).unwrap(), 2, "the parent folder is not on the disk");
+    run(&disk, None, "sync a");
+    assert_eq!(disk.delay_syncs(0).unwrap(), 0);
+}
+
+#[test]
 fn nothing_is_discarded_if_the_recorder_did_not_run() {
     let folder = tempfile::tempdir().unwrap();
     let disk = Disk::create(&folder.path().join("disk")).unwrap();

@@ -209,7 +209,7 @@ impl<'a> Stage<'a> {
             recorder: self.recorder.clone(),
             process: i64::try_from(spec.concurrency + CLOSERS)?,
             seed: spec.seed,
-            loses_power: self.run.schedule.records_syncs(),
+            loses_power: self.run.schedule.loses_power(),
             folder: self.folder.clone(),
         };
         Scanning::new(setting).map(Some)

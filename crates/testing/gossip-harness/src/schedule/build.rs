@@ -2,6 +2,7 @@
 
 use gossip_check::DRIFT_MARGIN_PPM;
 
+use super::planner::LEAD_OUT_MS;
 use super::{Action, ClientFault, Damage, FaultTarget, LinkFault, Nemesis, PartitionShape, Skew, SlowNodes, Step};
 use crate::rng::Stream;
 
@@ -30,6 +31,11 @@ pub(super) const LONGEST_CALM_MS: u64 = 3_500;
 /// Longer than the failure detector needs: 30 s for a suspicion that no other node confirms. At the default rates it is also long
 /// enough for log compaction, so that the node catches up from a snapshot.
 pub(super) const LONG_FAULT_MS: u64 = 45_000;
+
+/// Longer than the 15 s within which a slow leader must hand over.
+const SLOW_LEADER_MS: u64 = 20_000;
+/// Longer than the outage that invariant A1 allows for the slowest syncs.
+const SLOW_DISK_MS: u64 = 12_000;
 
 /// A sequence of faults that is being generated.
 pub(super) struct Plan {
@@ -107,6 +113,7 @@ impl Plan {
             Nemesis::DamageDisk => self.damage(at),
             Nemesis::PowerLoss => self.power_loss(at),
             Nemesis::Upgrade => self.upgrade(at),
+            Nemesis::SlowDisk => self.slow_disk(at),
             Nemesis::Turns(_) => unreachable!("a list of nemeses is planned one nemesis at a time"),
         }
     }
@@ -208,6 +215,35 @@ impl Plan {
         let length = if self.is_long { length + 500 } else { length };
         self.step(at + length, Action::Start);
         length
+    }
+
+    /// Slows the leader, all nodes and a follower in turn. The last fault is shortened to end with the load.
+    fn slow_disk(&mut self, at: u64) -> u64 {
+        let slow = self.slow_nodes(self.round);
+        let mut length = self.past_a_lease();
+        if self.interval_ms.is_none() {
+            let wanted =
+                if matches!(slow, SlowNodes::One(FaultTarget::Leader(_))) { SLOW_LEADER_MS } else { SLOW_DISK_MS };
+            length = length.max(wanted.min(self.shape.time_limit_ms.saturating_sub(at + LEAD_OUT_MS)));
+        }
+        self.slow_down(at, length, slow)
+    }
+
+    pub(super) fn slow_nodes(&mut self, turn: u64) -> SlowNodes {
+        let node = self.rng.below(self.shape.nodes as u64) as usize;
+        match turn % 3 {
+            _ if self.shape.nodes == 1 => SlowNodes::All,
+            0 => SlowNodes::One(FaultTarget::Leader(node)),
+            1 => SlowNodes::All,
+            _ => SlowNodes::One(FaultTarget::Follower(node)),
+        }
+    }
+
+    /// The delay is equally often below an election timeout, below a client's timeout, and around or above both.
+    pub(super) fn slow_down(&mut self, at: u64, length: u64, slow: SlowNodes) -> u64 {
+        let (least, most) = *self.rng.pick(&[(50, 200), (200, 800), (800, 2_000)]);
+        let millis = self.rng.between(least, most);
+        self.during(at, length, Action::SlowDisk(slow, millis), Action::ResetDisk)
     }
 
     /// Pauses nodes in two out of three cases, and lease holders in two out of three cases.

@@ -35,6 +35,8 @@ impl Action {
             Action::PowerLoss(_) => Fault::PowerLoss.start(),
             Action::SlowSync(..) => Fault::SlowSync.start(),
             Action::ResetSync => Fault::SlowSync.stop(),
+            Action::SlowDisk(..) => Fault::SlowDisk.start(),
+            Action::ResetDisk => Fault::SlowDisk.stop(),
             Action::Pause(_) | Action::PauseWorkers(_) => Fault::Pause.start(),
             Action::Resume | Action::ResumeWorkers => Fault::Pause.stop(),
             Action::Skew(_) => Fault::Skew.start(),
@@ -54,7 +56,9 @@ impl Action {
         match self {
             Action::StartPartition(cut, how) => format!("{{:cut {} :how {}}}", cut.edn(), how.edn()),
             Action::StartFollowers => ":followers".into(),
-            Action::SlowSync(nodes, millis) => format!("{{:nodes {} :ms {millis}}}", nodes.edn()),
+            Action::SlowSync(nodes, millis) | Action::SlowDisk(nodes, millis) => {
+                format!("{{:nodes {} :ms {millis}}}", nodes.edn())
+            }
             Action::Kill(who)
             | Action::PowerLoss(who)
             | Action::Pause(who)
@@ -73,6 +77,7 @@ impl Action {
             | Action::Resume
             | Action::ResetClock
             | Action::ResetSync
+            | Action::ResetDisk
             | Action::Grow
             | Action::StopClientFault => "nil".into(),
         }
@@ -96,6 +101,7 @@ impl FaultTarget {
         match self {
             FaultTarget::Node(node) => format!("{:?}", node_name(node)),
             FaultTarget::Leader(otherwise) => format!("[:leader {:?}]", node_name(otherwise)),
+            FaultTarget::Follower(node) => format!("[:follower {:?}]", node_name(node)),
         }
     }
 }

@@ -17,6 +17,7 @@ impl Action {
             Action::StartPartition(..) => N::PartitionAsymmetric,
             Action::Kill(_) => N::KillRandomNode,
             Action::PowerLoss(_) => N::PowerLoss,
+            Action::SlowDisk(..) => N::SlowDisk,
             Action::Pause(_) | Action::PauseWorkers(_) => N::PauseRandomNode,
             Action::Skew(skews) => {
                 let is_mild = |rate_ppm: u32| u64::from(rate_ppm.abs_diff(1_000_000)) <= DRIFT_MARGIN_PPM / 2;

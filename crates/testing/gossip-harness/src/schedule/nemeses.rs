@@ -16,6 +16,7 @@ pub(super) enum Track {
     Pauses,
     Clocks,
     Clients,
+    Disks,
     Members,
 }
 
@@ -138,7 +139,7 @@ nemeses! {
     },
     Combined: Row {
         name: "combined",
-        description: "Overlaps kills, pauses, partitions, membership changes, clock skew and client faults.",
+        description: "Overlaps kills, pauses, partitions, membership changes, clock skew, client faults and slow disks.",
         must_take_effect: &[&[
             Fault::Kill.start(),
             Fault::Pause.start(),
@@ -146,6 +147,7 @@ nemeses! {
             Fault::Shrink.start(),
             Fault::Skew.start(),
             Fault::Client.start(),
+            Fault::SlowDisk.start(),
         ]],
         min_nodes: 3,
         ..DEFAULT
@@ -173,6 +175,14 @@ nemeses! {
         min_nodes: 3,
         needs_old_bin: true,
         track: Some(Track::Members),
+        ..DEFAULT
+    },
+    // Last, because its fault may take the rest of a short run.
+    SlowDisk: Row {
+        name: "slow-disk",
+        description: "Delays each sync by 50 ms to 2 s: on the leader, on all nodes, or on a follower.",
+        must_take_effect: &[&[Fault::SlowDisk.start()]],
+        track: Some(Track::Disks),
         ..DEFAULT
     },
 }

@@ -21,6 +21,8 @@ const ELECTION_MS: u64 = 1_000;
 pub(super) struct Options {
     pub(super) interval_ms: Option<u64>,
     pub(super) long_faults: bool,
+    /// Whether `combined` includes slow disks.
+    pub(super) slow_disks: bool,
 }
 
 impl Track {
@@ -32,6 +34,7 @@ impl Track {
             Track::Pauses => "pauses",
             Track::Clocks => "clocks",
             Track::Clients => "clients",
+            Track::Disks => "disks",
             Track::Members => "members",
         };
         Stream::new(seed, &format!("track-{name}"))
@@ -46,6 +49,8 @@ enum Turn {
     /// Pauses one node, or sometimes a majority.
     PauseNodes,
     ClientFault,
+    /// Shorter than the faults of `slow-disk`, so that the other faults also occur on fast disks.
+    SlowDisk,
 }
 
 impl Turn {
@@ -68,6 +73,12 @@ impl Turn {
                 plan.during(at, length, Action::Pause(victims), Action::Resume)
             }
             Turn::ClientFault => plan.client_only(at),
+            Turn::SlowDisk => {
+                let turn = plan.rng.below(3);
+                let slow = plan.slow_nodes(turn);
+                let length = plan.past_a_lease() * if plan.interval_ms.is_none() { 2 } else { 1 };
+                plan.slow_down(at, length, slow)
+            }
         }
     }
 }
@@ -117,6 +128,11 @@ pub(super) fn combined(options: Options, nemesis: Nemesis, seed: u64, shape: Sha
     } else if shape.time_limit_ms >= LONG_RUN_MS {
         rng.shuffle(&mut long);
         programs.entry(long[0]).or_default().long_round = Some(2);
+    }
+    // Drawn last, so that the other faults are the same with and without slow disks.
+    if options.slow_disks {
+        let start = period.start + rng.between(500, 4 * shape.lease_ms);
+        programs.entry(Track::Disks).or_insert(Program { start, ..Program::default() }).turns.push(Turn::SlowDisk);
     }
     draw(options, &programs, seed, shape, period.end)
 }
@@ -243,7 +259,7 @@ mod tests {
     fn combined_overlaps_every_kind_and_loses_the_majority_only_sometimes() {
         for (seed, nodes) in (0..20).zip([3, 5].into_iter().cycle()) {
             let schedule = Planner::default().build(Nemesis::Combined, seed, Shape { nodes, ..SHAPE });
-            for f in ["kill", "pause", "start-partition", "shrink", "skew", "start-client-fault"] {
+            for f in ["kill", "pause", "start-partition", "shrink", "skew", "start-client-fault", "slow-disk"] {
                 assert!(schedule.has(|action| action.f() == f), "seed {seed} has no {f}");
             }
             let faults = node_faults(&schedule);

@@ -83,10 +83,10 @@ impl Parser<'_> {
             ("start", _) if value.name() == Some("followers") => Action::StartFollowers,
             ("start", _) => Action::Start,
             ("power-loss", _) => Action::PowerLoss(self.all(value)?),
-            ("slow-sync", _) => {
-                Action::SlowSync(self.slow_nodes(field(value, "nodes")?)?, unsigned(field(value, "ms")?, 0, 60_000)?)
-            }
+            ("slow-sync", _) => Action::SlowSync(self.slow_nodes(field(value, "nodes")?)?, sync_delay(value)?),
             ("reset-sync", _) => Action::ResetSync,
+            ("slow-disk", _) => Action::SlowDisk(self.slow_nodes(field(value, "nodes")?)?, sync_delay(value)?),
+            ("reset-disk", _) => Action::ResetDisk,
             ("pause", None) => Action::Pause(self.all(value)?),
             ("resume", None) => Action::Resume,
             ("pause", Some(workers)) => {
@@ -140,6 +140,10 @@ impl Parser<'_> {
     fn who(&self, value: &Value) -> Result<FaultTarget> {
         match value.items() {
             Some([tag, otherwise]) if tag.name() == Some("leader") => Ok(FaultTarget::Leader(self.node(otherwise)?)),
+            Some([tag, node]) if tag.name() == Some("follower") => {
+                ensure!(self.nodes.len() > 1, "a cluster of one node has no follower");
+                Ok(FaultTarget::Follower(self.node(node)?))
+            }
             _ => Ok(FaultTarget::Node(self.node(value)?)),
         }
     }
@@ -187,6 +191,10 @@ fn how(value: &Value) -> Result<LinkFault> {
         ("throttle", rate) => LinkFault::Throttle { bytes_per_second: unsigned(rate, 1, u32::MAX)? },
         _ => bail!("unknown link fault {value}"),
     })
+}
+
+fn sync_delay(value: &Value) -> Result<u64> {
+    unsigned(field(value, "ms")?, 0, 60_000)
 }
 
 fn damage(value: &Value) -> Result<Damage> {

@@ -7,13 +7,13 @@ use crate::rng::Stream;
 /// The load runs this long before the first fault.
 const LEAD_IN_MS: u64 = 1_500;
 /// Every fault ends this long before the load ends.
-const LEAD_OUT_MS: u64 = 500;
+pub(super) const LEAD_OUT_MS: u64 = 500;
 
 /// The options that decide how faults are arranged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planner {
     /// Affects only `combined`. Version 1 pairs one node fault with a clock or client fault. Version 2 schedules each kind
-    /// independently.
+    /// independently. Version 3 adds slow disks.
     pub version: u32,
     /// The mean length of faults and of the time between them.
     pub interval_ms: Option<u64>,
@@ -31,7 +31,7 @@ impl Default for Planner {
 
 impl Planner {
     /// The default version.
-    pub const NEWEST: u32 = 2;
+    pub const NEWEST: u32 = 3;
 
     /// The version, if the schedule of this nemesis depends on it.
     pub fn version_for(&self, nemesis: Nemesis) -> Option<u32> {
@@ -77,7 +77,7 @@ impl Planner {
     }
 
     fn options(&self) -> overlap::Options {
-        overlap::Options { interval_ms: self.interval_ms, long_faults: self.long_faults }
+        overlap::Options { interval_ms: self.interval_ms, long_faults: self.long_faults, slow_disks: self.version >= 3 }
     }
 
     fn in_turns(&self, nemesis: Nemesis, seed: u64, shape: Shape, end: u64) -> Vec<Step> {
@@ -104,7 +104,7 @@ mod tests {
     use gossip_check::faults::Fault;
 
     use super::*;
-    use crate::schedule::{Action, FaultTarget, TABLE};
+    use crate::schedule::{Action, FaultTarget, SlowNodes, TABLE};
 
     fn build(nemesis: Nemesis, seed: u64, shape: Shape) -> Schedule {
         Planner::default().build(nemesis, seed, shape)
@@ -237,11 +237,29 @@ mod tests {
             Schedule { steps: Vec::new() }.digest(&all)
         };
         let mut others: Vec<Nemesis> = Nemesis::matrix()
-            .filter(|n| ![Nemesis::Combined, Nemesis::PowerLoss, Nemesis::PartitionRing].contains(n))
+            .filter(|n| ![Nemesis::Combined, Nemesis::PowerLoss, Nemesis::PartitionRing, Nemesis::SlowDisk].contains(n))
             .collect();
         others.extend([Nemesis::Upgrade, Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::PartitionRandomHalves])]);
         assert_eq!(hash(Planner::default(), &others), "0503eb6d1b1e8edc");
         assert_eq!(hash(Planner { version: 1, ..Planner::default() }, &[Nemesis::Combined]), "5ef421da126361f4");
+        assert_eq!(hash(Planner::default(), &[Nemesis::PowerLoss, Nemesis::PartitionRing]), "31de582bb5747fe3");
+        let lists = [Nemesis::Combined, Nemesis::turns(&[Nemesis::Combined, Nemesis::PowerLoss])];
+        assert_eq!(hash(Planner { version: 2, ..Planner::default() }, &lists), "171199fa5edcd547");
+    }
+
+    #[test]
+    fn a_default_run_slows_the_leader_for_20_seconds_then_all_nodes_and_a_follower() {
+        use {FaultTarget as T, SlowNodes as S};
+        for seed in 0..50 {
+            let schedule = build(Nemesis::SlowDisk, seed, Shape { time_limit_ms: 45_000, ..SHAPE });
+            let slowed = schedule.steps.iter().filter_map(|step| match step.action {
+                Action::SlowDisk(slow, 50..=2_000) => Some(slow),
+                _ => None,
+            });
+            let slowed: Vec<SlowNodes> = slowed.collect();
+            assert!(matches!(slowed[..], [S::One(T::Leader(_)), S::All, S::One(T::Follower(_))]), "{seed}: {slowed:?}");
+            assert_eq!(lengths(&schedule)[..2], [20_000, 12_000]);
+        }
     }
 
     #[test]
@@ -257,7 +275,7 @@ mod tests {
     fn every_option_fits_a_time_limit_of_one_cycle_and_long_faults_occur() {
         let list = Nemesis::turns(&[Nemesis::KillRandomNode, Nemesis::Membership, Nemesis::DamageDisk]);
         for nemesis in Nemesis::matrix().skip(1).chain([list]) {
-            for options in 0..16_u32 {
+            for options in 0..24_u32 {
                 let is_on = |bit: u32| options >> bit & 1 == 1;
                 let interval_ms = is_on(0).then_some(7_000);
                 let planner =

@@ -5,10 +5,18 @@ use std::collections::BTreeSet;
 use super::{Action, FaultTarget, PartitionShape, SlowNodes};
 
 impl FaultTarget {
-    /// The node's index. For the leader it is the fallback.
+    /// The node's index. For the leader or a follower it is the fallback.
     pub fn node(self) -> usize {
-        let (FaultTarget::Node(node) | FaultTarget::Leader(node)) = self;
+        let (FaultTarget::Node(node) | FaultTarget::Leader(node) | FaultTarget::Follower(node)) = self;
         node
+    }
+
+    fn under(self, leader: Option<usize>) -> usize {
+        match self {
+            FaultTarget::Leader(node) => leader.unwrap_or(node),
+            FaultTarget::Follower(node) if leader == Some(node) => usize::from(node == 0),
+            FaultTarget::Follower(node) | FaultTarget::Node(node) => node,
+        }
     }
 }
 
@@ -18,6 +26,7 @@ impl Action {
         match self {
             A::StartPartition(P::Isolate(who) | P::Deaf(who) | P::Mute(who) | P::Bridge(who), _)
             | A::SlowSync(SlowNodes::One(who), _)
+            | A::SlowDisk(SlowNodes::One(who), _)
             | A::Shrink(who)
             | A::DamageDisk(who, _)
             | A::StartClientFault(who, _) => vec![who],
@@ -27,11 +36,13 @@ impl Action {
             A::Skew(skews) => skews.iter_mut().map(|(who, _)| who).collect(),
             A::StartPartition(P::Halves(_) | P::Ring(_), _)
             | A::SlowSync(SlowNodes::All | SlowNodes::Followers, _)
+            | A::SlowDisk(SlowNodes::All | SlowNodes::Followers, _)
             | A::PauseWorkers(_)
             | A::StopPartition
             | A::Start
             | A::StartFollowers
             | A::ResetSync
+            | A::ResetDisk
             | A::Resume
             | A::ResumeWorkers
             | A::ResetClock
@@ -40,16 +51,16 @@ impl Action {
         }
     }
 
-    /// Replaces each [`FaultTarget::Leader`] by a node. `find_leader` is awaited only if the action has such a target.
+    /// Replaces each leader and follower by a node. `find_leader` is awaited only if the action has such a target.
     pub async fn resolve(&mut self, find_leader: impl Future<Output = Option<usize>>) {
         let mut unresolved = self.targets_mut();
-        unresolved.retain(|who| matches!(who, FaultTarget::Leader(_)));
+        unresolved.retain(|who| !matches!(who, FaultTarget::Node(_)));
         if unresolved.is_empty() {
             return;
         }
         let leader = find_leader.await;
         for who in unresolved {
-            *who = FaultTarget::Node(leader.unwrap_or(who.node()));
+            *who = FaultTarget::Node(who.under(leader));
         }
         if let Action::Skew(skews) = self {
             // The skews are stored as a map, which has one entry for each node.
@@ -100,7 +111,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn resolving_replaces_the_leader_and_nothing_else() {
+    async fn resolving_replaces_the_leader_or_a_follower_and_nothing_else() {
         let shape = Shape { nodes: 3, workers: 10, time_limit_ms: 120_000, lease_ms: 2_000 };
         for nemesis in Nemesis::matrix() {
             for step in Planner::default().build(nemesis, 1, shape).steps {
@@ -108,6 +119,8 @@ mod tests {
                     let mut expected = step.action.value();
                     for name in ["\"n1\"", "\"n2\"", "\"n3\""] {
                         expected = expected.replace(&format!("[:leader {name}]"), leader.map_or(name, |_| "\"n2\""));
+                        let follower = if leader.is_some() && name == "\"n2\"" { "\"n1\"" } else { name };
+                        expected = expected.replace(&format!("[:follower {name}]"), follower);
                     }
                     let mut action = step.action.clone();
                     action.resolve(ready(leader)).await;

@@ -90,13 +90,13 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes each sync of these nodes take this much longer.
+    /// Makes each sync of these nodes take this much longer. Returns how many syncs the previous settings delayed.
     ///
     /// # Errors
     /// The setting cannot be written.
-    pub fn delay_syncs(&self, numbers: impl IntoIterator<Item = usize>, millis: u64) -> Result<()> {
-        let mut disks = numbers.into_iter().filter_map(|number| self.nodes[number].disk.as_ref());
-        disks.try_for_each(|disk| disk.delay_syncs(millis))
+    pub fn delay_syncs(&self, numbers: impl IntoIterator<Item = usize>, millis: u64) -> Result<u64> {
+        let disks = numbers.into_iter().filter_map(|number| self.nodes[number].disk.as_ref());
+        disks.map(|disk| disk.delay_syncs(millis)).sum()
     }
 
     /// Kills a node, damages one of its files and starts it again. Returns what was damaged, and whether the node refused to
