@@ -19,6 +19,18 @@
   "How long a node gets to respond, in addition to the time in its queue."
   1000)
 
+(defn- disk-timeout-ms
+  "The additional time that every fourth thread waits if the schedule has slow
+  disks. Those threads get responses while a majority is slow, and the others still
+  leave a silent node quickly. A commit may wait for four syncs."
+  [{:keys [schedule]} thread]
+  (if (zero? (mod thread 4))
+    (->> (filter #(= :slow-disk (:f %)) schedule)
+         (map (comp :ms :value))
+         (reduce max 0)
+         (* 4))
+    0))
+
 (defn- failure
   "A mutation has failed only if the error is definite. A transient error on a
   retry says nothing about the earlier tries."
@@ -53,7 +65,8 @@
   [{:keys [conn pipelines]} test op node method request]
   (let [thread  (mod (:process op) (:concurrency test))
         timeout (+ (:wait-ms op 0)
-                   (if (:final? (:value op)) 3000 timeout-ms))]
+                   (if (:final? (:value op)) 3000 timeout-ms)
+                   (disk-timeout-ms test thread))]
     (if (and pipelines (odd? thread) (pipeline/carries? method request))
       (pipeline/call pipelines conn node method request timeout)
       (connection/call conn node method request timeout))))

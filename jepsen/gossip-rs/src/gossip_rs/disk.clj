@@ -35,6 +35,8 @@
         {})))
 
 (defn delay-syncs!
+  "Makes each sync take `ms` longer. Returns how many syncs the previous setting
+  delayed."
   [ms]
   (inject! :delay root ms))
 

@@ -9,9 +9,10 @@
   (first (filter #(= start (:start %)) (:faults (verify/catalog)))))
 
 (defn reduces-quorum?
-  "Whether the fault that this :f starts takes nodes down or cuts their links."
+  "Whether the fault that this :f starts takes nodes down, cuts their links or
+  slows their disks."
   [start]
-  (boolean (some #{:stops-node :pauses-node :cuts-links}
+  (boolean (some #{:stops-node :pauses-node :cuts-links :slows-syncs}
                  (:effects (fault start)))))
 
 (defn plot-style

@@ -35,16 +35,20 @@
    membership/package
    upgrade/package])
 
-(defn resolve-leader
-  "Replaces each [:leader node] in a step's value with the result of `(leader)`.
-  If there is no leader, it uses that node."
-  [value leader]
-  (let [resolve #(resolve-leader % leader)]
+(defn resolve-targets
+  "Replaces each role in a step's value with one of the `nodes`:
+
+    [:leader node]    the result of `(leader)`, or that node if there is no leader
+    [:follower node]  that node, or the first other one if it leads"
+  [value nodes leader]
+  (let [resolve     #(resolve-targets % nodes leader)
+        [role node] (when (vector? value) value)]
     (cond
-      (and (vector? value) (= :leader (first value))) (or (leader) (second value))
-      (vector? value) (mapv resolve value)
-      (map? value)    (-> value (update-keys resolve) (update-vals resolve))
-      :else           value)))
+      (= :leader role)   (or (leader) node)
+      (= :follower role) (first (remove #{(leader)} (cons node nodes)))
+      (vector? value)    (mapv resolve value)
+      (map? value)       (-> value (update-keys resolve) (update-vals resolve))
+      :else              value)))
 
 (defn- dispatch-f
   "The history uses :pause and :resume for both nodes and workers."
@@ -54,9 +58,9 @@
       f))
 
 (defn- invoke-step
-  "The completion's :resolved is the planned value with the leader's name."
+  "The completion's :resolved is the planned value with names in place of roles."
   [nemesis test {:keys [f value], :as op}]
-  (let [resolved (resolve-leader value (memoize #(cluster/leader test)))
+  (let [resolved (resolve-targets value (:nodes test) (memoize #(cluster/leader test)))
         op       (cond-> (assoc op :value resolved)
                    (not= value resolved) (assoc :resolved resolved))]
     (-> (step/attempt op #(nemesis/invoke! nemesis test (assoc op :f (dispatch-f op))))

@@ -73,9 +73,9 @@
    [nil "--long-faults"
     "Make some faults last 45 s, until the node is declared dead"]
    [nil "--planner VERSION"
-    "The planner of combined; use 1 for a seed that names none [2]"
+    "The planner of combined; use 1 for a seed that names none [3]"
     :parse-fn parse-long
-    :validate (from-1-to 2)]
+    :validate (from-1-to 3)]
    [nil "--schedule FILE" "Inject the faults of this schedule.edn or executed.edn"
     :id :schedule-file]
    [nil "--system-clock"

@@ -10,7 +10,7 @@
   (* 1000000 ms))
 
 (defn- during-other-fault?
-  "Whether another kind of fault has nodes down or links cut at this step."
+  "Whether another kind of fault can delay commits at this step."
   [{:keys [schedule beginnings]} index]
   (let [f-of (comp :f schedule)
         own  (f-of (or (get beginnings index) index))]
@@ -27,7 +27,7 @@
     :at         its planned time, in milliseconds after the load began
     :step       its index in the schedule
     :begun-by   the index of the step that began the fault which it ends
-    :degraded?  whether another fault has nodes down or links cut
+    :degraded?  whether another fault can delay commits
 
   A node whose disk was damaged is removed by an additional operation."
   [{:keys [schedule beginnings], :as plan}]

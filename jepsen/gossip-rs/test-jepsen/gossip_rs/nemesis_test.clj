@@ -61,13 +61,26 @@
       (is (every? (nemesis/fs nemesis) (cons start stop)) (str start))
       (is (some #(contains? (:start %) start) perf) (str start)))))
 
-(deftest a-step-that-targets-the-leader-hits-the-current-one
-  (is (= {:cut [:isolate "n3"], :how :drop}
-         (gnemesis/resolve-leader {:cut [:isolate [:leader "n1"]], :how :drop}
-                                  (constantly "n3"))))
-  (is (= ["n1" "n2"] (gnemesis/resolve-leader [[:leader "n1"] "n2"] (constantly nil))))
+(deftest a-step-that-targets-a-role-hits-a-node-that-has-it
+  (let [resolve #(gnemesis/resolve-targets %1 nodes (constantly %2))]
+    (is (= {:cut [:isolate "n3"], :how :drop}
+           (resolve {:cut [:isolate [:leader "n1"]], :how :drop} "n3")))
+    (is (= ["n1" "n2"] (resolve [[:leader "n1"] "n2"] nil)))
+    (is (= ["n2" "n3"] (resolve [[:follower "n1"] [:follower "n3"]] "n1")))
+    (is (= "n1" (resolve [:follower "n1"] nil))))
   (is (= {"n1" {:wall-ms -5}}
-         (gnemesis/resolve-leader {"n1" {:wall-ms -5}} #(throw (ex-info "not needed" {}))))))
+         (gnemesis/resolve-targets {"n1" {:wall-ms -5}}
+                                   nodes
+                                   #(throw (ex-info "not needed" {}))))))
+
+(deftest a-slow-disk-has-an-effect-only-if-it-delayed-a-sync
+  (doseq [[delayed error] {"0" [:no-effect "no sync was delayed"], "7" nil}]
+    (with-nodes {} (constantly delayed)
+      (fn [test commands]
+        (is (= {:nodes ["n2"], :ms 300}
+               (:value (invoke test :slow-disk {:nodes [:follower "n1"], :ms 300}))))
+        (is (re-find #"disk delay \S+ 300" (peek @commands)))
+        (is (= error (:error (invoke test :reset-disk nil))))))))
 
 (deftest a-step-that-fails-halfway-names-what-it-hit
   (with-nodes {} #(if (re-find #"pkill|iptables" %) (throw (ex-info "SSH broke" {})) (running %))

@@ -1,6 +1,7 @@
 (ns gossip-rs.nemesis.disk
-  "Slows down syncs, and damages files. A node whose disk was damaged is then
-  replaced by the membership nemesis."
+  "Slows down syncs, and damages files. A :slow-sync prepares a power loss, and a
+  :slow-disk is a fault of its own. A node whose disk was damaged is then replaced
+  by the membership nemesis."
   (:require
    [gossip-rs.cluster :as cluster]
    [gossip-rs.db :as gdb]
@@ -38,10 +39,11 @@
       {:value {:node node, :what what}})))
 
 (defn- delay-syncs!
+  "Returns how many syncs the previous settings delayed."
   [test nodes ms]
-  (step/on-nodes! test nodes (fn [_ _] (disk/delay-syncs! ms))))
+  (reduce + (vals (c/on-nodes test nodes (fn [_ _] (disk/delay-syncs! ms))))))
 
-(defn- slow-sync
+(defn- slow-down!
   [test {{:keys [nodes ms]} :value, :as op}]
   (let [nodes (case nodes
                 :all       (:nodes test)
@@ -50,10 +52,15 @@
     (step/attempt (assoc op :value {:nodes nodes, :ms ms})
                   #(delay-syncs! test nodes ms))))
 
+(defn- reset-disks!
+  [test]
+  (when (zero? (delay-syncs! test (:nodes test) 0))
+    (step/no-effect! "no sync was delayed")))
+
 (defrecord DiskNemesis []
   nemesis/Reflection
   (fs [_]
-    #{:slow-sync :reset-sync :damage-disk})
+    #{:slow-sync :reset-sync :slow-disk :reset-disk :damage-disk})
 
   nemesis/Nemesis
   (setup! [this _]
@@ -61,8 +68,10 @@
 
   (invoke! [_ test op]
     (case (:f op)
-      :slow-sync   (slow-sync test op)
+      :slow-sync   (slow-down! test op)
       :reset-sync  (step/attempt op #(delay-syncs! test (:nodes test) 0))
+      :slow-disk   (slow-down! test op)
+      :reset-disk  (step/attempt op #(reset-disks! test))
       :damage-disk (step/attempt op (fn []
                                       (membership/require-all-members! test op)
                                       (damage! test (:value op))))))
@@ -74,4 +83,5 @@
   {:nemesis   (->DiskNemesis)
    :heal-node (when records-syncs?
                 (fn [_ _] (disk/delay-syncs! 0)))
-   :perf      #{(faults/plot-style :slow-sync "#C9C9C9")}})
+   :perf      #{(faults/plot-style :slow-sync "#C9C9C9")
+                (faults/plot-style :slow-disk "#B8A98F")}})
