@@ -25,6 +25,7 @@ mod reads;
 mod requests;
 mod rules;
 mod slow_leader;
+mod slow_votes;
 mod snapshots;
 mod stall;
 mod waiters;

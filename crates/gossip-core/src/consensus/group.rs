@@ -20,6 +20,7 @@ use super::reads::Reads;
 use super::requests::{Deferred, Pending};
 use super::rules;
 use super::slow_leader::SlowLeader;
+use super::slow_votes::SlowVotes;
 use super::snapshots::stagger;
 use super::stall::Stall;
 use super::waiters::Waiters;
@@ -59,6 +60,7 @@ pub struct Group<M: StateMachine> {
     pub(super) history: ChangeHistory,
     pub(super) stall: Stall,
     pub(super) slow_leader: SlowLeader,
+    pub(super) slow_votes: SlowVotes,
     pub(super) levels: Levels,
     /// Writes that are not durable yet: our ticket, and raft's number for the newest `Ready` that the write makes durable.
     pub(super) unsynced: VecDeque<(Ticket, u64)>,
@@ -144,6 +146,7 @@ impl<M: StateMachine> Group<M> {
             history,
             stall: Stall::default(),
             slow_leader: SlowLeader::default(),
+            slow_votes: SlowVotes::default(),
             levels,
             unsynced: VecDeque::new(),
             tickets: 0,
@@ -312,7 +315,9 @@ impl<M: StateMachine> Group<M> {
                 let elapsed = &mut self.raft.raft.election_elapsed;
                 *elapsed = (*elapsed).min(self.config.election_ticks);
             }
-            self.raft.tick();
+            if !self.awaits_slow_votes() {
+                self.raft.tick();
+            }
             self.reset_election_timeout();
             self.promote_learner();
             self.expire_snapshot_transfers();
@@ -373,6 +378,7 @@ impl<M: StateMachine> Group<M> {
             ));
         }
         self.record_contact(from);
+        self.time_vote(&message);
         if self.leads() {
             if self.is_stale_rejection(&message) {
                 return;
@@ -396,6 +402,9 @@ impl<M: StateMachine> Group<M> {
     }
 
     fn persisted(&mut self, ticket: Ticket) {
+        if self.term_ticket <= Some(ticket) {
+            self.slow_votes.end_write(self.raft.raft.term, self.now);
+        }
         let mut newest = None;
         while self.unsynced.front().is_some_and(|(t, _)| *t <= ticket) {
             newest = self.unsynced.pop_front().map(|(_, number)| number);

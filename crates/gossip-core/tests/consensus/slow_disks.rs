@@ -63,6 +63,19 @@ fn leadership_stays_if_no_majority_is_much_faster() {
     }
 }
 
+#[test]
+fn a_leader_is_elected_on_disks_that_are_slower_than_the_election_timeout() {
+    for (nodes, slow) in [(3, 3), (3, 1), (5, 5), (5, 2)] {
+        for (sync, seed) in [150, 300, 600, 2_000].into_iter().flat_map(|sync| (0..10).map(move |seed| (sync, seed))) {
+            let (mut net, old) = cluster(nodes, seed, SECOND / 5);
+            net.slow_disks = (0..slow).map(|n| ((old + n) % nodes + 1, sync)).collect();
+            net.crash(old);
+            net.run(SECOND * 2 + Duration::from_millis(6 * sync));
+            assert!(net.leader().is_some(), "{slow} of {nodes} nodes with syncs of {sync} ms, seed {seed}");
+        }
+    }
+}
+
 /// On a busy machine, any write may be delayed.
 #[test]
 fn random_delays_on_all_nodes_cause_no_transfer() {

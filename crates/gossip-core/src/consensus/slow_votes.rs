@@ -1,0 +1,71 @@
+//! Lets an election finish on disks that are slower than the election timeout.
+//!
+//! A candidate syncs its term before it asks for votes, and each voter syncs its vote before it responds. If the election timer
+//! kept running, every candidate would give up before its votes arrived. So a node without a leader stops that timer while its
+//! own vote is being synced, and then for as long as the other votes are likely to take. Only timing changes.
+
+use std::time::Duration;
+
+use raft::eraftpb::{Message, MessageType};
+
+use super::group::Group;
+use super::machine::StateMachine;
+use crate::time::Time;
+
+/// Another node's vote may take this many times as long as the slowest one so far, because it may wait for an earlier sync.
+const SLOWDOWN: u32 = 2;
+
+/// A disk that hung once must not keep its node from campaigning for long.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
+
+/// The timing of the votes since this node last knew a leader.
+#[derive(Debug, Default)]
+pub(super) struct SlowVotes {
+    /// When the write of this node's term and vote began, while it is not durable.
+    writing_since: Option<Time>,
+    /// The last two terms, newest first, and when their writes became durable. A late vote may belong to the older one.
+    durable: [Option<(u64, Time)>; 2],
+    /// The longest time that a vote has taken, here or on another node.
+    slowest: Duration,
+}
+
+impl SlowVotes {
+    pub(super) fn begin_write(&mut self, now: Time) {
+        self.writing_since.get_or_insert(now);
+    }
+
+    pub(super) fn end_write(&mut self, term: u64, now: Time) {
+        if let Some(since) = self.writing_since.take() {
+            self.slowest = self.slowest.max(now - since);
+            self.durable = [Some((term, now)), self.durable[0]];
+        }
+    }
+}
+
+impl<M: StateMachine> Group<M> {
+    /// Times a vote for this node, even if it arrives after the campaign has ended.
+    pub(super) fn time_vote(&mut self, message: &Message) {
+        let is_vote = message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject;
+        let mut campaigns = self.slow_votes.durable.into_iter().flatten();
+        if let Some((_, asked)) = campaigns.find(|(term, _)| is_vote && *term == message.term) {
+            self.slow_votes.slowest = self.slow_votes.slowest.max(self.now - asked);
+        }
+    }
+
+    /// Whether the election timer is stopped. Votes that fit into the election timeout never stop it.
+    pub(super) fn awaits_slow_votes(&mut self) -> bool {
+        let votes = &mut self.slow_votes;
+        if self.raft.raft.leader_id != raft::INVALID_ID {
+            *votes = SlowVotes::default();
+            return false;
+        }
+        let is_slow = |time: Duration| time * SLOWDOWN > self.config.tick * self.config.election_ticks as u32;
+        match (votes.writing_since, votes.durable[0]) {
+            (Some(since), _) => is_slow(self.now - since),
+            (None, Some((_, at))) => {
+                is_slow(votes.slowest) && self.now < at + LONGEST_WAIT.min(votes.slowest * SLOWDOWN)
+            }
+            (None, None) => false,
+        }
+    }
+}
