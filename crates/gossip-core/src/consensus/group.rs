@@ -380,6 +380,7 @@ impl<M: StateMachine> Group<M> {
         self.record_contact(from);
         self.time_vote(&message);
         if self.leads() {
+            self.record_response(&message);
             if self.is_stale_rejection(&message) {
                 return;
             }

@@ -1,8 +1,17 @@
 //! A leader whose disk hangs still sends heartbeats, but cannot apply entries or respond to requests.
 //! It therefore transfers leadership to another node.
+//!
+//! A leader that reaches only some followers may also need a hung disk, its own or a follower's, for every commit. It cannot tell
+//! whether the other nodes are down or only cut off from it, so a transfer might leave no leader at all. It stops sending to the
+//! faster followers instead, which does not delay the commit. They elect another leader if they have a majority, and otherwise
+//! this one continues when the write completes. It does the same if a transfer fails, for example because its links lose messages.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use raft::eraftpb::{Message, MessageType};
+
+use super::api::NodeId;
 use super::group::Group;
 use super::machine::StateMachine;
 use super::rules;
@@ -21,18 +30,39 @@ const SLOWDOWN: u32 = 4;
 /// The followers' disks may have hung too, so the wait is capped at this multiple of the minimum.
 const MAX_WAIT_FACTOR: u32 = 6;
 
-/// The leader's pending write, if any.
+/// How long the leader stops sending, in election timeouts. That is enough for two elections.
+const SILENT: usize = 5;
+
+/// How long it then sends again, in election timeouts. That is enough to step down if it has lost its quorum.
+const SENDING: usize = 3;
+
+/// What the leader knows about its disk and its followers.
 #[derive(Debug, Default)]
-pub(super) struct Stall(Option<Write>);
+pub(super) struct Stall {
+    write: Option<Write>,
+    /// When each follower last responded. Other messages do not show that it receives the leader's.
+    responded: BTreeMap<NodeId, Time>,
+    /// How long each follower has responded without having the pending write.
+    syncing: BTreeMap<NodeId, Duration>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Write {
-    /// The last durable index.
-    persisted: u64,
-    /// When the write was first seen pending.
+    /// The last index that is both committed and durable here.
+    done: u64,
+    /// Set once a majority of the nodes has persisted more entries than the leader.
+    majority: Option<Ahead>,
+    /// Set once any follower has persisted an entry after `done`.
+    first: Option<Ahead>,
+    /// The number of ticks since the leader first stopped sending.
+    silence: Option<usize>,
+}
+
+/// When followers were first seen to have the pending write, and how long their disks took.
+#[derive(Clone, Copy, Debug)]
+struct Ahead {
     since: Time,
-    /// When a majority of the nodes was first seen to have persisted more entries than the leader.
-    ahead: Option<Time>,
+    took: Duration,
 }
 
 impl<M: StateMachine> Group<M> {
@@ -44,23 +74,101 @@ impl<M: StateMachine> Group<M> {
         let last = log.last_index();
         let committed = log.committed;
         let persisted = log.persisted;
-        if !self.leads() || last <= persisted {
+        let done = committed.min(persisted);
+        if !self.leads() {
             self.stall = Stall::default();
             return;
         }
-        let known = self.stall.0.filter(|write| write.persisted == persisted);
-        let mut write = known.unwrap_or(Write { persisted, since: now, ahead: None });
-        if committed > persisted && write.ahead.is_none() {
-            write.ahead = Some(now);
+        if last <= done {
+            self.stall.write = None;
+            return;
         }
-        self.stall = Stall(Some(write));
-        let min_wait = LONGEST_MIN_WAIT.min(self.config.tick * (self.config.election_ticks as u32 * MIN_WAIT));
-        let hangs = |ahead: Time| {
-            let slow = (ahead - write.since) * (SLOWDOWN - 1);
-            now >= ahead + slow.clamp(min_wait, min_wait * MAX_WAIT_FACTOR)
+        let mut write = self.stall.write.filter(|write| write.done == done).unwrap_or_else(|| {
+            self.stall.syncing.clear();
+            Write { done, majority: None, first: None, silence: None }
+        });
+        let ahead = self.time_followers(done).map(|took| Ahead { since: now, took });
+        write.first = write.first.or(ahead);
+        write.majority = write.majority.or(ahead.filter(|_| committed > persisted));
+        let election_timeout = self.config.tick * self.config.election_ticks as u32;
+        let min_wait = LONGEST_MIN_WAIT.min(election_timeout * MIN_WAIT);
+        let hangs_at = |ahead: Ahead, least: Duration| {
+            ahead.since + (ahead.took * (SLOWDOWN - 1)).max(least).min(min_wait * MAX_WAIT_FACTOR)
         };
-        if write.ahead.is_some_and(hangs) {
-            self.hand_over();
+        let silent_at = if let Some(transfer_at) = write.majority.map(|ahead| hangs_at(ahead, min_wait)) {
+            if now >= transfer_at {
+                self.hand_over();
+            }
+            Some(transfer_at + election_timeout)
+        } else {
+            write.first.filter(|_| self.may_be_replaceable(done)).map(|ahead| hangs_at(ahead, election_timeout))
+        };
+        let begins = silent_at.is_some_and(|at| now >= at) && rules::transfers_when_slow(self.planted);
+        write.silence = write.silence.map(|ticks| ticks + 1).or(begins.then_some(0));
+        self.stall.write = Some(write);
+        if self.silenced_by().is_some() {
+            // Postpone the quorum check, because followers only respond to messages.
+            self.raft.raft.election_elapsed = 0;
+        }
+    }
+
+    /// Counts one tick, and returns the longest time that a follower took to get more than `done`, if any has. Only time
+    /// in which a follower responds counts, so that lost messages are not mistaken for a slow disk.
+    fn time_followers(&mut self, done: u64) -> Option<Duration> {
+        let heartbeat = self.config.tick * self.config.heartbeat_ticks as u32;
+        let mut longest = None;
+        for id in self.other_voters().collect::<Vec<_>>() {
+            if self.has_more_than(id, done) {
+                longest = longest.max(Some(self.stall.syncing.get(&id).copied().unwrap_or_default()));
+            } else if self.has_responded_within(id, heartbeat) {
+                *self.stall.syncing.entry(id).or_default() += self.config.tick;
+            }
+        }
+        longest
+    }
+
+    fn has_responded_within(&self, id: NodeId, time: Duration) -> bool {
+        self.stall.responded.get(&id).is_some_and(|at| *at + time >= self.now)
+    }
+
+    fn other_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.conf_state.voters.iter().copied().filter(|id| *id != self.id)
+    }
+
+    fn has_more_than(&self, id: NodeId, index: u64) -> bool {
+        self.raft.raft.prs().get(id).is_some_and(|progress| progress.matched > index)
+    }
+
+    /// Whether this follower's disk delays the entry after `done`: it responds, but does not have that entry.
+    fn delays(&self, id: NodeId, done: u64) -> bool {
+        self.has_responded_within(id, self.contact_timeout()) && !self.has_more_than(id, done)
+    }
+
+    /// Whether the followers may have a majority with faster disks.
+    fn may_be_replaceable(&self, done: u64) -> bool {
+        2 * self.other_voters().filter(|id| !self.delays(*id, done)).count() > self.conf_state.voters.len()
+    }
+
+    /// The pending write, while the leader does not send because of it.
+    fn silenced_by(&self) -> Option<Write> {
+        let log = &self.raft.raft.raft_log;
+        let write = self.stall.write.filter(|write| self.leads() && write.done == log.committed.min(log.persisted))?;
+        let timeouts = write.silence? / self.config.election_ticks;
+        (timeouts % (SILENT + SENDING) < SILENT).then_some(write)
+    }
+
+    /// Whether this message must be dropped, because it would keep a follower from starting an election.
+    pub(super) fn withholds(&self, message: &Message) -> bool {
+        let is_silent = self.silenced_by().is_some_and(|write| !self.delays(message.to, write.done));
+        matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat) && is_silent
+    }
+
+    /// Records a voter's response to the leader.
+    pub(super) fn record_response(&mut self, message: &Message) {
+        let is_response =
+            matches!(message.get_msg_type(), MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse);
+        if is_response && self.conf_state.voters.contains(&message.from) {
+            self.stall.responded.insert(message.from, self.now);
         }
     }
 

@@ -158,3 +158,72 @@ fn leadership_is_stable_when_all_disks_are_slow() {
     }
     assert_eq!(net.leader(), Some(leader));
 }
+
+/// The leader keeps its quorum through one follower, which therefore refuses to vote for the other.
+#[test]
+fn a_leader_with_a_hung_disk_is_replaced_although_it_reaches_only_one_follower() {
+    for is_one_way in [false, true] {
+        let (mut net, hung) = cluster(3, 31, SECOND / 5);
+        let far = hung % 3 + 1;
+        net.cut.insert((hung, far));
+        net.cut.extend((!is_one_way).then_some((far, hung)));
+        net.run(SECOND);
+        net.slow_disks.insert(hung, 3_600_000);
+        net.submit(hung, 1, NO_WAIT);
+        net.run(SECOND);
+        let next = net.leader().expect("a leader");
+        assert_ne!(next, hung);
+        let token = net.submit(next, 2, NO_WAIT);
+        net.run(SECOND / 10);
+        assert_eq!(net.replies[&token], Reply::Applied(Ok(2)));
+    }
+}
+
+/// An election would need the slow disk, and might never finish.
+#[test]
+fn a_slow_leader_stays_if_the_others_have_no_majority() {
+    let (mut net, slow) = cluster(3, 32, SECOND / 5);
+    let terms = net.leaders.len();
+    net.isolate(slow % 3 + 1);
+    net.slow_disks.insert(slow, 2_500);
+    for n in 1..=5 {
+        let token = net.submit(slow, n, NO_WAIT);
+        net.run(Duration::from_millis(2_600));
+        assert_eq!(net.replies[&token], Reply::Applied(Ok(n as usize)));
+    }
+    assert_eq!((net.leader(), net.leaders.len()), (Some(slow), terms));
+}
+
+#[test]
+fn a_leader_with_a_hung_disk_is_replaced_although_its_links_flap() {
+    for down in (100..200).step_by(4) {
+        let (mut net, hung) = cluster(3, down, SECOND / 5);
+        let end = net.now + Duration::from_millis(2_500);
+        net.slow_disks.insert(hung, 3_600_000);
+        net.isolate(hung);
+        net.submit(hung, 1, NO_WAIT);
+        while net.now < end {
+            net.run(Duration::from_millis(down));
+            net.cut.clear();
+            net.run(Duration::from_millis(200 - down));
+            net.isolate(hung);
+        }
+        assert!(net.leader().is_some_and(|next| next != hung), "cuts of {down} ms");
+    }
+}
+
+/// The follower with the hung disk responds to heartbeats, so the leader keeps its quorum.
+#[test]
+fn a_leader_that_needs_a_follower_with_a_hung_disk_is_replaced() {
+    let (mut net, old) = cluster(5, 33, SECOND / 5);
+    let [hung, far, farther] = [0, 1, 2].map(|n| (old + n) % 5 + 1);
+    net.cut.extend([(old, far), (old, farther)]);
+    net.slow_disks.insert(hung, 3_600_000);
+    net.submit(old, 1, NO_WAIT);
+    net.run(SECOND * 2);
+    let next = net.leader().expect("a leader");
+    assert_ne!(next, old);
+    let token = net.submit(next, 2, NO_WAIT);
+    net.run(SECOND / 10);
+    assert_eq!(net.replies[&token], Reply::Applied(Ok(2)));
+}
