@@ -8,6 +8,7 @@
 mod events;
 mod lost;
 mod play;
+mod refused;
 mod unanswered;
 mod uncertainty;
 
@@ -63,6 +64,7 @@ pub fn replay(ops: &[Op], rates_are_sane: bool) -> Result<Option<Findings>, Hist
     let events = events::events(&calls);
     let mut found = Found { calls: &calls, broken: Vec::new() };
     events::order(&events, &calls, rates_are_sane, &mut found);
+    refused::check(&calls, &mut found);
     let unanswered = unanswered::by_run(&calls, &events)?;
     let mut play = Replayer::new(&calls);
     let unsure = play.all(&events, &unanswered, &mut found)?;

@@ -97,3 +97,30 @@ fn reads_of_runs_under_load_and_every_step_of_a_creation_are_recorded() {
     ];
     assert!(names.iter().all(|name| recorded.get(*name).is_some_and(|&count| count >= 3)), "{recorded:?}");
 }
+
+#[test]
+fn a_call_that_definitely_failed_but_took_effect_is_a_violation() {
+    fn op_id(op: &Op) -> Option<&str> {
+        op.value.get("op-id").and_then(Value::as_str)
+    }
+    let took_effect =
+        |op: &&Op| op.ext.get("unheard").and_then(Value::items).is_some_and(|entries| !entries.is_empty());
+    // The history, and the completion of a call that was made once, got no response, and took effect.
+    let found = (1..200).find_map(|seed| {
+        let history = run(&Plan::new(seed, Level::CommonFaults, mixed(seed))).history;
+        let completion = history.iter().filter(took_effect).find_map(|call| {
+            let same: Vec<usize> = (0..history.len()).filter(|&at| op_id(&history[at]) == op_id(call)).collect();
+            (same.len() == 2 && history[same[1]].typ == OpType::Info).then(|| same[1])
+        })?;
+        Some((history, completion))
+    });
+    let (mut history, completion) = found.expect("some seed has such a call");
+    let violations = |history: &[Op]| -> Vec<String> {
+        let verdict = judge(history, &Options::default()).expect("the history is well-formed");
+        verdict.violations().map(|(id, violation)| format!("{id}: {}", violation.message)).collect()
+    };
+    assert_eq!(violations(&history), Vec::<String>::new());
+    history[completion].typ = OpType::Fail;
+    let found = violations(&history);
+    assert!(found.iter().any(|text| text.starts_with("L: the call took effect")), "{found:?}");
+}
