@@ -34,6 +34,7 @@ pub use api::{
     Change, Config, Consistency, Decided, Input, Member, Members, NodeId, Output, Persist, Recovered, Refusal, Role,
     SnapshotData, SnapshotRecord, Status, Stored, Ticket, Token,
 };
+pub use codec::raises_level;
 pub use frozen::Frozen;
 pub use group::Group;
 pub use incoming::BadMessage;

@@ -171,6 +171,12 @@ mutants! {
     SlowLeaderStays = "slow-leader-stays",
     /// The delay before reconnecting to a peer grows without limit (violates guarantee A2).
     BackoffUncapped = "backoff-uncapped",
+    /// A leader stops sending to a follower that has not responded for a long time (violates guarantee A2).
+    FollowerAbandoned = "follower-abandoned",
+    /// A caller is queued for twice its stated time (violates guarantee A3).
+    WaitEndsLate = "wait-ends-late",
+    /// A caller is queued for half of its stated time (violates guarantee A3).
+    WaitEndsEarly = "wait-ends-early",
     /// A waiter that is cancelled while its command is in the log leaves its queue blocked (violates guarantee A3).
     CancelBlocksQueue = "cancel-blocks-queue",
     /// After a release, waiters still sleep until the lease would have expired (violates guarantee A3).

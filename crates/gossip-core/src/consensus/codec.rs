@@ -43,6 +43,11 @@ pub(super) fn encode_raise(level: Level) -> Vec<u8> {
     with_format(LEVELLED, &level)
 }
 
+/// Whether this is the data of an entry that raises the cluster level.
+pub fn raises_level(entry: &[u8]) -> bool {
+    entry.first() == Some(&LEVELLED)
+}
+
 /// Encodes the fields of [`SnapshotData`] that precede the state machine's `size` bytes.
 pub(super) fn snapshot_head(level: Level, members: &Members, stamp: u64, size: usize) -> Vec<u8> {
     let head = (members, stamp, size);

@@ -1,5 +1,7 @@
 //! The consensus rules that a planted bug can break.
 
+use std::time::Duration;
+
 use crate::ids::Stamp;
 use crate::level::Level;
 use crate::mutants::{Mutant, Planted};
@@ -109,4 +111,20 @@ pub(super) fn release_wakes_waiters(planted: Planted) -> bool {
 /// A follower accepts the leader's report that it does not keep up.
 pub(super) fn accepts_health_report(planted: Planted) -> bool {
     !planted.is(Mutant::ReadyWhileBehind)
+}
+
+/// A leader keeps sending to a follower, however long ago it last responded.
+pub(super) fn keeps_sending(since_response: impl FnOnce() -> Duration, planted: Planted) -> bool {
+    !(planted.is(Mutant::FollowerAbandoned) && since_response() > Duration::from_secs(8))
+}
+
+/// A caller is queued for as long as it has asked.
+pub(super) fn wait(stated: Duration, planted: Planted) -> Duration {
+    if planted.is(Mutant::WaitEndsLate) {
+        stated * 2
+    } else if planted.is(Mutant::WaitEndsEarly) {
+        stated / 2
+    } else {
+        stated
+    }
 }

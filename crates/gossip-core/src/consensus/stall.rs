@@ -160,7 +160,9 @@ impl<M: StateMachine> Group<M> {
     /// Whether this message must be dropped, because it would keep a follower from starting an election.
     pub(super) fn withholds(&self, message: &Message) -> bool {
         let is_silent = self.silenced_by().is_some_and(|write| !self.delays(message.to, write.done));
-        matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat) && is_silent
+        let since_response = || self.stall.responded.get(&message.to).map_or(Duration::ZERO, |at| self.now - *at);
+        matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgHeartbeat)
+            && (is_silent || !rules::keeps_sending(since_response, self.planted))
     }
 
     /// Records a voter's response to the leader.
